@@ -2006,8 +2006,9 @@ int32_t raft_config_set_log(raft_config *config,
                             raft_error **error);
 
 /**
- * Calls `each` with the last 1,000 events of a group on this server, oldest first: elections, members, snapshots,
- * refused peers, warnings. Also after the group has stopped, and after raft_server_close.
+ * Calls `each` with the last 1,000 events of a group on this server and those of the server, oldest first:
+ * elections, members, snapshots, refused peers, warnings. Also after the group has stopped, and after
+ * raft_server_close.
  *
  * - `each`: called on this thread. `unix_ms` is when the event happened, in milliseconds since 1970. The notice lives
  *   until it returns.

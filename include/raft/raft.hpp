@@ -649,7 +649,7 @@ public:
     returned<group_settings> settings() const;
     /// Numbers for monitoring. raft_metrics in raft.h explains them.
     returned<raft_metrics> metrics() const;
-    /// The last 1,000 events of the group on this server, oldest first, also after it stopped.
+    /// The last 1,000 events of the group and those of its server, oldest first, also after it stopped.
     returned<std::vector<event>> events() const;
 
     /// Waits until this server knows a leader, and returns its id. Requests wait for a leader by themselves.

@@ -78,7 +78,7 @@ impl StateMachine for Counter {
             Notice::GroupStopped { reason, .. }
             | Notice::ServerStopped { reason }
             | Notice::Refused { reason, .. }
-            | Notice::Warning { message: reason } => eprintln!("{reason}"),
+            | Notice::Warning { message: reason, .. } => eprintln!("{reason}"),
             _ => (),
         }
     }

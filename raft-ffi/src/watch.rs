@@ -79,8 +79,9 @@ pub unsafe extern "C" fn raft_config_set_log(
     unsafe { entry(error, body) }
 }
 
-/// Calls `each` with the last 1,000 events of a group on this server, oldest first: elections, members, snapshots,
-/// refused peers, warnings. Also after the group has stopped, and after raft_server_close.
+/// Calls `each` with the last 1,000 events of a group on this server and those of the server, oldest first:
+/// elections, members, snapshots, refused peers, warnings. Also after the group has stopped, and after
+/// raft_server_close.
 ///
 /// - `each`: called on this thread. `unix_ms` is when the event happened, in milliseconds since 1970. The notice lives
 ///   until it returns.
@@ -170,10 +171,10 @@ pub unsafe extern "C" fn raft_group_metrics(
         unsafe { struct_size(metrics) }?;
         let live = live::group(group)?;
         let of_group = live.group.metrics().ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
-        let of_server = live.server.server.metrics();
+        let server = &live.server.server;
         let us = |duration: std::time::Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let quantile = |latencies: &Latencies, share| us(latencies.quantile(share));
-        let (commit, sync) = (&of_group.commit, &of_server.sync);
+        let (commit, sync) = (&of_group.commit, &server.log_writes());
         let filled = raft_metrics {
             size: size_of::<raft_metrics>(),
             proposals: of_group.proposals,
@@ -191,7 +192,7 @@ pub unsafe extern "C" fn raft_group_metrics(
             sync_total_us: us(sync.total),
             sync_p50_us: quantile(sync, 0.5),
             sync_p99_us: quantile(sync, 0.99),
-            queued_bytes: of_server.server.queued_bytes as u64,
+            queued_bytes: server.status().queued_bytes as u64,
         };
         // SAFETY: as above.
         unsafe { fill(metrics, filled) }

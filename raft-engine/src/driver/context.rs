@@ -194,7 +194,7 @@ impl Shared {
 
     /// Warns the host.
     pub(super) fn warn(&mut self, message: impl Into<String>) {
-        self.effects.push(Effect::Notice(Notice::Warning { message: message.into() }));
+        self.effects.push(Effect::Notice(Notice::Warning { group: None, message: message.into() }));
     }
 
     /// Warns the host of a peer, unless it hears of this too often.
@@ -207,7 +207,8 @@ impl Shared {
     pub(super) fn notice_refusal(&mut self, now: Time, peer: &Peer, topic: Topic, reason: impl Display) {
         let about = self.peers.about(peer.id);
         if let Some(reason) = self.peers.notices.tell(now, about, topic, reason) {
-            let notice = Notice::Refused { peer: Some(peer.id), identity: Some(peer.identity), reason };
+            let (peer, identity) = (Some(peer.id), Some(peer.identity));
+            let notice = Notice::Refused { group: topic.group(), peer, identity, reason };
             self.effects.push(Effect::Notice(notice));
         }
     }
@@ -329,21 +330,22 @@ impl Context<'_> {
     pub(super) fn notice_refusal(&mut self, from: ServerId, reason: impl Display) {
         let about = self.peers.about(from);
         if let Some(reason) = self.peers.notices.tell(self.now, about, Topic::OtherGroup(self.core.id), reason) {
-            self.notice(Notice::Refused { peer: Some(from), identity: None, reason });
+            let group = Some(self.core.id);
+            self.notice(Notice::Refused { group, peer: Some(from), identity: None, reason });
         }
     }
 
     /// Warns the host. The message gets the group's id in front.
     pub(super) fn warn(&mut self, message: impl Display) {
         let message = format!("group {}: {message}", self.core.id);
-        self.notice(Notice::Warning { message });
+        self.notice(Notice::Warning { group: Some(self.core.id), message });
     }
 
     /// Warns the host of a server, as [`Context::warn`], unless it hears of this too often.
     pub(super) fn warn_about(&mut self, server: ServerId, topic: Topic, message: impl Display) {
         let (about, group) = (self.peers.about(server), self.core.id);
         let message = self.peers.notices.tell(self.now, about, topic, format_args!("group {group}: {message}"));
-        message.into_iter().for_each(|message| self.notice(Notice::Warning { message }));
+        message.into_iter().for_each(|message| self.notice(Notice::Warning { group: Some(group), message }));
     }
 
     // ---- peers ----

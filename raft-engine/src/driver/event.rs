@@ -238,10 +238,10 @@ pub enum Notice {
     GroupStopped { group: GroupId, reason: String },
     /// The server stopped: its log failed, or it may not take part. It still answers its host.
     ServerStopped { reason: String },
-    /// This server refused a peer, or a peer refused this server. The text says why, and what to do.
-    Refused { peer: Option<ServerId>, identity: Option<Identity>, reason: String },
-    /// Something is unusual, and does no harm yet.
-    Warning { message: String },
+    /// This server refused a peer, or a peer refused this server: in one group, or in all. The text says why, and what to do.
+    Refused { group: Option<GroupId>, peer: Option<ServerId>, identity: Option<Identity>, reason: String },
+    /// Something is unusual in a group or in the server, and does no harm yet.
+    Warning { group: Option<GroupId>, message: String },
     /// Requests were refused as [overloaded](NotApplied::Overloaded), and now there is room again.
     Room,
 }
@@ -257,7 +257,8 @@ impl Notice {
             | Self::Diverged { group, .. }
             | Self::Snapshot { group, .. }
             | Self::GroupStopped { group, .. } => Some(*group),
-            Self::ServerStopped { .. } | Self::Refused { .. } | Self::Warning { .. } | Self::Room => None,
+            Self::Refused { group, .. } | Self::Warning { group, .. } => *group,
+            Self::ServerStopped { .. } | Self::Room => None,
         }
     }
 }
@@ -287,7 +288,7 @@ impl fmt::Display for Notice {
             Self::GroupStopped { reason, .. } | Self::ServerStopped { reason } | Self::Refused { reason, .. } => {
                 f.write_str(reason)
             }
-            Self::Warning { message } => f.write_str(message),
+            Self::Warning { message, .. } => f.write_str(message),
             Self::Room => f.write_str("there is room for requests again"),
         }
     }

@@ -2,13 +2,15 @@
 //!
 //! A turn costs what happened in it, however many groups there are. Code that changes a group gets it from
 //! [`Groups::enter`], which marks it as touched. The end of a turn looks at the touched groups and at those whose
-//! deadline has come, and at no other.
+//! deadline has come, and at no other. What all groups want together is kept, and follows each group when it changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::context::{Context, Core, Shared};
 use super::group::Group;
-use crate::types::{GroupId, Time};
+use super::group::bootstrap::Bootstrap;
+use crate::types::{Configuration, GroupId, ServerId, Time};
 
 /// A group, and what this module notes of it.
 #[derive(Debug)]
@@ -21,6 +23,43 @@ pub(super) struct Slot {
     is_changed: bool,
     /// Its time among the timers; [`Time::NEVER`] if it has none.
     timer: Time,
+    /// Counted in [`Groups::wanted`].
+    wants: Wants,
+}
+
+/// The connections that a group wants.
+#[derive(Debug, Default)]
+struct Wants {
+    /// To its members.
+    configuration: Option<Arc<Configuration>>,
+    /// To servers that are no members yet.
+    others: Vec<ServerId>,
+    /// To any member of a group that this server is to join.
+    is_joining: bool,
+}
+
+impl Wants {
+    fn of(slot: &Slot) -> Self {
+        let mut wants = Self { others: slot.group.membership.awaited().collect(), ..Self::default() };
+        match (&slot.group.bootstrap, &slot.core.formed) {
+            (Bootstrap::Forming(forming), _) => wants.others.extend(forming.members.iter().map(|member| member.id)),
+            (Bootstrap::Joining(_), _) => wants.is_joining = true,
+            (_, Some(formed)) => wants.configuration = Some(formed.raft.configuration().clone()),
+            _ => {}
+        }
+        wants
+    }
+
+    /// Whether both are the same. It does not look into configurations, because it is asked in every turn.
+    fn is(&self, other: &Self) -> bool {
+        let places = (self.configuration.as_ref().map(Arc::as_ptr), other.configuration.as_ref().map(Arc::as_ptr));
+        places.0 == places.1 && self.others == other.others && self.is_joining == other.is_joining
+    }
+
+    fn peers(&self) -> impl Iterator<Item = ServerId> + '_ {
+        let members = self.configuration.iter().flat_map(|configuration| &configuration.members);
+        members.map(|member| member.id).chain(self.others.iter().copied())
+    }
 }
 
 impl Slot {
@@ -42,6 +81,10 @@ pub(super) struct Groups {
     /// At most one for each group, never later than its deadline. It may be earlier: the deadline of a follower moves
     /// with every heartbeat, and its timer follows only when it is the first of all.
     timers: BTreeSet<(Time, GroupId)>,
+    /// How many groups want a connection to each peer.
+    wanted: BTreeMap<ServerId, usize>,
+    /// How many groups wait to be joined.
+    joining: usize,
 }
 
 impl Groups {
@@ -76,7 +119,8 @@ impl Groups {
     /// Adds a group.
     pub(super) fn insert(&mut self, core: Core, group: Group) {
         let id = core.id;
-        let slot = Slot { core, group, is_touched: false, is_changed: false, timer: Time::NEVER };
+        let slot =
+            Slot { core, group, is_touched: false, is_changed: false, timer: Time::NEVER, wants: Wants::default() };
         let before = self.slots.insert(id, slot);
         assert!(before.is_none(), "group {id} exists already");
         self.touch(id);
@@ -149,9 +193,40 @@ impl Groups {
         touched
     }
 
+    /// The peers that groups want to be connected to, and whether this server waits to join a group.
+    pub(super) fn wanted_peers(&mut self) -> (BTreeSet<ServerId>, bool) {
+        for at in 0..self.touched.len() {
+            self.count_wants(self.touched[at]);
+        }
+        (self.wanted.keys().copied().collect(), self.joining > 0)
+    }
+
+    /// Counts what a group wants now, instead of what it wanted.
+    fn count_wants(&mut self, id: GroupId) {
+        let Some(slot) = self.slots.get_mut(&id) else { return };
+        let wants = Wants::of(slot);
+        if slot.wants.is(&wants) {
+            return;
+        }
+        for peer in wants.peers() {
+            *self.wanted.entry(peer).or_default() += 1;
+        }
+        self.joining += usize::from(wants.is_joining);
+        let before = std::mem::replace(&mut slot.wants, wants);
+        for peer in before.peers() {
+            let count = self.wanted.get_mut(&peer).expect("it was counted");
+            *count -= 1;
+            if *count == 0 {
+                self.wanted.remove(&peer);
+            }
+        }
+        self.joining -= usize::from(before.is_joining);
+    }
+
     /// The turn has looked at these groups.
     pub(super) fn looked_at(&mut self, mut ids: Vec<GroupId>) {
         for &id in &ids {
+            self.count_wants(id);
             if let Some(slot) = self.slots.get_mut(&id) {
                 slot.is_touched = false;
             }

@@ -52,6 +52,20 @@ pub(crate) enum Topic {
     Plaintext,
 }
 
+impl Topic {
+    /// The group that it is about; `None` if it is about the peer.
+    pub(super) fn group(self) -> Option<GroupId> {
+        match self {
+            Self::OtherGroup(group)
+            | Self::FarTerm(group)
+            | Self::LostData(group)
+            | Self::Snapshot(group)
+            | Self::Digest(group) => Some(group),
+            Self::Refusal | Self::Violation | Self::Plaintext => None,
+        }
+    }
+}
+
 /// Decides which notices about peers the host gets.
 #[derive(Debug, Default)]
 pub(crate) struct NoticeLimit {

@@ -3,8 +3,6 @@
 //! A message counts only if its sender named the group's own lineage on the same connection, and if it passes the validation
 //! (`validation.rs`).
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::Driver;
@@ -45,27 +43,10 @@ impl Driver {
         self.shared.settings.peer_addresses.get(&own).cloned().or_else(|| self.groups.iter().find_map(named))
     }
 
-    /// The peers that groups want to be connected to, and whether this server waits to join a group.
-    fn wanted_peers(&self) -> (BTreeSet<ServerId>, bool) {
-        let (mut wanted, mut is_joining) = (BTreeSet::new(), false);
-        for slot in self.groups.iter() {
-            wanted.extend(slot.group.membership.awaited());
-            match (&slot.group.bootstrap, &slot.core.formed) {
-                (Bootstrap::Forming(forming), _) => wanted.extend(forming.members.iter().map(|member| member.id)),
-                (Bootstrap::Joining(_), _) => is_joining = true,
-                (_, Some(formed)) => {
-                    wanted.extend(formed.raft.configuration().members.iter().map(|member| member.id));
-                }
-                _ => {}
-            }
-        }
-        (wanted, is_joining)
-    }
-
     /// Dials the peers whose time has come, and gives up connections that make no progress.
     pub(super) fn tick_peers(&mut self, now: Time) {
         if self.shared.peers.take_outdated() {
-            let (wanted, is_joining) = self.wanted_peers();
+            let (wanted, is_joining) = self.groups.wanted_peers();
             let address = self.own_address();
             self.shared.peers.choose(wanted, is_joining, address.as_deref(), &mut self.shared.effects);
         }

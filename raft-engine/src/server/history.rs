@@ -1,4 +1,5 @@
-//! What happened to a group: the latest events stay in memory, and each goes to the host's log function, if there is one.
+//! What happened to a group or to the server: the latest events stay in memory, and each goes to the host's log
+//! function, if there is one.
 //!
 //! Events are the notices that state machines get. They are kept here as soon as they happen, so the host can read them
 //! while its state machine is slow, and after the group has stopped.
@@ -14,7 +15,7 @@ use super::Notice;
 use super::sync::{Mutex, lock};
 use crate::types::GroupId;
 
-/// How many events of a group are kept.
+/// How many events are kept.
 const MAX_EVENTS: usize = 1_000;
 
 /// An event of a group or of its server.
@@ -33,7 +34,7 @@ impl PastEvent {
     }
 }
 
-/// The latest events of one group.
+/// The latest events of one group, or those that are about no group.
 #[derive(Default)]
 pub(super) struct History(Mutex<VecDeque<PastEvent>>);
 

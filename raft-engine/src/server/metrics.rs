@@ -60,7 +60,7 @@ impl Histogram {
         self.buckets[place.min(Latencies::BUCKETS - 1)].fetch_add(count as u64, Ordering::Relaxed);
     }
 
-    fn read(&self) -> Latencies {
+    pub(super) fn read(&self) -> Latencies {
         let buckets = self.buckets.each_ref().map(|bucket| bucket.load(Ordering::Relaxed));
         let total = Duration::from_micros(self.total_us.load(Ordering::Relaxed));
         Latencies { count: buckets.iter().sum(), total, buckets }

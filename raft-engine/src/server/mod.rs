@@ -53,7 +53,6 @@ mod work_queue;
 
 pub(crate) use callback::call;
 pub use config::{Config, ConfigError, Dispatch, Plaintext};
-pub use dispatch::Share;
 pub use error::{CallError, CloseError, DispatchError, OpenError, Refused, ReloadError, StartError};
 pub use group::{Answered, Applied, Group, QueryRequest, ReadRequest};
 pub use history::{Log, LogLevel, LogRecord, PastEvent};
@@ -67,6 +66,7 @@ pub use signal::WorkSignal;
 pub use state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine};
 pub use status::ServerStatus;
 pub use tls::{fuzz, generate_secret};
+pub use work::Share;
 pub use work_item::{WorkHandler, WorkItem};
 
 pub use crate::apply::{Command, Completion, Outcome, Unknown};

@@ -14,12 +14,12 @@ use mio::net::TcpListener;
 use super::callback::{call, caught, is_in_callback};
 use super::clock::Clock;
 use super::disk::{Directory, DirectoryFiles, Disk};
-use super::dispatch::{Dispatcher, Queue, Share, dispatch};
+use super::dispatch::{Dispatcher, Queue, dispatch};
 use super::event_loop::{self, EventLoop, FIRST_CONNECTION, LISTENER, WAKER};
 use super::forks::Unshared;
 use super::input::{Input, Start};
 use super::lock::DirectoryLock;
-use super::metrics::Metrics;
+use super::metrics::{Latencies, Metrics};
 use super::ownership::Ownership;
 use super::resolve::Resolver;
 use super::responder::Waiter;
@@ -30,6 +30,7 @@ use super::sockets::{Security, Sockets};
 use super::submission::Inbox;
 use super::sync::{Condvar, Mutex, lock, wait};
 use super::tls::{Credentials, Loaded, Watch};
+use super::work::Share;
 use super::work_queue::WorkQueue;
 use super::{
     CloseError, Config, ConfigError, Dispatch, DispatchError, Group, OpenError, Refused, ReloadError, ServerStatus,
@@ -197,6 +198,11 @@ impl Server {
         status.is_closed = shared.is_closed.load(Ordering::Acquire);
         status.queued_bytes = shared.queued_bytes();
         status
+    }
+
+    /// How long it took to write to the log and to make it durable. Never blocks.
+    pub fn log_writes(&self) -> Latencies {
+        self.shared().sync.read()
     }
 
     /// Numbers for monitoring, of the server and of all its groups. Printed, they have the format that Prometheus reads.

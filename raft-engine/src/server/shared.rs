@@ -8,7 +8,7 @@ use super::budget::{Budget, Charge};
 use super::cell::GroupCell;
 use super::clock::Clock;
 use super::forks;
-use super::history::{Log, PastEvent};
+use super::history::{History, Log, PastEvent};
 use super::input::Input;
 use super::metrics::Histogram;
 use super::signal::{Reason, Signal};
@@ -49,6 +49,8 @@ pub(super) struct Shared {
     pub(super) clock: Clock,
     /// How long log writes took.
     pub(super) sync: Histogram,
+    /// The events that are about no group.
+    pub(super) history: History,
     /// The host's log.
     log: Option<Log>,
     /// The [shortages](Shortage) for which requests were refused, and of whose end the host was not told yet.
@@ -92,6 +94,7 @@ impl Shared {
             has_work_takers: AtomicBool::new(false),
             clock,
             sync: Histogram::default(),
+            history: History::default(),
             log: config.log.clone(),
             shortages: AtomicU8::new(0),
         }
@@ -200,15 +203,18 @@ impl Shared {
         self.shortages.fetch_and(!over, Ordering::SeqCst) & over != 0
     }
 
-    /// Keeps an event in the history of the groups that it concerns, and writes it to the host's log.
+    /// Keeps an event in the history of its group, or else of the server, and writes it to the host's log.
     pub(super) fn record(&self, notice: &Notice) {
         let event = PastEvent::now(notice.clone());
-        let groups = lock(&self.groups);
-        for (_, cell) in groups.iter().filter(|(id, _)| notice.group().is_none_or(|group| group == **id)) {
-            cell.counters.noticed(notice);
-            cell.history.add(event.clone());
+        match notice.group() {
+            Some(group) => {
+                if let Some(cell) = self.cell(group) {
+                    cell.counters.noticed(notice);
+                    cell.history.add(event);
+                }
+            }
+            None => self.history.add(event),
         }
-        drop(groups);
         if let Some(log) = &self.log {
             log.record(notice);
         }

@@ -280,19 +280,19 @@ impl Sockets {
 
     /// Warns the host of something about the credentials of this server. Peers cannot suppress it.
     pub(super) fn warn(&mut self, message: String) {
-        self.notices.push(Notice::Warning { message });
+        self.notices.push(Notice::Warning { group: None, message });
     }
 
     /// Warns the host of a peer, unless it hears of this too often.
     fn warn_about(&mut self, about: About, topic: Topic, message: impl Display) {
         let message = self.notice_limit.tell(self.now, about, topic, message);
-        self.notices.extend(message.map(|message| Notice::Warning { message }));
+        self.notices.extend(message.map(|message| Notice::Warning { group: None, message }));
     }
 
     /// Notifies the host that one side refused the connection, unless it hears of this too often.
     fn notice_refusal(&mut self, about: About, reason: String) {
         let reason = self.notice_limit.tell(self.now, about, Topic::Refusal, reason);
-        self.notices.extend(reason.map(|reason| Notice::Refused { peer: None, identity: None, reason }));
+        self.notices.extend(reason.map(|reason| Notice::Refused { group: None, peer: None, identity: None, reason }));
     }
 
     /// Takes what the host should be notified of.

@@ -1,6 +1,7 @@
 //! The work that the loop has for the state machines.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::cell::GroupCell;
 use super::proposal::Responders;
@@ -52,4 +53,18 @@ pub(super) struct Restore {
     pub(super) with_host: bool,
     /// It waits for a file descriptor, and the host was warned.
     pub(super) is_waiting: bool,
+}
+
+/// How much a host does in one call of [`Server::dispatch`](super::Server::dispatch). What is left waits for the next call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Share {
+    /// The most commands to apply; at least one. Any other piece of work, such as a query, counts as one.
+    pub commands: usize,
+    /// After this time, nothing more begins.
+    pub time: Duration,
+}
+
+impl Share {
+    /// Everything that waits.
+    pub const ALL: Self = Self { commands: usize::MAX, time: Duration::MAX };
 }

@@ -43,7 +43,8 @@ fn compared(dispatch: Dispatch) {
         assert_eq!(check.answer_of(id), Some(DigestAnswer::Unable));
     }
     let seen = &cluster.nodes[follower].seen;
-    let is_told = |notice: &Notice| matches!(notice, Notice::Warning { message } if message.contains("told to fail"));
+    let is_told =
+        |notice: &Notice| matches!(notice, Notice::Warning { message, .. } if message.contains("told to fail"));
     seen.wait("a warning", |state| state.notices.iter().any(is_told));
     seen.change(|state| state.skew = 0);
 

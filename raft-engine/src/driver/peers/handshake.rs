@@ -162,7 +162,7 @@ impl Peers {
         let about = self.about_connection(id);
         if let Some(reason) = self.notices.tell(now, about, Topic::Refusal, &reason) {
             let identity = peer.map(|(_, identity)| identity);
-            effects.push(Effect::Notice(Notice::Refused { peer: peer_id, identity, reason }));
+            effects.push(Effect::Notice(Notice::Refused { group: None, peer: peer_id, identity, reason }));
         }
         peer_id.filter(|_| !is_replaced).map(|id| (id, reason))
     }

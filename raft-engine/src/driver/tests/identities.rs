@@ -290,7 +290,7 @@ fn a_group_without_a_leader_says_who_is_missing() {
         let now = cluster.now;
         cluster.driver(1).flush(now);
         for effect in cluster.driver(1).take_effects() {
-            if let Effect::Notice(Notice::Warning { message }) = &effect {
+            if let Effect::Notice(Notice::Warning { message, .. }) = &effect {
                 warnings.push((tenths, message.clone()));
             }
             cluster.carry_out(1, effect);

@@ -21,7 +21,7 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     let mut start = |group| {
         driver.handle(Time(0), Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
         let notices = driver.take_effects().into_iter().filter_map(|effect| match effect {
-            Effect::Notice(Notice::Warning { message }) => Some(message),
+            Effect::Notice(Notice::Warning { message, .. }) => Some(message),
             _ => None,
         });
         notices.collect::<Vec<_>>()
