@@ -63,7 +63,7 @@ def read_measures() -> Iterator[Measure]:
 def measures() -> dict[str, Measure]:
     writes = [
         Measure("throughput_256x128", "256 outstanding, 128 B", "commands/s", 0.45, True),
-        Measure("throughput_256x4096", "256 outstanding, 4 KiB", "commands/s", 0.45, True),
+        Measure("throughput_256x4096", "256 outstanding, 4 KiB", "commands/s", 0.85, True),
         Measure("throughput_4096x128", "4,096 outstanding, 128 B", "commands/s", 0.25, True),
         Measure("single_256x128", "256 outstanding, one a call, 128 B", "commands/s", 0.45, True),
         Measure("single_4096x128", "4,096 outstanding, one a call, 128 B", "commands/s", 0.25, True),
@@ -88,6 +88,19 @@ def measures() -> dict[str, Measure]:
         Measure("leader_rss_1m", "leader RSS after 1 M commands", "MB", 128.0, False),
         Measure("rss_after_restart", "RSS after a restart, one command an entry", "MB", 48.0, False),
         Measure("idle_cpu", "idle server, busiest of three", "% of a core", 0.3, False),
+        Measure("groups_idle_start", "10,000 new groups, until all are led", "s", 5.0, False),
+        Measure("groups_idle_cpu", "10,000 idle groups, busiest server", "cores", 0.1, False),
+        Measure("groups_idle_rss", "10,000 idle groups, largest server", "MB", 200.0, False),
+        Measure("groups_idle_failover", "a server killed, until all are led", "s", 2.0, False),
+        Measure("groups_idle_elections", "terms for each group that it led", "terms", 1.2, False),
+        Measure("groups_idle_balance", "its start, until leaders are balanced", "s", None, False),
+        Measure("groups_busy", "4,096 outstanding, 1,000 groups to one", "commands/s", 0.25, True),
+        Measure("large_snapshot_time", "a snapshot, to a plain file", "s", 1.5, False),
+        Measure("large_snapshot_p999", "p99.9 beside a snapshot, to a plain file", "ms", None, False),
+        Measure("large_snapshot_p999_above", "the difference of these", "ms", 2.0, False),
+        Measure("large_near_transfer", "a snapshot is sent, to a plain copy", "MB/s", 0.7, True),
+        Measure("large_far_transfer", "the same at a round trip of 50 ms", "MB/s", 90.0, True),
+        Measure("large_commands_p99", "p99 beside 8 MiB a second in another group", "ms", 6.0, False),
         # Their floor is the same engine without encryption.
         Measure("tls_throughput_256x128", "256 outstanding, 128 B, TLS to plain", "commands/s", 0.9, True),
         Measure("tls_throughput_256x4096", "256 outstanding, 4 KiB, TLS to plain", "commands/s", 0.85, True),

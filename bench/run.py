@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from measures import READS, figure, measures, table
+from scale import Scale
 from servers import DATA, Cluster, Node, NodeError, cluster
 
 HERE = Path(__file__).resolve().parent
@@ -71,6 +72,7 @@ class Bench:
         other: Path | None,
         rounds: int,
         kills: int,
+        state_bytes: int,
         config: dict[str, object],
         wanted: Callable[[str], bool],
     ) -> None:
@@ -80,6 +82,7 @@ class Bench:
         self.other = other
         self.rounds = rounds
         self.kills = kills
+        self.state_bytes = state_bytes
         self.config = config
         self.all = measures()
         self.wanted = {name for name in self.all if wanted(name)}
@@ -105,6 +108,7 @@ class Bench:
         self.abi()
         self.against()
         self.python()
+        self.scale()
 
     def keep(self, name: str, ours: float, floor: float | None = None) -> None:
         measure = self.all[name]
@@ -344,6 +348,22 @@ class Bench:
             for servers in (c, python, pysyncobj):
                 servers.check_replicas()
 
+    def scale(self) -> None:
+        """Measures many groups, large states and large commands."""
+        scale = Scale(self.node.with_name("bench-scale"), self.config, self.state_bytes, self.keep)
+        parts = {
+            "groups_idle": scale.idle_groups,
+            "groups_busy": scale.busy_groups,
+            "large_snapshot": scale.snapshot,
+            "large_near": scale.near_transfer,
+            "large_far": scale.far_transfer,
+            "large_commands": scale.commands,
+        }
+        for _ in range(self.rounds):
+            for prefix, measure in parts.items():
+                if any(name.startswith(prefix) for name in self.wanted):
+                    measure()
+
     def report(self, seconds: float) -> dict:
         return {
             "about": {
@@ -414,6 +434,9 @@ def main() -> int:
     parser.add_argument("--tls", action="store_true", help="compare encrypted connections with plain ones, and nothing else")
     parser.add_argument("--abi", action="store_true", help="compare the host in C with one in Rust, and nothing else")
     parser.add_argument("--python", action="store_true", help="compare hosts in Python with the one in C, and nothing else")
+    parser.add_argument("--groups", action="store_true", help="measure thousands of groups, and nothing else")
+    parser.add_argument("--large", action="store_true", help="measure large states and commands, and nothing else")
+    parser.add_argument("--state-mb", type=int, default=4000, help="the size of the state for --large")
     options = parser.parse_args()
 
     config: dict[str, object] = dict(item.split("=", 1) for item in options.config)
@@ -428,12 +451,15 @@ def main() -> int:
         "tls_": options.tls,
         "abi_": options.abi,
         "python_": options.python,
+        "groups_": options.groups,
+        "large_": options.large,
     }
     bench = Bench(
         options.bin,
         other,
         options.rounds or (MANY_ROUNDS if other or options.abi else ROUNDS),
         options.kills,
+        options.state_mb * 1_000_000,
         config,
         lambda name: all(name.startswith(prefix) == is_asked for prefix, is_asked in comparisons.items())
         and (not options.only or any(part in name for part in options.only)),

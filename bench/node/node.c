@@ -9,85 +9,12 @@
  * Usage: bench-node --cluster NAME --id N --data DIR --member ID=HOST:PORT ... [--config KEY=VALUE ...] [--lease MS]
  *        bench-node --secret      prints a secret for the setting `secret`
  */
-#define _GNU_SOURCE
-#include <errno.h>
-#include <getopt.h>
-#include <inttypes.h>
-#include <poll.h>
-#include <pthread.h>
-#include <signal.h>
-#include <stdarg.h>
-#include <stdatomic.h>
-#include <stdbool.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/eventfd.h>
-#include <time.h>
-#include <unistd.h>
+#include "common.h"
 
-#include <raft/raft.h>
-
-enum { MAX_MEMBERS = 16, MAX_SETTINGS = 64, MAX_LINE = 256, PROBE_AGAIN_MS = 1 };
+enum { PROBE_AGAIN_MS = 1 };
 
 static const uint64_t GROUP = 1;
-static const uint64_t WARM_UP_NS = 200000000;
 static const uint64_t PROBE_TAG = UINT64_C(1) << 63;
-
-static uint64_t now_ns(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
-}
-
-static void *allocate(size_t count, size_t size) {
-    void *memory = calloc(count, size);
-    if (memory == NULL) {
-        fprintf(stderr, "bench-node: out of memory\n");
-        exit(1);
-    }
-    return memory;
-}
-
-static void answer(const char *format, ...) {
-    va_list values;
-    va_start(values, format);
-    vprintf(format, values);
-    va_end(values);
-    putchar('\n');
-    if (fflush(stdout) != 0) exit(1);
-}
-
-/* Counts latencies in buckets that are 0.4 % wide, so that the memory does not depend on the length of a run. */
-enum { BUCKET_BITS = 8, BUCKETS = (64 - BUCKET_BITS + 1) << BUCKET_BITS };
-
-struct histogram {
-    uint64_t buckets[BUCKETS];
-    uint64_t count;
-};
-
-static size_t bucket_of(uint64_t value) {
-    if (value < (UINT64_C(1) << BUCKET_BITS)) return (size_t)value;
-    int shift = 63 - __builtin_clzll(value) - BUCKET_BITS;
-    return ((size_t)(shift + 1) << BUCKET_BITS) + (size_t)((value >> shift) - (UINT64_C(1) << BUCKET_BITS));
-}
-
-static uint64_t value_of(size_t bucket) {
-    size_t row = bucket >> BUCKET_BITS, column = bucket & ((1u << BUCKET_BITS) - 1);
-    if (row == 0) return column;
-    uint64_t width = UINT64_C(1) << (row - 1);
-    return ((UINT64_C(1) << BUCKET_BITS) + column) * width + width / 2;
-}
-
-static double percentile_us(const struct histogram *histogram, double share) {
-    uint64_t rank = (uint64_t)((double)histogram->count * share), seen = 0;
-    for (size_t i = 0; i < BUCKETS; i++) {
-        seen += histogram->buckets[i];
-        if (seen > rank) return (double)value_of(i) / 1000.0;
-    }
-    return 0;
-}
 
 /* The state machine: the number of commands, and a checksum of their order and of the first and last bytes of each. */
 struct state {
@@ -523,74 +450,7 @@ static void obey_all(const sigset_t *while_waiting) {
     }
 }
 
-/* Ends the program with the library's error message. */
-static void must(int32_t status, struct raft_error *error, const char *what) {
-    if (status == RAFT_OK) return;
-    fprintf(stderr, "bench-node: %s: %s: %s\n", what, raft_status_name(status),
-            error == NULL ? "" : raft_error_message(error));
-    exit(1);
-}
-
-static char *after(char *text, char separator, const char *what) {
-    char *found = strchr(text, separator);
-    if (found == NULL) {
-        fprintf(stderr, "bench-node: %s: expected %s\n", text, what);
-        exit(2);
-    }
-    *found = 0;
-    return found + 1;
-}
-
-static int print_secret(void) {
-    char secret[RAFT_SECRET_SIZE];
-    if (raft_secret_generate(secret, sizeof secret, NULL) != RAFT_OK) return 1;
-    return puts(secret) < 0;
-}
-
 int main(int argc, char **argv) {
-    const char *cluster = NULL, *data = NULL, *listen = NULL;
-    uint64_t id = 0;
-    struct raft_member members[MAX_MEMBERS] = {0};
-    struct raft_group_settings group_settings = {.size = sizeof group_settings};
-    char *settings[MAX_SETTINGS][2];
-    size_t member_count = 0, setting_count = 0;
-    static const struct option options[] = {{"cluster", required_argument, NULL, 'c'},
-                                            {"id", required_argument, NULL, 'i'},
-                                            {"data", required_argument, NULL, 'd'},
-                                            {"member", required_argument, NULL, 'm'},
-                                            {"config", required_argument, NULL, 'k'},
-                                            {"lease", required_argument, NULL, 'e'},
-                                            {"secret", no_argument, NULL, 's'},
-                                            {NULL, 0, NULL, 0}};
-    for (int option; (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
-        switch (option) {
-        case 'c': cluster = optarg; break;
-        case 'i': id = strtoull(optarg, NULL, 10); break;
-        case 'd': data = optarg; break;
-        case 'm':
-            if (member_count == MAX_MEMBERS) return 2;
-            members[member_count].address = after(optarg, '=', "ID=HOST:PORT");
-            members[member_count++].id = strtoull(optarg, NULL, 10);
-            break;
-        case 'k':
-            if (setting_count == MAX_SETTINGS) return 2;
-            settings[setting_count][1] = after(optarg, '=', "KEY=VALUE");
-            settings[setting_count++][0] = optarg;
-            break;
-        case 'e': group_settings.lease_ms = strtoull(optarg, NULL, 10); break;
-        case 's': return print_secret();
-        default: return 2;
-        }
-    }
-    for (size_t i = 0; i < member_count; i++) {
-        if (members[i].id == id) listen = members[i].address;
-    }
-    if (cluster == NULL || data == NULL || listen == NULL) {
-        fprintf(stderr, "usage: bench-node --cluster NAME --id N --data DIR --member ID=HOST:PORT ... "
-                        "[--config KEY=VALUE ...] [--lease MS]\n");
-        return 2;
-    }
-
     node.wake = eventfd(0, EFD_CLOEXEC);
     if (node.wake < 0) return 1;
     /* SIGTERM is blocked except while the main thread waits, and the library's threads never receive it. */
@@ -602,15 +462,9 @@ int main(int argc, char **argv) {
     struct sigaction action = {.sa_handler = on_terminate};
     sigaction(SIGTERM, &action, NULL);
 
-    struct raft_error *error = NULL;
-    struct raft_config *config = NULL;
-    must(raft_config_new(cluster, id, data, listen, &config, &error), error, "the configuration");
-    for (size_t i = 0; i < setting_count; i++) {
-        must(raft_config_set(config, settings[i][0], settings[i][1], &error), error, settings[i][0]);
-    }
-    must(raft_server_open(config, &node.server, &error), error, "opening the server");
-    raft_config_free(config);
-
+    struct host host;
+    open_host(&host, argc, argv);
+    node.server = host.server;
     struct raft_state_machine machine = {.size = sizeof machine,
                                          .apply = apply,
                                          .snapshot_begin = snapshot_begin,
@@ -619,15 +473,10 @@ int main(int argc, char **argv) {
                                          .restore = restore,
                                          .completed = completed,
                                          .notice = notice};
-    struct raft_start start = {.size = sizeof start,
-                               .group = GROUP,
-                               .how = RAFT_START_BOOTSTRAP,
-                               .members = members,
-                               .member_count = member_count,
-                               .settings = &group_settings};
-    must(raft_server_start_group(node.server, &start, &machine, &node.group, &error), error, "starting the group");
+    node.group = start_group(&host, GROUP, &machine);
 
     obey_all(&while_waiting);
-    must(raft_server_free(node.server, &error), error, "closing the server");
+    struct raft_error *error = NULL;
+    must(raft_server_free(node.server, &error), &error, "closing the server");
     return 0;
 }
