@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use raft_engine::driver::{ObservedEntry, Role};
 use raft_engine::sim::{
-    ATTACKS, Ended, EntryId, History, Invariants, Limits, Lost, Options, Request, Seen, View, Violation, run,
+    ATTACKS, Ended, EntryId, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, View, Violation, run,
 };
 use raft_engine::types::{
     Configuration, Entry, EntryKind, GroupSettings, Identity, Index, LogTime, Member, MemberRole, Position, ServerId,
@@ -517,4 +517,22 @@ fn entry_ids_compare_all_fields() {
     assert_ne!(id(entry), id(ObservedEntry { payload_crc: 1, ..entry }));
     assert_ne!(id(entry), id(ObservedEntry { last_revision: 1, ..entry }));
     assert_ne!(id(entry), id(ObservedEntry { count: 1, ..entry }));
+}
+
+#[test]
+fn seeds_with_hundreds_of_groups_pass() {
+    for seed in 0..6 {
+        let report = run(Options { seed, scale: Scale::ManyGroups, ..Options::default() });
+        assert!(report.failure.is_none(), "{}", report.failure.unwrap());
+        assert!(report.coverage.rests > 0, "seed {seed}");
+    }
+}
+
+/// In seed 56, two servers gave each other the same groups without end, to balance their leaders.
+#[test]
+fn seeds_with_long_links_pass() {
+    for seed in 30..60 {
+        let report = run(Options { seed, scale: Scale::LongLinks, ..Options::default() });
+        assert!(report.failure.is_none(), "{}", report.failure.unwrap());
+    }
 }

@@ -94,6 +94,7 @@ pub unsafe extern "C" fn raft_config_new(
 /// | log_bytes                 | 1073741824 | target length of the log: plan for twice this; min. 2 * segment_bytes   |
 /// | snapshot_log_bytes        | 268435456  | a group whose log is longer than this (and than 4 snapshots) takes one  |
 /// | snapshot_bytes_per_second | 0          | speed limit for sending a snapshot to one peer; 0: no limit             |
+/// | balance_leaders           | on         | "on": with 16 groups or more, spread their leaders over the servers     |
 /// | forwarding                | on         | "on": send requests to the leader; "off": only name the leader          |
 /// | forward_bytes             | 8388608    | proposals sent to the leader and not answered yet; more are refused     |
 /// | secret                    |            | from raft_secret_generate; several are separated by commas              |

@@ -1,19 +1,21 @@
 //! Runs simulator seeds and reports what they found. `raft-sim --seeds N [--from S] [--threads T]` runs many. `raft-sim
 //! --seed X [--trace] [--without THING,...]` runs one, and prints every step with `--trace`. The first seeds that fail
-//! are made smaller: they run again and again, without what the failure does not need.
+//! are made smaller: they run again and again, without what the failure does not need. Both take `--many-groups` or
+//! `--long-links`.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use raft_engine::sim::{Coverage, Options, Reduction, Report, run, shrink};
+use raft_engine::sim::{Coverage, Options, Reduction, Report, Scale, run, shrink};
 
 /// What the command line asks for.
 struct Arguments {
     first: u64,
     count: u64,
     threads: u64,
+    scale: Scale,
     trace: bool,
     reductions: Vec<Reduction>,
     is_single: bool,
@@ -27,6 +29,7 @@ fn main() -> ExitCode {
             eprintln!(
                 "usage: raft-sim --seeds N [--from S] [--threads T] | raft-sim --seed X [--trace] [--without THING,...]"
             );
+            eprintln!("       both also take --many-groups or --long-links");
             return ExitCode::from(2);
         }
     };
@@ -34,6 +37,7 @@ fn main() -> ExitCode {
         let report = run(Options {
             seed: arguments.first,
             reductions: arguments.reductions,
+            scale: arguments.scale,
             trace: arguments.trace,
             ..Options::default()
         });
@@ -49,8 +53,15 @@ fn main() -> ExitCode {
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
-    let mut arguments =
-        Arguments { first: 0, count: 200, threads: 1, trace: false, reductions: Vec::new(), is_single: false };
+    let mut arguments = Arguments {
+        first: 0,
+        count: 200,
+        threads: 1,
+        scale: Scale::Usual,
+        trace: false,
+        reductions: Vec::new(),
+        is_single: false,
+    };
     while let Some(word) = words.next() {
         if word == "--without" {
             let list = words.next().ok_or("--without needs names")?;
@@ -69,6 +80,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 arguments.first = number()?;
                 arguments.is_single = true;
             }
+            "--many-groups" => arguments.scale = Scale::ManyGroups,
+            "--long-links" => arguments.scale = Scale::LongLinks,
             "--trace" => arguments.trace = true,
             other => return Err(format!("unknown argument {other}")),
         }
@@ -91,7 +104,9 @@ fn many(arguments: &Arguments) -> ExitCode {
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end || reports.send(run(Options { seed, ..Options::default() })).is_err() {
+                    if seed >= end
+                        || reports.send(run(Options { seed, scale: arguments.scale, ..Options::default() })).is_err()
+                    {
                         return;
                     }
                 }

@@ -48,6 +48,12 @@ impl Leader {
         (origin + now.since(began_at)).min(replica.latest_log_time())
     }
 
+    /// How long it takes until the last entry is old.
+    pub(super) fn time_until_idle_entry(&self, replica: &Replica, now: Time) -> Duration {
+        let due = replica.log.last_log_time() + IDLE_INTERVAL;
+        Duration::from_nanos(due.0.saturating_sub(self.log_time(replica, now).0))
+    }
+
     /// Appends an entry that does nothing, if the last one is old.
     pub(super) fn keep_log_time(&mut self, replica: &mut Replica, now: Time) {
         let log_time = self.log_time(replica, now);

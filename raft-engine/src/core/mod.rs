@@ -34,6 +34,7 @@
 //! | snapshots and compaction (§7) | `snapshot.rs` |
 //! | majorities, simple and joint (§5.1, §6) | `quorum.rs` |
 //! | an early election when the leader is known to be dead (ours) | `suspicion.rs` |
+//! | an idle group needs no heartbeats of its own (ours) | `rest.rs` |
 //!
 //! The other files hold no rule: `log.rs` keeps terms and recent entries in memory, `effect.rs` and `options.rs` have
 //! the types of what goes out and what comes in, and `status.rs` answers questions about the state.
@@ -58,6 +59,7 @@ mod read;
 mod removal;
 mod replica;
 mod replication;
+mod rest;
 mod snapshot;
 mod status;
 mod suspicion;

@@ -32,6 +32,13 @@ impl Raft {
         replica.evict();
     }
 
+    /// The entries in memory that will be needed again soon, in bytes: by the state machine, or by a peer that keeps up.
+    pub fn needed_cache_bytes(&self) -> usize {
+        let peers = self.leadership().into_iter().flat_map(|leader| leader.peers.values());
+        let unsent = peers.filter(|peer| peer.is_replicated()).map(|peer| peer.next);
+        self.replica.log.cost_bytes(unsent.fold(self.replica.delivered + 1, Index::min), self.last().index)
+    }
+
     /// Frees memory now: keeps at most `most_bytes` of entries, and those that are not both committed and on this
     /// server's disk. The budget of the cache stays as it is.
     pub fn shrink_cache(&mut self, most_bytes: usize) {

@@ -8,6 +8,7 @@ use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::attempts::Attempts;
+use super::campaigns::Campaigns;
 use super::counts::Counts;
 use super::event::{ConnectionId, Effect, Notice};
 use super::log::Log;
@@ -181,6 +182,7 @@ pub(super) struct Shared {
     pub(super) random: fastrand::Rng,
     pub(super) log: Log,
     pub(super) peers: Peers,
+    pub(super) campaigns: Campaigns,
     pub(super) effects: Vec<Effect>,
     pub(super) counts: Counts,
 }
@@ -188,8 +190,8 @@ pub(super) struct Shared {
 impl Shared {
     /// What a part of the group with this core may touch now.
     pub(super) fn context<'a>(&'a mut self, now: Time, core: &'a mut Core) -> Context<'a> {
-        let Self { now: _, server, settings, random, log, peers, effects, counts } = self;
-        Context { now, server, settings, random, core, log, peers, effects, counts }
+        let Self { now: _, server, settings, random, log, peers, campaigns, effects, counts } = self;
+        Context { now, server, settings, random, core, log, peers, campaigns, effects, counts }
     }
 
     /// Warns the host.
@@ -223,6 +225,7 @@ pub(super) struct Context<'a> {
     pub(super) core: &'a mut Core,
     pub(super) log: &'a mut Log,
     pub(super) peers: &'a mut Peers,
+    pub(super) campaigns: &'a mut Campaigns,
     pub(super) effects: &'a mut Vec<Effect>,
     pub(super) counts: &'a mut Counts,
 }

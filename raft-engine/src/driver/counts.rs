@@ -17,6 +17,10 @@ pub struct RareCounts {
     pub torn_tails: u64,
     /// Groups whose entries were copied to the end of the log, to free its oldest segment.
     pub relocations: u64,
+    /// Leadership transfers that spread the leaders over the servers.
+    pub leaders_balanced: u64,
+    /// Turns after which a leader rested.
+    pub rests: u64,
     /// Snapshots whose transfer continued where an earlier one had ended.
     pub snapshots_resumed: u64,
     /// Those of them whose first part arrived before the server last started.

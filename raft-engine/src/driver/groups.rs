@@ -10,7 +10,8 @@ use std::sync::Arc;
 use super::context::{Context, Core, Shared};
 use super::group::Group;
 use super::group::bootstrap::Bootstrap;
-use crate::types::{Configuration, GroupId, ServerId, Time};
+use crate::transport::Load;
+use crate::types::{Configuration, GroupId, GroupMap, MemberRole, ServerId, Time};
 
 /// A group, and what this module notes of it.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub(super) struct Slot {
     timer: Time,
     /// Counted in [`Groups::wanted`].
     wants: Wants,
+    /// Counted in [`Groups::load`].
+    counted: Load,
 }
 
 /// The connections that a group wants.
@@ -63,9 +66,22 @@ impl Wants {
 }
 
 impl Slot {
+    /// Whether the group rests.
+    pub(super) fn is_resting(&self) -> bool {
+        self.group.rest.until().is_some()
+    }
+
+    /// What the group adds to the load of the server.
+    fn load(&self) -> Load {
+        let Some(raft) = self.core.raft() else { return Load::default() };
+        let own = raft.configuration().member(raft.id());
+        let votes = own.is_some_and(|own| own.role == MemberRole::Voter && own.priority > 0);
+        Load { leads: raft.is_leader().into(), votes: votes.into() }
+    }
+
     /// When the group must be looked at, although nothing happens to it.
     fn deadline(&self) -> Time {
-        let of_raft = self.core.raft().map_or(Time::NEVER, |raft| raft.deadline().min(self.group.deadline()));
+        let of_raft = self.core.raft().map_or(Time::NEVER, |raft| self.group.deadline(raft));
         of_raft.min(self.group.warn_at).min(self.group.ask_at).min(self.core.attempts.deadline())
     }
 }
@@ -73,7 +89,7 @@ impl Slot {
 /// All groups of a server.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    slots: BTreeMap<GroupId, Slot>,
+    slots: GroupMap<Box<Slot>>,
     /// The next end of a turn looks at these.
     touched: Vec<GroupId>,
     /// The status of these may have changed since the host was last shown it.
@@ -85,6 +101,7 @@ pub(super) struct Groups {
     wanted: BTreeMap<ServerId, usize>,
     /// How many groups wait to be joined.
     joining: usize,
+    load: Load,
 }
 
 impl Groups {
@@ -94,11 +111,20 @@ impl Groups {
     }
 
     pub(super) fn get(&self, id: GroupId) -> Option<&Slot> {
-        self.slots.get(&id)
+        self.slots.get(&id).map(Box::as_ref)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// The load of this server at the end of the last turn.
+    pub(super) fn load(&self) -> Load {
+        self.load
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> + '_ {
-        self.slots.values()
+        self.slots.values().map(Box::as_ref)
     }
 
     /// All groups, in order. Only what concerns every group walks them all: a peer that connected, or the end.
@@ -108,7 +134,7 @@ impl Groups {
 
     /// The groups from this id on, in order.
     pub(super) fn ids_from(&self, from: GroupId) -> impl Iterator<Item = GroupId> + '_ {
-        self.slots.range(from..).map(|(&id, _)| id)
+        self.slots.ids().range(from..).copied()
     }
 
     /// The groups for which a condition holds, in order.
@@ -119,22 +145,29 @@ impl Groups {
     /// Adds a group.
     pub(super) fn insert(&mut self, core: Core, group: Group) {
         let id = core.id;
-        let slot =
-            Slot { core, group, is_touched: false, is_changed: false, timer: Time::NEVER, wants: Wants::default() };
-        let before = self.slots.insert(id, slot);
+        let slot = Slot {
+            core,
+            group,
+            is_touched: false,
+            is_changed: false,
+            timer: Time::NEVER,
+            wants: Wants::default(),
+            counted: Load::default(),
+        };
+        let before = self.slots.insert(id, Box::new(slot));
         assert!(before.is_none(), "group {id} exists already");
         self.touch(id);
     }
 
-    /// The group, to be changed. The end of the turn will look at it.
+    /// The group, to be changed. It wakes, and the end of the turn will look at it.
     pub(super) fn enter<'a>(
         &'a mut self,
         shared: &'a mut Shared,
         now: Time,
         id: GroupId,
     ) -> Option<(&'a mut Group, Context<'a>)> {
-        self.touch(id);
-        let slot = self.slots.get_mut(&id)?;
+        let slot = self.touched_slot(id)?;
+        slot.group.rest.wake(now, &mut slot.core);
         Some((&mut slot.group, shared.context(now, &mut slot.core)))
     }
 
@@ -157,11 +190,18 @@ impl Groups {
 
     /// Lets the end of the turn look at a group.
     pub(super) fn touch(&mut self, id: GroupId) {
-        let Some(slot) = self.slots.get_mut(&id) else { return };
+        self.touched_slot(id);
+    }
+
+    fn touched_slot(&mut self, id: GroupId) -> Option<&mut Slot> {
+        let slot = self.slots.get_mut(&id)?;
         if !std::mem::replace(&mut slot.is_touched, true) {
             self.touched.push(id);
         }
-        self.note_change(id);
+        if !std::mem::replace(&mut slot.is_changed, true) {
+            self.changed.push(id);
+        }
+        Some(slot)
     }
 
     /// The status of a group may have changed.
@@ -223,17 +263,21 @@ impl Groups {
         self.joining -= usize::from(before.is_joining);
     }
 
-    /// The turn has looked at these groups.
-    pub(super) fn looked_at(&mut self, mut ids: Vec<GroupId>) {
-        for &id in &ids {
-            self.count_wants(id);
-            if let Some(slot) = self.slots.get_mut(&id) {
-                slot.is_touched = false;
-            }
-            self.keep_time(id);
-        }
+    /// The turn has looked at a group.
+    pub(super) fn looked_at(&mut self, id: GroupId) {
+        self.count_wants(id);
+        let Some(slot) = self.slots.get_mut(&id) else { return };
+        slot.is_touched = false;
+        let load = slot.load();
+        let before = std::mem::replace(&mut slot.counted, load);
+        self.load.leads = self.load.leads + load.leads - before.leads;
+        self.load.votes = self.load.votes + load.votes - before.votes;
+        self.keep_time(id);
+    }
+
+    /// Takes back the memory of [`Groups::take_touched`].
+    pub(super) fn reuse(&mut self, mut ids: Vec<GroupId>) {
         if self.touched.is_empty() {
-            // Use the same memory again.
             ids.clear();
             self.touched = ids;
         }

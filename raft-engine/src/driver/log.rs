@@ -10,7 +10,7 @@ use super::outcome::NotApplied;
 use super::settings::Settings;
 use crate::core::Mark;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
-use crate::types::{Entry, GroupId, Index, Lineage, ServerId, SnapshotMeta, Time};
+use crate::types::{Entry, GroupId, GroupMap, Index, Lineage, ServerId, SnapshotMeta, Time};
 
 /// An idle server records its synced position after this time.
 const WATERMARK_AFTER: Duration = Duration::from_millis(100);
@@ -57,7 +57,7 @@ pub(super) struct Log {
     marks: VecDeque<(RecordNumber, GroupId, Mark)>,
     forming: Vec<(RecordNumber, GroupId)>,
     snapshots: Vec<(RecordNumber, GroupId)>,
-    commits: BTreeMap<GroupId, Commit>,
+    commits: GroupMap<Commit>,
     /// Groups whose commit index is ahead of the log: the next write records it.
     unrecorded: Vec<GroupId>,
     reads: BTreeMap<ReadToken, (GroupId, ReadPurpose)>,
@@ -82,7 +82,7 @@ impl Log {
             marks: VecDeque::new(),
             forming: Vec::new(),
             snapshots: Vec::new(),
-            commits: BTreeMap::new(),
+            commits: GroupMap::default(),
             unrecorded: Vec::new(),
             reads: BTreeMap::new(),
             last_read: 0,
@@ -124,7 +124,7 @@ impl Log {
 
     /// A group committed entries. The next write records that, so that the next start can apply them at once.
     pub(super) fn note_commit(&mut self, group: GroupId, index: Index) {
-        let commit = self.commits.entry(group).or_default();
+        let commit = self.commits.get_or_default(group);
         if index > commit.recorded {
             commit.index = index;
             if !std::mem::replace(&mut commit.is_listed, true) {

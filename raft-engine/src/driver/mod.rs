@@ -18,6 +18,7 @@
 //! | `validation` | what a peer may say to a group |
 //! | `attempts` | which requests are tried again, and until when |
 //! | `budgets/` | memory for recent entries, length of the log |
+//! | `campaigns`, `balance` | how many groups campaign at once, and how many this server leads |
 //! | `start`, `entry_one` | how a group comes to be at this server |
 //! | `disk_events`, `peer_events` | how what storage and peers say finds its group |
 //! | `operators` | what operators may ask of a running server, over the network |
@@ -31,7 +32,9 @@
 //! that the message relies on is durable. The driver never delays such a message, nor sends one early.
 
 mod attempts;
+mod balance;
 mod budgets;
+mod campaigns;
 mod context;
 mod counts;
 mod disk_events;
@@ -74,7 +77,9 @@ pub use crate::storage::SnapshotReader;
 pub use crate::transport::{Frame, MAX_FRAME_BYTES, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest};
 pub use crate::types::{GroupStatus, GroupSummary, Role, ServerStatus};
 
+use self::balance::Balance;
 use self::budgets::{Backlog, LogLength, Memory};
+use self::campaigns::Campaigns;
 use self::context::{Context, ServerState, Shared};
 use self::counts::Counts;
 use self::disk_events::Slowness;
@@ -90,6 +95,10 @@ use crate::types::{GroupId, ReadFiles, Time};
 /// While groups wait for room on a connection, each sends about this many bytes of entries before it is the next one's
 /// turn.
 const SHARE_BYTES: usize = 256 << 10;
+
+/// The end of a turn takes so many groups through all its steps, and then the next ones. They stay in the processor's cache
+/// meanwhile. All of them still share one log write, and one write to each connection.
+const GROUPS_AT_ONCE: usize = 16;
 
 /// Why a data directory was not opened. Nothing in it was changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -113,6 +122,7 @@ pub struct Driver {
     memory: Memory,
     backlog: Backlog,
     log_length: LogLength,
+    balance: Balance,
     slowness: Slowness,
     operators: Operators,
     /// The torn write that recovery truncated. The host gets notices only once it has started a group.
@@ -134,7 +144,7 @@ impl Driver {
             cluster: me.cluster.clone(),
             server: me.id,
             segment_bytes: settings.segment_bytes,
-            batch_bytes: settings.batch_bytes,
+            batch_bytes: settings.write_bytes(),
             ignores_refusal: false,
             tail_bytes: settings.cache_bytes,
         };
@@ -160,6 +170,7 @@ impl Driver {
         let shared = Shared {
             now: Time::default(),
             peers: Peers::new(server.me.id, identities, &settings),
+            campaigns: Campaigns::new(settings.campaigns, settings.election_timeout),
             server,
             random: fastrand::Rng::with_seed(entropy::timeout_seed(seed)),
             log: Log::new(storage),
@@ -175,6 +186,7 @@ impl Driver {
             memory: Memory::default(),
             backlog: Backlog::default(),
             log_length: LogLength::default(),
+            balance: Balance::default(),
             slowness: Slowness::default(),
             operators: Operators::default(),
             truncation,
@@ -259,9 +271,33 @@ impl Driver {
             self.forwarding.iter().for_each(|&id| self.groups.touch(id));
         }
         self.groups.touch_due(now);
+        while let Some(id) = self.shared.campaigns.next(now) {
+            if let Some((group, cx)) = self.enter(now, id) {
+                cx.campaigns.grant(now, id, &mut group.campaign);
+            }
+        }
+        self.balance.advance(now, &mut self.groups, &mut self.shared);
         let touched = self.groups.take_touched();
-        self.for_each(now, &touched, Group::flush);
-        for &id in &touched {
+        let (others, last) = touched.split_at(touched.len().saturating_sub(GROUPS_AT_ONCE));
+        for ids in others.chunks(GROUPS_AT_ONCE) {
+            self.advance_groups(now, ids);
+            self.finish_groups(now, ids);
+        }
+        self.advance_groups(now, last);
+        self.shared.peers.send_frames(now, &mut self.shared.effects);
+        self.shared.log.write(now, &self.shared.settings);
+        self.finish_groups(now, last);
+        self.groups.reuse(touched);
+        if self.shared.peers.has_heartbeats() {
+            self.shared.peers.send_heartbeats(now, &self.shared.settings, self.groups.load());
+            self.shared.peers.send_frames(now, &mut self.shared.effects);
+        }
+    }
+
+    /// Lets groups queue their messages and records.
+    fn advance_groups(&mut self, now: Time, ids: &[GroupId]) {
+        self.for_each(now, ids, Group::flush);
+        for &id in ids {
             let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { continue };
             match group.forwarding.is_idle() && !cx.core.attempts.are_refused() {
                 true => self.forwarding.remove(&id),
@@ -270,15 +306,17 @@ impl Driver {
             group.advance(&mut cx);
         }
         self.share_room(now);
-        self.shared.peers.send_frames(now, &mut self.shared.effects);
-        self.log_length.limit(now, &mut self.groups, &mut self.shared, &touched);
-        self.shared.log.write(now, &self.shared.settings);
-        self.for_each(now, &touched, Group::finish);
-        for &id in &touched {
+        self.log_length.limit(now, &mut self.groups, &mut self.shared, ids);
+    }
+
+    /// Lets groups serve their hosts, and counts what they hold.
+    fn finish_groups(&mut self, now: Time, ids: &[GroupId]) {
+        self.for_each(now, ids, Group::finish);
+        for &id in ids {
             self.memory.count(&self.groups, id);
             self.backlog.count(&mut self.groups, &self.shared, id);
+            self.groups.looked_at(id);
         }
-        self.groups.looked_at(touched);
     }
 
     /// Lets groups that wait for room on a connection take turns, while there is room.
@@ -311,14 +349,19 @@ impl Driver {
 
     /// When [`Driver::flush`] must be called at the latest, even if nothing happens.
     pub fn deadline(&self) -> Time {
-        let Shared { server, log, peers, .. } = &self.shared;
+        let Shared { server, log, peers, campaigns, .. } = &self.shared;
         if !server.is_running() {
             return Time::NEVER;
         }
         if !server.is_ready {
             return log.storage.deadline().min(self.groups.deadline_of_requests());
         }
-        self.groups.deadline().min(peers.deadline()).min(log.deadline()).min(self.operators.deadline())
+        self.groups
+            .deadline()
+            .min(campaigns.deadline())
+            .min(peers.deadline())
+            .min(log.deadline())
+            .min(self.operators.deadline())
     }
 
     // ---- finding groups ----

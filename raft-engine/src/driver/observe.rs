@@ -121,6 +121,11 @@ impl Driver {
         self.formed(id).map_or(&[], |formed| formed.raft.configurations())
     }
 
+    /// Whether a group rests at this server.
+    pub fn observe_rest(&self, id: GroupId) -> bool {
+        self.groups.get(id).is_some_and(|slot| slot.is_resting())
+    }
+
     /// How often a group learned that the process of its leader died.
     pub fn observe_suspicions(&self) -> u64 {
         self.shared.counts.suspicions

@@ -43,7 +43,8 @@ impl Driver {
         self.shared.settings.peer_addresses.get(&own).cloned().or_else(|| self.groups.iter().find_map(named))
     }
 
-    /// Dials the peers whose time has come, and gives up connections that make no progress.
+    /// Dials the peers whose time has come, gives up connections that make no progress, and wakes the groups of peers that
+    /// have come or gone.
     pub(super) fn tick_peers(&mut self, now: Time) {
         if self.shared.peers.take_outdated() {
             let (wanted, is_joining) = self.groups.wanted_peers();
@@ -56,6 +57,13 @@ impl Driver {
                 Some(events) => _ = self.on_connection_events(now, id, events),
                 None => self.on_closed(now, id, false),
             }
+        }
+        if self.groups.len() >= self.shared.settings.many_groups {
+            self.shared.peers.begin_heartbeats();
+        }
+        for peer in self.shared.peers.check_presence(now, &self.shared.settings) {
+            let concerned = self.groups.ids_where(|slot| slot.core.identity_of(peer).is_some());
+            concerned.into_iter().for_each(|id| self.groups.touch(id));
         }
     }
 
@@ -123,10 +131,13 @@ impl Driver {
     /// Returns whether all events were messages after which the end of the turn has nothing to do.
     fn on_connection_events(&mut self, now: Time, id: ConnectionId, events: Vec<ConnectionEvent>) -> bool {
         let mut is_settled = !events.is_empty();
+        let sender = self.shared.peers.peer_at(id).cloned();
         for event in events {
             match event {
                 ConnectionEvent::Message { group, message } => {
-                    is_settled &= self.on_message(now, id, group, message);
+                    // An earlier event may have closed the connection.
+                    let sender = sender.as_ref().filter(|_| self.shared.peers.is_open(id));
+                    is_settled &= sender.is_some_and(|peer| self.on_message(now, id, peer, group, message));
                     continue;
                 }
                 ConnectionEvent::Established(peer) => self.on_established(now, id, &peer),
@@ -200,7 +211,8 @@ impl Driver {
 
     /// A part of a long message has arrived from a peer. What the peer says to other groups waits behind it, too.
     fn hear_part(&mut self, now: Time, peer: &Peer) {
-        for id in self.groups.ids_where(|slot| slot.core.identity_of(peer.id) == Some(peer.identity)) {
+        let waits = |slot: &Slot| !slot.is_resting() && slot.core.identity_of(peer.id) == Some(peer.identity);
+        for id in self.groups.ids_where(waits) {
             if let Some((_, cx)) = self.enter(now, id) {
                 cx.core.run(|raft| raft.hear_part(now, peer.id));
             }
@@ -219,8 +231,9 @@ impl Driver {
 
     /// The process of a peer died: the groups that it led elect another leader.
     fn suspect(&mut self, now: Time, peer: ServerId) {
-        let spread = self.shared.peers.campaign_spread(self.shared.log.sync_time());
-        for id in self.groups.ids_where(|slot| slot.core.leader() == Some(peer)) {
+        let led = self.groups.ids_where(|slot| slot.core.leader() == Some(peer));
+        let spread = self.shared.peers.campaign_spread(self.shared.log.sync_time(), led.len());
+        for id in led {
             if let Some((_, cx)) = self.enter(now, id) {
                 let is_suspected = cx.core.run(|raft| raft.leader_died(now, peer, spread));
                 cx.counts.suspicions += u64::from(is_suspected == Some(true));
@@ -231,8 +244,14 @@ impl Driver {
     // ---- messages ----
 
     /// Takes a message of a peer. Returns whether the end of the turn has nothing to do because of it.
-    fn on_message(&mut self, now: Time, connection: ConnectionId, id: GroupId, message: PeerMessage) -> bool {
-        let Some(peer) = self.shared.peers.peer_at(connection).cloned() else { return false };
+    fn on_message(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        peer: &Peer,
+        id: GroupId,
+        message: PeerMessage,
+    ) -> bool {
         let own = self.groups.get(id).and_then(|slot| slot.core.active()).map(|formed| formed.lineage);
         let named = match message {
             PeerMessage::Lineage(lineage) => Some(lineage),
@@ -245,22 +264,26 @@ impl Driver {
         }
         match message {
             PeerMessage::Heartbeats(rows) => {
-                return self.on_frequent(now, connection, &peer, rows.into_iter().map(|row| row.message()));
+                return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
             }
             PeerMessage::HeartbeatReplies(rows) => {
-                return self.on_frequent(now, connection, &peer, rows.into_iter().map(|row| row.message()));
+                return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
             }
             PeerMessage::Raft(message @ Message::AppendReply { .. }) => {
-                return self.on_frequent(now, connection, &peer, [(id, message)]);
+                return self.on_frequent(now, connection, peer, [(id, message)]);
             }
-            PeerMessage::Introduce { .. } if named.is_some() => self.check_lineage(now, connection, id, &peer, is_news),
+            PeerMessage::ServerHeartbeat(heartbeat) => {
+                self.shared.peers.on_heartbeat(connection, &heartbeat);
+                heartbeat.idle.iter().for_each(|&(id, _)| self.groups.touch(id));
+            }
+            PeerMessage::Introduce { .. } if named.is_some() => self.check_lineage(now, connection, id, peer, is_news),
             PeerMessage::Lineage(_) => {
                 self.on_bootstrap_message(now, connection, id, peer.id, message);
-                self.check_lineage(now, connection, id, &peer, is_news);
+                self.check_lineage(now, connection, id, peer, is_news);
             }
             PeerMessage::LineageRefused(lineage) => {
                 if let Some(own) = own.filter(|own| *own != lineage) {
-                    self.notice_other_lineage(now, id, &peer, lineage, own);
+                    self.notice_other_lineage(now, id, peer, lineage, own);
                 }
             }
             PeerMessage::Introduce { .. }
@@ -270,7 +293,7 @@ impl Driver {
                 self.on_bootstrap_message(now, connection, id, peer.id, message);
             }
             message => {
-                if self.admits(now, connection, id, &peer, &message)
+                if self.admits(now, connection, id, peer, &message)
                     && let Some((group, mut cx)) = self.enter(now, id)
                 {
                     group.member_message(&mut cx, connection, peer.id, message);

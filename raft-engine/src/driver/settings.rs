@@ -39,7 +39,7 @@ pub struct Settings {
     /// When the log is longer than this, in bytes, the server shortens it, by snapshots and by copying. Up to half of
     /// this may be kept for servers that catch up.
     pub log_bytes: u64,
-    /// The most records in one log write, in bytes.
+    /// The most records in one log write, in bytes. With short segments it is less.
     pub batch_bytes: usize,
     /// How many log writes may be in progress at once: one in a server, one to four in the simulator.
     pub writes_in_flight: usize,
@@ -49,6 +49,12 @@ pub struct Settings {
     /// The most proposals that are forwarded to the leader and not yet answered, in bytes. Further ones are refused as
     /// overloaded.
     pub forward_bytes: usize,
+    /// From so many groups on, idle groups rest and leaders are balanced. Only tests change it.
+    pub many_groups: usize,
+    /// How many groups may campaign at once. Only tests change it.
+    pub campaigns: usize,
+    /// Whether a server with many groups transfers leadership of some, if it leads more than its share.
+    pub balance_leaders: bool,
     /// Addresses at which to dial members, in place of those in the log.
     pub peer_addresses: BTreeMap<ServerId, String>,
 }
@@ -69,16 +75,25 @@ impl Default for Settings {
             snapshot_log_bytes: 256 << 20,
             snapshot_bytes_per_second: 0,
             log_bytes: 1 << 30,
-            batch_bytes: 512 << 10,
+            batch_bytes: 1536 << 10,
             writes_in_flight: 1,
             forwarding: true,
             forward_bytes: 8 << 20,
+            many_groups: 16,
+            campaigns: 256,
+            balance_leaders: true,
             peer_addresses: BTreeMap::new(),
         }
     }
 }
 
 impl Settings {
+    /// The most records in one log write, in bytes. A write that does not fit leaves the rest of its segment unused, so only long
+    /// segments get writes above 512 KiB.
+    pub(super) fn write_bytes(&self) -> usize {
+        self.batch_bytes.min((self.segment_bytes as usize / 16).max(512 << 10))
+    }
+
     /// The settings of a group's core.
     pub(super) fn core_options(&self) -> Options {
         Options {
@@ -102,8 +117,8 @@ impl Settings {
         if self.max_entry_bytes == 0 || self.max_entry_bytes > Entry::LONGEST_COMMAND_BYTES {
             return Err(format!("max_entry_bytes ({}) must be between 1 and 64 MiB", self.max_entry_bytes));
         }
-        if self.writes_in_flight == 0 {
-            return Err("writes_in_flight must be at least 1".into());
+        if self.writes_in_flight == 0 || self.campaigns == 0 {
+            return Err("writes_in_flight and campaigns must be at least 1".into());
         }
         for (name, value) in [
             ("in_flight_bytes", self.in_flight_bytes),

@@ -17,7 +17,8 @@ impl Driver {
         let (core, group) = (&slot.core, &slot.group);
         let waits = core.stopped.is_none() && core.role() == Role::Forming;
         let not_formed = waits.then(|| group.bootstrap.obstacle(self.shared.server.me.id, &self.shared.peers));
-        let leader_silence_ms = core.contact.silence_ms(self.shared.now);
+        let contact = core.leader().and_then(|leader| group.rest.contact(leader)).unwrap_or(&core.contact);
+        let leader_silence_ms = contact.silence_ms(self.shared.now);
         let Some(formed) = &core.formed else {
             *status = GroupStatus {
                 applied_revision: core.machine.applied.revision,
@@ -53,7 +54,7 @@ impl Driver {
             digest_check: group.digests.latest.clone(),
             divergence: group.digests.divergence.clone(),
             leader_silence_ms,
-            contact: core.contact.clone(),
+            contact: contact.clone(),
         };
         true
     }

@@ -97,7 +97,7 @@ pub struct Config {
 }
 
 /// The settings that [`Config::set`] knows, except `peer.ID`.
-pub(super) const NAMES: [&str; 22] = [
+pub(super) const NAMES: [&str; 23] = [
     "election_timeout_ms",
     "heartbeat_ms",
     "disk_stall_timeout_ms",
@@ -113,6 +113,7 @@ pub(super) const NAMES: [&str; 22] = [
     "log_bytes",
     "forwarding",
     "forward_bytes",
+    "balance_leaders",
     "plaintext",
     "secret",
     "secret_file",
@@ -155,7 +156,7 @@ impl Config {
     /// | `max_entry_bytes`, `queue_bytes`, `uncommitted_bytes`, `in_flight_bytes`, `forward_bytes` | sizes |
     /// | `connection_bytes`, `cache_bytes`, `segment_bytes`, `log_bytes`, `snapshot_log_bytes` | sizes |
     /// | `snapshot_bytes_per_second` | a size; 0 is no limit |
-    /// | `forwarding` | `on`, `off` |
+    /// | `forwarding`, `balance_leaders` | `on`, `off` |
     /// | `secret` | what [`generate_secret`](super::generate_secret) returns; several are separated by commas |
     /// | `secret_file` | a file with secrets, one in a line; a `#` begins a comment |
     /// | `tls_ca`, `tls_certificate`, `tls_key` | PEM files: trusted authorities, and what this server shows |
@@ -190,13 +191,8 @@ impl Config {
                 settings.snapshot_bytes_per_second = value.parse().map_err(|_| bad(key, "a number of bytes, or 0"))?;
             }
             "log_bytes" => settings.log_bytes = positive(key, value)?,
-            "forwarding" => {
-                settings.forwarding = match value {
-                    "on" => true,
-                    "off" => false,
-                    _ => return Err(bad(key, "on or off")),
-                }
-            }
+            "forwarding" => settings.forwarding = on_or_off(key, value)?,
+            "balance_leaders" => settings.balance_leaders = on_or_off(key, value)?,
             "forward_bytes" => settings.forward_bytes = size(key, value)?,
             _ if ENCRYPTION.contains(&key) => set_encryption(&mut self.sources, &mut self.plaintext, key, value)?,
             _ => {
@@ -362,6 +358,14 @@ fn positive(key: &str, value: &str) -> Result<u64, ConfigError> {
     number.ok_or_else(|| bad(key, "a whole number above 0"))
 }
 
+fn on_or_off(key: &str, value: &str) -> Result<bool, ConfigError> {
+    match value {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        _ => Err(bad(key, "on or off")),
+    }
+}
+
 fn size(key: &str, value: &str) -> Result<usize, ConfigError> {
     usize::try_from(positive(key, value)?).map_err(|_| bad(key, "a size that fits into memory"))
 }
@@ -403,7 +407,7 @@ mod tests {
         for name in NAMES {
             let value = match name {
                 "plaintext" => "anywhere",
-                "forwarding" => "off",
+                "forwarding" | "balance_leaders" => "off",
                 "secret" => &super::super::generate_secret().unwrap(),
                 "tls_identity" => "spiffe://example.org/{id}",
                 _ => "4096",

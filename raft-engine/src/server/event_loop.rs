@@ -31,7 +31,7 @@ use super::work::{Restore, Share, Work};
 use super::work_queue::Taken;
 use super::{Completion, Dispatch, NotApplied, Notice, Refused, ServerStatus, StartError, Unknown};
 use crate::driver::{self, Driver, Effect, Event, Request, Ticket};
-use crate::types::{GroupId, NewEntry, Time};
+use crate::types::{GroupId, GroupMap, NewEntry, Time};
 
 /// Wakes the poll.
 pub(super) const WAKER: Token = Token(0);
@@ -48,6 +48,9 @@ const ROUNDS: usize = 8;
 const REQUEST_BYTES: usize = 2 << 20;
 /// If the dispatch could not do work for lack of a descriptor, it gets the work again after this time.
 const POSTPONED_FOR: Duration = Duration::from_millis(100);
+/// A loop that has not looked at its sockets for this time was held up. It looks again before the driver acts on timeouts:
+/// heartbeats may have come meanwhile.
+const HELD_UP_AFTER: Duration = Duration::from_millis(20);
 /// The longest sleep: the system counts milliseconds in 32 bits.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
@@ -81,7 +84,7 @@ pub(super) struct EventLoop {
     /// Threads whose deadline is over. The driver ends what it has at the end of the turn.
     timed_out: Vec<Arc<Waiter>>,
     stream: Stream,
-    cells: BTreeMap<GroupId, Arc<GroupCell>>,
+    cells: GroupMap<Arc<GroupCell>>,
     /// Groups that the driver is starting, and the threads that wait for that.
     starting: Vec<(GroupId, StartAnswer)>,
     /// Groups whose status is to be published.
@@ -92,6 +95,8 @@ pub(super) struct EventLoop {
     is_full: bool,
     /// The last turn looked at the sockets.
     has_looked: bool,
+    /// When the loop last looked at them.
+    looked_at: Time,
     has_begun: bool,
     is_closing: bool,
 }
@@ -243,12 +248,13 @@ impl EventLoop {
             late_reads: BTreeMap::new(),
             timed_out: Vec::new(),
             stream: Stream::default(),
-            cells: BTreeMap::new(),
+            cells: GroupMap::default(),
             starting: Vec::new(),
             changed: Vec::new(),
             crowded: BTreeSet::new(),
             is_full: false,
             has_looked: false,
+            looked_at: Time::NEVER,
             has_begun: false,
             is_closing: false,
         }
@@ -319,12 +325,21 @@ impl EventLoop {
             return Ok(());
         }
         self.has_looked = true;
-        let result = self.poll.poll(&mut self.polled, Some(timeout));
+        let result = self.look(timeout);
         self.shared.inbox.awake();
-        match result {
-            Err(error) if error.kind() != io::ErrorKind::Interrupted => Err(error),
-            _ => Ok(()),
+        result
+    }
+
+    /// Finds the sockets that are ready. Waits for one at most for `timeout`.
+    fn look(&mut self, timeout: Duration) -> io::Result<()> {
+        let latest = self.clock.now() + timeout;
+        match self.poll.poll(&mut self.polled, Some(timeout)) {
+            Ok(()) => self.looked_at = self.clock.now().min(latest),
+            // This also happens when a stopped process continues.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
+            Err(error) => return Err(error),
         }
+        Ok(())
     }
 
     fn take_polled(&mut self) {
@@ -431,7 +446,7 @@ impl EventLoop {
 
     fn start(&mut self, start: Start) {
         let Start { group, machine, applied, takes_work, how, answer } = start;
-        if self.cells.contains_key(&group) {
+        if self.cells.get(&group).is_some() {
             let _ = super::callback::call(|| drop(machine));
             return answer.complete(Err(StartError::AlreadyStarted(group)));
         }
@@ -446,7 +461,12 @@ impl EventLoop {
     /// Gives the driver all events, and carries out its effects.
     fn drive(&mut self) {
         for round in 0..ROUNDS {
-            let now = self.clock.now();
+            let mut now = self.clock.now();
+            // If polling fails, the next turn finds that, too.
+            if now.since(self.looked_at) > HELD_UP_AFTER && !self.is_closing && self.look(Duration::ZERO).is_ok() {
+                self.take_polled();
+                now = self.clock.now();
+            }
             for event in self.events.drain(..) {
                 self.driver.handle(now, event);
             }

@@ -93,6 +93,23 @@ pub(super) fn receive(stream: BorrowedFd<'_>, buffer: &mut BytesMut) -> io::Resu
     Ok(count)
 }
 
+/// Waits for the bytes in this range of a file that are on their way to the disk, and sends off the others. Makes nothing durable.
+/// Does nothing where the system or a sandbox lacks the call.
+pub(super) fn write_back(file: &std::fs::File, range: std::ops::Range<u64>) -> io::Result<()> {
+    let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE;
+    let (offset, length) = (range.start.cast_signed(), (range.end - range.start).cast_signed());
+    // SAFETY: the descriptor is open, and the call touches no memory of this process.
+    if unsafe { libc::sync_file_range(file.as_raw_fd(), offset, length, flags) } == 0 {
+        return Ok(());
+    }
+    let error = io::Error::last_os_error();
+    if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM | libc::EOPNOTSUPP)) {
+        Ok(())
+    } else {
+        Err(error)
+    }
+}
+
 /// Makes the system keep new connections to itself until their first bytes arrive, or for about a second. A flood of silent
 /// connections then costs this process little. Without this, a listener works all the same.
 pub(super) fn wait_for_first_bytes(listener: BorrowedFd<'_>) {

@@ -47,6 +47,7 @@ pub use linearizability::{Action, NEVER, Operation, Tick, Verdict, check};
 pub use operations::{Cell, Change};
 pub use options::Options;
 pub use panics::catching;
+pub use profile::Scale;
 pub use report::{Failure, Report, record, run, shrink};
 pub use shrink::{ATTACKS, FAULTS, Reduction};
 pub use violation::Violation;

@@ -1,5 +1,6 @@
 //! What to run.
 
+use super::profile::Scale;
 use super::shrink::Reduction;
 
 /// What to run, and how much to print.
@@ -7,6 +8,8 @@ use super::shrink::Reduction;
 pub struct Options {
     /// Decides everything in the run.
     pub seed: u64,
+    /// What kind of cluster it has.
+    pub scale: Scale,
     /// What the run leaves out.
     pub reductions: Vec<Reduction>,
     /// Print every step as it happens.

@@ -31,9 +31,35 @@ pub(super) struct Weights {
     pub(super) no_descriptors: u32,
 }
 
+/// What kind of cluster a run has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Scale {
+    /// Up to five groups, in one data centre.
+    #[default]
+    Usual,
+    /// 100 to 300 groups, most of them idle.
+    ManyGroups,
+    /// Round trips of tens of milliseconds.
+    LongLinks,
+}
+
+impl Scale {
+    /// The argument of `raft-sim` that chooses it, with a space before it.
+    pub fn argument(self) -> &'static str {
+        match self {
+            Self::Usual => "",
+            Self::ManyGroups => " --many-groups",
+            Self::LongLinks => " --long-links",
+        }
+    }
+}
+
 /// Everything that a seed decides before its run begins.
 #[derive(Clone, Debug)]
 pub(super) struct Profile {
+    pub(super) scale: Scale,
+    /// Clients send requests for this time, and then none for as long, so that groups rest.
+    pub(super) client_pause: Option<Duration>,
     /// How many servers there are: the initial members and those that may be added.
     pub(super) servers: usize,
     /// How many of them form each group: the first ones.
@@ -136,6 +162,8 @@ impl Profile {
         };
         let servers = [3, 3, 3, 3, 3, 3, 5, 5, 4, 2, 1][rng.usize(..11)];
         Self {
+            scale: Scale::Usual,
+            client_pause: None,
             servers,
             initial: servers,
             operator_interval: None,
@@ -291,10 +319,51 @@ impl Profile {
         self
     }
 
+    /// In a third of the runs, the servers behave as with many groups: groups rest, wait for permits to campaign, and are
+    /// balanced. Drawn from a random stream of its own.
+    pub(super) fn with_rests(mut self, rng: &mut Rng) -> Self {
+        if rng.u8(..3) == 0 {
+            self.settings.many_groups = 1;
+            self.settings.campaigns = rng.usize(1..=3);
+            self.client_pause = Some(Duration::from_millis(rng.u64(150..1_500)));
+        }
+        self
+    }
+
+    /// Makes the cluster larger. Attacks that need a single group, small disks or short links are left out.
+    pub(super) fn at_scale(mut self, scale: Scale, rng: &mut Rng) -> Self {
+        self.scale = scale;
+        if scale != Scale::Usual {
+            // A frame that takes a hundred times as long holds up its stream. Here, that would leave no time for an election.
+            self.network.slow_permille = 0;
+        }
+        match scale {
+            Scale::Usual => {}
+            Scale::ManyGroups => {
+                self.groups = rng.usize(100..=300);
+                self.settings.campaigns = rng.usize(16..=256);
+                self.settings.segment_bytes = 1 << 20;
+                self.settings.log_bytes = rng.u64(3..8) << 20;
+                self.group_settings.lease = Duration::ZERO;
+                self.faults_end /= 2;
+                (self.digest_interval, self.corrupt_at) = (None, None);
+                self.attacks = Attacks { deadline: self.attacks.deadline, ..Attacks::default() };
+            }
+            Scale::LongLinks => {
+                self.network.latency = Duration::from_millis(rng.u64(10..40));
+                self.attacks.deadline = self.attacks.deadline.map(|deadline| deadline + 10 * self.network.latency);
+                self.settings.election_timeout *= 2;
+                self.settings.heartbeat_interval *= 2;
+                (self.attacks.link_rate, self.attacks.snapshot_rate, self.attacks.small_disks) = (None, None, None);
+            }
+        }
+        self
+    }
+
     /// A cluster for a program's own state machine: one group with many crashes, partitions and snapshots, and with
     /// some hundred commands. It leaves out what no state machine notices, and what makes one stop.
     pub(super) fn for_a_state_machine(mut self) -> Self {
-        self.groups = 1;
+        (self.groups, self.client_pause) = (1, None);
         (self.durable_host, self.other_members, self.flipped_bits) = (false, false, 0);
         (self.digest_interval, self.corrupt_at) = (None, None);
         self.attacks = Attacks::default();
@@ -334,6 +403,7 @@ impl Profile {
     pub(super) fn with_clocks_beyond_the_bound(mut self) -> Self {
         self.group_settings.lease = self.settings.election_timeout;
         self.weights = Weights::default();
+        self.client_pause = None;
         self.request_interval = Duration::from_millis(5);
         self.operator_interval = None;
         self.attacks = Attacks {

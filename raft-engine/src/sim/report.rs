@@ -7,6 +7,7 @@ use super::calls::Calls;
 use super::coverage::Coverage;
 use super::options::Options;
 use super::panics::catching;
+use super::profile::Scale;
 use super::shrink::{self, Reduction};
 use super::violation::Violation;
 use super::world::World;
@@ -36,6 +37,8 @@ pub struct Report {
 pub struct Failure {
     /// The seed.
     pub seed: u64,
+    /// What kind of cluster the run had.
+    pub scale: Scale,
     /// What the run left out.
     pub reductions: Vec<Reduction>,
     /// The profile of the run.
@@ -51,7 +54,7 @@ impl fmt::Display for Failure {
         writeln!(f, "{}", self.tail)?;
         writeln!(f, "options: {}", self.options)?;
         writeln!(f, "seed {} failed: {}", self.seed, self.what)?;
-        write!(f, "run it again with the whole trace: raft-sim --seed {} --trace", self.seed)?;
+        write!(f, "run it again with the whole trace: raft-sim --seed {}{} --trace", self.seed, self.scale.argument())?;
         let names: Vec<_> = self.reductions.iter().map(Reduction::to_string).collect();
         if names.is_empty() { Ok(()) } else { write!(f, " --without {}", names.join(",")) }
     }
@@ -67,11 +70,12 @@ pub fn run(options: Options) -> Report {
 /// run that breaks the same rule.
 pub fn shrink(report: &Report) -> Option<Failure> {
     let (seed, failure) = (report.seed, report.failure.as_ref()?);
+    let scale = failure.scale;
     let kept = shrink::shrink(&failure.what, report.steps, |reductions| {
-        let report = run_once(&Options { seed, reductions: reductions.to_vec(), ..Options::default() }, 0);
+        let report = run_once(&Options { seed, scale, reductions: reductions.to_vec(), ..Options::default() }, 0);
         report.failure.map(|failure| (failure.what, report.steps))
     });
-    run(Options { seed, reductions: kept, ..Options::default() }).failure
+    run(Options { seed, scale, reductions: kept, ..Options::default() }).failure
 }
 
 /// Runs a cluster of one group for a program's own state machine, and returns what the state machines are called with.
@@ -102,6 +106,7 @@ fn run_world(options: &Options, world: &mut World) -> Report {
     };
     let failure = what.map(|what| Failure {
         seed,
+        scale: options.scale,
         reductions: reductions.to_vec(),
         options: format!("{:?}", world.profile),
         what,

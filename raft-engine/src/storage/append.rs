@@ -71,10 +71,10 @@ impl Storage {
         let fits = match &control {
             Control::Truncate { group, from } => {
                 self.forget_reads(*group, *from);
-                self.groups.entry(*group).or_default().truncate(*from)
+                self.groups.get_or_default(*group).truncate(*from)
             }
             Control::Snapshot { group, meta, .. } => {
-                let kept = self.groups.entry(*group).or_default().mark(meta.position, number);
+                let kept = self.groups.get_or_default(*group).mark(meta.position, number);
                 if kept == Ok(false) {
                     self.forget_reads(*group, 0);
                 }
@@ -92,7 +92,7 @@ impl Storage {
     fn append_entries(&mut self, group: GroupId, entries: Vec<Entry>) -> RecordNumber {
         assert!(!entries.is_empty(), "group {group} appends no entry");
         self.last_record.0 += entries.len() as u64;
-        let log = self.groups.entry(group).or_default();
+        let log = self.groups.get_or_default(group);
         if let Err(what) = log.append(&entries, self.last_record) {
             panic!("these entries do not fit the log of group {group}: {what}");
         }

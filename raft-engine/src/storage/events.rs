@@ -178,7 +178,7 @@ pub enum StorageEvent {
         group: GroupId,
         /// Where its bytes come from.
         origin: SnapshotOrigin,
-        /// The length of the file so far.
+        /// How much of the file is written.
         file_bytes: u64,
     },
     /// The snapshot is complete, verified and durable under its name. It is in use once a [`super::Record::Snapshot`]

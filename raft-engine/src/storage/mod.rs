@@ -59,7 +59,7 @@ mod write;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -84,7 +84,7 @@ use self::state::State;
 use self::switch::{ActiveSegment, Switching};
 use self::work::{Purpose, WorkQueue};
 use self::write::WriteInFlight;
-use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, Index};
+use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, GroupMap, Index};
 
 /// The log and the snapshots of one server.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ pub struct Storage {
     manifest: Manifest,
     /// The result of all records that were put into writes.
     state: State,
-    groups: BTreeMap<GroupId, GroupLog>,
+    groups: GroupMap<GroupLog>,
     live: LiveEntries,
     /// Records that were appended and are in no write yet.
     pending: VecDeque<Pending>,
@@ -135,7 +135,7 @@ impl Storage {
             events: Vec::new(),
             manifest,
             state: State::default(),
-            groups: BTreeMap::new(),
+            groups: GroupMap::default(),
             live: LiveEntries::default(),
             pending: VecDeque::new(),
             pending_bytes: 0,

@@ -1,6 +1,7 @@
 //! Stores snapshots that the host writes or a leader sends.
 //!
-//! A snapshot is written to a temporary file and synced, then read back and verified, then renamed. After that the
+//! A snapshot is written to a temporary file. What is written is read back and verified, while the next bytes are written. When
+//! all of it is synced and verified, the file is renamed. After that the
 //! driver appends its mark ([`super::Record::Snapshot`]) to the log, and when the mark is durable, it compacts the log.
 //! A snapshot that fails never fails the log.
 
@@ -14,8 +15,8 @@ use super::work::{Purpose, StoringStep};
 use super::{ReadError, ReadToken, SnapshotError, SnapshotHead, SnapshotOrigin, SnapshotReader, Storage, StorageEvent};
 use crate::types::{DiskError, DiskStep, DiskWork, FileName, GroupId, Index, Position, SnapshotMeta, SnapshotSection};
 
-/// How much is read back at once, in bytes.
-const VERIFY_BYTES: u64 = 1 << 20;
+/// How much is read back at once, in bytes, and no more than a log write has. Commands wait while it is verified.
+const VERIFY_BYTES: u64 = 256 << 10;
 
 /// A snapshot is synced whenever so many more bytes were written. One sync of a long file would hold up the next segment of
 /// the log for seconds.
@@ -41,7 +42,9 @@ struct Storing {
     announced: Option<SnapshotMeta>,
     /// The length of the file so far, in bytes.
     file_bytes: u64,
-    /// The CRC of the file so far.
+    /// How many of these bytes are written. The others wait in memory.
+    written_bytes: u64,
+    /// The CRC of the file so far, if the host writes it.
     crc: u32,
     /// How many of the bytes are the host's.
     data_bytes: u64,
@@ -49,6 +52,8 @@ struct Storing {
     /// failed. The system then still has them in its cache, but takes them for written and never writes them.
     found_bytes: u64,
     is_finished: bool,
+    /// The whole file is written and synced.
+    is_synced: bool,
     verified: Verification,
 }
 
@@ -58,6 +63,8 @@ struct Verification {
     reader: SnapshotReader,
     offset: u64,
     crc: u32,
+    /// A piece is being read, or written again.
+    is_busy: bool,
 }
 
 impl Snapshots {
@@ -129,7 +136,7 @@ impl Storage {
         let temporary = incoming_name(group, &meta);
         self.insert_storing(group, SnapshotOrigin::Peer, temporary, Some(meta), (bytes, 0));
         if let Some(storing) = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Peer)) {
-            storing.found_bytes = bytes;
+            (storing.found_bytes, storing.written_bytes) = (bytes, bytes);
             storing.is_finished = is_finished;
         }
         if is_finished {
@@ -262,7 +269,7 @@ impl Storage {
         let begun = (header.len() as u64, crc32c::crc32c(&header));
         let attempt = self.insert_storing(group, origin, temporary.clone(), announced, begun);
         let create = DiskStep::Create { file: temporary, data: header };
-        let purpose = Purpose::Storing { group, origin, attempt, step: StoringStep::Write };
+        let purpose = Purpose::Storing { group, origin, attempt, step: StoringStep::Write { end: begun.0 } };
         self.work.submit(DiskWork::Job(vec![create]), purpose);
     }
 
@@ -281,7 +288,7 @@ impl Storage {
         }
         self.snapshots.last_attempt += 1;
         let attempt = self.snapshots.last_attempt;
-        let verified = Verification { reader: SnapshotReader::new(group), offset: 0, crc: 0 };
+        let verified = Verification { reader: SnapshotReader::new(group), offset: 0, crc: 0, is_busy: false };
         let storing = Storing {
             attempt,
             temporary,
@@ -290,7 +297,9 @@ impl Storage {
             crc,
             data_bytes: 0,
             found_bytes: 0,
+            written_bytes: 0,
             is_finished: false,
+            is_synced: false,
             verified,
         };
         self.snapshots.storing.insert((group, origin), storing);
@@ -302,10 +311,12 @@ impl Storage {
         let Some(storing) = self.snapshots.storing.get_mut(&(group, origin)) else { return };
         let (file, offset) = (storing.temporary.clone(), storing.file_bytes);
         storing.file_bytes += data.len() as u64;
-        storing.crc = crc32c::crc32c_append(storing.crc, &data);
+        if origin == SnapshotOrigin::Host {
+            storing.crc = crc32c::crc32c_append(storing.crc, &data);
+        }
         let attempt = storing.attempt;
         let is_sync_due = offset / SYNC_BYTES != storing.file_bytes / SYNC_BYTES;
-        let step = if storing.is_finished { StoringStep::Sync } else { StoringStep::Write };
+        let step = if storing.is_finished { StoringStep::Sync } else { StoringStep::Write { end: storing.file_bytes } };
         let mut steps = Vec::new();
         if !data.is_empty() {
             steps.push(DiskStep::Write { file: file.clone(), offset, data });
@@ -328,46 +339,40 @@ impl Storage {
         let Some(storing) = self.snapshots.storing.get_mut(&key).filter(|storing| storing.attempt == attempt) else {
             return;
         };
-        let next = match (step, result) {
+        let checked = match (step, result) {
             (_, Err(error)) => Err(error.into()),
-            (StoringStep::Write, Ok(_)) => {
-                let file_bytes = storing.file_bytes;
-                self.events.push(StorageEvent::SnapshotProgress { group, origin, file_bytes });
-                return;
+            (StoringStep::Write { end }, Ok(_)) => {
+                storing.written_bytes = end;
+                self.events.push(StorageEvent::SnapshotProgress { group, origin, file_bytes: end });
+                Ok(())
             }
-            (StoringStep::Sync, Ok(_)) => Ok(false),
+            (StoringStep::Sync, Ok(_)) => {
+                (storing.written_bytes, storing.is_synced) = (storing.file_bytes, true);
+                Ok(())
+            }
             (StoringStep::Verify, Ok(bytes)) => {
                 let (file, offset) = (storing.temporary.clone(), storing.verified.offset);
-                if offset < storing.found_bytes {
+                storing.verified.is_busy = offset < storing.found_bytes;
+                if storing.verified.is_busy {
                     let write = DiskStep::Write { file, offset, data: bytes.clone() };
                     let purpose = Purpose::Storing { group, origin, attempt, step: StoringStep::Rewrite };
                     self.work.submit(DiskWork::Job(vec![write]), purpose);
                 }
                 storing.verify(group, bytes)
             }
-            (StoringStep::Rewrite, Ok(_)) => return,
+            (StoringStep::Rewrite, Ok(_)) => {
+                storing.verified.is_busy = false;
+                Ok(())
+            }
             (StoringStep::Rename, Ok(_)) => return self.stored(group, origin),
         };
-        match next {
+        let piece_bytes = VERIFY_BYTES.min(self.options.batch_bytes as u64);
+        match checked.and_then(|()| storing.next_work(group, piece_bytes)) {
+            Ok(None) => {}
+            Ok(Some((work, step))) => self.work.submit(work, Purpose::Storing { group, origin, attempt, step }),
             Err(error) => {
                 self.abort_snapshot(group, origin);
                 self.events.push(StorageEvent::SnapshotFailed { group, origin, error });
-            }
-            Ok(false) => {
-                let (file, offset) = (storing.temporary.clone(), storing.verified.offset);
-                let length = VERIFY_BYTES.min(storing.file_bytes - offset) as usize;
-                let purpose = Purpose::Storing { group, origin, attempt, step: StoringStep::Verify };
-                self.work.submit(DiskWork::Read { file, offset, length }, purpose);
-            }
-            Ok(true) => {
-                let Some(head) = storing.verified.reader.head() else { return };
-                let key = SnapshotKey::from(&head.meta(storing.file_bytes, storing.expected_crc()));
-                let file = storing.temporary.clone();
-                let sync = (storing.found_bytes > 0).then(|| DiskStep::Sync { file: file.clone() });
-                let rename = DiskStep::Rename { from: file, to: snapshot_name(group, key) };
-                let purpose = Purpose::Storing { group, origin, attempt, step: StoringStep::Rename };
-                let steps = sync.into_iter().chain([rename, DiskStep::SyncDirectory]).collect();
-                self.work.submit(DiskWork::Job(steps), purpose);
             }
         }
     }
@@ -407,26 +412,48 @@ impl Storing {
         self.announced.as_ref().map_or(self.crc, |meta| meta.file_crc)
     }
 
-    /// Verifies the next piece that was read back. Returns whether it was the last one.
-    fn verify(&mut self, group: GroupId, bytes: Bytes) -> Result<bool, SnapshotError> {
-        let damaged = |what: &str| Err(SnapshotError::Damaged { group, what: what.into() });
+    /// What can be done now: to read the next piece back, or to give the complete file its name.
+    fn next_work(
+        &mut self,
+        group: GroupId,
+        piece_bytes: u64,
+    ) -> Result<Option<(DiskWork, StoringStep)>, SnapshotError> {
+        let offset = self.verified.offset;
+        let length = piece_bytes.min(self.written_bytes - offset);
+        if self.verified.is_busy || (length < piece_bytes && !self.is_synced) {
+            return Ok(None);
+        }
+        self.verified.is_busy = true;
+        let file = self.temporary.clone();
+        if length > 0 {
+            return Ok(Some((DiskWork::Read { file, offset, length: length as usize }, StoringStep::Verify)));
+        }
+        let key = SnapshotKey::from(&self.verify_whole(group)?);
+        let sync = (self.found_bytes > 0).then(|| DiskStep::Sync { file: file.clone() });
+        let rename = DiskStep::Rename { from: file, to: snapshot_name(group, key) };
+        let steps = sync.into_iter().chain([rename, DiskStep::SyncDirectory]).collect();
+        Ok(Some((DiskWork::Job(steps), StoringStep::Rename)))
+    }
+
+    /// Verifies the next piece that was read back.
+    fn verify(&mut self, group: GroupId, bytes: Bytes) -> Result<(), SnapshotError> {
         if bytes.is_empty() {
-            return damaged("the file is shorter than what was written");
+            return Err(SnapshotError::Damaged { group, what: "the file is shorter than what was written".into() });
         }
         self.verified.offset += bytes.len() as u64;
         self.verified.crc = crc32c::crc32c_append(self.verified.crc, &bytes);
-        self.verified.reader.push(bytes)?;
-        if self.verified.offset < self.file_bytes {
-            return Ok(false);
-        }
+        self.verified.reader.push(bytes).map(drop)
+    }
+
+    /// Verifies the file after its last piece, and describes it.
+    fn verify_whole(&self, group: GroupId) -> Result<SnapshotMeta, SnapshotError> {
+        let damaged = |what: &str| SnapshotError::Damaged { group, what: what.into() };
         self.verified.reader.finish()?;
         if self.verified.crc != self.expected_crc() {
-            return damaged("the bytes read back are not those that were written");
+            return Err(damaged("the bytes read back are not those that were written"));
         }
         let found = self.verified.reader.head().map(|head| head.meta(self.file_bytes, self.expected_crc()));
-        if self.announced.is_some() && self.announced != found {
-            return damaged("its header differs from what the leader announced");
-        }
-        Ok(true)
+        let is_announced = |found: &SnapshotMeta| self.announced.as_ref().is_none_or(|announced| announced == found);
+        found.filter(is_announced).ok_or_else(|| damaged("its header differs from what the leader announced"))
     }
 }

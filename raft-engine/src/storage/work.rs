@@ -37,7 +37,8 @@ impl Purpose {
     pub(super) fn may_wait(&self) -> bool {
         !matches!(
             self,
-            Self::CleanUp | Self::Storing { step: StoringStep::Write | StoringStep::Rewrite | StoringStep::Sync, .. }
+            Self::CleanUp
+                | Self::Storing { step: StoringStep::Write { .. } | StoringStep::Rewrite | StoringStep::Sync, .. }
         )
     }
 }
@@ -45,8 +46,8 @@ impl Purpose {
 /// A step of storing a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StoringStep {
-    /// Writes bytes to the file.
-    Write,
+    /// Writes bytes to the file, up to this offset.
+    Write { end: u64 },
     /// Writes the last bytes and syncs the file.
     Sync,
     /// Reads a piece back to verify it.
@@ -88,10 +89,10 @@ impl WorkQueue {
         std::mem::take(&mut self.queued)
     }
 
-    /// Whether work was submitted that continues the same snapshot.
+    /// Whether work was submitted that writes on in the same snapshot.
     pub(super) fn continues(&self, purpose: &Purpose) -> bool {
         let snapshot = |purpose: &Purpose| match purpose {
-            Purpose::Storing { attempt, .. } => Some(*attempt),
+            Purpose::Storing { attempt, step, .. } if *step != StoringStep::Verify => Some(*attempt),
             _ => None,
         };
         snapshot(purpose).is_some() && self.purposes.values().any(|other| snapshot(other) == snapshot(purpose))

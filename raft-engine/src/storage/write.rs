@@ -248,7 +248,7 @@ impl Storage {
             place.row += run.count;
             write.through.0 += u64::from(run.count);
             write.groups.insert(group);
-            self.groups.entry(group).or_default().places.push(run, &mut self.live);
+            self.groups.get_or_default(group).places.push(run, &mut self.live);
         }
         count
     }
@@ -273,7 +273,7 @@ impl Storage {
                     Err(what) => panic!("a record that was checked when it was appended does not fit: {what}"),
                     Ok(LogChange::None) => {}
                     Ok(LogChange::Truncated { group, from }) => {
-                        self.groups.entry(group).or_default().places.truncate(from, &mut self.live);
+                        self.groups.get_or_default(group).places.truncate(from, &mut self.live);
                         write.groups.insert(group);
                     }
                     // The entries before the mark stay readable until the driver calls `compact`.
@@ -281,7 +281,7 @@ impl Storage {
                         write.groups.insert(group);
                     }
                     Ok(LogChange::Replaced { group }) => {
-                        self.groups.entry(group).or_default().places.truncate(0, &mut self.live);
+                        self.groups.get_or_default(group).places.truncate(0, &mut self.live);
                         write.groups.insert(group);
                     }
                 }
@@ -312,10 +312,10 @@ impl Storage {
     fn written(&mut self, write: WriteInFlight) {
         self.active.synced = write.end;
         for (group, key) in write.marks {
-            self.groups.entry(group).or_default().marked = Some(key);
+            self.groups.get_or_default(group).marked = Some(key);
         }
         for copy in write.moved {
-            let log = self.groups.entry(copy.group).or_default();
+            let log = self.groups.get_or_default(copy.group);
             if log.places.place(copy.index) == Some(copy.from) {
                 log.places.set(copy.index, copy.to, copy.bytes, &mut self.live);
             }
@@ -323,7 +323,7 @@ impl Storage {
         }
         let mut groups = Vec::with_capacity(write.groups.len());
         for group in write.groups {
-            let log = self.groups.entry(group).or_default();
+            let log = self.groups.get_or_default(group);
             log.written(write.through);
             groups.push((group, log.durable()));
         }

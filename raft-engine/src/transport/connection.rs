@@ -82,8 +82,8 @@ pub enum ConnectionEvent {
     Operator,
     /// The peer broke a rule.
     Violation(Violation),
-    /// A message about a group, or about several groups if it is [`PeerMessage::Heartbeats`] or
-    /// [`PeerMessage::HeartbeatReplies`]. The lineage of each group came before.
+    /// A message about a group, or about several groups if it holds heartbeats or their replies.
+    /// The lineage of each group came before.
     Message {
         /// The group; 0 for several.
         group: GroupId,
@@ -411,7 +411,8 @@ impl Connection {
             true => Ok(()),
             false => Err(Violation::NoLineage { group, kind }),
         };
-        let is_of_all = matches!(kind, FrameKind::Heartbeats | FrameKind::HeartbeatReplies);
+        let is_of_all =
+            matches!(kind, FrameKind::Heartbeats | FrameKind::HeartbeatReplies | FrameKind::ServerHeartbeat);
         if kind.needs_lineage() && !is_of_all {
             knows(group)?;
         }
@@ -419,6 +420,7 @@ impl Connection {
         match &message {
             PeerMessage::Heartbeats(rows) => rows.iter().try_for_each(|row| knows(row.group))?,
             PeerMessage::HeartbeatReplies(rows) => rows.iter().try_for_each(|row| knows(row.group))?,
+            PeerMessage::ServerHeartbeat(heartbeat) => heartbeat.idle.iter().try_for_each(|row| knows(row.0))?,
             _ => {}
         }
         if is_of_all && group != OF_ALL_GROUPS {

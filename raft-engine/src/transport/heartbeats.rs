@@ -3,16 +3,18 @@
 //! A row is the message of one group's core. Rows gather during a turn, and go out together at its end. Each row
 //! concerns only its own group. The receiver passes it to that group, and sends back the replies of the groups that
 //! reply.
+//!
+//! Groups that rest have no rows. One [`ServerHeartbeat`] stands for all of them.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::frame::{HEADER_BYTES, MAX_FRAME_BYTES};
-use crate::types::{GroupId, Index, LogTime, Message, Term};
+use crate::types::{GroupId, Index, LogTime, Message, Position, Term};
 
 /// The group in the header of a frame that concerns many groups.
-pub(super) const OF_ALL_GROUPS: GroupId = GroupId(0);
+pub const OF_ALL_GROUPS: GroupId = GroupId(0);
 
 /// The length of an encoded row in bytes: a heartbeat has 40, and a reply 32.
 pub(super) const ROW_BYTES: usize = 40;
@@ -46,6 +48,30 @@ pub struct HeartbeatReplyRow {
     pub round: u64,
     /// How long the follower promises to elect no other leader, in nanoseconds. 0: no promise.
     pub promise: u64,
+}
+
+/// Tells a peer that the sender is alive, and what has changed about its idle groups.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ServerHeartbeat {
+    /// How many groups the sender has.
+    pub load: Load,
+    /// Groups that are idle at the sender from now on, with their last entry; `None` for one that no longer is. This holds
+    /// until a later heartbeat names the group again, or the connection ends.
+    pub idle: Vec<(GroupId, Option<Position>)>,
+}
+
+impl ServerHeartbeat {
+    /// The most groups in one heartbeat. So it fits the room that a full connection keeps for heartbeats.
+    pub const MOST_GROUPS: usize = 1_024;
+}
+
+/// How many groups a server leads, and how many it could lead.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Load {
+    /// The groups that it leads.
+    pub leads: u32,
+    /// The running groups in which it is a voter with a priority above 0.
+    pub votes: u32,
 }
 
 impl HeartbeatRow {

@@ -28,6 +28,7 @@ pub enum FrameKind {
     HeartbeatReplies = 0x27,
     TimeoutNow = 0x28,
     Removed = 0x29,
+    ServerHeartbeat = 0x2a,
     SnapshotStart = 0x30,
     SnapshotChunk = 0x31,
     SnapshotProgress = 0x32,
@@ -45,7 +46,7 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -69,6 +70,7 @@ impl FrameKind {
         Self::HeartbeatReplies,
         Self::TimeoutNow,
         Self::Removed,
+        Self::ServerHeartbeat,
         Self::SnapshotStart,
         Self::SnapshotChunk,
         Self::SnapshotProgress,
@@ -125,6 +127,7 @@ impl FrameKind {
             | Self::EntryOneRequest
             | Self::EntryOne
             | Self::FormationRefused
+            | Self::ServerHeartbeat
             | Self::Fragment
             | Self::OperatorRequest
             | Self::OperatorAnswer => false,

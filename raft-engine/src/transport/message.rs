@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::error::Violation;
 use super::forward::{self, ForwardAnswer, ForwardRow, RequestId};
 use super::frame::{Frame, FrameCutter, FrameDraft, MAX_FRAME_BYTES, read_metadata};
-use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow};
+use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ServerHeartbeat};
 use super::kind::FrameKind;
 use super::text::{cut, received};
 use crate::types::{
@@ -36,6 +36,8 @@ pub enum PeerMessage {
     Heartbeats(Vec<HeartbeatRow>),
     /// The replies of one or more groups to heartbeats.
     HeartbeatReplies(Vec<HeartbeatReplyRow>),
+    /// The heartbeat of the whole server, in place of those of groups that rest.
+    ServerHeartbeat(ServerHeartbeat),
     /// The lineage of the sender's group. Sent once on each connection, before any [`PeerMessage::Raft`] or snapshot of
     /// the group.
     Lineage(Lineage),
@@ -78,7 +80,7 @@ pub enum PeerMessage {
         /// Entry 1, which every snapshot keeps.
         entry_one: Entry,
     },
-    /// One piece of the snapshot file. After an interruption, the leader continues from the last durable byte that the
+    /// One piece of the snapshot file. After an interruption, the leader continues from the last byte that the
     /// receiver reported.
     SnapshotChunk {
         /// The position of the snapshot to which the piece belongs.
@@ -98,8 +100,8 @@ pub enum PeerMessage {
         number: u64,
         /// The snapshot's position.
         position: Position,
-        /// The file is durable up to this byte. A new transmission continues here.
-        durable_bytes: u64,
+        /// The file is written up to this byte. A new transmission continues here.
+        written_bytes: u64,
         /// Whether the whole snapshot is installed durably.
         is_installed: bool,
     },
@@ -278,6 +280,7 @@ impl PeerMessage {
             Self::Raft(Message::HeartbeatReply { .. }) | Self::HeartbeatReplies(_) => FrameKind::HeartbeatReplies,
             Self::Raft(Message::TimeoutNow { .. }) => FrameKind::TimeoutNow,
             Self::Raft(Message::Removed { .. }) => FrameKind::Removed,
+            Self::ServerHeartbeat(_) => FrameKind::ServerHeartbeat,
             Self::Lineage(_) => FrameKind::Lineage,
             Self::LineageRefused(_) => FrameKind::LineageRefused,
             Self::Introduce { .. } => FrameKind::Introduce,
@@ -337,6 +340,7 @@ impl PeerMessage {
             },
             Self::Heartbeats(rows) => encoded(FrameDraft::with(rows, 8 + 40 * rows.len()), Vec::new()),
             Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + 32 * rows.len()), Vec::new()),
+            Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
             Self::Lineage(lineage) | Self::LineageRefused(lineage) => plain!(lineage),
             Self::Introduce { digest, formed } => plain!(digest, formed),
             Self::EntryOneRequest { digest } => plain!(digest),
@@ -354,8 +358,8 @@ impl PeerMessage {
                 let payloads = if bytes.is_empty() { Vec::new() } else { vec![bytes.clone()] };
                 encoded(FrameDraft::with(&(position, offset, crc), 32), payloads)
             }
-            Self::SnapshotProgress { term, number, position, durable_bytes, is_installed } => {
-                plain!(term, number, position, durable_bytes, is_installed)
+            Self::SnapshotProgress { term, number, position, written_bytes, is_installed } => {
+                plain!(term, number, position, written_bytes, is_installed)
             }
             Self::SnapshotRefused { term, number, position, reason } => plain!(term, number, position, reason),
             Self::Forward { request, term, proposals } => {
@@ -420,6 +424,7 @@ impl PeerMessage {
                 exactly(kind, 0, &payload)?;
                 Self::Raft(Message::Removed { index: read_metadata(kind, metadata)? })
             }
+            FrameKind::ServerHeartbeat => plain!(|heartbeat| Self::ServerHeartbeat(heartbeat)),
             FrameKind::Lineage => plain!(|lineage| Self::Lineage(lineage)),
             FrameKind::LineageRefused => plain!(|lineage| Self::LineageRefused(lineage)),
             FrameKind::Introduce => plain!(|digest, formed| Self::Introduce { digest, formed }),
@@ -443,8 +448,8 @@ impl PeerMessage {
                 }
                 Self::SnapshotChunk { position, offset, crc, bytes: payload }
             }
-            FrameKind::SnapshotProgress => plain!(|term, number, position, durable_bytes, is_installed| {
-                Self::SnapshotProgress { term, number, position, durable_bytes, is_installed }
+            FrameKind::SnapshotProgress => plain!(|term, number, position, written_bytes, is_installed| {
+                Self::SnapshotProgress { term, number, position, written_bytes, is_installed }
             }),
             FrameKind::SnapshotRefused => {
                 plain!(|term, number, position, reason| Self::SnapshotRefused { term, number, position, reason })

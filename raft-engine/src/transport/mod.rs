@@ -30,7 +30,7 @@ pub use forward::{ForwardAnswer, ForwardRefusal, RequestId};
 pub use frame::{Frame, HEADER_BYTES, MAX_FRAME_BYTES};
 pub(crate) use handshake::forge_confirm;
 pub use handshake::{Holds, Local, PROTOCOL_VERSION, Peer, Purpose, Registry};
-pub use heartbeats::{HeartbeatReplyRow, HeartbeatRow};
+pub use heartbeats::{HeartbeatReplyRow, HeartbeatRow, Load, OF_ALL_GROUPS, ServerHeartbeat};
 pub use kind::FrameKind;
 pub use message::{ENTRY_ROW_BYTES, PeerMessage, SnapshotRefusal, core_messages};
 pub use operator::{OperatorAnswer, OperatorClient, OperatorConnection, OperatorReply, OperatorRequest};

@@ -88,9 +88,14 @@ impl LeaderContact {
         self.0.store(at.0, Ordering::Relaxed);
     }
 
+    /// When it was last heard from.
+    pub fn get(&self) -> Time {
+        Time(self.0.load(Ordering::Relaxed))
+    }
+
     /// For how many milliseconds nothing was heard.
     pub fn silence_ms(&self, now: Time) -> u64 {
-        u64::try_from(now.since(Time(self.0.load(Ordering::Relaxed))).as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(now.since(self.get()).as_millis()).unwrap_or(u64::MAX)
     }
 }
 

@@ -138,14 +138,11 @@ impl Hosted {
     }
 }
 
-/// The processor time of this process in milliseconds, and its resident memory in KiB.
-fn usage() -> (u64, u64) {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
-    let ticks: u64 = fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap();
+/// The resident memory of this process in KiB.
+fn resident_kib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    (ticks * 10, resident.split_whitespace().next().unwrap().parse().unwrap())
+    resident.split_whitespace().next().unwrap().parse().unwrap()
 }
 
 /// Runs a server if the environment describes one, and returns whether it did.
@@ -188,8 +185,7 @@ pub(super) fn serve() -> bool {
             "leads" => hosted.leads() as u64,
             "holds" => hosted.holds(number()) as u64,
             "logbytes" => server.status().engine.log_bytes,
-            "processor" => usage().0,
-            "memory" => usage().1,
+            "memory" => resident_kib(),
             other => panic!("unknown command {other}"),
         };
         println!("\n> {answer}");

@@ -215,7 +215,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         PeerMessage::SnapshotStart { term: MOST, number: 1, meta: meta(MOST, MOST), entry_one: entry_one.clone() },
         PeerMessage::SnapshotStart { term, number: MOST, meta: meta(term, 1), entry_one },
         PeerMessage::SnapshotChunk { position: last, offset: MOST, crc: 0, bytes: Bytes::new() },
-        PeerMessage::SnapshotProgress { term, number: 1, position: last, durable_bytes: MOST, is_installed: true },
+        PeerMessage::SnapshotProgress { term, number: 1, position: last, written_bytes: MOST, is_installed: true },
         PeerMessage::SnapshotRefused { term, number: 1, position: last, reason: SnapshotRefusal::Damaged },
         PeerMessage::Forward { request, term: MOST, proposals: vec![NewEntry::command(None, b"forged")] },
         PeerMessage::ForwardReply { request, answer: ForwardAnswer::Taken(last) },

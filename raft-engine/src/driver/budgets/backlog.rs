@@ -5,18 +5,16 @@
 //! all groups together, besides one command of the greatest length: a command that was just committed is no sign of a slow
 //! state machine. Beyond the limit, a group waits if it has more than its share.
 
-use std::collections::BTreeMap;
-
 use crate::driver::context::Shared;
 use crate::driver::groups::Groups;
-use crate::types::{GroupId, Index};
+use crate::types::{GroupId, GroupMap, Index};
 
 /// What all groups have not applied yet.
 #[derive(Debug, Default)]
 pub(in crate::driver) struct Backlog {
     /// In bytes, of each group as of when it was last counted.
     total_bytes: u64,
-    groups: BTreeMap<GroupId, Unapplied>,
+    groups: GroupMap<Unapplied>,
 }
 
 /// The entries after `applied` through `through`. They are committed and on this server's disk.
@@ -51,7 +49,7 @@ impl Backlog {
             return;
         };
         let through = raft.commit_index().min(raft.durable_index());
-        let unapplied = self.groups.entry(id).or_default();
+        let unapplied = self.groups.get_or_default(id);
         self.total_bytes -= unapplied.bytes;
         let storage = &shared.log.storage;
         unapplied.advance(core.machine.applied.index, through, |from, through| storage.entry_bytes(id, from, through));

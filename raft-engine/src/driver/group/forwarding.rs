@@ -166,7 +166,7 @@ impl Forwarding {
             if may_forward && cx.send_on(route.there, &message) {
                 cx.peers.forwarded(route.there, bytes);
                 self.proposals.insert(request.number, Forward { tickets, bytes });
-            } else if !may_forward || cx.peers.has_pending(route.there) {
+            } else if !may_forward || cx.peers.pending_on(route.there) > 0 {
                 // These and all that follow wait until the connection has room.
                 let PeerMessage::Forward { proposals, .. } = message else { return };
                 self.fresh = tickets.into_iter().zip(proposals).chain(rest).collect();

@@ -13,6 +13,7 @@
 //! | `apply` | hands committed entries to the state machine |
 //! | `membership` | changes members, transfers leadership |
 //! | `digests` | compares replicas |
+//! | `rest` | stops the timers of an idle group |
 //! | `snapshots` | takes, sends and receives snapshots, and truncates the log |
 //!
 //! *Entry 1* is the first entry of a group's log. It holds the arguments with which the group was formed. Its hash is
@@ -26,6 +27,7 @@ mod forwarding;
 mod membership;
 mod proposals;
 mod reads;
+mod rest;
 mod snapshots;
 
 use std::sync::Arc;
@@ -38,8 +40,10 @@ use self::forwarding::{Forwarding, Taken};
 use self::membership::Membership;
 use self::proposals::Proposals;
 use self::reads::{PeerRead, Reads};
+use self::rest::Rest;
 use self::snapshots::Snapshots;
 use super::attempts::{Asked, Prospect};
+use super::campaigns::Campaign;
 use super::context::Context;
 use super::event::{ConnectionId, Consistency, Notice, Report, Request};
 use super::log::ReadPurpose;
@@ -48,7 +52,7 @@ use super::outcome::{NotApplied, Outcome, Ticket, Unknown};
 use super::peers::Served;
 use super::validation::{Claims, Follows};
 use crate::apply::Stop;
-use crate::core::{self, Persist, Room};
+use crate::core::{self, Persist, Raft, Room};
 use crate::storage::{Record, SnapshotOrigin};
 use crate::transport::PeerMessage;
 use crate::types::{
@@ -92,6 +96,8 @@ pub(super) struct Group {
     pub(super) membership: Membership,
     pub(super) digests: Digests,
     pub(super) snapshots: Snapshots,
+    pub(super) rest: Rest,
+    pub(super) campaign: Campaign,
     notified: Notified,
     /// The configuration at that index. Another leader may have put another one there.
     configuration: Option<Arc<Configuration>>,
@@ -118,6 +124,8 @@ impl Group {
             membership: Membership::default(),
             digests: Digests::default(),
             snapshots: Snapshots::default(),
+            rest: Rest::default(),
+            campaign: Campaign::default(),
             notified: Notified {
                 role: Role::Forming,
                 term: 0,
@@ -134,9 +142,11 @@ impl Group {
         }
     }
 
-    /// When a part must be looked at next.
-    pub(super) fn deadline(&self) -> Time {
-        self.membership.deadline().min(self.snapshots.deadline()).min(self.digests.deadline())
+    /// When the core or a part must be looked at next.
+    pub(super) fn deadline(&self, raft: &Raft) -> Time {
+        let of_core =
+            if self.campaign.waits() { Time::NEVER } else { self.rest.until().unwrap_or_else(|| raft.deadline()) };
+        of_core.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
     }
 
     // ---- the host ----
@@ -273,13 +283,27 @@ impl Group {
         self.digests.advance(cx);
         self.membership.begin_if_ready(cx);
         let (now, has_room) = (cx.now, cx.lacks_room().is_none());
+        let may_tick = self.may_tick(cx);
         cx.replicate(|raft| {
             raft.note_room(has_room);
-            if now >= raft.deadline() {
+            if may_tick {
                 raft.tick(now);
             }
             raft.flush(now);
         });
+    }
+
+    /// Whether the core has a timeout, and may act on it now. A campaign needs a permit.
+    fn may_tick(&mut self, cx: &mut Context<'_>) -> bool {
+        let (id, role) = (cx.id(), cx.core.role());
+        let is_due = cx.core.raft().is_some_and(|raft| cx.now >= raft.deadline());
+        if is_due && role != Role::Leader {
+            return cx.campaigns.ask(cx.now, id, &mut self.campaign);
+        }
+        if self.campaign.waits() || !matches!(role, Role::PreCandidate | Role::Candidate) {
+            cx.campaigns.end(id, &mut self.campaign, cx.core.leader().is_some());
+        }
+        is_due
     }
 
     /// Step 2: carries out the effects of the core, and ends the requests that are over.
@@ -295,7 +319,7 @@ impl Group {
             self.warn_at = Time::NEVER;
             self.bootstrap.warn(cx);
         }
-        if cx.now >= self.ask_at {
+        if cx.now >= self.ask_at || matches!(self.bootstrap, Bootstrap::Done) {
             self.ask_at = if self.bootstrap.ask_again(cx) { cx.now + ASK_AGAIN_AFTER } else { Time::NEVER };
         }
         if let Some(raft) = cx.core.raft() {
@@ -319,7 +343,7 @@ impl Group {
         served.unwrap_or_default()
     }
 
-    /// Step 3: hands committed entries to the state machine, and notifies the host.
+    /// Step 3: hands committed entries to the state machine, notifies the host, and rests if it can.
     pub(super) fn finish(&mut self, cx: &mut Context<'_>) {
         while let Some(entries) = self.apply.next_batch(cx) {
             self.deliver(cx, entries);
@@ -328,6 +352,9 @@ impl Group {
         if cx.core.attempts.are_refused() {
             let prospect = prospect(cx);
             cx.core.attempts.plan(cx.now, prospect);
+        }
+        if cx.peers.has_heartbeats() {
+            self.rest.decide(cx);
         }
     }
 
@@ -552,8 +579,8 @@ impl Group {
             PeerMessage::SnapshotChunk { position, offset, crc, bytes } => {
                 self.snapshots.on_piece(cx, connection, (position, offset, crc), bytes);
             }
-            PeerMessage::SnapshotProgress { number, durable_bytes, is_installed, .. } => {
-                self.snapshots.on_receiver_progress(cx, from, number, durable_bytes, is_installed);
+            PeerMessage::SnapshotProgress { number, written_bytes, is_installed, .. } => {
+                self.snapshots.on_receiver_progress(cx, from, number, written_bytes, is_installed);
             }
             PeerMessage::SnapshotRefused { number, reason, .. } => {
                 self.snapshots.on_receiver_refusal(cx, from, number, reason);

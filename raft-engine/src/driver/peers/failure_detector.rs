@@ -19,6 +19,9 @@ const SPREAD: u32 = 4;
 /// The shortest such time: timers and threads are late by about a millisecond.
 const SHORTEST_SPREAD: Duration = Duration::from_millis(2);
 
+/// The time grows by so much for each group: about what its election costs the servers.
+const SPREAD_PER_GROUP: Duration = Duration::from_micros(200);
+
 impl Peers {
     /// A leader no longer sends to this server: dials it, to learn whether its process died.
     pub(in crate::driver) fn check_process(
@@ -39,8 +42,9 @@ impl Peers {
     }
 
     /// The time over which followers spread their campaigns when their leader died. `sync_time` is how long a log write
-    /// takes.
-    pub(in crate::driver) fn campaign_spread(&self, sync_time: Duration) -> Duration {
-        (SPREAD * (self.round_trip() + sync_time)).max(SHORTEST_SPREAD)
+    /// takes, and `groups` is how many groups have lost their leader.
+    pub(in crate::driver) fn campaign_spread(&self, sync_time: Duration, groups: usize) -> Duration {
+        let of_groups = SPREAD_PER_GROUP * u32::try_from(groups).unwrap_or(u32::MAX);
+        (SPREAD * (self.round_trip() + sync_time)).max(SHORTEST_SPREAD).max(of_groups)
     }
 }

@@ -31,6 +31,7 @@ impl Peers {
         effects: &mut Vec<Effect>,
     ) -> Established {
         self.have_changed = true;
+        self.check_presence_soon();
         self.close_older(id, peer, effects);
         let Some(stream) = self.streams.get_mut(&id) else { return Established::Redundant };
         stream.useful_at = now;

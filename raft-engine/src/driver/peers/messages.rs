@@ -104,10 +104,10 @@ impl Peers {
         self.have_changed |= std::mem::take(&mut self.do_forwards_wait);
     }
 
-    /// Whether bytes wait on a connection to be sent.
-    pub(in crate::driver) fn has_pending(&self, connection: ConnectionId) -> bool {
+    /// How many bytes wait on a connection to be sent.
+    pub(in crate::driver) fn pending_on(&self, connection: ConnectionId) -> usize {
         let connection = self.streams.get(&connection).and_then(|stream| stream.connection.as_ref());
-        connection.is_some_and(|connection| connection.pending_bytes() > 0)
+        connection.map_or(0, Connection::pending_bytes)
     }
 
     /// Proposals for a leader wait until a connection has room: says so then, by [`Peers::take_changed`].

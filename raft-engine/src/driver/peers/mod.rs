@@ -7,6 +7,7 @@
 
 mod failure_detector;
 mod handshake;
+mod liveness;
 mod messages;
 mod room;
 mod strangers;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::liveness::{Liveness, Statements};
 use self::room::Queue;
 use self::strangers::STRANGERS_PAUSE;
 use super::event::{ConnectionId, Effect};
@@ -102,6 +104,7 @@ struct Stream {
     is_heard: bool,
     /// When a part of a long message last counted as a sign of life.
     part_at: Time,
+    statements: Statements,
 }
 
 impl Stream {
@@ -157,6 +160,8 @@ pub(super) struct Peers {
     to_send: Vec<ConnectionId>,
     /// Peers whose room was used in this turn, and those for which groups wait.
     to_count: BTreeSet<ServerId>,
+    /// `None` until this server sends heartbeats of its own.
+    liveness: Option<Liveness>,
 }
 
 impl Peers {
@@ -184,6 +189,7 @@ impl Peers {
             next_dial_at: Cell::new(None),
             to_send: Vec::new(),
             to_count: BTreeSet::new(),
+            liveness: None,
         }
     }
 
@@ -242,7 +248,9 @@ impl Peers {
     /// A connection, to change it. What it then has to send goes out at the end of the turn.
     fn connection_mut(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         let connection = self.streams.get_mut(&id)?.connection.as_mut()?;
-        self.to_send.push(id);
+        if self.to_send.last() != Some(&id) {
+            self.to_send.push(id);
+        }
         Some(connection)
     }
 
@@ -266,7 +274,7 @@ impl Peers {
     /// When [`Peers::tick`] must be called next.
     pub(super) fn deadline(&self) -> Time {
         let streams = if self.streams.is_empty() { Time::NEVER } else { self.none_late_before };
-        self.next_dial_at().min(streams)
+        self.next_dial_at().min(streams).min(self.liveness_deadline())
     }
 
     /// When the next peer is to be dialled. Anybody can name new peers, so this is found out only when it may have changed.
@@ -457,7 +465,8 @@ impl Peers {
             Some(stream) if stream.peer().is_none() => self.directories(),
             _ => BTreeMap::new(),
         };
-        if let Some(connection) = self.streams.get_mut(&id).and_then(|stream| stream.connection.as_mut()) {
+        if let Some(Stream { connection: Some(connection), statements, .. }) = self.streams.get_mut(&id) {
+            statements.heard.set(now);
             connection.receive(bytes, now, &self.identities.registry(connected), &mut events);
             self.to_send.push(id);
         }
@@ -543,6 +552,7 @@ impl Peers {
         let mut ended = Ended::default();
         let Some(stream) = self.streams.remove(&id) else { return ended };
         self.have_changed = true;
+        self.check_presence_soon();
         if let Some(contact) = self.contact_at(id) {
             contact.dialled = None;
             contact.backoff.failed(now);
@@ -572,6 +582,7 @@ impl Peers {
         let is_of_peer = stream.dialled.is_some() || stream.peer().is_some();
         self.is_outdated |= is_of_peer;
         self.have_changed |= is_of_peer;
+        self.check_presence_soon();
         if let Some(contact) = self.contact_at(id) {
             contact.dialled = None;
         }
@@ -622,6 +633,7 @@ impl Stream {
             useful_at: Time(0),
             is_heard: false,
             part_at: Time(0),
+            statements: Statements::default(),
         }
     }
 

@@ -8,15 +8,15 @@ use crate::apply::Stop;
 use crate::driver::{Event, MemberArgument, Report, Request, Role, StartHow, Ticket};
 use crate::types::{GroupId, GroupSettings, Message, NewEntry, ServerId, Time};
 
-/// Three servers with this many idle groups. Only their heartbeats are due.
-fn at_rest(groups: u64) -> Cluster {
-    let mut cluster = Cluster::of_groups(3, groups, |_, _| {});
+/// Three servers with this many idle groups, too few to rest. Only their heartbeats are due.
+fn idle_groups(groups: u64) -> Cluster {
+    let mut cluster = Cluster::of_groups(3, groups, |_, settings| settings.many_groups = usize::MAX);
     cluster.pass(2_000);
     cluster.said.clear();
     cluster
 }
 
-fn led_by(cluster: &Cluster, id: u64) -> BTreeSet<GroupId> {
+pub(super) fn led_by(cluster: &Cluster, id: u64) -> BTreeSet<GroupId> {
     let leads = |group: &GroupId| cluster.leader_of(*group) == Some(id);
     cluster.group_ids().into_iter().filter(leads).collect()
 }
@@ -27,7 +27,7 @@ fn is_heartbeat(message: &Message) -> bool {
 
 #[test]
 fn all_groups_send_a_peer_one_frame_of_heartbeats() {
-    let mut cluster = at_rest(60);
+    let mut cluster = idle_groups(60);
     cluster.pass(1_000);
     for from in 1..=3 {
         let led = led_by(&cluster, from);
@@ -47,7 +47,7 @@ fn all_groups_send_a_peer_one_frame_of_heartbeats() {
 
 #[test]
 fn an_idle_follower_costs_nothing_in_a_turn() {
-    let mut cluster = at_rest(60);
+    let mut cluster = idle_groups(60);
     for id in 1..=3 {
         cluster.driver(id).take_changed(&mut Vec::new());
     }
@@ -78,7 +78,7 @@ fn answers_to_heartbeats_call_for_no_end_of_a_turn() {
 
 #[test]
 fn a_follower_does_not_wake_for_a_deadline_that_has_moved() {
-    let mut cluster = at_rest(60);
+    let mut cluster = idle_groups(60);
     let idle = (1..=3).find(|&id| led_by(&cluster, id).is_empty());
     for _ in 0..300 {
         cluster.pass(5);
@@ -102,7 +102,7 @@ fn a_follower_does_not_wake_for_a_deadline_that_has_moved() {
 
 #[test]
 fn a_group_campaigns_in_time_when_its_leader_falls_silent() {
-    let mut cluster = at_rest(20);
+    let mut cluster = idle_groups(20);
     let (leader, follower, other) = cluster.roles();
     let led = led_by(&cluster, leader);
     for to in [follower, other] {
@@ -118,7 +118,7 @@ fn a_group_campaigns_in_time_when_its_leader_falls_silent() {
 
 #[test]
 fn a_stopped_group_answers_no_heartbeat_and_others_do() {
-    let mut cluster = at_rest(20);
+    let mut cluster = idle_groups(20);
     let (leader, follower, _) = cluster.roles();
     cluster.handle(
         follower,
@@ -158,7 +158,7 @@ fn a_server_answers_only_for_the_groups_that_it_hosts() {
 
 #[test]
 fn all_leaders_on_a_server_send_heartbeats_together() {
-    let mut cluster = at_rest(60);
+    let mut cluster = idle_groups(60);
     for _ in 0..10 {
         let deadlines: BTreeSet<Time> = (1..=3)
             .filter(|&id| !led_by(&cluster, id).is_empty())
@@ -322,4 +322,24 @@ fn no_heartbeat_is_answered_before_its_term_is_durable() {
     assert_eq!(answers(&mut cluster), 0);
     cluster.end_slow_work();
     assert!(answers(&mut cluster) > 0);
+}
+
+#[test]
+fn entries_stay_in_memory_until_they_are_applied() {
+    let mut cluster = Cluster::of_groups(1, 3, |_, settings| settings.cache_bytes = 15_000);
+    let [first, second, third] = [0, 1, 2].map(|offset| GroupId(GROUP.0 + offset));
+    cluster.propose_in(second, 1, &[&[0; 10_000]]);
+    cluster.settle();
+    // The first group has the oldest entry that waits for the disk, and the cache overflows just when it is written.
+    cluster.slow_log = Some((1, Vec::new()));
+    cluster.slow_reads = Some(Vec::new());
+    let tag = cluster.propose_in(first, 1, &[b"x"])[0];
+    cluster.settle();
+    cluster.propose_in(second, 1, &[b"y"]);
+    cluster.propose_in(third, 1, &[&[0; 10_000]]);
+    let now = cluster.now;
+    cluster.driver(1).flush(now);
+    cluster.end_slow_work();
+    cluster.settle();
+    assert!(cluster.end_of(1, tag).is_some(), "it waits for no read of the disk");
 }

@@ -203,3 +203,28 @@ fn snapshots_of_many_groups_do_not_end_each_other() {
     let rare = cluster.servers[&3].driver.observe_rare();
     assert_eq!(rare.snapshots_resumed, 0, "every transfer went through");
 }
+
+#[test]
+fn a_former_leader_finishes_sending_its_snapshot() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| {
+        settings.cache_bytes = 1_000;
+        settings.snapshot_bytes_per_second = 1 << 20;
+    });
+    let (leader, next, slow) = cluster.roles();
+    cluster.kill(slow);
+    cluster.propose(leader, &[&[7; 5_000], &[8; 5_000]]);
+    cluster.pass(1_000);
+    // Two hosts seldom write the same bytes.
+    for (id, state_bytes) in [(leader, 4 << 20), (next, 5 << 20)] {
+        cluster.state_bytes = state_bytes;
+        cluster.handle(id, Event::Request { group: GROUP, ticket: Ticket(100), request: Request::Snapshot });
+        cluster.settle();
+    }
+    cluster.start(slow);
+    cluster.pass(3_000);
+    let request = Request::TransferLeadership { to: Some(ServerId(next)), give_up_after: Duration::from_secs(1) };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(101), request });
+    cluster.pass(2_500);
+    assert_eq!(cluster.leader(), Some(next));
+    assert_eq!(Busy { cluster, leader: next, slow }.lag(), 0);
+}

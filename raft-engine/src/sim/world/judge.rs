@@ -5,9 +5,10 @@ use std::sync::Arc;
 use super::super::attacks::Moment;
 use super::super::history::{Ended, Request};
 use super::super::invariants::{EntryId, Seen, View};
+use super::super::profile::Scale;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
-use super::{Checked, World, group_id, server_id};
+use super::{Checked, World, group_at, group_id, server_id};
 use crate::driver::{Driver, Event, Role, StartHow, Ticket};
 use crate::memory_disk::SyncedFiles;
 use crate::sim::tickets::{origin_of, tag_of};
@@ -59,9 +60,14 @@ fn moment_of(
 }
 
 impl World {
-    /// Checks all groups of a server after a turn.
+    /// Checks the groups of a server after a turn: all of them, or those that the turn has touched if there are hundreds.
     pub(super) fn judge(&mut self, server: usize, was_ready: bool) -> Checked {
-        for group in 0..self.profile.groups {
+        let mut changed = Vec::new();
+        self.servers[server].process.iter_mut().for_each(|process| process.driver.take_changed(&mut changed));
+        if self.profile.scale != Scale::ManyGroups || !was_ready {
+            changed = (0..self.profile.groups).map(group_id).collect();
+        }
+        for group in changed.into_iter().map(group_at) {
             let Some(process) = &self.servers[server].process else { return Ok(()) };
             if !process.started[group] {
                 continue;
@@ -126,6 +132,8 @@ impl World {
         let rare = process.driver.observe_rare();
         let before = std::mem::replace(&mut process.rare, rare);
         self.coverage.torn_tails += rare.torn_tails - before.torn_tails;
+        self.coverage.rests += rare.rests - before.rests;
+        self.coverage.leaders_balanced += rare.leaders_balanced - before.leaders_balanced;
         self.coverage.relocations += rare.relocations - before.relocations;
         self.coverage.snapshots_resumed += rare.snapshots_resumed - before.snapshots_resumed;
         self.coverage.snapshots_kept += rare.snapshots_kept - before.snapshots_kept;
@@ -192,6 +200,10 @@ impl World {
         }
         let term = message.term().unwrap_or(0);
         if is_vote.is_none() && through.is_none() && term <= self.servers[server].synced_terms[group] {
+            return Ok(());
+        }
+        // The check reads the whole log, of all groups.
+        if self.profile.scale == Scale::ManyGroups && self.rng.usize(..self.profile.groups) > 0 {
             return Ok(());
         }
         self.check_synced(server, group, term, is_vote, through)

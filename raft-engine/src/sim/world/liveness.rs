@@ -79,6 +79,9 @@ impl World {
         if let Phase::Exhausting { until } = self.phase {
             return self.check_exhaustion(until);
         }
+        if let Phase::Resting(cut) = self.phase {
+            return self.check_rest(cut);
+        }
         let Phase::Liveness { since } = self.phase else { return Ok(()) };
         let passed = self.queue.now().since(since);
         // A running peer is connected, or refuses and is seldom dialled again. Servers that keep dialling each other
@@ -99,6 +102,7 @@ impl World {
             self.is_not_deposed()?;
             if self.leave_behind()
                 || self.stall()
+                || self.let_rest()
                 || self.begin_mistake()
                 || self.slow_links()?
                 || self.change_limits()

@@ -20,6 +20,7 @@ mod mistakes;
 mod operators;
 mod process;
 mod quorum;
+mod rest;
 mod scheduled;
 mod sessions;
 mod slow_links;
@@ -209,6 +210,8 @@ enum Phase {
     Exhausting {
         until: Time,
     },
+    /// All servers had converged, and the leader is cut off when it rests.
+    Resting(rest::Cut),
     Done,
 }
 
@@ -235,6 +238,8 @@ impl World {
         profile = profile.with_small_disks(&mut Rng::with_seed(options.seed ^ 0x73_6d61_6c6c));
         profile = profile.with_failing_commands(&mut Rng::with_seed(options.seed ^ 0x6661_696c));
         profile = profile.with_deadlines(&mut Rng::with_seed(options.seed ^ 0x6465_6164));
+        profile = profile.with_rests(&mut Rng::with_seed(options.seed ^ 0x7265_7374));
+        profile = profile.at_scale(options.scale, &mut Rng::with_seed(options.seed ^ 0x73_6361_6c65));
         if options.clocks_beyond_bound {
             profile = profile.with_clocks_beyond_the_bound();
         }
@@ -345,7 +350,7 @@ impl World {
             let Some(what) = self.queue.pop() else { break };
             self.steps += 1;
             self.step(what)?;
-            if self.steps > MAX_STEPS {
+            if self.steps > MAX_STEPS * self.profile.groups.div_ceil(20) as u64 {
                 return Err(Violation::new("a run ends", format!("no end after {} steps", self.steps)));
             }
         }
@@ -407,9 +412,13 @@ impl World {
             }
             Scheduled::Heal => {
                 // The partition that stays after the faults is not healed by the end of an earlier one.
-                if !matches!(self.phase, Phase::Stalled { .. }) {
+                if !matches!(self.phase, Phase::Stalled { .. } | Phase::Resting(_)) {
                     self.heal();
                 }
+                Ok(())
+            }
+            Scheduled::Request | Scheduled::SessionRequest if let Some(left) = self.pause_of_clients() => {
+                self.queue.after(left, what);
                 Ok(())
             }
             Scheduled::Request => self.request(),

@@ -309,3 +309,28 @@ fn a_long_snapshot_is_synced_on_the_way() {
         assert!(unsynced_bytes < 10 << 20, "{unsynced_bytes}");
     }
 }
+
+#[test]
+fn progress_counts_only_the_chunks_that_are_written() {
+    let mut source = ready(Disk::default(), 1);
+    write(&mut source, 1, 20, 1, 100);
+    source.begin_snapshot(GROUP, 15, &[7; 9_000]);
+    source.settle();
+    source.mark_stored();
+    source.settle_all();
+    let bytes = bytes::Bytes::from(read_snapshot(&mut source));
+
+    let mut target = ready(Disk::default(), 2);
+    target.storage.begin_receive(GROUP, source.storage.snapshot(GROUP).unwrap().0.clone());
+    for offset in [0, 900, 1_800] {
+        let chunk = bytes.slice(offset..offset + 900);
+        target.storage.receive_chunk(GROUP, offset as u64, chunk.clone(), crc32c::crc32c(&chunk)).unwrap();
+    }
+    target.settle();
+    // The sender's window moves with these. If they counted what waits in memory, nothing would limit that.
+    let progress = target.events.iter().filter_map(|event| match event {
+        StorageEvent::SnapshotProgress { file_bytes, .. } => Some(*file_bytes),
+        _ => None,
+    });
+    assert_eq!(progress.collect::<Vec<_>>(), [0, 900, 1_800, 2_700]);
+}

@@ -12,6 +12,7 @@ use super::super::{
     RefusalKind, RequestId, SnapshotRefusal,
 };
 use super::{Book, GROUP, NOW, Side, append, entry, exchange, limits, snapshot_meta};
+use crate::transport::{Load, ServerHeartbeat};
 use crate::types::{
     AppendOutcome, Entry, EntryKind, GroupId, HostDigest, Incarnation, Lineage, LogTime, Message, NewEntry, Position,
     ServerId, StateDigest,
@@ -212,6 +213,11 @@ const FRAMES: &[(&str, &str)] = &[
         "726674 01 53 000000 0700000000000000 11000000 00000000 19f37ac1 0600000000000000 2900000000000000 \
          00",
     ),
+    (
+        "ServerHeartbeat",
+        "726674 01 2a 000000 0000000000000000 32000000 00000000 bc48fd8a 02000000 06000000 0200000000000000 \
+         0700000000000000 01 0400000000000000 0f00000000000000 0800000000000000 00",
+    ),
     ("DigestQuery", "726674 01 60 000000 0700000000000000 08000000 00000000 0286ef9c 0f00000000000000"),
     (
         "DigestReport",
@@ -304,8 +310,8 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             PeerMessage::SnapshotChunk { position, offset: 1024, crc, bytes: chunk }
         }),
         ("SnapshotProgress", {
-            let (durable_bytes, is_installed) = (1029, false);
-            PeerMessage::SnapshotProgress { term: 6, number: 2, position, durable_bytes, is_installed }
+            let (written_bytes, is_installed) = (1029, false);
+            PeerMessage::SnapshotProgress { term: 6, number: 2, position, written_bytes, is_installed }
         }),
         ("SnapshotRefused", {
             PeerMessage::SnapshotRefused { term: 6, number: 2, position, reason: SnapshotRefusal::Stale }
@@ -324,6 +330,10 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("ReadIndex", PeerMessage::ReadIndex { request, term: 4 }),
         ("ReadIndexReply", PeerMessage::ReadIndexReply { request, index: Some(15) }),
         ("ReadIndexReply, refused", PeerMessage::ReadIndexReply { request, index: None }),
+        ("ServerHeartbeat", {
+            let idle = vec![(GROUP, Some(Position { term: 4, index: 15 })), (crate::types::GroupId(8), None)];
+            PeerMessage::ServerHeartbeat(ServerHeartbeat { load: Load { leads: 2, votes: 6 }, idle })
+        }),
         ("DigestQuery", PeerMessage::DigestQuery { index: 15 }),
         ("DigestReport", {
             let digest = StateDigest { host: HostDigest([0xdd; 32]), sessions: 0x0102_0304 };
@@ -336,7 +346,10 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
 #[test]
 fn the_frame_of_every_message_is_pinned() {
     for (name, message) in messages() {
-        let is_of_all = matches!(message, PeerMessage::Heartbeats(_) | PeerMessage::HeartbeatReplies(_));
+        let is_of_all = matches!(
+            message,
+            PeerMessage::Heartbeats(_) | PeerMessage::HeartbeatReplies(_) | PeerMessage::ServerHeartbeat(_)
+        );
         let group = if is_of_all { OF_ALL_GROUPS } else { GROUP };
         let frame = message.encode().into_frame(group);
         assert_eq!(hex(&frame.to_bytes()), pinned(name), "{name}");

@@ -8,6 +8,7 @@ mod receive;
 mod retain;
 mod send;
 mod take;
+mod window;
 
 use self::receive::Receiving;
 use self::retain::Retained;
@@ -39,12 +40,12 @@ pub(in crate::driver) struct Snapshots {
 impl Snapshots {
     /// When [`Snapshots::tick`] must be called next.
     pub(super) fn deadline(&self) -> Time {
-        self.sending.deadline().min(self.taking.retry_at()).min(self.retained.deadline())
+        self.sending.deadline().min(self.taking.deadline()).min(self.retained.deadline())
     }
 
     /// Continues what waited for its time.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
-        self.taking.tick(cx.now);
+        self.taking.tick(cx);
         if self.retained.take_due(cx.now) {
             self.compact(cx);
         }
@@ -80,10 +81,10 @@ impl Snapshots {
 
     // ---- what storage says ----
 
-    /// More of a snapshot file is durable.
+    /// More of a snapshot file is written.
     pub(in crate::driver) fn on_progress(&mut self, cx: &mut Context<'_>, origin: SnapshotOrigin, file_bytes: u64) {
         match origin {
-            SnapshotOrigin::Host => self.taking.on_progress(cx),
+            SnapshotOrigin::Host => self.taking.on_progress(cx, file_bytes),
             SnapshotOrigin::Peer => self.receiving.on_progress(cx, file_bytes),
         }
     }

@@ -2,6 +2,9 @@
 //!
 //! If the connection ends, the part that has arrived stays in a temporary file. The next stream of the same snapshot
 //! continues there, even after a restart.
+//!
+//! A server that has lost its leadership sends on: its snapshot holds only committed entries. The next leader has another file,
+//! which would have to come from its beginning.
 
 use bytes::Bytes;
 
@@ -13,7 +16,7 @@ use crate::driver::notices::Topic;
 use crate::driver::validation::check_received;
 use crate::storage::SnapshotOrigin;
 use crate::transport::{PeerMessage, SnapshotRefusal};
-use crate::types::{Entry, FileName, Index, Position, ServerId, SnapshotMeta, Term};
+use crate::types::{Entry, FileName, Index, Position, ServerId, SnapshotMeta, Term, Time};
 
 /// The first message of a snapshot.
 #[derive(Debug)]
@@ -29,6 +32,8 @@ struct Stream {
     from: ServerId,
     connection: ConnectionId,
     start: Start,
+    /// When the last message of it came.
+    heard_at: Time,
 }
 
 /// The snapshot of a leader, while it comes or is being installed.
@@ -45,11 +50,18 @@ pub(super) struct Receiving {
 }
 
 impl Stream {
-    /// Tells the leader how much is durable.
-    fn report(&self, cx: &mut Context<'_>, durable_bytes: u64, is_installed: bool) {
+    /// Whether this stream goes on although another server offers a snapshot: it moves, and the log of that server follows on
+    /// from it.
+    fn outranks(&self, cx: &Context<'_>, from: ServerId, position: Position) -> bool {
+        let moves = cx.now.since(self.heard_at) < cx.settings.election_timeout;
+        moves && self.from != from && self.start.meta.position.index >= position.index
+    }
+
+    /// Tells the leader how much is written.
+    fn report(&self, cx: &mut Context<'_>, written_bytes: u64, is_installed: bool) {
         let Start { term, number, ref meta } = self.start;
         let position = meta.position;
-        let progress = PeerMessage::SnapshotProgress { term, number, position, durable_bytes, is_installed };
+        let progress = PeerMessage::SnapshotProgress { term, number, position, written_bytes, is_installed };
         cx.send(self.from, &progress);
     }
 }
@@ -73,6 +85,9 @@ impl Snapshots {
             cx.counts.rare.snapshots_unwanted += 1;
             return cx.close(connection);
         }
+        if self.receiving.stream.as_ref().is_some_and(|stream| stream.outranks(cx, from, position)) {
+            return cx.close(connection);
+        }
         // A leader sends one snapshot of a group at a time.
         let older = self.receiving.stream.take().filter(|stream| stream.connection != connection);
         older.into_iter().for_each(|older| cx.close(older.connection));
@@ -80,7 +95,7 @@ impl Snapshots {
         let complete = complete.filter(|(meta, ..)| *meta == start.meta && cx.log.storage.holds_snapshot(id, meta));
         if let Some((meta, entry_one, file)) = complete {
             cx.counts.rare.snapshots_kept += 1;
-            let stream = Stream { from, connection, start };
+            let stream = Stream { from, connection, start, heard_at: now };
             stream.report(cx, meta.file_bytes, false);
             self.receiving.stream = Some(stream);
             return self.on_received(cx, meta, &entry_one, file);
@@ -94,7 +109,7 @@ impl Snapshots {
         let has_received = std::mem::replace(&mut self.receiving.has_received, true);
         cx.counts.rare.snapshots_resumed += u64::from(stored > 0);
         cx.counts.rare.snapshots_resumed_after_restart += u64::from(stored > 0 && !has_received);
-        let stream = Stream { from, connection, start };
+        let stream = Stream { from, connection, start, heard_at: now };
         stream.report(cx, stored, false);
         self.receiving.stream = Some(stream);
     }
@@ -107,9 +122,13 @@ impl Snapshots {
         (position, offset, crc): (Position, u64, u32),
         bytes: Bytes,
     ) {
-        let Some(stream) = &self.receiving.stream else { return };
+        let Some(stream) = &mut self.receiving.stream else { return };
         let is_expected = stream.connection == connection && stream.start.meta.position == position;
-        if is_expected && cx.log.storage.receive_chunk(cx.core.id, offset, bytes, crc).is_err() {
+        if !is_expected {
+            return;
+        }
+        stream.heard_at = cx.now;
+        if cx.log.storage.receive_chunk(cx.core.id, offset, bytes, crc).is_err() {
             self.receiving.refuse(cx, SnapshotRefusal::OutOfOrder);
         }
     }
@@ -175,7 +194,7 @@ impl Receiving {
 
     /// Refuses the rest of the snapshot.
     pub(super) fn refuse(&mut self, cx: &mut Context<'_>, reason: SnapshotRefusal) {
-        let Some(Stream { from, connection, start }) = self.stream.take() else { return };
+        let Some(Stream { from, connection, start, .. }) = self.stream.take() else { return };
         let Start { term, number, meta } = start;
         cx.send(from, &PeerMessage::SnapshotRefused { term, number, position: meta.position, reason });
         cx.close(connection);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Snapshots;
+use super::window::Window;
 use crate::core::TIMEOUTS_OF_A_SNAPSHOT;
 use crate::driver::context::Context;
 use crate::driver::event::ConnectionId;
@@ -16,12 +17,14 @@ use crate::driver::notices::Topic;
 use crate::transport::{PeerMessage, Purpose, SnapshotRefusal};
 use crate::types::{ServerId, SnapshotMeta, Term, Time};
 
-/// One chunk of a snapshot file on the wire, in bytes.
-const CHUNK_BYTES: usize = 64 << 10;
+/// One chunk of a snapshot file on the wire, in bytes. It fits a frame.
+const CHUNK_BYTES: usize = 124 << 10;
 
-/// How far the sender may be ahead of what the receiver has stored, in bytes; at most half of what its connection may
-/// hold, so that a chunk always finds room.
-const WINDOW_BYTES: u64 = 1 << 20;
+/// The most that is read from the file at once, in bytes.
+const READ_BYTES: usize = 4 * CHUNK_BYTES;
+
+/// The same under a limit of the rate, so that a slow transfer still shows progress often.
+const LIMITED_READ_BYTES: usize = 64 << 10;
 
 /// So many groups send a snapshot to the same peer at once. The others wait: each needs a connection, and the peer takes only
 /// so many.
@@ -41,8 +44,10 @@ struct Stream {
     number: u64,
     term: Term,
     meta: SnapshotMeta,
-    /// The receiver said where to begin.
-    is_started: bool,
+    /// When the snapshot was offered.
+    offered_at: Time,
+    /// `None` until the receiver has said where to begin.
+    window: Option<Window>,
     /// When to look whether the core still sends this snapshot. Otherwise a lost answer would keep the connection open for
     /// ever.
     look_at: Time,
@@ -53,15 +58,14 @@ struct Stream {
     /// What the receiver has stored, in bytes.
     stored: u64,
     is_reading: bool,
-    /// How far `offset` may be ahead of `stored`.
-    window_bytes: u64,
+    /// Up to this offset, the window and the connection have room.
+    limit: u64,
 }
 
 impl Stream {
     /// Whether only the rate limit holds the next chunk back.
     fn is_ready(&self) -> bool {
-        let is_ahead = self.offset >= self.stored + self.window_bytes;
-        self.is_started && !self.is_reading && !is_ahead && self.offset < self.meta.file_bytes
+        !self.is_reading && self.offset < self.limit.min(self.meta.file_bytes)
     }
 }
 
@@ -69,7 +73,7 @@ impl Snapshots {
     /// A peer needs a snapshot: opens a connection for it.
     pub(in crate::driver::group) fn send_to(&mut self, cx: &mut Context<'_>, to: ServerId, number: u64) {
         // If the peer did not even answer the last time, its group may not run. The snapshots of other groups come first.
-        let was_in_vain = self.sending.streams.get(&to).is_some_and(|stream| !stream.is_started);
+        let was_in_vain = self.sending.streams.get(&to).is_some_and(|stream| stream.window.is_none());
         self.sending.close(cx, to);
         if was_in_vain || cx.peers.snapshots_to(to) >= MOST_TO_A_PEER {
             return self.sending.failed(cx, to);
@@ -85,13 +89,14 @@ impl Snapshots {
             number,
             term,
             meta,
-            is_started: false,
+            offered_at: cx.now,
+            window: None,
             look_at: cx.now + patience(cx),
             next_at: cx.now,
             offset: 0,
             stored: 0,
             is_reading: false,
-            window_bytes: WINDOW_BYTES.min(cx.settings.connection_bytes as u64 / 2),
+            limit: 0,
         };
         self.sending.streams.insert(to, stream);
     }
@@ -100,7 +105,10 @@ impl Snapshots {
     pub(in crate::driver) fn on_connected(&mut self, cx: &mut Context<'_>, connection: ConnectionId) {
         let Some(formed) = cx.core.active() else { return };
         let (lineage, entry_one) = (formed.lineage, formed.entry_one.clone());
-        let Some(stream) = self.sending.streams.values().find(|stream| stream.connection == connection) else { return };
+        let Some(stream) = self.sending.streams.values_mut().find(|stream| stream.connection == connection) else {
+            return;
+        };
+        stream.offered_at = cx.now;
         let (term, number, meta) = (stream.term, stream.number, stream.meta.clone());
         cx.send_on(connection, &PeerMessage::Lineage(lineage));
         cx.send_on(connection, &PeerMessage::SnapshotStart { term, number, meta, entry_one });
@@ -118,10 +126,14 @@ impl Snapshots {
         let stream = self.sending.streams.get_mut(&from).filter(|stream| stream.number == number);
         let Some(stream) = stream else { return };
         let file_bytes = stream.meta.file_bytes;
-        if !std::mem::replace(&mut stream.is_started, true) {
+        if stream.window.is_none() {
             stream.offset = stored.min(file_bytes);
         }
         stream.stored = stream.stored.max(stored.min(file_bytes));
+        let window = stream.window.get_or_insert(Window::new(cx.now, cx.now.since(stream.offered_at), stream.stored));
+        // Chunks fill half of the connection, and one read a quarter. What the receiver has stored has left it.
+        let sent = stream.offset.saturating_sub(cx.peers.pending_on(stream.connection) as u64).max(stream.stored);
+        stream.limit = window.advance(cx.now, stream.stored).min(sent + cx.settings.connection_bytes as u64 / 2);
         stream.look_at = cx.now + patience(cx);
         self.retained.note_stored(cx.now, from, stored);
         let now = cx.now;
@@ -150,7 +162,7 @@ impl Snapshots {
         }
     }
 
-    /// A chunk was read from the disk; `None` if that failed.
+    /// Chunks were read from the disk; `None` if that failed.
     pub(in crate::driver) fn on_chunk_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -167,8 +179,11 @@ impl Snapshots {
         };
         stream.offset += bytes.len() as u64;
         let (connection, position) = (stream.connection, stream.meta.position);
-        let crc = crc32c::crc32c(&bytes);
-        if cx.send_on(connection, &PeerMessage::SnapshotChunk { position, offset, crc, bytes }) {
+        let is_sent = bytes.chunks(CHUNK_BYTES).zip((offset..).step_by(CHUNK_BYTES)).all(|(chunk, offset)| {
+            let (crc, bytes) = (crc32c::crc32c(chunk), bytes.slice_ref(chunk));
+            cx.send_on(connection, &PeerMessage::SnapshotChunk { position, offset, crc, bytes })
+        });
+        if is_sent {
             self.sending.read_next(cx, to);
         } else {
             self.sending.failed(cx, to);
@@ -210,12 +225,14 @@ impl Sending {
         let stream = self.streams.get_mut(&to).filter(|stream| stream.is_ready() && cx.now >= stream.next_at);
         let Some(stream) = stream else { return };
         stream.is_reading = true;
+        let mut length = READ_BYTES.min(cx.settings.connection_bytes / 4);
         if let Some(rate) = NonZeroU64::new(cx.settings.snapshot_bytes_per_second) {
-            let nanos = CHUNK_BYTES as u64 * 1_000_000_000 / rate;
+            length = length.min(LIMITED_READ_BYTES);
+            let nanos = length as u64 * 1_000_000_000 / rate;
             stream.next_at = stream.next_at.max(cx.now) + Duration::from_nanos(nanos);
         }
         let purpose = ReadPurpose::SendSnapshot(to, stream.number);
-        cx.log.read_snapshot(purpose, cx.core.id, &stream.meta, stream.offset, CHUNK_BYTES);
+        cx.log.read_snapshot(purpose, cx.core.id, &stream.meta, stream.offset, length);
     }
 
     pub(super) fn uses(&self, connection: ConnectionId) -> bool {

@@ -1,4 +1,7 @@
 //! This server's own snapshots: the host writes its state piece by piece, between two batches of entries.
+//!
+//! The host makes the next pieces while the disk writes earlier ones. While the log has work, a long snapshot takes at most
+//! half of the disk's time.
 
 use std::time::Duration;
 
@@ -14,6 +17,12 @@ use crate::types::{Entry, Index, Lineage, Position, Revision, SnapshotMeta, Snap
 /// The delay before the next attempt after a failed one.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// So many pieces may wait for the disk.
+const MOST_UNWRITTEN: u32 = 4;
+
+/// A snapshot is written for this time. If the log was written meanwhile, too, the snapshot then pauses for as long.
+const SLICE: Duration = Duration::from_millis(2);
+
 /// A complete snapshot file, with what its record in the log says.
 #[derive(Debug)]
 pub(in crate::driver) struct Stored {
@@ -28,6 +37,9 @@ pub(super) struct Taking {
     writing: Option<Writing>,
     /// The last entry of a snapshot whose file is complete and whose record is not durable yet.
     recording: Option<(Index, Revision)>,
+    /// The host was asked for a piece, and has not given it yet. Until then no other snapshot begins, also if this one has
+    /// failed: the piece would become a part of the other one.
+    is_asked: bool,
     /// Requests that end with it.
     waiting: Vec<Ticket>,
     /// After a failure, the time of the next attempt.
@@ -41,6 +53,29 @@ struct Writing {
     index: Index,
     /// The host wrote its last piece.
     is_complete: bool,
+    /// The pieces that wait for the disk.
+    unwritten: u32,
+    /// More is written of it than one log write holds. A shorter snapshot is written one piece at a time, and never pauses.
+    is_long: bool,
+    /// When the present slice of time began or begins, and how many writes the log had made before.
+    slice: (Time, u64),
+    is_paused: bool,
+}
+
+impl Writing {
+    /// Whether the next piece is due.
+    fn wants_piece(&mut self, cx: &Context<'_>) -> bool {
+        // On a full disk, the log waits for the snapshot. And only the last write can be done again when there is room.
+        let overlaps = self.is_long && cx.log.storage.has_room();
+        let (began, log_writes) = self.slice;
+        if cx.now >= began + SLICE {
+            let pauses = overlaps && !self.is_paused && cx.log.writes() > log_writes;
+            self.slice = (if pauses { cx.now + SLICE } else { cx.now }, cx.log.writes());
+        }
+        self.is_paused = cx.now < self.slice.0;
+        let has_room = self.unwritten < if overlaps { MOST_UNWRITTEN } else { 1 };
+        has_room && !self.is_paused && !self.is_complete
+    }
 }
 
 impl Snapshots {
@@ -82,10 +117,16 @@ impl Snapshots {
             entry_one: formed.entry_one.clone(),
             lineage: formed.lineage,
         };
-        self.taking.writing = Some(Writing { index, is_complete: false });
+        self.taking.writing = Some(Writing {
+            index,
+            is_complete: false,
+            unwritten: 1,
+            is_long: false,
+            slice: (cx.now, cx.log.writes()),
+            is_paused: false,
+        });
         cx.log.storage.begin_snapshot(id, head);
-        // The host is asked for the first piece when the file exists, and for each other piece when the one before is
-        // written.
+        // The host is asked for the first piece when the file exists.
         cx.effects.push(Effect::BeginSnapshot { group: id, index });
         true
     }
@@ -124,23 +165,23 @@ impl Snapshots {
         is_last: bool,
     ) {
         let id = cx.id();
+        self.taking.is_asked = false;
         // A piece may come after the snapshot was given up.
         let Some(writing) = self.taking.writing.as_mut().filter(|writing| !writing.is_complete) else { return };
         writing.is_complete = is_last;
-        let is_empty = bytes.is_empty();
-        if !is_empty {
+        if !bytes.is_empty() {
+            writing.unwritten += 1;
             cx.log.storage.snapshot_chunk(id, section, bytes);
         }
         if is_last {
             cx.effects.push(Effect::ReleaseSnapshot { group: id });
             cx.log.storage.finish_snapshot(id);
-        } else if is_empty {
-            cx.effects.push(Effect::SnapshotMore { group: id });
         }
     }
 
     /// The host could not write its state.
     pub(in crate::driver::group) fn on_host_failed(&mut self, cx: &mut Context<'_>, message: String) {
+        self.taking.is_asked = false;
         cx.log.storage.abort_snapshot(cx.core.id, SnapshotOrigin::Host);
         self.taking.failed(cx, message);
     }
@@ -148,7 +189,7 @@ impl Snapshots {
 
 impl Taking {
     pub(super) fn is_under_way(&self) -> bool {
-        self.writing.is_some() || self.recording.is_some()
+        self.writing.is_some() || self.is_asked || self.recording.is_some()
     }
 
     /// When a failed snapshot may be tried again; never, if none failed.
@@ -156,18 +197,30 @@ impl Taking {
         self.retry_at.unwrap_or(Time::NEVER)
     }
 
-    pub(super) fn tick(&mut self, now: Time) {
-        self.retry_at.take_if(|at| *at <= now);
+    /// When [`Taking::tick`] has something to do although nothing happens.
+    pub(super) fn deadline(&self) -> Time {
+        let paused = self.writing.filter(|writing| writing.is_paused);
+        paused.map_or(Time::NEVER, |writing| writing.slice.0).min(self.retry_at())
+    }
+
+    /// At the end of a turn.
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
+        self.retry_at.take_if(|at| *at <= cx.now);
+        let wants_piece = self.writing.as_mut().is_some_and(|writing| writing.wants_piece(cx));
+        if wants_piece && !std::mem::replace(&mut self.is_asked, true) {
+            cx.effects.push(Effect::SnapshotMore { group: cx.core.id });
+        }
     }
 
     pub(super) fn take_waiting(&mut self) -> Vec<Ticket> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// The last piece is written: asks the host for the next one.
-    pub(super) fn on_progress(&self, cx: &mut Context<'_>) {
-        if self.writing.is_some_and(|writing| !writing.is_complete) {
-            cx.effects.push(Effect::SnapshotMore { group: cx.core.id });
+    /// A piece is written, and the file has this length.
+    pub(super) fn on_progress(&mut self, cx: &Context<'_>, file_bytes: u64) {
+        if let Some(writing) = &mut self.writing {
+            writing.unwritten -= 1;
+            writing.is_long = file_bytes > cx.settings.batch_bytes as u64;
         }
     }
 

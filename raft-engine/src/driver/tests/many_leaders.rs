@@ -1,0 +1,70 @@
+//! How many groups campaign at once, and how their leaders spread over the servers.
+
+use super::groups::led_by;
+use super::*;
+use crate::types::MemberChange;
+
+/// Server 1 is down until the others lead all groups, and then has time to get its share.
+fn restart_first(cluster: &mut Cluster) -> [usize; 3] {
+    cluster.kill(1);
+    cluster.until_led();
+    cluster.start(1);
+    cluster.pass(8_000);
+    [1, 2, 3].map(|id| led_by(cluster, id).len())
+}
+
+#[test]
+fn few_groups_campaign_at_once_and_each_gets_its_turn() {
+    let mut cluster = Cluster::of_groups(3, 60, |_, settings| settings.campaigns = 5);
+    cluster.held.extend([(2, 1), (3, 1)]);
+    cluster.pass(1_000);
+    let mut all = BTreeSet::new();
+    for _ in 0..30 {
+        cluster.said.clear();
+        cluster.pass(300);
+        let messages = cluster.said.iter().filter(|said| said.from == 1).flat_map(|said| &said.messages);
+        let campaigns = messages.filter(|(_, message)| matches!(message, Message::PreVote { .. }));
+        let groups: BTreeSet<_> = campaigns.map(|(group, _)| *group).collect();
+        assert!(groups.len() <= 5, "{groups:?}");
+        all.extend(groups);
+    }
+    assert_eq!(all.len(), 60);
+}
+
+#[test]
+fn a_campaign_that_ends_makes_way_for_the_next_one() {
+    let mut cluster = Cluster::of_groups(3, 60, |_, settings| settings.campaigns = 2);
+    let (leader, follower, other) = cluster.roles();
+    cluster.kill(leader);
+    cluster.pass(100);
+    assert_eq!(led_by(&cluster, follower).len() + led_by(&cluster, other).len(), 60);
+}
+
+#[test]
+fn a_server_that_comes_back_gets_its_share_of_leaders() {
+    let mut cluster = Cluster::of_groups(3, 60, |_, _| {});
+    let leads = restart_first(&mut cluster);
+    assert!(leads.iter().all(|leads| (16..=22).contains(leads)), "{leads:?}");
+    cluster.said.clear();
+    cluster.pass(5_000);
+    assert!(cluster.said.iter().all(|said| said.messages.is_empty()), "then the leaders stay");
+}
+
+#[test]
+fn leaders_stay_if_balancing_is_off() {
+    let mut cluster = Cluster::of_groups(3, 30, |_, settings| settings.balance_leaders = false);
+    assert_eq!(restart_first(&mut cluster)[0], 0);
+}
+
+#[test]
+fn no_group_is_given_to_a_voter_of_lower_priority() {
+    let mut cluster = Cluster::of_groups(3, 30, |_, _| {});
+    for group in cluster.group_ids() {
+        let changes = [2, 3].map(|id| MemberChange::SetPriority { id: ServerId(id), priority: 9 }).into();
+        let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(1) };
+        let leader = cluster.leader_of(group).expect("a leader");
+        cluster.handle(leader, Event::Request { group, ticket: Ticket(group.0), request });
+    }
+    cluster.pass(200);
+    assert_eq!(restart_first(&mut cluster)[0], 0);
+}

@@ -1,0 +1,92 @@
+//! A map by group id whose lookups take the same time however many groups there are. One entry of the log needs dozens of them.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasherDefault, Hasher};
+
+use super::GroupId;
+
+/// A value for each of some groups. It iterates in the order of the ids, so a simulation is the same everywhere.
+///
+/// The hash has no secret. So use this only for ids that the host chooses, and not for those that a peer names.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupMap<V> {
+    #[allow(clippy::disallowed_types, reason = "`ids` gives the order")]
+    values: std::collections::HashMap<GroupId, V, BuildHasherDefault<IdHasher>>,
+    ids: BTreeSet<GroupId>,
+}
+
+impl<V> Default for GroupMap<V> {
+    fn default() -> Self {
+        Self { values: Default::default(), ids: BTreeSet::new() }
+    }
+}
+
+#[allow(missing_docs, reason = "as in the maps of the standard library")]
+impl<V> GroupMap<V> {
+    pub fn len(&self) -> usize {
+        self.values.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.values.is_empty()
+    }
+
+    pub fn get(&self, id: &GroupId) -> Option<&V> {
+        self.values.get(id)
+    }
+
+    pub fn get_mut(&mut self, id: &GroupId) -> Option<&mut V> {
+        self.values.get_mut(id)
+    }
+
+    pub fn get_or_default(&mut self, id: GroupId) -> &mut V
+    where
+        V: Default,
+    {
+        self.values.entry(id).or_insert_with(|| {
+            self.ids.insert(id);
+            V::default()
+        })
+    }
+
+    pub fn insert(&mut self, id: GroupId, value: V) -> Option<V> {
+        self.ids.insert(id);
+        self.values.insert(id, value)
+    }
+
+    pub fn remove(&mut self, id: &GroupId) -> Option<V> {
+        self.ids.remove(id);
+        self.values.remove(id)
+    }
+
+    pub fn ids(&self) -> &BTreeSet<GroupId> {
+        &self.ids
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&GroupId, &V)> {
+        self.ids.iter().map(|id| (id, &self.values[id]))
+    }
+
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
+    }
+}
+
+/// Multiplies, and folds the halves of the product: every bit of an id moves the low and the high bits of its hash.
+#[derive(Default)]
+struct IdHasher(u64);
+
+impl Hasher for IdHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|&byte| self.write_u64(byte.into()));
+    }
+
+    fn write_u64(&mut self, id: u64) {
+        let product = u128::from(self.0 ^ id) * 0x9e37_79b9_7f4a_7c15;
+        self.0 = product as u64 ^ (product >> 64) as u64;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
