@@ -64,7 +64,7 @@ impl Raft {
     /// It has a vote if the last committed configuration or any later one gives it one. So a server that its own log
     /// removes can still campaign until that is committed. It may be the only one that can bring that entry to the
     /// remaining voters (dissertation §4.2.2).
-    pub(super) fn may_campaign(&self) -> bool {
+    pub fn may_campaign(&self) -> bool {
         let (id, configurations) = (self.replica.id, &self.replica.configurations);
         let committed = configurations.partition_point(|&(at, _)| at <= self.replica.commit).saturating_sub(1);
         let votes = configurations[committed..].iter().any(|(_, configuration)| configuration.is_voter(id));
@@ -93,6 +93,13 @@ impl Raft {
         if was_leader {
             self.contact_at = now;
             self.reset_election_timer(now);
+        }
+    }
+
+    /// The election timer has run out, and the campaign must wait. A follower forgets its leader, which is silent.
+    pub fn postpone_campaign(&mut self) {
+        if let Role::Follower { leader } = &mut self.role {
+            *leader = None;
         }
     }
 

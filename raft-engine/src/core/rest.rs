@@ -16,7 +16,8 @@ impl Raft {
     pub fn idle_at(&self, now: Time) -> Option<Position> {
         let is_idle = self.replica.is_idle()
             && match &self.role {
-                Role::Leader(leader) => leader.is_idle(&self.replica, now),
+                // A leader that should not lead looks for a successor with each heartbeat.
+                Role::Leader(leader) => self.is_fit_to_lead() && leader.is_idle(&self.replica, now),
                 // Only a message of the leader refutes the report of a removal.
                 Role::Follower { leader } => leader.is_some() && !self.removal.exist(),
                 Role::PreCandidate { .. } | Role::Candidate { .. } => false,
@@ -65,12 +66,9 @@ impl Replica {
 }
 
 impl Leader {
-    /// A leader that should not lead is not idle: it looks for a successor with each heartbeat.
     fn is_idle(&self, replica: &Replica, now: Time) -> bool {
         let has_reads = !self.reads.fresh.is_empty() || !self.reads.in_round.is_empty();
-        let is_fit = replica.can_write() && replica.priority_of(replica.id) > 0;
-        is_fit
-            && !has_reads
+        !has_reads
             && self.transfer.is_none()
             && !self.peers.values().any(Progress::is_sent_snapshot)
             && !self.time_until_idle_entry(replica, now).is_zero()

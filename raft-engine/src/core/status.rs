@@ -43,6 +43,12 @@ impl Raft {
         matches!(self.role, Role::Leader(_))
     }
 
+    /// Whether it could lead: it is a voter with a priority above 0, and its disk has room and is not stuck.
+    pub fn is_fit_to_lead(&self) -> bool {
+        let replica = &self.replica;
+        replica.can_write() && replica.priority_of(replica.id) > 0 && self.configuration().is_voter(replica.id)
+    }
+
     /// The leader of its term, if it knows one.
     pub fn leader(&self) -> Option<ServerId> {
         match self.role {

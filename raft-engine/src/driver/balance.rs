@@ -52,14 +52,15 @@ impl Balance {
         }
         let settled = shared.peers.loads().filter(|&(_, since, _)| now >= since + settling);
         let targets = targets(groups.load(), settled.map(|(id, _, load)| (id, load)).collect());
-        let Some((id, to)) = self.choose(groups, &targets) else {
-            self.pause_until = now.next_multiple(settings.heartbeat_interval);
-            return;
-        };
-        if let Some((_, cx)) = groups.enter(shared, now, id) {
-            cx.core.run(|raft| raft.transfer(now, Some(to), timeout));
+        let (chosen, later) = (self.choose(groups, &targets), now.next_multiple(settings.heartbeat_interval));
+        if let Some((id, to)) = chosen
+            && let Some((_, cx)) = groups.enter(shared, now, id)
+            && let Some(Ok(_)) = cx.core.run(|raft| raft.transfer(now, Some(to), timeout))
+        {
             cx.counts.rare.leaders_balanced += 1;
             self.transferring = Some(id);
+        } else {
+            self.pause_until = later;
         }
     }
 

@@ -11,7 +11,7 @@ use super::context::{Context, Core, Shared};
 use super::group::Group;
 use super::group::bootstrap::Bootstrap;
 use crate::transport::Load;
-use crate::types::{Configuration, GroupId, GroupMap, MemberRole, ServerId, Time};
+use crate::types::{Configuration, GroupId, GroupMap, ServerId, Time};
 
 /// A group, and what this module notes of it.
 #[derive(Debug)]
@@ -74,9 +74,7 @@ impl Slot {
     /// What the group adds to the load of the server.
     fn load(&self) -> Load {
         let Some(raft) = self.core.raft() else { return Load::default() };
-        let own = raft.configuration().member(raft.id());
-        let votes = own.is_some_and(|own| own.role == MemberRole::Voter && own.priority > 0);
-        Load { leads: raft.is_leader().into(), votes: votes.into() }
+        Load { leads: raft.is_leader().into(), votes: raft.is_fit_to_lead().into() }
     }
 
     /// When the group must be looked at, although nothing happens to it.

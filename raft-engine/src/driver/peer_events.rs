@@ -274,7 +274,11 @@ impl Driver {
             }
             PeerMessage::ServerHeartbeat(heartbeat) => {
                 self.shared.peers.on_heartbeat(connection, &heartbeat);
-                heartbeat.idle.iter().for_each(|&(id, _)| self.groups.touch(id));
+                for (id, _) in heartbeat.idle {
+                    if self.groups.get(id).is_some_and(|slot| slot.core.identity_of(peer.id) == Some(peer.identity)) {
+                        self.groups.touch(id);
+                    }
+                }
             }
             PeerMessage::Introduce { .. } if named.is_some() => self.check_lineage(now, connection, id, peer, is_news),
             PeerMessage::Lineage(_) => {

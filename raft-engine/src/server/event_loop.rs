@@ -463,7 +463,8 @@ impl EventLoop {
         for round in 0..ROUNDS {
             let mut now = self.clock.now();
             // If polling fails, the next turn finds that, too.
-            if now.since(self.looked_at) > HELD_UP_AFTER && !self.is_closing && self.look(Duration::ZERO).is_ok() {
+            let was_held_up = now.since(self.looked_at) > HELD_UP_AFTER && !self.is_closing;
+            if was_held_up && self.look(Duration::ZERO).is_ok() {
                 self.take_polled();
                 now = self.clock.now();
             }
@@ -472,7 +473,7 @@ impl EventLoop {
             }
             self.driver.flush(now);
             let effects = self.driver.take_effects();
-            if round > 0 && effects.is_empty() {
+            if round > 0 && effects.is_empty() && !was_held_up {
                 break;
             }
             self.carry_out(effects);

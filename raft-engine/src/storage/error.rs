@@ -102,6 +102,12 @@ pub enum ReadError {
 /// Why a snapshot was not stored. Its file is removed, and the log is unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SnapshotError {
+    /// Chunks come faster than the disk takes them.
+    #[error("too much of a snapshot of group {group} waits for the disk")]
+    Behind {
+        /// The group.
+        group: GroupId,
+    },
     /// A disk operation failed, or there was no room or no file descriptor for it.
     #[error("{0}; the snapshot was dropped")]
     Disk(#[from] DiskError),

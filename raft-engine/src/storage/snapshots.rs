@@ -1,6 +1,6 @@
 //! Stores snapshots that the host writes or a leader sends.
 //!
-//! A snapshot is written to a temporary file. What is written is read back and verified, while the next bytes are written. When
+//! A snapshot is written to a temporary file. What is synced is read back and verified, while the next bytes are written. When
 //! all of it is synced and verified, the file is renamed. After that the
 //! driver appends its mark ([`super::Record::Snapshot`]) to the log, and when the mark is durable, it compacts the log.
 //! A snapshot that fails never fails the log.
@@ -21,6 +21,9 @@ const VERIFY_BYTES: u64 = 256 << 10;
 /// A snapshot is synced whenever so many more bytes were written. One sync of a long file would hold up the next segment of
 /// the log for seconds.
 const SYNC_BYTES: u64 = 8 << 20;
+
+/// The most bytes of a received snapshot that wait for the disk. It is more than the window of a sender.
+const MOST_UNWRITTEN_BYTES: u64 = 40 << 20;
 
 /// The snapshots of all groups.
 #[derive(Debug, Default)]
@@ -44,6 +47,8 @@ struct Storing {
     file_bytes: u64,
     /// How many of these bytes are written. The others wait in memory.
     written_bytes: u64,
+    /// How many of those were written before the last sync. Only they are read back: a write of the others may still fail.
+    synced_bytes: u64,
     /// The CRC of the file so far, if the host writes it.
     crc: u32,
     /// How many of the bytes are the host's.
@@ -148,7 +153,8 @@ impl Storage {
     /// last chunk, [`StorageEvent::SnapshotStored`].
     ///
     /// # Errors
-    /// No snapshot is being received, or the chunk does not continue it or is damaged. Nothing was written.
+    /// No snapshot is being received, the chunk does not continue it or is damaged, or too much waits for the disk.
+    /// Nothing was written.
     pub fn receive_chunk(&mut self, group: GroupId, offset: u64, bytes: Bytes, crc: u32) -> Result<(), SnapshotError> {
         let storing = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Peer));
         let Some((storing, announced)) = storing
@@ -156,7 +162,10 @@ impl Storage {
         else {
             return Err(SnapshotError::NotBegun { group });
         };
-        if offset != storing.file_bytes {
+        if storing.file_bytes - storing.written_bytes > MOST_UNWRITTEN_BYTES {
+            return Err(SnapshotError::Behind { group });
+        }
+        if offset != storing.file_bytes || storing.is_finished {
             return Err(SnapshotError::OutOfOrder { group, expected: storing.file_bytes, offset });
         }
         if bytes.len() as u64 > announced - offset || crc32c::crc32c(&bytes) != crc {
@@ -298,6 +307,7 @@ impl Storage {
             data_bytes: 0,
             found_bytes: 0,
             written_bytes: 0,
+            synced_bytes: 0,
             is_finished: false,
             is_synced: false,
             verified,
@@ -315,7 +325,7 @@ impl Storage {
             storing.crc = crc32c::crc32c_append(storing.crc, &data);
         }
         let attempt = storing.attempt;
-        let is_sync_due = offset / SYNC_BYTES != storing.file_bytes / SYNC_BYTES;
+        let is_sync_due = is_sync_due(offset, storing.file_bytes, self.options.batch_bytes);
         let step = if storing.is_finished { StoringStep::Sync } else { StoringStep::Write { end: storing.file_bytes } };
         let mut steps = Vec::new();
         if !data.is_empty() {
@@ -342,12 +352,14 @@ impl Storage {
         let checked = match (step, result) {
             (_, Err(error)) => Err(error.into()),
             (StoringStep::Write { end }, Ok(_)) => {
-                storing.written_bytes = end;
+                if is_sync_due(std::mem::replace(&mut storing.written_bytes, end), end, self.options.batch_bytes) {
+                    storing.synced_bytes = end;
+                }
                 self.events.push(StorageEvent::SnapshotProgress { group, origin, file_bytes: end });
                 Ok(())
             }
             (StoringStep::Sync, Ok(_)) => {
-                (storing.written_bytes, storing.is_synced) = (storing.file_bytes, true);
+                (storing.synced_bytes, storing.is_synced) = (storing.file_bytes, true);
                 Ok(())
             }
             (StoringStep::Verify, Ok(bytes)) => {
@@ -406,6 +418,12 @@ impl Storage {
     }
 }
 
+/// Whether a sync follows the write between these offsets. With short log writes, as in the simulator, syncs come sooner.
+fn is_sync_due(begin: u64, end: u64, batch_bytes: usize) -> bool {
+    let every_bytes = SYNC_BYTES.min(16 * batch_bytes as u64);
+    begin / every_bytes != end / every_bytes
+}
+
 impl Storing {
     /// The right CRC of the whole file: from the leader's description, or computed while the host's bytes were written.
     fn expected_crc(&self) -> u32 {
@@ -419,7 +437,7 @@ impl Storing {
         piece_bytes: u64,
     ) -> Result<Option<(DiskWork, StoringStep)>, SnapshotError> {
         let offset = self.verified.offset;
-        let length = piece_bytes.min(self.written_bytes - offset);
+        let length = piece_bytes.min(self.synced_bytes - offset);
         if self.verified.is_busy || (length < piece_bytes && !self.is_synced) {
             return Ok(None);
         }

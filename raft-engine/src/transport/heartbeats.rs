@@ -70,7 +70,7 @@ impl ServerHeartbeat {
 pub struct Load {
     /// The groups that it leads.
     pub leads: u32,
-    /// The running groups in which it is a voter with a priority above 0.
+    /// The running groups in which it is a voter with a priority above 0, and has room for entries.
     pub votes: u32,
 }
 

@@ -297,8 +297,12 @@ impl Group {
     fn may_tick(&mut self, cx: &mut Context<'_>) -> bool {
         let (id, role) = (cx.id(), cx.core.role());
         let is_due = cx.core.raft().is_some_and(|raft| cx.now >= raft.deadline());
-        if is_due && role != Role::Leader {
-            return cx.campaigns.ask(cx.now, id, &mut self.campaign);
+        if is_due && role != Role::Leader && cx.core.raft().is_some_and(Raft::may_campaign) {
+            let has_permit = cx.campaigns.ask(cx.now, id, &mut self.campaign);
+            if !has_permit {
+                cx.core.run(Raft::postpone_campaign);
+            }
+            return has_permit;
         }
         if self.campaign.waits() || !matches!(role, Role::PreCandidate | Role::Candidate) {
             cx.campaigns.end(id, &mut self.campaign, cx.core.leader().is_some());

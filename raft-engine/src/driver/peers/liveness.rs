@@ -101,10 +101,12 @@ impl Peers {
         self.presence(id).is_some()
     }
 
-    /// The present peers, since when each is present, and its load.
+    /// The present peers that groups name, since when each is present, and its load.
     pub(in crate::driver) fn loads(&self) -> impl Iterator<Item = (ServerId, Time, Load)> + '_ {
         let present = self.liveness.iter().flat_map(|liveness| &liveness.present);
-        present.filter_map(|(&id, it)| Some((id, it.since, self.streams.get(&it.back)?.statements.load)))
+        present
+            .filter(|(id, _)| self.named.contains(id))
+            .filter_map(|(&id, it)| Some((id, it.since, self.streams.get(&it.back)?.statements.load)))
     }
 
     // ---- what peers say ----

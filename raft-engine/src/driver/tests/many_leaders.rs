@@ -18,6 +18,9 @@ fn few_groups_campaign_at_once_and_each_gets_its_turn() {
     let mut cluster = Cluster::of_groups(3, 60, |_, settings| settings.campaigns = 5);
     cluster.held.extend([(2, 1), (3, 1)]);
     cluster.pass(1_000);
+    for group in cluster.group_ids() {
+        assert_eq!(cluster.driver(1).observe(group).expect("formed").leader, None, "also while it waits");
+    }
     let mut all = BTreeSet::new();
     for _ in 0..30 {
         cluster.said.clear();
@@ -67,4 +70,16 @@ fn no_group_is_given_to_a_voter_of_lower_priority() {
     }
     cluster.pass(200);
     assert_eq!(restart_first(&mut cluster)[0], 0);
+}
+
+#[test]
+fn no_group_is_given_to_a_server_whose_disk_is_stuck() {
+    let mut cluster = Cluster::of_groups(3, 30, |_, _| {});
+    cluster.slow_log = Some((1, Vec::new()));
+    cluster.propose_one(2, b"x");
+    cluster.pass(5_000);
+    cluster.said.clear();
+    cluster.pass(5_000);
+    let mut messages = cluster.said.iter().filter(|said| said.to == 1).flat_map(|said| &said.messages);
+    assert!(!messages.any(|(_, message)| matches!(message, Message::TimeoutNow { .. })));
 }

@@ -334,3 +334,22 @@ fn progress_counts_only_the_chunks_that_are_written() {
     });
     assert_eq!(progress.collect::<Vec<_>>(), [0, 900, 1_800, 2_700]);
 }
+
+#[test]
+fn chunks_that_wait_for_the_disk_have_a_limit() {
+    let mut source = ready(Disk::default(), 1);
+    write(&mut source, 1, 20, 1, 100);
+    source.begin_snapshot(GROUP, 15, b"state");
+    source.settle();
+    source.mark_stored();
+    source.settle_all();
+    let mut meta = source.storage.snapshot(GROUP).unwrap().0.clone();
+    meta.file_bytes = 1 << 30;
+
+    let mut target = ready(Disk::default(), 2);
+    target.storage.begin_receive(GROUP, meta);
+    let chunk = bytes::Bytes::from(vec![0; 1 << 20]);
+    let crc = crc32c::crc32c(&chunk);
+    let sent = (0..50).try_for_each(|at| target.storage.receive_chunk(GROUP, at << 20, chunk.clone(), crc));
+    assert_eq!(sent, Err(SnapshotError::Behind { group: GROUP }));
+}

@@ -6,6 +6,8 @@
 //! A server that has lost its leadership sends on: its snapshot holds only committed entries. The next leader has another file,
 //! which would have to come from its beginning.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::Snapshots;
@@ -14,9 +16,12 @@ use crate::driver::context::{Context, Given};
 use crate::driver::event::{ConnectionId, Effect};
 use crate::driver::notices::Topic;
 use crate::driver::validation::check_received;
-use crate::storage::SnapshotOrigin;
+use crate::storage::{SnapshotError, SnapshotOrigin};
 use crate::transport::{PeerMessage, SnapshotRefusal};
 use crate::types::{Entry, FileName, Index, Position, ServerId, SnapshotMeta, Term, Time};
+
+/// A stream that takes longer for a byte, less than 500 kB a second, gives way to that of another server.
+const SLOW_BYTE: Duration = Duration::from_micros(2);
 
 /// The first message of a snapshot.
 #[derive(Debug)]
@@ -32,8 +37,8 @@ struct Stream {
     from: ServerId,
     connection: ConnectionId,
     start: Start,
-    /// When the last message of it came.
-    heard_at: Time,
+    /// Until when it has kept up with [`SLOW_BYTE`].
+    moved_at: Time,
 }
 
 /// The snapshot of a leader, while it comes or is being installed.
@@ -53,7 +58,7 @@ impl Stream {
     /// Whether this stream goes on although another server offers a snapshot: it moves, and the log of that server follows on
     /// from it.
     fn outranks(&self, cx: &Context<'_>, from: ServerId, position: Position) -> bool {
-        let moves = cx.now.since(self.heard_at) < cx.settings.election_timeout;
+        let moves = cx.now.since(self.moved_at) < cx.settings.election_timeout;
         moves && self.from != from && self.start.meta.position.index >= position.index
     }
 
@@ -95,7 +100,7 @@ impl Snapshots {
         let complete = complete.filter(|(meta, ..)| *meta == start.meta && cx.log.storage.holds_snapshot(id, meta));
         if let Some((meta, entry_one, file)) = complete {
             cx.counts.rare.snapshots_kept += 1;
-            let stream = Stream { from, connection, start, heard_at: now };
+            let stream = Stream { from, connection, start, moved_at: now };
             stream.report(cx, meta.file_bytes, false);
             self.receiving.stream = Some(stream);
             return self.on_received(cx, meta, &entry_one, file);
@@ -109,7 +114,7 @@ impl Snapshots {
         let has_received = std::mem::replace(&mut self.receiving.has_received, true);
         cx.counts.rare.snapshots_resumed += u64::from(stored > 0);
         cx.counts.rare.snapshots_resumed_after_restart += u64::from(stored > 0 && !has_received);
-        let stream = Stream { from, connection, start, heard_at: now };
+        let stream = Stream { from, connection, start, moved_at: now };
         stream.report(cx, stored, false);
         self.receiving.stream = Some(stream);
     }
@@ -127,9 +132,11 @@ impl Snapshots {
         if !is_expected {
             return;
         }
-        stream.heard_at = cx.now;
-        if cx.log.storage.receive_chunk(cx.core.id, offset, bytes, crc).is_err() {
-            self.receiving.refuse(cx, SnapshotRefusal::OutOfOrder);
+        stream.moved_at = cx.now.min(stream.moved_at + SLOW_BYTE * bytes.len() as u32);
+        match cx.log.storage.receive_chunk(cx.core.id, offset, bytes, crc) {
+            Ok(()) => {}
+            Err(SnapshotError::Behind { .. }) => self.receiving.refuse(cx, SnapshotRefusal::NoRoom),
+            Err(_) => self.receiving.refuse(cx, SnapshotRefusal::OutOfOrder),
         }
     }
 
