@@ -2201,8 +2201,8 @@ const char *raft_difference_name(uint32_t number);
  * Runs your state machine in simulated clusters, and reports the first place where replicas would differ. Use it in
  * your tests: it needs no server, no disk and no network.
  *
- * Only tests need the simulator, so libraft.so does without it. Link with `-lraft-simulator` instead of `-lraft`, or with
- * libraft.a: both have all functions.
+ * Only tests need the simulator, so libraft.so does without it. Link with `-lraft-simulator` instead of `-lraft`,
+ * or with libraft.a: both have all functions.
  *
  * Each seed is a cluster under virtual time, with crashes, power cuts, partitions and snapshots. It decides when each
  * server applies which commands, in which batches, and when it restores which snapshot. These must all agree:

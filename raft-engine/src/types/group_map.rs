@@ -1,6 +1,8 @@
 //! A map by group id whose lookups take the same time however many groups there are. One entry of the log needs dozens of them.
 
-use std::collections::BTreeSet;
+#![allow(clippy::disallowed_types, reason = "nothing iterates over the hash map")]
+
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasherDefault, Hasher};
 
 use super::GroupId;
@@ -10,14 +12,13 @@ use super::GroupId;
 /// The hash has no secret. So use this only for ids that the host chooses, and not for those that a peer names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupMap<V> {
-    #[allow(clippy::disallowed_types, reason = "`ids` gives the order")]
-    values: std::collections::HashMap<GroupId, V, BuildHasherDefault<IdHasher>>,
+    values: HashMap<GroupId, V, BuildHasherDefault<IdHasher>>,
     ids: BTreeSet<GroupId>,
 }
 
 impl<V> Default for GroupMap<V> {
     fn default() -> Self {
-        Self { values: Default::default(), ids: BTreeSet::new() }
+        Self { values: HashMap::default(), ids: BTreeSet::new() }
     }
 }
 

@@ -359,9 +359,17 @@ fn a_write_to_a_dead_peer_raises_no_signal() {
     sys::spawn("test", body).unwrap().join().unwrap();
 }
 
+/// An address at which no process listens. The socket keeps the system from giving the port to a listener.
+fn refusing_address() -> (socket2::Socket, std::net::SocketAddr) {
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+    let address = socket.local_addr().unwrap().as_socket().unwrap();
+    (socket, address)
+}
+
 #[test]
 fn a_refused_dial_is_reported_as_refused() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (_reserved, free) = refusing_address();
     let mut dialling = Endpoint::new();
     dialling.sockets.dial(DIALLED, free.to_string(), false, &mut dialling.events);
     wait_until(&mut [&mut dialling], |endpoints| endpoints[0].refused(DIALLED).is_some());
@@ -377,7 +385,7 @@ fn every_address_of_a_host_name_is_tried() {
     assert_eq!(id, DIALLED);
     assert!(!result.unwrap().is_empty());
     // No process listens at the first address.
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (_reserved, free) = refusing_address();
     dialling.sockets.resolved((DIALLED, Ok(vec![free, listening.address])), &mut dialling.events);
     wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
         endpoints[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
