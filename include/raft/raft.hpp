@@ -352,9 +352,13 @@ public:
 
     /// For a large state. The library calls `write(char *buffer, std::size_t capacity)` until it returns 0; before, it
     /// returns how many bytes it has written. These calls come on another thread, while commands are applied. So
-    /// `write` must own what it reads, or share it with `apply` by copy on write.
+    /// `write` must own what it reads, or share it with `apply` by copy on write. It may return `not_yet`.
     template <class Write, std::enable_if_t<std::is_invocable_v<Write &, char *, std::size_t>, int> = 0>
     snapshot(Write write) : source_(std::make_unique<written<Write>>(std::move(write))) {}
+
+    /// What `write` returns while it has nothing to give, as while a child process writes the state. The library asks
+    /// again after some milliseconds. It is not -1, which is how read(2) fails.
+    static constexpr std::size_t not_yet = static_cast<std::size_t>(-2);
 
     returned<std::size_t> write(char *buffer, std::size_t capacity) { return source_->write(buffer, capacity); }
 
@@ -1189,7 +1193,7 @@ struct callbacks {
         const result<std::size_t> count = attempt<std::size_t>(
             [&] { return static_cast<snapshot *>(begun)->write(reinterpret_cast<char *>(buffer), capacity); });
         if (!count) return raft_fail(count.error().what());
-        *written = *count;
+        *written = *count == snapshot::not_yet ? 0 : *count;
         *done = *count == 0;
         return 0;
     }

@@ -252,9 +252,11 @@ class Pieces:
 
     @_callback
     def read(self, size: int) -> tuple[bytes, bool]:
-        """Return the next bytes, at most `size`, and whether they are the last ones."""
+        """Return the next bytes, at most `size`, and whether they are the last ones. No bytes mean "not yet"."""
         step = bytearray()
-        while self._next is not None:
+        if self._next == b"":
+            self._next = self._pull()
+        while self._next:
             end = self._offset + size - len(step)
             step += self._next[self._offset : end]
             if end < len(self._next):

@@ -104,6 +104,9 @@ class StateMachine:
         commands may change (`copy = dict(self.values)`), as cheaply as you can. A generator runs up to its first
         `yield` before the next command is applied. Equal states may have different snapshots.
 
+        An empty piece means "not yet", as while another process writes the state: the engine asks for the next piece
+        after some milliseconds.
+
         If this method raises an exception, there is no snapshot now, and the engine tries again later.
         """
         raise NotImplementedError(f"{type(self).__qualname__} has no snapshots")

@@ -6,6 +6,7 @@ import contextlib
 import io
 import sys
 import threading
+import time
 import unittest
 from unittest import mock
 
@@ -118,6 +119,23 @@ class OtherMethods(NodeTest):
         with self.assertRaisesRegex(raft_engine.StateMachineError, "no snapshot today"):
             node.snapshot(SECONDS)
         self.assertEqual(node.propose(b"b", timeout=SECONDS).result, b"2")
+
+    def test_an_empty_piece_of_a_snapshot_means_not_yet(self):
+        times = []
+
+        class Waiting(Journal):
+            def snapshot(self):
+                while len(times) < 10:
+                    times.append(time.monotonic())
+                    yield b""
+                yield from super().snapshot()
+
+        node = self.leader(Waiting())
+        node.propose(b"a", timeout=SECONDS)
+        node.snapshot(SECONDS)
+        node.close()
+        self.assertGreater(times[-1] - times[0], 0.1)
+        self.assertEqual(self.leader().propose(b"b", timeout=SECONDS).result, b"2")
 
     def test_a_failed_restore_stops_the_group(self):
         node = self.leader()

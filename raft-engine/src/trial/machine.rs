@@ -25,6 +25,9 @@ const MAX_SNAPSHOT_BYTES: usize = 64 << 20;
 /// How many steps of a snapshot may write nothing.
 const MAX_EMPTY_STEPS: usize = 10_000;
 
+/// After so many of them, a millisecond passes after each further one: the state machine may wait for another process.
+const QUICK_EMPTY_STEPS: usize = 100;
+
 /// Longer results, answers and snapshots are compared by their hashes.
 const MAX_SHOWN_BYTES: usize = 200;
 
@@ -186,6 +189,10 @@ impl Snapshot {
         buffer.truncate(step.bytes);
         self.bytes += step.bytes;
         self.empty_steps += usize::from(buffer.is_empty());
+        if buffer.is_empty() && self.empty_steps > QUICK_EMPTY_STEPS {
+            #[expect(clippy::disallowed_methods, reason = "the state machine has no way to say when it has more")]
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
         pieces.push(buffer.into());
         if step.is_last {
             self.release();

@@ -49,8 +49,9 @@ private:
             ~counted() { open_snapshots--; }
         };
         // A function that can be moved and not copied.
-        return [line = text() + "\n", left = 200'000,
+        return [line = text() + "\n", left = 200'000, calls = 0,
                 life = std::make_unique<counted>()](char *buffer, std::size_t capacity) mutable {
+            if (calls++ < 3) return raft::snapshot::not_yet;
             std::size_t written = 0;
             for (; left > 0 && written + line.size() <= capacity && written < 50'000; left--) {
                 written += line.copy(buffer + written, line.size());

@@ -228,3 +228,18 @@ fn a_former_leader_finishes_sending_its_snapshot() {
     assert_eq!(cluster.leader(), Some(next));
     assert_eq!(Busy { cluster, leader: next, slow }.lag(), 0);
 }
+
+#[test]
+fn a_host_that_has_nothing_yet_is_asked_again_later() {
+    let mut cluster = Cluster::new(1);
+    cluster.not_yet = Some(0);
+    cluster.handle(1, Event::Request { group: GROUP, ticket: Ticket(100), request: Request::Snapshot });
+    cluster.pass(1_000);
+    cluster.propose_one(1, b"meanwhile");
+    cluster.pass(1_000);
+    assert_eq!((cluster.applied(1), cluster.end_of(1, 100)), (vec![&b"meanwhile"[..]], None));
+    let asked = cluster.not_yet.take();
+    assert!(matches!(asked, Some(50..70)), "{asked:?}");
+    cluster.pass(35);
+    assert!(matches!(cluster.end_of(1, 100), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
+}

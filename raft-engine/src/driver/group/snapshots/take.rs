@@ -1,7 +1,7 @@
 //! This server's own snapshots: the host writes its state piece by piece, between two batches of entries.
 //!
 //! The host makes the next pieces while the disk writes earlier ones. While the log has work, a long snapshot takes at most
-//! half of the disk's time.
+//! half of the disk's time. An empty piece means "not yet": the host is asked again after a delay.
 
 use std::time::Duration;
 
@@ -22,6 +22,10 @@ const MOST_UNWRITTEN: u32 = 4;
 
 /// A snapshot is written for this time. If the log was written meanwhile, too, the snapshot then pauses for as long.
 const SLICE: Duration = Duration::from_millis(2);
+
+/// The delay after an empty piece doubles from the first to the second of these. So a pipe from another process is read again
+/// soon, and a long wait costs next to nothing.
+const NOT_YET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(32));
 
 /// A complete snapshot file, with what its record in the log says.
 #[derive(Debug)]
@@ -60,6 +64,8 @@ struct Writing {
     /// When the present slice of time began or begins, and how many writes the log had made before.
     slice: (Time, u64),
     is_paused: bool,
+    /// The last delay after an empty piece; zero if the last piece had bytes.
+    delay: Duration,
 }
 
 impl Writing {
@@ -75,6 +81,12 @@ impl Writing {
         self.is_paused = cx.now < self.slice.0;
         let has_room = self.unwritten < if overlaps { MOST_UNWRITTEN } else { 1 };
         has_room && !self.is_paused && !self.is_complete
+    }
+
+    /// The host has nothing to give yet.
+    fn postpone(&mut self, cx: &Context<'_>) {
+        self.delay = (2 * self.delay).clamp(NOT_YET.0, NOT_YET.1);
+        (self.slice, self.is_paused) = ((cx.now + self.delay, cx.log.writes()), true);
     }
 }
 
@@ -124,6 +136,7 @@ impl Snapshots {
             is_long: false,
             slice: (cx.now, cx.log.writes()),
             is_paused: false,
+            delay: Duration::ZERO,
         });
         cx.log.storage.begin_snapshot(id, head);
         // The host is asked for the first piece when the file exists.
@@ -171,7 +184,10 @@ impl Snapshots {
         writing.is_complete = is_last;
         if !bytes.is_empty() {
             writing.unwritten += 1;
+            writing.delay = Duration::ZERO;
             cx.log.storage.snapshot_chunk(id, section, bytes);
+        } else if section == SnapshotSection::Host && !is_last {
+            writing.postpone(cx);
         }
         if is_last {
             cx.effects.push(Effect::ReleaseSnapshot { group: id });
