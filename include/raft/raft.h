@@ -749,6 +749,9 @@ typedef struct raft_reply raft_reply;
 /** Where `apply` stores its results. Lives until `apply` returns. */
 typedef struct raft_results raft_results;
 
+/** Where `snapshot_files` names the files of a snapshot. Lives until the callback returns. */
+typedef struct raft_snapshot_files raft_snapshot_files;
+
 /** A complete and verified snapshot on the local disk. Lives until `restore` returns. */
 typedef struct raft_snapshot_reader raft_snapshot_reader;
 
@@ -862,8 +865,8 @@ typedef struct raft_notice {
  *
  * The library calls the callbacks of a group one at a time and in the order of the log, on a thread of its own.
  * Which thread that is can change from one call to the next. The exceptions are:
- * - `snapshot_write` and `snapshot_release` run on the thread "raft-snapshot", at the same time as the others.
- *   Protect what they share with `apply`, such as a reference count.
+ * - `snapshot_write`, `snapshot_files` and `snapshot_release` run on the thread "raft-snapshot", at the same time as
+ *   the others. Protect what they share with `apply`, such as a reference count.
  * - `completed`, `notice` and `destroy` also run on the thread that calls raft_server_close. If that interrupts a
  *   snapshot, `destroy` runs on "raft-snapshot".
  *
@@ -910,16 +913,17 @@ typedef struct raft_state_machine {
     /**
      * For a state that fits into memory: takes a snapshot, by storing the whole state with raft_reply_set. Returns
      * 0, or another number if there can be no snapshot now. Commands wait meanwhile. It needs `restore`, and
-     * replaces the next three callbacks, which are then NULL.
+     * replaces the callbacks `snapshot_...`, which are then NULL.
      *
-     * A state machine without snapshots has NULL here, in the next three fields and in `restore`. Its log then
+     * A state machine without snapshots has NULL here, in `snapshot_...` and in `restore`. Its log then
      * grows without limit.
      */
     int32_t (*save)(void *user, raft_reply *state);
     /**
      * Begins a snapshot of the present state, between two batches of commands. It should be fast: copy a small
-     * state, and share a large one (copy on write). The pointer that it stores in `snapshot` is passed to the next
-     * two callbacks. Returns 0, or another number if there can be no snapshot now.
+     * state, and share a large one (copy on write). The pointer that it stores in `snapshot` is passed to
+     * `snapshot_write`, `snapshot_files` and `snapshot_release`. One of the first two may be NULL. Returns 0, or
+     * another number if there can be no snapshot now.
      */
     int32_t (*snapshot_begin)(void *user, void **snapshot);
     /**
@@ -958,6 +962,13 @@ typedef struct raft_state_machine {
      * server's state is not compared.
      */
     int32_t (*digest)(void *user, uint8_t *digest);
+    /**
+     * Names the files of a snapshot, with raft_snapshot_files_add: a copy of a database, a checkpoint, or a file that a
+     * child process wrote. It may make them first. Called once: after `snapshot_write` is done, or after
+     * `snapshot_begin` if there is no `snapshot_write`. Returns 0, or another number to give up the snapshot.
+     * `restore` gets the files from raft_snapshot_reader_folder. May be NULL.
+     */
+    int32_t (*snapshot_files)(void *user, void *snapshot, raft_snapshot_files *files);
 } raft_state_machine;
 
 /**
@@ -1071,7 +1082,7 @@ uint64_t raft_snapshot_reader_revision(const raft_snapshot_reader *reader);
 /** The term of the last entry that the snapshot covers. Only in `restore`. */
 uint64_t raft_snapshot_reader_term(const raft_snapshot_reader *reader);
 
-/** The length of the snapshot in bytes, as the state machine wrote it. Only in `restore`. */
+/** The length of the snapshot in bytes, as the state machine wrote it, without its files. Only in `restore`. */
 uint64_t raft_snapshot_reader_length(const raft_snapshot_reader *reader);
 
 /** The name of a notice, such as "members"; "?" for a number that this version does not know. Static. */
@@ -1512,6 +1523,39 @@ int32_t raft_group_snapshot(raft_group *group,
 int32_t raft_group_snapshot_submit(raft_group *group,
                                    uint64_t tag,
                                    raft_error **error);
+
+/**
+ * Adds a file to a snapshot, or a folder with all files below it.
+ *
+ * - `name`: what `restore` finds it as in its folder. A relative path of up to 1,024 bytes of UTF-8, such as
+ *   "tables/1.db", without `.`, `..` and control characters.
+ * - `path`: where it is now. Symbolic links are followed. Permissions, times and empty folders are not kept.
+ *
+ * After the callback, the library copies the files into its own snapshot, on the thread "raft-pack". They must not
+ * change until `snapshot_release`, which may remove them: if one changes, the snapshot is given up. A server that needs
+ * the snapshot is sent only those blocks of the files that its own latest snapshot lacks. All files together may have
+ * 1 TiB, and their list 1 MiB: 16 bytes and the name for each.
+ *
+ * Only in `snapshot_files`, on its thread.
+ * Errors: RAFT_ERR_ARGUMENT. The snapshot is given up then, with the reason, whatever the callback returns.
+ */
+int32_t raft_snapshot_files_add(raft_snapshot_files *files,
+                                const char *name,
+                                const char *path);
+
+/**
+ * Gives the files of a snapshot, in a new folder in the data directory. They are verified and synced. They are copies
+ * that belong to you: change them, or move them away. The library removes what is left after `restore`, or at the next
+ * start if the process dies. If the snapshot has files and `restore` does not get them, the restore fails.
+ *
+ * - `path`: receives the absolute path of the folder, which lives until `restore` returns; NULL if the snapshot has no
+ *   files.
+ *
+ * Only in `restore`, on its thread. The first call blocks while it writes the files.
+ * Errors: RAFT_ERR_IO, as on a full disk. The reason is stored as by raft_fail: just return the status.
+ */
+int32_t raft_snapshot_reader_folder(raft_snapshot_reader *reader,
+                                    const char **path);
 
 /* ---- Changing members and leader --------------------------------------------------------------------------------- */
 

@@ -356,6 +356,12 @@ public:
     template <class Write, std::enable_if_t<std::is_invocable_v<Write &, char *, std::size_t>, int> = 0>
     snapshot(Write write) : source_(std::make_unique<written<Write>>(std::move(write))) {}
 
+    /// Adds a file, or a folder with all files below it, as raft_snapshot_files_add. The library reads it after `write`
+    /// has returned 0, so `write` may make it. It must stay as it is until `write` is destroyed.
+    void add_file(std::string name, std::string path) { files_.emplace_back(std::move(name), std::move(path)); }
+    /// The names and paths that were added.
+    const std::vector<std::pair<std::string, std::string>> &files() const { return files_; }
+
     /// What `write` returns while it has nothing to give, as while a child process writes the state. The library asks
     /// again after some milliseconds. It is not -1, which is how read(2) fails.
     static constexpr std::size_t not_yet = static_cast<std::size_t>(-2);
@@ -383,6 +389,7 @@ private:
         }
     };
     std::unique_ptr<source> source_;
+    std::vector<std::pair<std::string, std::string>> files_;
 };
 
 /// A complete and verified snapshot, for `restore`.
@@ -396,6 +403,8 @@ public:
     returned<std::size_t> read(char *buffer, std::size_t capacity);
     /// Reads exactly so many bytes.
     returned<void> read_exact(void *buffer, std::size_t length);
+    /// The path of a folder with copies of the snapshot's files, as raft_snapshot_reader_folder; empty if it has none.
+    returned<std::string> folder();
 
     /// The revision of the last command that the snapshot covers.
     std::uint64_t revision() const { return raft_snapshot_reader_revision(reader_); }
@@ -1145,6 +1154,7 @@ struct callbacks {
         table.query = query;
         table.snapshot_begin = snapshot_begin;
         table.snapshot_write = snapshot_write;
+        table.snapshot_files = snapshot_files;
         table.snapshot_release = snapshot_release;
         table.restore = restore;
         table.completed = completed;
@@ -1198,6 +1208,14 @@ struct callbacks {
         return 0;
     }
 
+    static std::int32_t snapshot_files(void *, void *begun, raft_snapshot_files *files) noexcept {
+        // If a file is refused, the library gives up the snapshot with the reason.
+        for (const auto &file : static_cast<snapshot *>(begun)->files()) {
+            raft_snapshot_files_add(files, file.first.c_str(), file.second.c_str());
+        }
+        return 0;
+    }
+
     static void snapshot_release(void *, void *begun) noexcept { delete static_cast<snapshot *>(begun); }
 
     static std::int32_t restore(void *user, raft_snapshot_reader *reader) noexcept {
@@ -1232,6 +1250,14 @@ inline returned<std::string_view> snapshot_reader::rest() {
         return detail::fail<std::string_view>(error(errc::io, "the snapshot cannot be read"));
     }
     return detail::text(data, length);
+}
+
+inline returned<std::string> snapshot_reader::folder() {
+    const char *path = nullptr;
+    if (raft_snapshot_reader_folder(reader_, &path) != RAFT_OK) {
+        return detail::fail<std::string>(error(errc::io, "the files of the snapshot cannot be written: is the disk full?"));
+    }
+    return std::string(path == nullptr ? "" : path);
 }
 
 inline returned<std::size_t> snapshot_reader::read(char *buffer, std::size_t capacity) {

@@ -18,11 +18,12 @@ pub struct Target {
 }
 
 /// All decoders.
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 11] = [
     Target { name: "batch", run: storage::fuzz::batch },
     Target { name: "checkpoint", run: storage::fuzz::checkpoint },
     Target { name: "connection", run: transport::fuzz::connection },
     Target { name: "entry", run: driver::fuzz::entry },
+    Target { name: "listing", run: storage::fuzz::listing },
     Target { name: "manifest", run: storage::fuzz::manifest },
     Target { name: "message", run: transport::fuzz::message },
     Target { name: "secret", run: server::fuzz::secret },

@@ -101,7 +101,7 @@
 //! | to | see |
 //! |---|---|
 //! | open a server, and tune it | [`Config`], [`Settings`], [`Server`] |
-//! | write a state machine | [`StateMachine`], [`ApplyBatch`], [`SnapshotSource`], [`SnapshotReader`] |
+//! | write a state machine | [`StateMachine`], [`ApplyBatch`], [`SnapshotSource`], [`SnapshotFile`], [`SnapshotReader`] |
 //! | encrypt the connections between servers | [`Config::set`], [`generate_secret`], [`Server::reload_credentials`] |
 //! | start or join a group | [`Server::start_group`], [`StartHow`], [`GroupSettings`] |
 //! | propose, read, take a snapshot | [`Group`], [`Proposal`], [`Consistency`] |
@@ -171,7 +171,8 @@ pub use server::{
 #[doc(inline)]
 pub use server::{
     ApplyBatch, ApplyFailure, Command, Group, GroupSettings, GroupStatus, MemberArgument, Notice, Query, Role,
-    SnapshotReader, SnapshotSource, SnapshotStep, StartError, StartHow, StateMachine, WorkHandler, WorkItem,
+    SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StartError, StartHow, StateMachine, WorkHandler,
+    WorkItem,
 };
 
 // Requests to a group, and how they end.

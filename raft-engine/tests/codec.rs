@@ -71,8 +71,10 @@ fn the_encoding_of_every_type_is_fixed() {
         configuration_index: 4,
         file_bytes: 4096,
         file_crc: 0x0102_0304,
+        hashes_end: 512,
     };
-    let around = "0500000000000000 5a00000000000000 4d00000000000000 4200000000000000 {} 0400000000000000 0010000000000000 04030201";
+    let around = "0500000000000000 5a00000000000000 4d00000000000000 4200000000000000 {} 0400000000000000 0010000000000000 04030201 \
+        0002000000000000";
     pinned(&meta, &around.replace("{}", members));
     pinned(&HardState { term: 3, vote: Some(ServerId(2)) }, "0300000000000000 01 0200000000000000");
     pinned(&HardState { term: 3, vote: None }, "0300000000000000 00");

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use raft_engine::{
     ApplyBatch, ApplyFailure, Command, Difference, DifferenceKind, Query, SimulationError, SimulationOptions,
-    SimulationReport, SnapshotReader, SnapshotSource, StateMachine, simulate,
+    SimulationReport, SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine, simulate,
 };
 
 /// A mistake of the author of a state machine.
@@ -250,4 +250,52 @@ fn wrong_options_are_refused() {
     assert!(matches!(long, SimulationError::TooLong { what: "queries", bytes: 100_000, .. }), "{long}");
     let panicking = refused(SimulationOptions::new(|_| panic!("no idea")));
     assert!(panicking.to_string().contains("panicked: no idea"), "{panicking}");
+}
+
+/// Counts commands, and its snapshot is a file.
+struct Tally {
+    count: usize,
+    /// What the file lacks of the count.
+    lost: usize,
+}
+
+struct TallyFile(tempfile::NamedTempFile);
+
+impl StateMachine for Tally {
+    fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
+        for position in 0..batch.len() {
+            self.count += 1;
+            batch.set_result(position, self.count.to_string().as_bytes()).unwrap();
+        }
+        Ok(())
+    }
+
+    fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, vec![1; 100 * self.count.saturating_sub(self.lost)]).unwrap();
+        Ok(Box::new(TallyFile(file)))
+    }
+
+    fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
+        self.count = std::fs::read(snapshot.folder().unwrap().unwrap().join("tally")).unwrap().len() / 100;
+        Ok(())
+    }
+}
+
+impl SnapshotSource for TallyFile {
+    fn write(&mut self, _: &mut [u8]) -> Result<SnapshotStep, String> {
+        Ok(SnapshotStep { bytes: 0, is_last: true })
+    }
+
+    fn files(&mut self) -> Result<Vec<SnapshotFile>, String> {
+        Ok(vec![SnapshotFile::new("tally", &self.0)?])
+    }
+}
+
+#[test]
+fn the_files_of_a_snapshot_are_restored_and_compared() {
+    let run = |lost| simulate(move || Tally { count: 0, lost }, SimulationOptions::new(command).seeds(0..6)).unwrap();
+    let report = run(0);
+    assert!(report.difference.is_none() && report.restores > 0, "{report}");
+    assert_eq!(run(1).difference.map(|difference| difference.kind), Some(DifferenceKind::Snapshot));
 }

@@ -36,6 +36,8 @@ pub(crate) enum Kind {
     Reply = 0x7261_6674_61d9_c843,
     /// `raft_snapshot_reader`
     SnapshotReader = 0x7261_6674_27e4_5f99,
+    /// `raft_snapshot_files`
+    SnapshotFiles = 0x7261_6674_7c1e_94b3,
     /// `raft_simulation_report`
     SimulationReport = 0x7261_6674_93e0_c75b,
     /// `raft_digest_check`

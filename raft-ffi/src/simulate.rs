@@ -205,6 +205,7 @@ fn made_by(
         snapshot_begin: None,
         snapshot_write: None,
         snapshot_release: None,
+        snapshot_files: None,
         restore: None,
         completed: None,
         notice: None,

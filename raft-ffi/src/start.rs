@@ -167,14 +167,15 @@ fn check(table: &raft_state_machine) -> Result<(), Failure> {
     if table.apply.is_none() {
         return Err(argument("raft_state_machine has no `apply`"));
     }
-    let steps = [table.snapshot_begin.is_some(), table.snapshot_write.is_some(), table.snapshot_release.is_some()];
+    let has_content = table.snapshot_write.is_some() || table.snapshot_files.is_some();
+    let steps = [table.snapshot_begin.is_some(), has_content, table.snapshot_release.is_some()];
     match (table.save.is_some(), steps, table.restore.is_some()) {
         (true, [false, false, false], true)
         | (false, [true, true, true], true)
         | (false, [false, false, false], false) => Ok(()),
         _ => Err(argument(
             "raft_state_machine has an incomplete set of callbacks for snapshots: set `save` and `restore`; or \
-             `snapshot_begin`, `snapshot_write`, `snapshot_release` and `restore`; or none of them",
+             `snapshot_begin`, `snapshot_write` or `snapshot_files`, `snapshot_release` and `restore`; or none of them",
         )),
     }
 }

@@ -105,7 +105,7 @@ fn call(function: &Function, kinds: &[String], versioned: &dyn Fn(&str) -> bool)
                 let made = target.trim_start_matches("const ").trim_end_matches(" *");
                 match made {
                     "raft_server" => writeln!(after, "    raft_server_free({local}, NULL);").unwrap(),
-                    "raft_group" | "raft_work" | "uint8_t" => {}
+                    "raft_group" | "raft_work" | "uint8_t" | "char" => {}
                     made => writeln!(after, "    {made}_free({local});").unwrap(),
                 }
                 format!("&{local}")

@@ -107,6 +107,13 @@ impl Disk {
                 self.create(file).write(0, data);
             }
             DiskStep::Write { file, offset, data } => self.write(file, *offset, data)?,
+            DiskStep::Copy { from, from_offset, file, offset, length } => {
+                let data = self.read(from, *from_offset, *length)?;
+                if data.len() < *length {
+                    return Err(error("read", from, "the file is too short").into());
+                }
+                self.write(file, *offset, &data)?;
+            }
             DiskStep::WriteZeros { file, offset, length } => {
                 self.open(file)?;
                 self.reserve_range(file, *offset, *length)?;
@@ -260,6 +267,10 @@ impl Disk {
                 if let Ok(inode) = self.existing("write", file) {
                     inode.write(*offset, &data[..length]);
                 }
+            }
+            DiskStep::Copy { from, from_offset, file, offset, length } => {
+                let data = self.read(from, *from_offset, *length).unwrap_or_default();
+                self.do_part_of(&DiskStep::Write { file: file.clone(), offset: *offset, data }, rng);
             }
             DiskStep::WriteZeros { file, offset, length } => {
                 // The kernel copies whole pages: no sector is zeroed in part.

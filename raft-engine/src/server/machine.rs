@@ -266,6 +266,7 @@ impl Machine {
             let sessions = reader.take_sessions().map_err(|error| failed(error.to_string()))?;
             if with_host {
                 call(|| self.host.restore(&mut reader)).unwrap_or_else(|panic| Err(format!("restore {panic}")))?;
+                reader.check_files_were_taken()?;
             }
             Ok(sessions)
         });

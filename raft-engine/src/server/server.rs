@@ -388,7 +388,7 @@ fn assemble(
 
     let mut threads = Vec::new();
     let for_snapshots = inbox.clone();
-    let report = Box::new(move |group, report| for_snapshots.report(Input::Event(Event::Report { group, report })));
+    let report = Arc::new(move |group, report| for_snapshots.report(Input::Event(Event::Report { group, report })));
     let snapshots = match config.dispatch {
         Dispatch::Host => SnapshotWriter::Here(Sources::new(report)),
         Dispatch::Threaded => {

@@ -1,14 +1,18 @@
 //! Writes snapshots, one step at a time: on a thread of its own, so that entries are applied meanwhile; or, with
-//! [`super::Dispatch::Host`], on the thread that dispatches, between two batches.
+//! [`super::Dispatch::Host`], on the thread that dispatches, between two batches. The files that a host names are read on
+//! another thread in both cases.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 
-use super::SnapshotSource;
-use super::callback::call;
-use super::sys;
+use bytes::Bytes;
+
+use super::callback::{call, caught};
+use super::snapshot_files::Packing;
+use super::sync::{Mutex, lock};
+use super::{SnapshotFile, SnapshotSource, sys};
 use crate::apply::FrozenSessions;
 use crate::driver::Report;
 use crate::types::{GroupId, SnapshotSection};
@@ -24,7 +28,7 @@ pub(super) enum Task {
 }
 
 /// Takes the result of a step, from any thread.
-pub(super) type SendReport = Box<dyn Fn(GroupId, Report) + Send>;
+pub(super) type SendReport = Arc<dyn Fn(GroupId, Report) + Send + Sync>;
 
 /// Writes snapshots.
 pub(super) enum SnapshotWriter {
@@ -43,7 +47,6 @@ impl SnapshotWriter {
             while let Ok(task) = receiver.recv() {
                 sources.run(task);
             }
-            sources.release_all();
         })?;
         Ok((Self::Thread(sender), thread))
     }
@@ -62,6 +65,8 @@ impl SnapshotWriter {
 pub(super) struct Sources {
     report: SendReport,
     sources: BTreeMap<GroupId, Source>,
+    /// Started when a host first names files.
+    packer: Option<PackerThread>,
 }
 
 /// One snapshot being written.
@@ -69,17 +74,73 @@ struct Source {
     /// The group's sessions, until they are written: they come first.
     sessions: Option<Box<FrozenSessions>>,
     host: Box<dyn SnapshotSource>,
+    /// The files of the host, once its bytes are written: they come last.
+    files: Option<Arc<Files>>,
+}
+
+/// The files of a snapshot.
+struct Files {
+    named: Vec<SnapshotFile>,
+    /// From the first step on. Only `raft-pack` uses it.
+    packing: Mutex<Option<Packing>>,
+}
+
+/// `raft-pack`, which reads the next piece of the files that it is sent.
+struct PackerThread {
+    steps: mpsc::Sender<(GroupId, Arc<Files>)>,
+    thread: JoinHandle<()>,
+}
+
+impl Source {
+    /// The host's next bytes, and whether they end the snapshot.
+    fn write(&mut self) -> Result<(SnapshotSection, Bytes, bool), String> {
+        let mut buffer = vec![0; STEP_BYTES];
+        let step = self.host.write(&mut buffer)?;
+        if step.bytes > buffer.len() {
+            return Err(format!("a step of {} bytes does not fit its buffer of {STEP_BYTES}", step.bytes));
+        }
+        buffer.truncate(step.bytes);
+        let named = if step.is_last { self.host.files()? } else { Vec::new() };
+        self.files = (!named.is_empty()).then(|| Arc::new(Files { named, packing: Mutex::new(None) }));
+        Ok((SnapshotSection::Host, buffer.into(), step.is_last && self.files.is_none()))
+    }
+}
+
+impl Files {
+    fn read(&self) -> Result<(SnapshotSection, Bytes, bool), String> {
+        match &mut *lock(&self.packing) {
+            Some(packing) => packing.next_piece(STEP_BYTES),
+            none => none.insert(Packing::new(&self.named)?).next_piece(STEP_BYTES),
+        }
+    }
+}
+
+impl PackerThread {
+    fn start(report: SendReport) -> io::Result<Self> {
+        let (steps, receiver) = mpsc::channel::<(GroupId, Arc<Files>)>();
+        let run = move || receiver.iter().for_each(|(group, files)| report(group, report_of(caught(|| files.read()))));
+        Ok(Self { steps, thread: sys::spawn("raft-pack", run)? })
+    }
+}
+
+/// The report of a step, which may have failed or panicked.
+fn report_of(step: Result<Result<(SnapshotSection, Bytes, bool), String>, String>) -> Report {
+    match step {
+        Ok(Ok((section, bytes, is_last))) => Report::SnapshotChunk { section, bytes, is_last },
+        Ok(Err(message)) => Report::SnapshotFailed { message },
+        Err(panic) => Report::SnapshotFailed { message: format!("snapshot {panic}") },
+    }
 }
 
 impl Sources {
     pub(super) fn new(report: SendReport) -> Self {
-        Self { report, sources: BTreeMap::new() }
+        Self { report, sources: BTreeMap::new(), packer: None }
     }
 
     fn run(&mut self, task: Task) {
         match task {
             Task::Begin(group, sessions, host) => {
-                let former = self.sources.insert(group, Source { sessions: Some(sessions), host });
+                let former = self.sources.insert(group, Source { sessions: Some(sessions), host, files: None });
                 let _ = call(|| drop(former));
             }
             Task::Step(group) => self.step(group),
@@ -99,31 +160,26 @@ impl Sources {
             let section = SnapshotSection::Sessions;
             return (self.report)(group, Report::SnapshotChunk { section, bytes, is_last: false });
         }
-        let mut buffer = vec![0; STEP_BYTES];
-        let result = call(|| source.host.write(&mut buffer)).unwrap_or_else(|panic| Err(format!("snapshot {panic}")));
-        match result {
-            Ok(step) if step.bytes <= buffer.len() => {
-                buffer.truncate(step.bytes);
-                let (section, is_last) = (SnapshotSection::Host, step.is_last);
-                (self.report)(group, Report::SnapshotChunk { section, bytes: buffer.into(), is_last });
+        let Some(files) = source.files.clone() else { return (self.report)(group, report_of(call(|| source.write()))) };
+        match self.packer.take().map_or_else(|| PackerThread::start(self.report.clone()), Ok) {
+            // The thread ends only after the sender is dropped.
+            Ok(packer) => drop(self.packer.insert(packer).steps.send((group, files))),
+            Err(error) => {
+                (self.report)(group, Report::SnapshotFailed { message: format!("starting raft-pack: {error}") })
             }
-            Ok(step) => {
-                let message = format!("a step of {} bytes does not fit its buffer of {STEP_BYTES}", step.bytes);
-                (self.report)(group, Report::SnapshotFailed { message });
-            }
-            Err(message) => (self.report)(group, Report::SnapshotFailed { message }),
-        }
-    }
-
-    fn release_all(&mut self) {
-        for (_, source) in std::mem::take(&mut self.sources) {
-            let _ = call(|| drop(source));
         }
     }
 }
 
 impl Drop for Sources {
     fn drop(&mut self) {
-        self.release_all();
+        if let Some(PackerThread { steps, thread }) = self.packer.take() {
+            drop(steps);
+            // Its steps do not panic.
+            let _ = thread.join();
+        }
+        for (_, source) in std::mem::take(&mut self.sources) {
+            let _ = call(|| drop(source));
+        }
     }
 }

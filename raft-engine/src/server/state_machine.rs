@@ -8,10 +8,14 @@ use std::fs::File;
 use std::io::{self, Cursor, Read};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use super::disk::Directory;
 use super::proposal::Responders;
+use super::snapshot_files::{Folder, SnapshotFile};
+use super::sys::SurvivesFileLimit;
 use super::{Completion, Notice, WorkHandler};
 use crate::apply::{Batch, Command, CommandEnd, Results, Sessions, SessionsReader};
 use crate::driver;
@@ -242,6 +246,19 @@ pub trait SnapshotSource: Send {
     /// # Errors
     /// A message for the host. The snapshot is given up.
     fn write(&mut self, buffer: &mut [u8]) -> Result<SnapshotStep, String>;
+
+    /// Names the files that belong to the snapshot, such as a copy of a database. Called once, after the last step. By default
+    /// there are none. [`SnapshotReader::folder`] has them again.
+    ///
+    /// The engine copies them into its own snapshot, on a thread of its own. They must not change until the source is dropped:
+    /// if one does, the snapshot is given up. A server that needs the snapshot is sent only those blocks of the files that its
+    /// own latest snapshot lacks. All files together may have 1 TiB, and their list 1 MiB: 16 bytes and the name for each.
+    ///
+    /// # Errors
+    /// A message for the host. The snapshot is given up.
+    fn files(&mut self) -> Result<Vec<SnapshotFile>, String> {
+        Ok(Vec::new())
+    }
 }
 
 /// A snapshot in memory: the bytes from the cursor's position on.
@@ -262,7 +279,8 @@ pub struct SnapshotStep {
     pub is_last: bool,
 }
 
-/// A complete and verified snapshot on the local disk. Read it as any [`Read`].
+/// A complete and verified snapshot on the local disk. Read its bytes as any [`Read`], and find its files in
+/// [`SnapshotReader::folder`].
 pub struct SnapshotReader {
     /// `None` if the whole snapshot is in `ready`, as in [`simulate`](crate::simulate).
     file: Option<File>,
@@ -273,6 +291,11 @@ pub struct SnapshotReader {
     /// Bytes of the host that are decoded and not read yet.
     ready: VecDeque<Bytes>,
     is_at_end: bool,
+    /// The sections with the host's files, if there is no `file`.
+    packed: Vec<(SnapshotSection, Bytes)>,
+    /// Where the host's files go; `None` if it has none.
+    folder_path: Option<io::Result<PathBuf>>,
+    folder: Option<Folder>,
     group: GroupId,
     total_bytes: OnceCell<u64>,
     revision: Revision,
@@ -283,13 +306,21 @@ pub struct SnapshotReader {
 const READ_BYTES: usize = 256 << 10;
 
 impl SnapshotReader {
-    pub(super) fn new(file: File, group: GroupId, meta: &SnapshotMeta) -> Self {
+    pub(super) fn new(file: File, directory: &Directory, group: GroupId, meta: &SnapshotMeta) -> Self {
+        let folder_path = directory.present_path().map(|path| path.join(format!("restoring-{group}")));
+        if let Ok(path) = &folder_path {
+            // The process may have died in an earlier restore. Every start of a group with a snapshot comes here.
+            let _ = std::fs::remove_dir_all(path);
+        }
         Self {
             file: Some(file),
             decoder: driver::SnapshotReader::new(group),
             sessions: SessionsReader::default(),
             ready: VecDeque::new(),
             is_at_end: false,
+            packed: Vec::new(),
+            folder_path: (meta.hashes_end > 0).then_some(folder_path),
+            folder: None,
             group,
             total_bytes: OnceCell::new(),
             revision: meta.last_revision,
@@ -298,9 +329,18 @@ impl SnapshotReader {
     }
 
     /// A snapshot in memory, in the pieces in which the host wrote it.
-    pub(crate) fn in_memory(pieces: impl Iterator<Item = Bytes>, revision: Revision, term: Term) -> Self {
+    pub(crate) fn in_memory(pieces: &[(SnapshotSection, Bytes)], revision: Revision, term: Term) -> Self {
         let group = GroupId(1);
-        let ready: VecDeque<Bytes> = pieces.filter(|piece| !piece.is_empty()).collect();
+        let pieces = pieces.iter().filter(|(_, piece)| !piece.is_empty()).cloned();
+        let (of_host, packed): (Vec<_>, Vec<_>) = pieces.partition(|(section, _)| *section == SnapshotSection::Host);
+        let ready: VecDeque<Bytes> = of_host.into_iter().map(|(_, piece)| piece).collect();
+        let temporary = || {
+            let name = format!(
+                "libraft-restoring-{:016x}",
+                getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?
+            );
+            std::path::absolute(std::env::temp_dir().join(name))
+        };
         let total_bytes = ready.iter().map(|piece| piece.len() as u64).sum::<u64>();
         Self {
             file: None,
@@ -308,6 +348,9 @@ impl SnapshotReader {
             sessions: SessionsReader::default(),
             ready,
             is_at_end: true,
+            folder_path: (!packed.is_empty()).then(temporary),
+            packed,
+            folder: None,
             group,
             total_bytes: total_bytes.into(),
             revision,
@@ -315,27 +358,70 @@ impl SnapshotReader {
         }
     }
 
-    /// The length of the snapshot in bytes. The first call reads the whole file, so call it only if it helps. 0 if the
+    /// The length of the snapshot in bytes, without its files. The first call reads the whole file, so call it only if it helps. 0 if the
     /// file cannot be read; reading it then returns the error.
     pub fn total_bytes(&self) -> u64 {
         *self.total_bytes.get_or_init(|| self.count_bytes().unwrap_or(0))
     }
 
     fn count_bytes(&self) -> io::Result<u64> {
-        let mut decoder = driver::SnapshotReader::new(self.group);
-        let (mut total_bytes, mut offset) = (0, 0);
-        let Some(file) = &self.file else { return Ok(0) };
+        let mut total_bytes = 0;
+        self.for_each_block(|section, block| {
+            total_bytes += if section == SnapshotSection::Host { block.len() as u64 } else { 0 };
+            Ok(())
+        })?;
+        Ok(total_bytes)
+    }
+
+    /// The absolute path of a folder with the files that [`SnapshotSource::files`] named; `None` if it named none. If the snapshot
+    /// has files and [`StateMachine::restore`] does not ask for them, the restore fails.
+    ///
+    /// The first call writes them, verified and synced, into a new folder in the data directory, and blocks meanwhile. They are
+    /// copies that belong to the host: it may change them, or move them away. The engine removes what is left after `restore`,
+    /// or at the next start if the process dies.
+    ///
+    /// # Errors
+    /// The snapshot cannot be read, or the files cannot be written, as on a full disk.
+    pub fn folder(&mut self) -> io::Result<Option<&Path>> {
+        if let (None, Some(path)) = (&self.folder, &self.folder_path) {
+            let path = path.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
+            let failed =
+                |error: io::Error| io::Error::new(error.kind(), format!("filling {}: {error}", path.display()));
+            let _survives = SurvivesFileLimit::new();
+            let mut folder = Folder::create(path.clone()).map_err(failed)?;
+            self.for_each_block(|section, block| folder.push(section, block)).map_err(failed)?;
+            self.folder = Some(folder);
+        }
+        Ok(self.folder.as_ref().map(Folder::path))
+    }
+
+    /// After `restore`: a state machine that ignores the files has restored only a part of the state.
+    pub(crate) fn check_files_were_taken(&self) -> Result<(), String> {
+        if self.folder_path.is_some() && self.folder.is_none() {
+            return Err(
+                "the snapshot has files, and `restore` did not get their folder. Only hosts in Rust, C and C++ can"
+                    .into(),
+            );
+        }
+        Ok(())
+    }
+
+    /// Goes through the whole file from its beginning, and verifies it.
+    fn for_each_block(&self, mut each: impl FnMut(SnapshotSection, &[u8]) -> io::Result<()>) -> io::Result<()> {
+        let Some(file) = &self.file else {
+            return self.packed.iter().try_for_each(|(section, piece)| each(*section, piece));
+        };
+        let (mut decoder, mut offset) = (driver::SnapshotReader::new(self.group), 0);
         loop {
             let mut buffer = vec![0; READ_BYTES];
             let count = file.read_at(&mut buffer, offset)?;
             if count == 0 {
-                return Ok(total_bytes);
+                return decoder.finish().map_err(io::Error::other);
             }
             buffer.truncate(count);
             offset += count as u64;
-            let decoded = decoder.push(buffer.into()).map_err(io::Error::other)?;
-            let of_host = decoded.iter().filter(|(section, _)| *section == SnapshotSection::Host);
-            total_bytes += of_host.map(|(_, piece)| piece.len() as u64).sum::<u64>();
+            let blocks = decoder.push(buffer.into()).map_err(io::Error::other)?;
+            blocks.iter().try_for_each(|(section, block)| each(*section, block))?;
         }
     }
 
@@ -371,6 +457,7 @@ impl SnapshotReader {
                     match section {
                         SnapshotSection::Sessions => self.sessions.push(&piece).map_err(io::Error::other)?,
                         SnapshotSection::Host => self.ready.push_back(piece),
+                        _ => self.is_at_end = true,
                     }
                 }
             }
@@ -380,7 +467,7 @@ impl SnapshotReader {
 }
 
 impl Read for SnapshotReader {
-    /// Reads the next bytes. Returns 0 at the end, and only if the whole file was intact.
+    /// Reads the next bytes. Returns 0 at the end, and only if all bytes were intact.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if buffer.is_empty() {
             return Ok(0);

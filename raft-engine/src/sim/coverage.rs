@@ -85,6 +85,7 @@ counters! {
     snapshots_resumed = "snapshot streams resumed",
     snapshots_resumed_after_restart = "snapshot streams resumed after a restart",
     snapshots_kept = "snapshots complete before their next stream",
+    snapshot_blocks_copied = "copies from an older snapshot into one that is received",
     snapshots_unwanted = "snapshot streams refused as stale",
     snapshots_overtaken = "own snapshots overtaken by an installed one",
     truncations_while_a_snapshot_is_written = "truncations while a snapshot is written",

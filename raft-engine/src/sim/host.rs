@@ -11,7 +11,7 @@ use fastrand::Rng;
 
 use super::operations::Command;
 use crate::apply::{Applier, CommandEnd, Completion, FrozenSessions, Outcome, Results};
-use crate::driver::{NotApplied, Ticket};
+use crate::driver::{Extent, ListedFile, Listing, NotApplied, Packer, Ticket};
 use crate::types::{Entry, FileName, Index, Reached, ReadPoint, Revision, ServerId, SnapshotMeta, SnapshotSection};
 
 /// A key that no command touches.
@@ -74,6 +74,24 @@ pub(super) struct Source {
     bytes: Bytes,
     /// Its name, if the run records calls.
     name: Option<usize>,
+    /// Its files, which come last, and the entry that they stand for.
+    files: Option<(Packer, Index)>,
+}
+
+/// The length of a block of a host's files, in bytes.
+const BLOCK_BYTES: usize = 64;
+
+/// The files of a host at an entry, and their contents. Some blocks change with every entry, some seldom, and some are equal.
+pub(super) fn files_at(index: Index) -> (Listing, [Bytes; 3]) {
+    let block = |number: u64| {
+        let word = if number.is_multiple_of(7) { 0 } else { mix(number, index >> (number % 24)) };
+        word.to_le_bytes().repeat(BLOCK_BYTES / 8)
+    };
+    let (growing, table) = (vec![9; index as usize % 300], (0..48).flat_map(block).collect());
+    let contents = [Vec::new(), growing, table].map(Bytes::from);
+    let names = ["empty", "logs/growing", "table"].into_iter().zip(&contents);
+    let files = names.map(|(name, content)| ListedFile { name: name.into(), bytes: content.len() as u64 });
+    (Listing::new(files.collect(), BLOCK_BYTES as u32).expect("these names are allowed"), contents)
 }
 
 /// One group's state machine in one process, with the applier that decides for it.
@@ -235,7 +253,12 @@ impl Source {
             6..10 => 0,
             _ => rng.usize(..1_000),
         };
-        Self { sessions: Some(sessions), bytes: state.to_bytes(padding.max(least_bytes)), name: None }
+        Self { sessions: Some(sessions), bytes: state.to_bytes(padding.max(least_bytes)), name: None, files: None }
+    }
+
+    /// Adds the files of the state at this entry.
+    pub(super) fn add_files(&mut self, index: Index) {
+        self.files = Some((Packer::new(files_at(index).0), index));
     }
 
     /// Gives the snapshot a name, which is at the end of its bytes.
@@ -262,13 +285,18 @@ impl Source {
             self.sessions.take_if(|_| has_ended);
             return (SnapshotSection::Sessions, piece, false);
         }
+        if let Some((packer, index)) = self.files.as_mut().filter(|_| self.bytes.is_empty()) {
+            let contents = files_at(*index).1;
+            let read = |it: Extent| Ok(contents[it.file].slice(it.offset as usize..it.offset as usize + it.length));
+            return packer.next_piece(rng.usize(1..8_000), read).expect("no read fails");
+        }
         let length = match rng.u8(..4) {
             0 => self.bytes.len(),
             1 => rng.usize(..=self.bytes.len()),
             _ => self.bytes.len().min(rng.usize(1..64_000)),
         };
         let piece = self.bytes.split_to(length);
-        (SnapshotSection::Host, piece, self.bytes.is_empty())
+        (SnapshotSection::Host, piece, self.bytes.is_empty() && self.files.is_none())
     }
 }
 

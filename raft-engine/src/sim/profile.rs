@@ -90,6 +90,8 @@ pub(super) struct Profile {
     pub(super) host_latency: Duration,
     /// The host keeps its state across kills, and reports what it has applied.
     pub(super) durable_host: bool,
+    /// The snapshots of the hosts have files.
+    pub(super) has_files: bool,
     /// Of eight events, how many wait for later ones before the turn ends.
     pub(super) gather_eighths: u8,
     /// One server is first started with another list of members than the rest.
@@ -180,6 +182,7 @@ impl Profile {
             max_command_bytes,
             max_batch: if has_large_entries { 2 } else { [1, 4, 20][rng.usize(..3)] },
             host_latency: Duration::from_micros([20, 500, 20_000][rng.usize(..3)]),
+            has_files: false,
             durable_host: rng.u8(..4) == 0,
             gather_eighths: rng.u8(..6),
             // A single server would form the group with whatever members it is given.
@@ -291,6 +294,13 @@ impl Profile {
     pub(super) fn with_small_disks(mut self, rng: &mut Rng) -> Self {
         let is_fit = !self.attacks.changed_limits;
         self.attacks.small_disks = (rng.u8(..4) == 0 && is_fit).then(|| rng.u64(6..30));
+        self
+    }
+
+    /// In a third of the runs, snapshots have files; but not on small disks. What the log leaves of those may be too little for
+    /// all but the shortest snapshots, and then an operator must free more. Drawn from a random stream of its own.
+    pub(super) fn with_files(mut self, rng: &mut Rng) -> Self {
+        self.has_files = rng.u8(..3) == 0 && self.attacks.small_disks.is_none();
         self
     }
 

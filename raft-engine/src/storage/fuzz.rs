@@ -1,8 +1,11 @@
 //! The decoders of the files, for fuzzing. `crate::fuzz` says what is checked.
 
+use std::path::{Component, Path};
+
 use bytes::Bytes;
 
 use super::batch::{self, Frame, ROW_BYTES};
+use super::listing::Listing;
 use super::manifest::Manifest;
 use super::marks::Mark;
 use super::record::Control;
@@ -131,6 +134,18 @@ pub fn snapshot(input: &[u8]) -> bool {
     true
 }
 
+/// The list of a host's files in a snapshot. Each name must lead down from a folder, as the system reads it.
+pub fn listing(input: &[u8]) -> bool {
+    let Ok(listing) = Listing::decode(input) else { return false };
+    for file in listing.files() {
+        let parts: Vec<_> = Path::new(&file.name).components().collect();
+        assert!(parts.iter().all(|part| matches!(part, Component::Normal(_))), "{file:?}");
+        assert_eq!(parts.len(), file.folders().count() + 1, "{file:?}");
+    }
+    assert_eq!(listing.encode(), input);
+    true
+}
+
 /// Makes the checksums of the header, of all blocks and of the footer right.
 fn seal_snapshot(file: &mut [u8]) {
     let body_bytes = u64::from(u32_at(file, 16)) | u64::from(u32_at(file, 20)) << 32;
@@ -166,6 +181,7 @@ pub(crate) mod tests {
     use crate::storage::DirectoryKey;
     use crate::storage::SnapshotHead;
     use crate::storage::batch::{BatchHead, BatchKind};
+    use crate::storage::listing::{ListedFile, Packer};
     use crate::storage::manifest::{LiveSegment, Refused};
     use crate::storage::marks;
     use crate::storage::record::StoredEntry;
@@ -222,7 +238,7 @@ pub(crate) mod tests {
     fn controls() -> Vec<Control> {
         let incarnation = Incarnation { number: 1, nonce: 2, mac: [3; 16] };
         let entry_one = StoredEntry::from(&entries()[0]);
-        let meta = FileHead::new(GROUP, &snapshot_head()).meta(4096, 5);
+        let meta = FileHead::new(GROUP, &snapshot_head()).meta(4096, 5, 0);
         vec![
             Control::Incarnation(incarnation),
             Control::PeerIncarnation { identity: Identity([0x22; 16]), incarnation },
@@ -249,6 +265,23 @@ pub(crate) mod tests {
             + frames.iter().map(|frame| batch::FRAME_BYTES + frame.body.len()).sum::<usize>();
         let parts = &bytes[batch::rows_at(bytes.len() as u64)..][..parts];
         [&bytes[..batch::HEADER_BYTES], parts].concat()
+    }
+
+    fn two_files() -> Listing {
+        let files = [("a", 6), ("b/c", 2)].map(|(name, bytes)| ListedFile { name: name.into(), bytes });
+        Listing::new(files.into(), 4).unwrap()
+    }
+
+    fn snapshot_with_files() -> Vec<u8> {
+        let mut file = encode_header(&FileHead::new(GROUP, &snapshot_head())).to_vec();
+        let mut packer = Packer::new(two_files());
+        loop {
+            let (section, piece, is_last) = packer.next_piece(4, |extent| Ok(vec![7; extent.length].into())).unwrap();
+            file.extend(encode_blocks(section, &piece));
+            if is_last {
+                return [file, encode_footer(0).into()].concat();
+            }
+        }
     }
 
     /// Examples for each target, by their names.
@@ -289,6 +322,8 @@ pub(crate) mod tests {
             ("batch", "all records", plain_batch(&entries(), &controls())),
             ("checkpoint", "one group", checkpoint),
             ("snapshot", "three blocks", snapshot),
+            ("snapshot", "two files", snapshot_with_files()),
+            ("listing", "two files", two_files().encode().to_vec()),
         ]
         .map(|(target, name, bytes)| (target, name.to_owned(), bytes))
         .into()

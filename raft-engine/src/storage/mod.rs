@@ -22,6 +22,7 @@
 //! | the next segment, spare files, the manifest, a full disk | `switch.rs`, `retries.rs` |
 //! | entries read back, or copied out of the oldest segment | `reads.rs`, `places.rs` |
 //! | snapshots: written, received, verified, removed | `snapshots.rs` |
+//! | the files of a host in a snapshot, and receiving only the blocks that changed | `listing.rs`, `snapshots/delta.rs` |
 //! | closing | `closing.rs` |
 //! | the proof that a directory is a copy | `key.rs` |
 //! | names and bytes of the files | `names.rs`, `manifest.rs`, `segment.rs`, `batch.rs`, `marks.rs`, `snapshot_file.rs` |
@@ -35,6 +36,7 @@ mod events;
 pub mod fuzz;
 mod group;
 mod key;
+mod listing;
 mod lost_names;
 mod manifest;
 mod marks;
@@ -68,6 +70,7 @@ pub use self::events::{
     Pinned, ReadToken, Recovered, RecoveredGroup, SnapshotHead, SnapshotOrigin, StorageEvent, StorageOptions, TornTail,
 };
 pub use self::key::DirectoryKey;
+pub use self::listing::{Extent, ListedFile, Listing, Packer};
 pub use self::opening::Owner;
 pub use self::record::{Record, RecordNumber, WriteNumber};
 pub use self::snapshot_file::SnapshotReader;

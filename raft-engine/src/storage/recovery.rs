@@ -196,7 +196,7 @@ fn check_snapshots(
             offset += length;
         }
         reader.finish().map_err(|error| corrupt(&file, offset, error))?;
-        let found = reader.head().map(|head| head.meta(offset, crc));
+        let found = reader.meta(offset, crc);
         if found.as_ref() != Some(meta) {
             return Err(corrupt(&file, 0, "the log marks another snapshot than the one in this file"));
         }

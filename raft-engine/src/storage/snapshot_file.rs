@@ -1,5 +1,5 @@
 //! The bytes of a snapshot file: a header that describes the snapshot, blocks of the sessions, blocks of the host's
-//! state, and a footer.
+//! state, the host's files if it has any (`listing.rs`), and a footer.
 //!
 //! Every part has its own CRC32C. So damage to a block is found before the host gets a byte of it.
 //! [`SnapshotMeta::file_crc`] covers the whole file. docs/disk-format.md has every field.
@@ -7,6 +7,7 @@
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use super::listing::{Expected, Listing, MAX_BLOCK_BYTES};
 use super::record::StoredEntry;
 use super::{SnapshotError, SnapshotHead};
 use crate::codec;
@@ -17,11 +18,8 @@ use crate::types::{
 const MAGIC: [u8; 8] = *b"raftsnap";
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 24;
-const BLOCK_HEADER_BYTES: usize = 12;
-const FOOTER_BYTES: usize = 24;
-
-/// The longest block in bytes.
-const MAX_BLOCK_BYTES: usize = 1 << 20;
+pub(super) const BLOCK_HEADER_BYTES: usize = 12;
+pub(super) const FOOTER_BYTES: usize = 24;
 
 /// The longest header body in bytes. It holds entry 1 and a configuration.
 const MAX_BODY_BYTES: u64 = 8 << 20;
@@ -54,8 +52,8 @@ impl FileHead {
         }
     }
 
-    /// Describes the file with this header, this length and this CRC.
-    pub(super) fn meta(&self, file_bytes: u64, file_crc: u32) -> SnapshotMeta {
+    /// Describes the file with this header, this length, this CRC and this end of its hashes.
+    pub(super) fn meta(&self, file_bytes: u64, file_crc: u32, hashes_end: u64) -> SnapshotMeta {
         SnapshotMeta {
             position: self.position,
             log_time: self.log_time,
@@ -64,6 +62,7 @@ impl FileHead {
             configuration_index: self.configuration_index,
             file_bytes,
             file_crc,
+            hashes_end,
         }
     }
 
@@ -89,9 +88,14 @@ pub(super) fn encode_header(head: &FileHead) -> Bytes {
 
 /// The blocks that hold these bytes of a section.
 pub(super) fn encode_blocks(section: SnapshotSection, data: &[u8]) -> Bytes {
-    let blocks = data.len().div_ceil(MAX_BLOCK_BYTES);
+    encode_blocks_of(MAX_BLOCK_BYTES, section, data)
+}
+
+/// As [`encode_blocks`], with blocks of at most this length.
+pub(super) fn encode_blocks_of(block_bytes: usize, section: SnapshotSection, data: &[u8]) -> Bytes {
+    let blocks = data.len().div_ceil(block_bytes);
     let mut bytes = Vec::with_capacity(data.len() + blocks * BLOCK_HEADER_BYTES);
-    for block in data.chunks(MAX_BLOCK_BYTES) {
+    for block in data.chunks(block_bytes) {
         let start = bytes.len();
         bytes.extend_from_slice(&(section as u32).to_le_bytes());
         bytes.extend_from_slice(&(block.len() as u32).to_le_bytes());
@@ -123,14 +127,28 @@ pub struct SnapshotReader {
     /// The section of the last block.
     section: SnapshotSection,
     data_bytes: u64,
+    /// How many bytes it was given.
+    pushed_bytes: u64,
+    /// The files of the host, from their listing on.
+    files: Option<Expected>,
+    hashes_end: u64,
     is_complete: bool,
 }
 
 impl SnapshotReader {
     /// A reader for a snapshot of this group, from its first byte on.
     pub fn new(group: GroupId) -> Self {
-        let section = SnapshotSection::Sessions;
-        Self { group, head: None, rest: BytesMut::new(), section, data_bytes: 0, is_complete: false }
+        Self {
+            group,
+            head: None,
+            rest: BytesMut::new(),
+            section: SnapshotSection::Sessions,
+            data_bytes: 0,
+            pushed_bytes: 0,
+            files: None,
+            hashes_end: 0,
+            is_complete: false,
+        }
     }
 
     /// Takes the next bytes of the file. Returns the blocks that they complete, without their headers.
@@ -139,6 +157,7 @@ impl SnapshotReader {
     /// Says what is damaged. The blocks of earlier calls were intact, but the snapshot is not.
     pub fn push(&mut self, bytes: Bytes) -> Result<Vec<(SnapshotSection, Bytes)>, SnapshotError> {
         self.rest.extend_from_slice(&bytes);
+        self.pushed_bytes += bytes.len() as u64;
         let mut blocks = Vec::new();
         if self.head.is_none() && !self.read_header()? {
             return Ok(blocks);
@@ -153,6 +172,9 @@ impl SnapshotReader {
                 }
                 1 => SnapshotSection::Sessions,
                 2 => SnapshotSection::Host,
+                3 => SnapshotSection::Listing,
+                4 => SnapshotSection::Hashes,
+                5 => SnapshotSection::Contents,
                 _ => return Err(self.damaged("a block belongs to an unknown section")),
             };
             if section < self.section {
@@ -172,9 +194,7 @@ impl SnapshotReader {
             if crc32c::crc32c_append(head, &block) != crc {
                 return Err(self.damaged("the checksum of a block is wrong"));
             }
-            if section == SnapshotSection::Host {
-                self.data_bytes += length as u64;
-            }
+            self.note(section, &block)?;
             blocks.push((section, block));
         }
         if self.is_complete && !self.rest.is_empty() {
@@ -194,6 +214,33 @@ impl SnapshotReader {
     /// The content of the header; `None` before it is complete.
     pub(super) fn head(&self) -> Option<&FileHead> {
         self.head.as_ref()
+    }
+
+    /// Describes the file, which has this length and this CRC; `None` before its header is complete.
+    pub(super) fn meta(&self, file_bytes: u64, file_crc: u32) -> Option<SnapshotMeta> {
+        Some(self.head()?.meta(file_bytes, file_crc, self.hashes_end))
+    }
+
+    /// The files of the host; `None` before their listing is read, or if there are none.
+    pub(super) fn listing(&self) -> Option<&Listing> {
+        self.files.as_ref().map(|files| &files.listing)
+    }
+
+    /// Checks that an intact block fits those before it.
+    fn note(&mut self, section: SnapshotSection, block: &[u8]) -> Result<(), SnapshotError> {
+        match section {
+            SnapshotSection::Sessions => {}
+            SnapshotSection::Host => self.data_bytes += block.len() as u64,
+            SnapshotSection::Listing if self.files.is_none() => {
+                self.files = Some(Expected::new(Listing::decode(block).map_err(|what| self.damaged(what))?));
+            }
+            _ if self.files.as_mut().is_some_and(|files| files.take(section, block.len())) => {}
+            _ => return Err(self.damaged("a block does not fit the list of its files")),
+        }
+        if matches!(section, SnapshotSection::Listing | SnapshotSection::Hashes) {
+            self.hashes_end = self.pushed_bytes - self.rest.len() as u64;
+        }
+        Ok(())
     }
 
     fn read_header(&mut self) -> Result<bool, SnapshotError> {
@@ -231,6 +278,9 @@ impl SnapshotReader {
         let expected = encode_footer(self.data_bytes);
         if footer[..] != expected[..] {
             return Err(self.damaged("its footer is wrong"));
+        }
+        if self.files.as_ref().is_some_and(|files| !files.is_complete()) {
+            return Err(self.damaged("a part of its files is missing"));
         }
         self.is_complete = true;
         Ok(())

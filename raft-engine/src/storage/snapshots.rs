@@ -5,12 +5,17 @@
 //! driver appends its mark ([`super::Record::Snapshot`]) to the log, and when the mark is durable, it compacts the log.
 //! A snapshot that fails never fails the log.
 
+mod delta;
+mod verify;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use self::delta::Delta;
+use super::listing::Listing;
 use super::names::{SnapshotKey, incoming, incoming_name, new_snapshot_name, snapshot_name};
-use super::snapshot_file::{FileHead, encode_blocks, encode_footer, encode_header};
+use super::snapshot_file::{FileHead, encode_blocks, encode_blocks_of, encode_footer, encode_header};
 use super::work::{Purpose, StoringStep};
 use super::{ReadError, ReadToken, SnapshotError, SnapshotHead, SnapshotOrigin, SnapshotReader, Storage, StorageEvent};
 use crate::types::{DiskError, DiskStep, DiskWork, FileName, GroupId, Index, Position, SnapshotMeta, SnapshotSection};
@@ -34,6 +39,8 @@ pub(super) struct Snapshots {
     stored: BTreeMap<GroupId, BTreeSet<SnapshotKey>>,
     /// Snapshots of a leader that an earlier incarnation received in part: the file and its length in bytes.
     interrupted: BTreeMap<GroupId, (FileName, u64)>,
+    /// Snapshots that are no base for a [`Delta`] any more, because one has failed.
+    doubted: BTreeMap<GroupId, SnapshotKey>,
 }
 
 /// One snapshot that is being stored.
@@ -53,6 +60,10 @@ struct Storing {
     crc: u32,
     /// How many of the bytes are the host's.
     data_bytes: u64,
+    /// If the host writes it and has named files, the length of their blocks.
+    block_bytes: Option<usize>,
+    /// If it is received, what it has in common with this server's latest snapshot.
+    delta: Option<Box<Delta>>,
     /// How many of the bytes an earlier incarnation received. They are written again, because a sync of them may have
     /// failed. The system then still has them in its cache, but takes them for written and never writes them.
     found_bytes: u64,
@@ -103,8 +114,15 @@ impl Storage {
     /// Does nothing if the host's snapshot is no longer being stored.
     pub fn snapshot_chunk(&mut self, group: GroupId, section: SnapshotSection, bytes: Bytes) {
         let Some(storing) = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Host)) else { return };
-        if section == SnapshotSection::Host {
-            storing.data_bytes += bytes.len() as u64;
+        match (section, storing.block_bytes) {
+            (SnapshotSection::Host, _) => storing.data_bytes += bytes.len() as u64,
+            (SnapshotSection::Listing, _) => {
+                storing.block_bytes = Listing::decode(&bytes).ok().map(|it| it.block_bytes())
+            }
+            (SnapshotSection::Contents, Some(block_bytes)) => {
+                return self.store(group, SnapshotOrigin::Host, encode_blocks_of(block_bytes, section, &bytes));
+            }
+            _ => {}
         }
         self.store(group, SnapshotOrigin::Host, encode_blocks(section, &bytes));
     }
@@ -147,6 +165,7 @@ impl Storage {
         if is_finished {
             self.store(group, SnapshotOrigin::Peer, Bytes::new());
         }
+        self.advance_delta(group);
     }
 
     /// Takes the next bytes of the file, with their CRC32C. [`StorageEvent::SnapshotProgress`] follows, or, after the
@@ -156,6 +175,7 @@ impl Storage {
     /// No snapshot is being received, the chunk does not continue it or is damaged, or too much waits for the disk.
     /// Nothing was written.
     pub fn receive_chunk(&mut self, group: GroupId, offset: u64, bytes: Bytes, crc: u32) -> Result<(), SnapshotError> {
+        self.copy_until(group, offset);
         let storing = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Peer));
         let Some((storing, announced)) = storing
             .and_then(|storing| storing.announced.as_ref().map(|meta| meta.file_bytes).map(|all| (storing, all)))
@@ -301,6 +321,8 @@ impl Storage {
         let storing = Storing {
             attempt,
             temporary,
+            block_bytes: None,
+            delta: announced.as_ref().and_then(|meta| self.delta_for(group, meta)),
             announced,
             file_bytes,
             crc,
@@ -320,17 +342,26 @@ impl Storage {
     fn store(&mut self, group: GroupId, origin: SnapshotOrigin, data: Bytes) {
         let Some(storing) = self.snapshots.storing.get_mut(&(group, origin)) else { return };
         let (file, offset) = (storing.temporary.clone(), storing.file_bytes);
-        storing.file_bytes += data.len() as u64;
         if origin == SnapshotOrigin::Host {
             storing.crc = crc32c::crc32c_append(storing.crc, &data);
         }
+        self.extend(
+            group,
+            origin,
+            data.len() as u64,
+            (!data.is_empty()).then_some(DiskStep::Write { file, offset, data }),
+        );
+    }
+
+    /// Submits the step that appends `length` bytes to the temporary file, and a sync if one is due.
+    fn extend(&mut self, group: GroupId, origin: SnapshotOrigin, length: u64, write: Option<DiskStep>) {
+        let Some(storing) = self.snapshots.storing.get_mut(&(group, origin)) else { return };
+        let (file, offset) = (storing.temporary.clone(), storing.file_bytes);
+        storing.file_bytes += length;
         let attempt = storing.attempt;
         let is_sync_due = is_sync_due(offset, storing.file_bytes, self.options.batch_bytes);
         let step = if storing.is_finished { StoringStep::Sync } else { StoringStep::Write { end: storing.file_bytes } };
-        let mut steps = Vec::new();
-        if !data.is_empty() {
-            steps.push(DiskStep::Write { file: file.clone(), offset, data });
-        }
+        let mut steps = Vec::from_iter(write);
         if storing.is_finished || is_sync_due {
             steps.push(DiskStep::Sync { file });
         }
@@ -350,7 +381,12 @@ impl Storage {
             return;
         };
         let checked = match (step, result) {
+            (StoringStep::Compare, _) if storing.is_finished => return,
             (_, Err(error)) => Err(error.into()),
+            (StoringStep::Compare, Ok(bytes)) => {
+                self.events.push(StorageEvent::SnapshotProgress { group, origin, file_bytes: storing.written_bytes });
+                storing.delta.as_mut().map_or(Ok(()), |delta| delta.compare(group, bytes))
+            }
             (StoringStep::Write { end }, Ok(_)) => {
                 if is_sync_due(std::mem::replace(&mut storing.written_bytes, end), end, self.options.batch_bytes) {
                     storing.synced_bytes = end;
@@ -383,17 +419,21 @@ impl Storage {
             Ok(None) => {}
             Ok(Some((work, step))) => self.work.submit(work, Purpose::Storing { group, origin, attempt, step }),
             Err(error) => {
+                // After a restart, the part from before is the more likely cause.
+                let base = storing.delta.as_ref().filter(|_| storing.found_bytes == 0).map(|delta| delta.base);
+                self.snapshots.doubted.extend(base.map(|base| (group, base)));
                 self.abort_snapshot(group, origin);
                 self.events.push(StorageEvent::SnapshotFailed { group, origin, error });
             }
         }
+        self.advance_delta(group);
     }
 
     fn stored(&mut self, group: GroupId, origin: SnapshotOrigin) {
         let Some(storing) = self.snapshots.storing.remove(&(group, origin)) else { return };
         let Some(head) = storing.verified.reader.head() else { return };
         let Some(entry_one) = head.entry_one() else { return };
-        let meta = head.meta(storing.file_bytes, storing.expected_crc());
+        let Some(meta) = storing.verified.reader.meta(storing.file_bytes, storing.expected_crc()) else { return };
         let key = SnapshotKey::from(&meta);
         let lineage = head.lineage;
         self.snapshots.found(group, key);
@@ -422,56 +462,4 @@ impl Storage {
 fn is_sync_due(begin: u64, end: u64, batch_bytes: usize) -> bool {
     let every_bytes = SYNC_BYTES.min(16 * batch_bytes as u64);
     begin / every_bytes != end / every_bytes
-}
-
-impl Storing {
-    /// The right CRC of the whole file: from the leader's description, or computed while the host's bytes were written.
-    fn expected_crc(&self) -> u32 {
-        self.announced.as_ref().map_or(self.crc, |meta| meta.file_crc)
-    }
-
-    /// What can be done now: to read the next piece back, or to give the complete file its name.
-    fn next_work(
-        &mut self,
-        group: GroupId,
-        piece_bytes: u64,
-    ) -> Result<Option<(DiskWork, StoringStep)>, SnapshotError> {
-        let offset = self.verified.offset;
-        let length = piece_bytes.min(self.synced_bytes - offset);
-        if self.verified.is_busy || (length < piece_bytes && !self.is_synced) {
-            return Ok(None);
-        }
-        self.verified.is_busy = true;
-        let file = self.temporary.clone();
-        if length > 0 {
-            return Ok(Some((DiskWork::Read { file, offset, length: length as usize }, StoringStep::Verify)));
-        }
-        let key = SnapshotKey::from(&self.verify_whole(group)?);
-        let sync = (self.found_bytes > 0).then(|| DiskStep::Sync { file: file.clone() });
-        let rename = DiskStep::Rename { from: file, to: snapshot_name(group, key) };
-        let steps = sync.into_iter().chain([rename, DiskStep::SyncDirectory]).collect();
-        Ok(Some((DiskWork::Job(steps), StoringStep::Rename)))
-    }
-
-    /// Verifies the next piece that was read back.
-    fn verify(&mut self, group: GroupId, bytes: Bytes) -> Result<(), SnapshotError> {
-        if bytes.is_empty() {
-            return Err(SnapshotError::Damaged { group, what: "the file is shorter than what was written".into() });
-        }
-        self.verified.offset += bytes.len() as u64;
-        self.verified.crc = crc32c::crc32c_append(self.verified.crc, &bytes);
-        self.verified.reader.push(bytes).map(drop)
-    }
-
-    /// Verifies the file after its last piece, and describes it.
-    fn verify_whole(&self, group: GroupId) -> Result<SnapshotMeta, SnapshotError> {
-        let damaged = |what: &str| SnapshotError::Damaged { group, what: what.into() };
-        self.verified.reader.finish()?;
-        if self.verified.crc != self.expected_crc() {
-            return Err(damaged("the bytes read back are not those that were written"));
-        }
-        let found = self.verified.reader.head().map(|head| head.meta(self.file_bytes, self.expected_crc()));
-        let is_announced = |found: &SnapshotMeta| self.announced.as_ref().is_none_or(|announced| announced == found);
-        found.filter(is_announced).ok_or_else(|| damaged("its header differs from what the leader announced"))
-    }
 }

@@ -52,6 +52,8 @@ pub(super) enum StoringStep {
     Sync,
     /// Reads a piece back to verify it.
     Verify,
+    /// Reads hashes, to find the blocks that need not be sent.
+    Compare,
     /// Writes a piece again that an earlier incarnation received.
     Rewrite,
     /// Gives the file its final name.
@@ -92,7 +94,8 @@ impl WorkQueue {
     /// Whether work was submitted that writes on in the same snapshot.
     pub(super) fn continues(&self, purpose: &Purpose) -> bool {
         let snapshot = |purpose: &Purpose| match purpose {
-            Purpose::Storing { attempt, step, .. } if *step != StoringStep::Verify => Some(*attempt),
+            Purpose::Storing { step: StoringStep::Verify | StoringStep::Compare, .. } => None,
+            Purpose::Storing { attempt, .. } => Some(*attempt),
             _ => None,
         };
         snapshot(purpose).is_some() && self.purposes.values().any(|other| snapshot(other) == snapshot(purpose))

@@ -33,6 +33,7 @@ pub enum FrameKind {
     SnapshotChunk = 0x31,
     SnapshotProgress = 0x32,
     SnapshotRefused = 0x33,
+    SnapshotWanted = 0x34,
     Fragment = 0x40,
     Forward = 0x50,
     ForwardReply = 0x51,
@@ -46,7 +47,7 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 38] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -75,6 +76,7 @@ impl FrameKind {
         Self::SnapshotChunk,
         Self::SnapshotProgress,
         Self::SnapshotRefused,
+        Self::SnapshotWanted,
         Self::Fragment,
         Self::Forward,
         Self::ForwardReply,
@@ -108,6 +110,7 @@ impl FrameKind {
             | Self::SnapshotChunk
             | Self::SnapshotProgress
             | Self::SnapshotRefused
+            | Self::SnapshotWanted
             | Self::Forward
             | Self::ForwardReply
             | Self::ReadIndex

@@ -4,6 +4,8 @@
 //! entries and pieces of snapshots follow it raw: large ones are shared, small ones are copied together. Decoding
 //! verifies the CRC32C of every payload, so that no damaged data gets past this file.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
@@ -115,6 +117,14 @@ pub enum PeerMessage {
         position: Position,
         /// Why.
         reason: SnapshotRefusal,
+    },
+    /// The receiver has most of a snapshot in an older one, and wants only these parts for now. Sent before the first
+    /// [`PeerMessage::SnapshotProgress`], and again when all of them have arrived. Without it, the whole file is sent.
+    SnapshotWanted {
+        /// The number from [`PeerMessage::SnapshotStart`].
+        number: u64,
+        /// Offsets in the file, ascending. May be empty.
+        ranges: Vec<Range<u64>>,
     },
     /// Proposals of the sender's host, for the leader of `term` to append. Sent once and never repeated.
     Forward {
@@ -291,6 +301,7 @@ impl PeerMessage {
             Self::SnapshotChunk { .. } => FrameKind::SnapshotChunk,
             Self::SnapshotProgress { .. } => FrameKind::SnapshotProgress,
             Self::SnapshotRefused { .. } => FrameKind::SnapshotRefused,
+            Self::SnapshotWanted { .. } => FrameKind::SnapshotWanted,
             Self::Forward { .. } => FrameKind::Forward,
             Self::ForwardReply { .. } => FrameKind::ForwardReply,
             Self::ReadIndex { .. } => FrameKind::ReadIndex,
@@ -362,6 +373,7 @@ impl PeerMessage {
                 plain!(term, number, position, written_bytes, is_installed)
             }
             Self::SnapshotRefused { term, number, position, reason } => plain!(term, number, position, reason),
+            Self::SnapshotWanted { number, ranges } => plain!(number, ranges),
             Self::Forward { request, term, proposals } => {
                 assert!(!proposals.is_empty(), "a forward holds at least one proposal");
                 let rows: Vec<_> = proposals.iter().map(ForwardRow::of).collect();
@@ -454,6 +466,7 @@ impl PeerMessage {
             FrameKind::SnapshotRefused => {
                 plain!(|term, number, position, reason| Self::SnapshotRefused { term, number, position, reason })
             }
+            FrameKind::SnapshotWanted => plain!(|number, ranges| Self::SnapshotWanted { number, ranges }),
             FrameKind::Forward => {
                 let (request, term, rows): (_, _, Vec<ForwardRow>) = read_metadata(kind, metadata)?;
                 let named = rows.iter().map(|row| u64::from(row.length)).sum();

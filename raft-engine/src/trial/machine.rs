@@ -9,9 +9,10 @@ use super::history::Logged;
 use super::options::Factory;
 use crate::apply::{Applier, Completion, Outcome, Results};
 use crate::server::{
-    ApplyBatch, HostDigest, NotApplied, Query, Responders, SnapshotReader, SnapshotSource, StateMachine, call,
+    ApplyBatch, HostDigest, NotApplied, Packing, Query, Responders, SnapshotFile, SnapshotReader, SnapshotSource,
+    StateMachine, call,
 };
-use crate::types::{Entry, EntryKind, NewEntry, Position, ServerId};
+use crate::types::{Entry, EntryKind, NewEntry, Position, ServerId, SnapshotSection};
 
 /// The id of its server.
 const ME: ServerId = ServerId(1);
@@ -30,6 +31,9 @@ const QUICK_EMPTY_STEPS: usize = 100;
 
 /// Longer results, answers and snapshots are compared by their hashes.
 const MAX_SHOWN_BYTES: usize = 200;
+
+/// What one step of a snapshot gave.
+pub(super) type Piece = (SnapshotSection, Bytes);
 
 /// A state machine in one process, with the applier that decides for it as in a server.
 pub(super) struct Machine {
@@ -95,7 +99,7 @@ impl Machine {
     }
 
     /// Replaces the state by that of a snapshot whose last command is `last`.
-    pub(super) fn restore(&mut self, pieces: &[Bytes], last: Option<&Logged>) -> Result<(), String> {
+    pub(super) fn restore(&mut self, pieces: &[Piece], last: Option<&Logged>) -> Result<(), String> {
         let (revision, term) = last.map_or((0, 0), |last| (last.revision, last.term));
         self.applier = Applier::new(ME, 0);
         if let Some(last) = last {
@@ -106,9 +110,11 @@ impl Machine {
             let batch = self.applier.committed::<()>(vec![entry], Vec::new());
             drop(self.applier.applied(batch, &self.results, None));
         }
-        let mut reader = SnapshotReader::in_memory(pieces.iter().cloned(), revision, term);
+        let mut reader = SnapshotReader::in_memory(pieces, revision, term);
         match call(|| self.machine().restore(&mut reader)) {
-            Ok(restored) => restored.map_err(|message| format!("`restore` failed: {message}")),
+            Ok(restored) => restored
+                .and_then(|()| reader.check_files_were_taken())
+                .map_err(|message| format!("`restore` failed: {message}")),
             Err(message) => Err(format!("`restore` {message}")),
         }
     }
@@ -143,7 +149,9 @@ impl Machine {
 
     fn whole_snapshot(&mut self) -> Result<State, String> {
         let Some(mut snapshot) = self.snapshot()? else { return Ok(State::Hidden) };
-        Ok(snapshot.finish()?.map_or(State::Hidden, |pieces| State::Snapshot(Seen::from(&pieces.concat()[..]))))
+        let Some(pieces) = snapshot.finish()? else { return Ok(State::Hidden) };
+        let pieces: Vec<&[u8]> = pieces.iter().map(|(_, piece)| &piece[..]).collect();
+        Ok(State::Snapshot(Seen::from(&pieces.concat()[..])))
     }
 }
 
@@ -159,7 +167,7 @@ pub(super) struct Snapshot {
     /// `None` once it is complete or given up.
     source: Option<Box<dyn SnapshotSource>>,
     /// What was written; `None` if the host gave it up, which is no mistake.
-    pieces: Option<Vec<Bytes>>,
+    pieces: Option<Vec<Piece>>,
     bytes: usize,
     /// How many steps wrote nothing.
     empty_steps: usize,
@@ -193,21 +201,23 @@ impl Snapshot {
             #[expect(clippy::disallowed_methods, reason = "the state machine has no way to say when it has more")]
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
-        pieces.push(buffer.into());
+        pieces.push((SnapshotSection::Host, buffer.into()));
         if step.is_last {
+            match call(|| source.files()).map_err(|message| format!("naming the files of a snapshot {message}"))? {
+                Ok(files) => pack(&files, pieces)?,
+                Err(_) => self.pieces = None,
+            }
             self.release();
         } else if self.empty_steps > MAX_EMPTY_STEPS {
             return Err(format!("a snapshot does not end: {MAX_EMPTY_STEPS} steps wrote nothing"));
         } else if self.bytes > MAX_SNAPSHOT_BYTES {
-            return Err(format!(
-                "a snapshot is longer than {MAX_SNAPSHOT_BYTES} bytes: generate commands for less state"
-            ));
+            return Err(too_long());
         }
         Ok(())
     }
 
     /// Writes what is left, and returns all of it; `None` if the host gave it up.
-    pub(super) fn finish(&mut self) -> Result<Option<&[Bytes]>, String> {
+    pub(super) fn finish(&mut self) -> Result<Option<&[Piece]>, String> {
         while self.source.is_some() {
             self.step()?;
         }
@@ -218,6 +228,28 @@ impl Snapshot {
         let source = self.source.take();
         let _ = call(|| drop(source));
     }
+}
+
+/// Adds the files that a state machine has named to the pieces of its snapshot.
+fn pack(files: &[SnapshotFile], pieces: &mut Vec<Piece>) -> Result<(), String> {
+    if files.is_empty() {
+        return Ok(());
+    }
+    let failed = |message| format!("a file of a snapshot: {message}");
+    let (mut packing, mut bytes) = (Packing::new(files).map_err(failed)?, 0);
+    while bytes <= MAX_SNAPSHOT_BYTES {
+        let (section, piece, is_last) = packing.next_piece(STEP_BYTES).map_err(failed)?;
+        bytes += piece.len();
+        pieces.push((section, piece));
+        if is_last {
+            return Ok(());
+        }
+    }
+    Err(too_long())
+}
+
+fn too_long() -> String {
+    format!("a snapshot is longer than {MAX_SNAPSHOT_BYTES} bytes: generate commands for less state")
 }
 
 impl Drop for Snapshot {

@@ -68,6 +68,19 @@ pub enum DiskStep {
         /// The bytes to write.
         data: Bytes,
     },
+    /// As `Write`, with bytes of another file. Fails if that file is too short.
+    Copy {
+        /// The file that has the bytes.
+        from: FileName,
+        /// The offset in it, in bytes.
+        from_offset: u64,
+        /// The file that gets them.
+        file: FileName,
+        /// The offset in it, in bytes.
+        offset: u64,
+        /// How many bytes.
+        length: usize,
+    },
     /// Writes zeros to an existing file. Not durable before `Sync`.
     WriteZeros {
         /// The file.

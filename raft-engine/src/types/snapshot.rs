@@ -12,6 +12,12 @@ pub enum SnapshotSection {
     Sessions = 1,
     /// The state of the host's state machine.
     Host = 2,
+    /// The names and lengths of the host's files, if it has any.
+    Listing = 3,
+    /// The hash of each block of these files.
+    Hashes = 4,
+    /// Their blocks.
+    Contents = 5,
 }
 
 /// Describes a snapshot: its position in the log, its configuration, and its file.
@@ -31,4 +37,6 @@ pub struct SnapshotMeta {
     pub file_bytes: u64,
     /// CRC32C of the whole file.
     pub file_crc: u32,
+    /// The offset in the file at which the hashes of the host's files end, and their contents begin. 0 if there are no files.
+    pub hashes_end: u64,
 }

@@ -8,6 +8,7 @@ mod company;
 mod digests;
 mod exactly_once;
 mod file_limit;
+mod files;
 mod machine;
 mod operators;
 mod outcomes;

@@ -62,7 +62,7 @@ AT(raft_notice, server, 32);
 AT(raft_notice, message, 40);
 AT(raft_notice, index, 48);
 
-SIZE(raft_state_machine, 104);
+SIZE(raft_state_machine, 112);
 AT(raft_state_machine, size, 0);
 AT(raft_state_machine, user, 8);
 AT(raft_state_machine, destroy, 16);
@@ -76,6 +76,7 @@ AT(raft_state_machine, restore, 72);
 AT(raft_state_machine, completed, 80);
 AT(raft_state_machine, notice, 88);
 AT(raft_state_machine, digest, 96);
+AT(raft_state_machine, snapshot_files, 104);
 
 SIZE(raft_start, 72);
 AT(raft_start, size, 0);

@@ -1,6 +1,7 @@
 // One server: results, rejections, exceptions, callbacks, futures, snapshots, and what a close does with open requests.
 #include "support.hpp"
 
+#include <fstream>
 #include <thread>
 
 using namespace std::chrono_literals;
@@ -49,8 +50,8 @@ private:
             ~counted() { open_snapshots--; }
         };
         // A function that can be moved and not copied.
-        return [line = text() + "\n", left = 200'000, calls = 0,
-                life = std::make_unique<counted>()](char *buffer, std::size_t capacity) mutable {
+        raft::snapshot begun = [line = text() + "\n", left = 200'000, calls = 0,
+                                life = std::make_unique<counted>()](char *buffer, std::size_t capacity) mutable {
             if (calls++ < 3) return raft::snapshot::not_yet;
             std::size_t written = 0;
             for (; left > 0 && written + line.size() <= capacity && written < 50'000; left--) {
@@ -58,6 +59,9 @@ private:
             }
             return written;
         };
+        std::ofstream("statement") << text();
+        begun.add_file("statements/last", "statement");
+        return begun;
     }
     void notice(const raft::notice &notice) override {
         if (notice.kind == raft::notice_kind::group_stopped && stopped) stopped->set_value(std::string(notice.message));
@@ -74,6 +78,9 @@ private:
         const std::string_view rest = reader.rest();
         CHECK(length == start.size() + rest.size() && length == (large ? 400'000 : 1));
         balance = std::stoll(start);
+        std::int64_t stated = -1;
+        if (large) std::ifstream(reader.folder() + "/statements/last") >> stated;
+        CHECK(large ? stated == balance : reader.folder().empty());
     }
 };
 

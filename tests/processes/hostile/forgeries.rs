@@ -172,6 +172,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         configuration_index: MOST,
         file_bytes: MOST,
         file_crc: 0,
+        hashes_end: 0,
     };
     let entry_one = Entry::numbered(at(0, 1), LogTime(0), 0, NewEntry::command(None, b"not entry 1"));
     let entries =
@@ -216,6 +217,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         PeerMessage::SnapshotStart { term, number: MOST, meta: meta(term, 1), entry_one },
         PeerMessage::SnapshotChunk { position: last, offset: MOST, crc: 0, bytes: Bytes::new() },
         PeerMessage::SnapshotProgress { term, number: 1, position: last, written_bytes: MOST, is_installed: true },
+        PeerMessage::SnapshotWanted { number: 1, ranges: vec![0..MOST, MOST..MOST] },
         PeerMessage::SnapshotRefused { term, number: 1, position: last, reason: SnapshotRefusal::Damaged },
         PeerMessage::Forward { request, term: MOST, proposals: vec![NewEntry::command(None, b"forged")] },
         PeerMessage::ForwardReply { request, answer: ForwardAnswer::Taken(last) },

@@ -12,6 +12,7 @@ fn meta(index: Index, term: Term) -> SnapshotMeta {
         configuration_index: 1,
         file_bytes: 1,
         file_crc: 0,
+        hashes_end: 0,
     }
 }
 

@@ -586,6 +586,7 @@ impl Group {
             PeerMessage::SnapshotProgress { number, written_bytes, is_installed, .. } => {
                 self.snapshots.on_receiver_progress(cx, from, number, written_bytes, is_installed);
             }
+            PeerMessage::SnapshotWanted { number, ranges } => self.snapshots.on_wanted(cx, from, number, ranges),
             PeerMessage::SnapshotRefused { number, reason, .. } => {
                 self.snapshots.on_receiver_refusal(cx, from, number, reason);
             }

@@ -144,6 +144,7 @@ fn a_snapshot_uses_up_neither_indexes_nor_revisions() {
             configuration_index: 1,
             file_bytes: 100,
             file_crc: 0,
+            hashes_end: 0,
         };
         let entry_one = formed.entry_one.clone();
         let offer = PeerMessage::SnapshotStart { term: to.term + 1, number: 1, meta, entry_one };

@@ -9,7 +9,7 @@
 
 use std::fs::{DirBuilder, File};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -62,6 +62,15 @@ impl Directory {
     /// The name by which the host opened it, for errors.
     pub(in crate::server) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// An absolute path that leads to the directory now, for a host that needs one.
+    pub(in crate::server) fn present_path(&self) -> io::Result<PathBuf> {
+        let own = fs::fstat(&*self.descriptor)?;
+        let is_own = |path: &PathBuf| fs::stat(path).is_ok_and(|it| (it.st_dev, it.st_ino) == (own.st_dev, own.st_ino));
+        let link = PathBuf::from(format!("/proc/self/fd/{}", self.descriptor.as_raw_fd()));
+        let found = [&self.path, &link].into_iter().filter_map(|path| path.canonicalize().ok()).find(is_own);
+        found.ok_or_else(|| io::Error::other(format!("the data directory is no longer at {}", self.path.display())))
     }
 
     /// Opens a file to read it.

@@ -151,7 +151,9 @@ impl World {
             DiskStep::Rename { to, .. } => (5, Some(to)),
             DiskStep::Remove { file } => (6, Some(file)),
             DiskStep::SyncDirectory => (7, None),
+            DiskStep::Copy { file, .. } => (8, Some(file)),
         };
+        self.coverage.snapshot_blocks_copied += u64::from(number == 8);
         self.coverage.segments_made += u64::from(number == 0);
         self.coverage.files_renamed += u64::from(number == 5);
         self.note(server, Kind::DoneStep, [id.0, number, u64::from(has_failed)]);

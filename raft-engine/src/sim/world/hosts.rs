@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::super::calls::{Call, Committed};
 use super::super::history::{Ended, Request};
-use super::super::host::{Quick, Source, State, Task, end_with, is_right_end};
+use super::super::host::{Quick, Source, State, Task, end_with, files_at, is_right_end};
 use super::super::trace::Kind;
 use super::super::violation::Violation;
 use super::laggard::STATE_BYTES;
@@ -14,7 +14,7 @@ use super::{Checked, Phase, Scheduled, World, group_at, group_id};
 use crate::apply::{
     Applier, Batch, Command, Completion, DigestRequest, Failure, Outcome, SessionsReader, Stop, Unknown,
 };
-use crate::driver::{Event, NotApplied, Report, SnapshotReader, Ticket};
+use crate::driver::{Event, Listing, NotApplied, Report, SnapshotReader, Ticket};
 use crate::sim::tickets::{origin_of, tag_of, ticket};
 use crate::types::{
     Commands, Entry, EntryKind, FileName, GroupId, Reached, ReadFiles, Revision, SessionKey, SnapshotMeta,
@@ -82,6 +82,9 @@ impl World {
                 let host = &mut this.process.as_mut().expect("it runs").hosts[group];
                 let Some(sessions) = host.applier.snapshot() else { return Ok(()) };
                 let mut source = Source::new(&host.state.at(index), sessions, least_bytes, &mut self.rng);
+                if self.profile.has_files {
+                    source.add_files(index);
+                }
                 if let Some(calls) = &mut self.calls {
                     source.set_name(calls.begin_snapshot(self.steps, server, revision));
                 }
@@ -361,6 +364,7 @@ impl World {
         let files = &mut self.servers[server].disk;
         let mut reader = SnapshotReader::new(group_id(group));
         let (mut offset, mut bytes, mut sessions) = (0, Vec::new(), SessionsReader::default());
+        let (mut listing, mut contents) = (None, Vec::new());
         loop {
             let piece = match files.read(file, offset, 40_000) {
                 Ok(piece) => piece,
@@ -377,6 +381,9 @@ impl World {
             for (section, block) in blocks {
                 match section {
                     SnapshotSection::Host => bytes.extend_from_slice(&block),
+                    SnapshotSection::Listing => listing = Listing::decode(&block).ok(),
+                    SnapshotSection::Hashes => {}
+                    SnapshotSection::Contents => contents.extend_from_slice(&block),
                     SnapshotSection::Sessions => {
                         if let Err(error) = sessions.push(&block) {
                             return failed(error.to_string());
@@ -391,6 +398,10 @@ impl World {
         let Some(state) = State::from_bytes(&bytes).filter(|state| state.applied == index) else {
             return failed(format!("its bytes are not those of a state at {index}"));
         };
+        let expected = self.profile.has_files.then(|| files_at(index));
+        if listing.map(|listing| (listing, contents)) != expected.map(|(listing, files)| (listing, files.concat())) {
+            return failed(format!("its files are not those of a state at {index}"));
+        }
         let mut sessions = match sessions.finish() {
             Ok(sessions) => sessions,
             Err(error) => return failed(error.to_string()),

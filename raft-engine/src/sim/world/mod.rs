@@ -238,6 +238,7 @@ impl World {
         profile = profile.with_small_disks(&mut Rng::with_seed(options.seed ^ 0x73_6d61_6c6c));
         profile = profile.with_failing_commands(&mut Rng::with_seed(options.seed ^ 0x6661_696c));
         profile = profile.with_deadlines(&mut Rng::with_seed(options.seed ^ 0x6465_6164));
+        profile = profile.with_files(&mut Rng::with_seed(options.seed ^ 0x66_696c_6573));
         profile = profile.with_rests(&mut Rng::with_seed(options.seed ^ 0x7265_7374));
         profile = profile.at_scale(options.scale, &mut Rng::with_seed(options.seed ^ 0x73_6361_6c65));
         if options.clocks_beyond_bound {

@@ -239,5 +239,6 @@ pub(super) fn snapshot_meta() -> SnapshotMeta {
         configuration_index: 4,
         file_bytes: 4096,
         file_crc: 0x0102_0304,
+        hashes_end: 512,
     }
 }

@@ -3,6 +3,8 @@
 //! If the connection ends, the part that has arrived stays in a temporary file. The next stream of the same snapshot
 //! continues there, even after a restart.
 //!
+//! If the host has files, this server may have most of their blocks already. Then it asks for the others only.
+//!
 //! A server that has lost its leadership sends on: its snapshot holds only committed entries. The next leader has another file,
 //! which would have to come from its beginning.
 
@@ -39,6 +41,8 @@ struct Stream {
     start: Start,
     /// Until when it has kept up with [`SLOW_BYTE`].
     moved_at: Time,
+    /// The end of the last range that the sender was asked for; `None` before the first request.
+    asked_through: Option<u64>,
 }
 
 /// The snapshot of a leader, while it comes or is being installed.
@@ -60,6 +64,20 @@ impl Stream {
     fn outranks(&self, cx: &Context<'_>, from: ServerId, position: Position) -> bool {
         let moves = cx.now.since(self.moved_at) < cx.settings.election_timeout;
         moves && self.from != from && self.start.meta.position.index >= position.index
+    }
+
+    /// If only parts of the file are needed, and all that were asked for have arrived, asks for the next ones.
+    fn ask(&mut self, cx: &mut Context<'_>) {
+        let (id, storage) = (cx.id(), &cx.log.storage);
+        if storage.received_bytes(id, &self.start.meta) < self.asked_through {
+            return;
+        }
+        // The first request may be empty: without one, the whole file would come.
+        let ranges = storage.wanted_ranges(id).filter(|ranges| !ranges.is_empty() || self.asked_through.is_none());
+        if let Some(ranges) = ranges {
+            self.asked_through = Some(ranges.last().map_or(0, |last| last.end));
+            cx.send(self.from, &PeerMessage::SnapshotWanted { number: self.start.number, ranges });
+        }
     }
 
     /// Tells the leader how much is written.
@@ -100,7 +118,7 @@ impl Snapshots {
         let complete = complete.filter(|(meta, ..)| *meta == start.meta && cx.log.storage.holds_snapshot(id, meta));
         if let Some((meta, entry_one, file)) = complete {
             cx.counts.rare.snapshots_kept += 1;
-            let stream = Stream { from, connection, start, moved_at: now };
+            let stream = Stream { from, connection, start, moved_at: now, asked_through: None };
             stream.report(cx, meta.file_bytes, false);
             self.receiving.stream = Some(stream);
             return self.on_received(cx, meta, &entry_one, file);
@@ -114,7 +132,8 @@ impl Snapshots {
         let has_received = std::mem::replace(&mut self.receiving.has_received, true);
         cx.counts.rare.snapshots_resumed += u64::from(stored > 0);
         cx.counts.rare.snapshots_resumed_after_restart += u64::from(stored > 0 && !has_received);
-        let stream = Stream { from, connection, start, moved_at: now };
+        let mut stream = Stream { from, connection, start, moved_at: now, asked_through: None };
+        stream.ask(cx);
         stream.report(cx, stored, false);
         self.receiving.stream = Some(stream);
     }
@@ -193,8 +212,9 @@ impl Receiving {
         self.installing.is_some()
     }
 
-    pub(super) fn on_progress(&self, cx: &mut Context<'_>, file_bytes: u64) {
-        if let Some(stream) = &self.stream {
+    pub(super) fn on_progress(&mut self, cx: &mut Context<'_>, file_bytes: u64) {
+        if let Some(stream) = &mut self.stream {
+            stream.ask(cx);
             stream.report(cx, file_bytes, false);
         }
     }

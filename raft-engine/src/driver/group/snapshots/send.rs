@@ -1,8 +1,9 @@
 //! Snapshots for peers that need entries which the log no longer has: a connection of its own for each, and chunks of
 //! the file within a window and a rate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -55,6 +56,8 @@ struct Stream {
     next_at: Time,
     /// The next byte to read.
     offset: u64,
+    /// What is left to send: the whole file, unless the receiver has asked for parts.
+    wanted: VecDeque<Range<u64>>,
     /// What the receiver has stored, in bytes.
     stored: u64,
     is_reading: bool,
@@ -65,7 +68,14 @@ struct Stream {
 impl Stream {
     /// Whether only the rate limit holds the next chunk back.
     fn is_ready(&self) -> bool {
-        !self.is_reading && self.offset < self.limit.min(self.meta.file_bytes)
+        !self.is_reading && !self.wanted.is_empty() && self.offset < self.limit.min(self.meta.file_bytes)
+    }
+
+    /// Continues with the first byte from `offset` on that the receiver wants.
+    fn seek(&mut self, offset: u64) {
+        while self.wanted.pop_front_if(|range| range.end <= range.start.max(offset)).is_some() {}
+        self.offset =
+            self.wanted.front().map_or(offset, |range| range.start.clamp(offset, self.meta.file_bytes.max(offset)));
     }
 }
 
@@ -88,6 +98,7 @@ impl Snapshots {
             connection,
             number,
             term,
+            wanted: std::iter::once(0..meta.file_bytes).collect(),
             meta,
             offered_at: cx.now,
             window: None,
@@ -127,7 +138,7 @@ impl Snapshots {
         let Some(stream) = stream else { return };
         let file_bytes = stream.meta.file_bytes;
         if stream.window.is_none() {
-            stream.offset = stored.min(file_bytes);
+            stream.seek(stored.min(file_bytes));
         }
         stream.stored = stream.stored.max(stored.min(file_bytes));
         let window = stream.window.get_or_insert(Window::new(cx.now, cx.now.since(stream.offered_at), stream.stored));
@@ -144,6 +155,21 @@ impl Snapshots {
         } else {
             self.sending.read_next(cx, from);
         }
+    }
+
+    /// The receiver says which parts it wants next.
+    pub(in crate::driver::group) fn on_wanted(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: ServerId,
+        number: u64,
+        ranges: Vec<Range<u64>>,
+    ) {
+        let stream = self.sending.streams.get_mut(&from).filter(|stream| stream.number == number);
+        let Some(stream) = stream else { return };
+        stream.wanted = ranges.into();
+        stream.seek(stream.offset);
+        self.sending.read_next(cx, from);
     }
 
     /// The receiver does not take the snapshot.
@@ -177,7 +203,7 @@ impl Snapshots {
         let Some(bytes) = bytes.filter(|bytes| stream.offset == offset && !bytes.is_empty()) else {
             return self.sending.failed(cx, to);
         };
-        stream.offset += bytes.len() as u64;
+        stream.seek(offset + bytes.len() as u64);
         let (connection, position) = (stream.connection, stream.meta.position);
         let is_sent = bytes.chunks(CHUNK_BYTES).zip((offset..).step_by(CHUNK_BYTES)).all(|(chunk, offset)| {
             let (crc, bytes) = (crc32c::crc32c(chunk), bytes.slice_ref(chunk));
@@ -225,7 +251,8 @@ impl Sending {
         let stream = self.streams.get_mut(&to).filter(|stream| stream.is_ready() && cx.now >= stream.next_at);
         let Some(stream) = stream else { return };
         stream.is_reading = true;
-        let mut length = READ_BYTES.min(cx.settings.connection_bytes / 4);
+        let wanted_bytes = stream.wanted[0].end - stream.offset;
+        let mut length = wanted_bytes.min(READ_BYTES.min(cx.settings.connection_bytes / 4) as u64) as usize;
         if let Some(rate) = NonZeroU64::new(cx.settings.snapshot_bytes_per_second) {
             length = length.min(LIMITED_READ_BYTES);
             let nanos = length as u64 * 1_000_000_000 / rate;
