@@ -28,7 +28,7 @@ MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help test check demo build sim exhaustive bench bench-languages kills fuzz hostile mutants fmt lint header library install uninstall abi \
+.PHONY: help test check demo build sim exhaustive bench bench-languages kills large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels pytests bindings runtimes tools clean
 
 help: ## Lists the targets
@@ -68,6 +68,9 @@ bench-languages: ## Measures proposals in Python, Go, Java and Node.js beside th
 kills: examples ## Kills random servers under load KILLS=200 times, with each disk back end
 	RAFT_TEST_KILLS=$(KILLS) RAFT_TEST_PAUSES=50 RAFT_TEST_LEADER_KILLS=100 $(CARGO) test $(CHECKED) --test kills -- \
 	    --test-threads=1 --nocapture
+
+large-state: library ## Sends a database of SQLite with MEGABYTES=4096 twice, with kills; needs ten times that in TMPDIR
+	@$(MAKE) --no-print-directory -C examples large-state LIBRARY="$(BUILT)/libraft.a"
 
 fuzz: ## Fuzzes every decoder for MINUTES=10; DECODERS="message batch" takes some
 	@tests/tools.sh c++

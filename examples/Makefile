@@ -11,24 +11,27 @@ CFLAGS ?= -O2 -g
 STRICT := -std=c11 -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
 HAS_SQLITE := $(shell $(CC) -E -include sqlite3.h -x c /dev/null >/dev/null 2>&1 && echo yes)
 PROGRAMS := counter jobs $(if $(HAS_SQLITE),sqlite)
-TESTS := jobs $(if $(HAS_SQLITE),sqlite)
+TESTS := jobs $(if $(HAS_SQLITE),sqlite sqlite_files)
 
-.PHONY: all test
+.PHONY: all test large-state
 
 all: $(PROGRAMS:%=$(BUILD)/%)
 	@$(if $(HAS_SQLITE),,echo "not run: the example with SQLite, because sqlite3.h is missing")
 
-$(BUILD)/sqlite $(BUILD)/test-sqlite: LIBRARIES := -lsqlite3
+$(BUILD)/sqlite $(BUILD)/test-sqlite $(BUILD)/test-sqlite_files: LIBRARIES := -lsqlite3
 
 $(BUILD)/%: %.c $(ROOT)/include/raft/raft.h $(LIBRARY)
 	@mkdir -p $(BUILD)
 	$(CC) $(STRICT) $(CFLAGS) $< $(LIBRARY) $(LIBRARIES) -o $@ -lpthread -ldl -lm
 
 # Test programs include the source of their example.
-$(BUILD)/test-%: tests/%.c %.c $(ROOT)/include/raft/raft.h $(LIBRARY)
+$(BUILD)/test-%: tests/%.c $(PROGRAMS:%=%.c) $(ROOT)/include/raft/raft.h $(LIBRARY)
 	@mkdir -p $(BUILD)
 	$(CC) $(STRICT) $(CFLAGS) $< $(LIBRARY) $(LIBRARIES) -o $@ -lpthread -ldl -lm
 
 test: all $(TESTS:%=$(BUILD)/test-%)
 	$(BUILD)/test-jobs
 	cd tests && CC="$(CC)" BUILD="$(BUILD)" $(PYTHON) -W error -m unittest
+
+large-state: $(BUILD)/test-sqlite_files
+	cd tests && MEGABYTES=$(or $(MEGABYTES),4096) BUILD="$(BUILD)" $(PYTHON) -W error -m unittest test_files

@@ -46,17 +46,17 @@ static int64_t number_of(sqlite3 *database, const char *sql, const uint8_t *text
 static bool copy(sqlite3 *to, sqlite3 *from) {
     sqlite3_backup *backup = sqlite3_backup_init(to, "main", from, "main");
     if (backup == NULL) return false;
-    sqlite3_backup_step(backup, -1);
-    return sqlite3_backup_finish(backup) == SQLITE_OK;
+    // A database that is busy is no error for sqlite3_backup_finish, although nothing is copied.
+    bool is_done = sqlite3_backup_step(backup, -1) == SQLITE_DONE;
+    return sqlite3_backup_finish(backup) == SQLITE_OK && is_done;
 }
 
 // ---- The state machine ----
 
 struct words {
     sqlite3 *database;
-    char path[32];      // of the database
-    char saved[32];     // of a copy that becomes a snapshot
-    char received[32];  // of a copy that comes from a snapshot
+    char path[32];   // of the database
+    char saved[32];  // of a copy that becomes a snapshot
 };
 
 // Applies a batch in one transaction, together with the number of its last command. So the database always knows which
@@ -83,69 +83,54 @@ static int64_t open_database(struct words *words) {
     return succeeds ? number_of(words->database, APPLIED, NULL, 0) : -1;
 }
 
-struct snapshot {
-    sqlite3 *source;  // sees the database as it was when the snapshot began
-    FILE *copy;
-};
-
-// Begins a transaction that reads. It costs nothing, and the next commands do not wait for the snapshot.
-static int32_t snapshot_begin(void *user, void **out) {
+// Begins a transaction that reads. It costs nothing, and the next commands do not wait for the snapshot. The snapshot is a
+// connection that sees the database as it is now.
+static int32_t snapshot_begin(void *user, void **snapshot) {
     struct words *words = user;
-    struct snapshot *snapshot = calloc(1, sizeof *snapshot);
-    *out = snapshot;
-    if (snapshot != NULL && sqlite3_open(words->path, &snapshot->source) == SQLITE_OK &&
-        run(snapshot->source, "BEGIN") && number_of(snapshot->source, APPLIED, NULL, 0) >= 0) {
+    sqlite3 *source;
+    if (sqlite3_open(words->path, &source) == SQLITE_OK && run(source, "BEGIN") &&
+        number_of(source, APPLIED, NULL, 0) >= 0) {
+        *snapshot = source;
         return 0;
     }
-    if (snapshot != NULL) sqlite3_close(snapshot->source);
-    free(snapshot);
+    raft_fail(sqlite3_errmsg(source));
+    sqlite3_close(source);
     return 1;
 }
 
-// Copies the database to a file first, and then passes the file on. This runs on another thread than `apply`.
-static int32_t snapshot_write(void *user, void *state, uint8_t *buffer, size_t capacity, size_t *written, bool *done) {
+// Copies the database to a file, and names that file. This runs on another thread than `apply`. Pages keep their places,
+// so a server with an older snapshot is sent only those that have changed.
+static int32_t snapshot_files(void *user, void *snapshot, raft_snapshot_files *files) {
     struct words *words = user;
-    struct snapshot *snapshot = state;
-    if (snapshot->copy == NULL) {
-        sqlite3 *target;
-        unlink(words->saved);
-        bool copied = sqlite3_open(words->saved, &target) == SQLITE_OK && copy(target, snapshot->source);
-        sqlite3_close(target);
-        if (!copied || (snapshot->copy = fopen(words->saved, "rb")) == NULL) return 1;
-    }
-    *written = fread(buffer, 1, capacity, snapshot->copy);
-    *done = *written < capacity;
-    return ferror(snapshot->copy);
-}
-
-static void snapshot_release(void *user, void *state) {
-    struct words *words = user;
-    struct snapshot *snapshot = state;
-    if (snapshot->copy != NULL) fclose(snapshot->copy);
-    sqlite3_close(snapshot->source);
+    sqlite3 *target;
     unlink(words->saved);
-    free(snapshot);
+    // The copy need not survive a crash: the library syncs its own.
+    bool copied = sqlite3_open(words->saved, &target) == SQLITE_OK &&
+                  run(target, "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF") && copy(target, snapshot);
+    int32_t status = copied ? raft_snapshot_files_add(files, "words.db", words->saved) : raft_fail(sqlite3_errmsg(target));
+    sqlite3_close(target);
+    return status;
 }
 
-// Writes the snapshot to a file, and copies that into the database. If the process dies, the old state is still there,
-// and the library restores the snapshot again.
+static void snapshot_release(void *user, void *snapshot) {
+    struct words *words = user;
+    sqlite3_close(snapshot);
+    unlink(words->saved);
+}
+
+// Copies the file of the snapshot into the database, in one transaction. If the process dies, the old state is still
+// there, and the library restores the snapshot again.
 static int32_t restore(void *user, raft_snapshot_reader *reader) {
     struct words *words = user;
-    uint8_t buffer[65536];
-    size_t length = 0;
-    FILE *file = fopen(words->received, "wb");
-    if (file == NULL) return 1;
-    bool succeeds;
-    do {
-        succeeds = raft_snapshot_reader_read(reader, buffer, sizeof buffer, &length) == RAFT_OK &&
-                   fwrite(buffer, 1, length, file) == length;
-    } while (succeeds && length > 0);
-    succeeds = fclose(file) == 0 && succeeds;
-    sqlite3 *source = NULL;
-    succeeds = succeeds && sqlite3_open(words->received, &source) == SQLITE_OK && copy(words->database, source);
+    const char *folder;
+    char *path;
+    if (raft_snapshot_reader_folder(reader, &folder) != RAFT_OK) return 1;
+    if (folder == NULL || asprintf(&path, "%s/words.db", folder) < 0) return raft_fail("no file, or no memory");
+    sqlite3 *source;
+    bool copied = sqlite3_open_v2(path, &source, SQLITE_OPEN_READWRITE, NULL) == SQLITE_OK && copy(words->database, source);
     sqlite3_close(source);
-    unlink(words->received);
-    return succeeds ? 0 : 1;
+    free(path);
+    return copied ? 0 : raft_fail("the file of the snapshot was not copied into the database");
 }
 
 // ---- The program ----
@@ -198,7 +183,6 @@ int main(int argc, char **argv) {
     snprintf(directory, sizeof directory, "words-%d", id);
     snprintf(words.path, sizeof words.path, "words-%d.db", id);
     snprintf(words.saved, sizeof words.saved, "words-%d.saved", id);
-    snprintf(words.received, sizeof words.received, "words-%d.received", id);
     int64_t applied = open_database(&words);
     if (applied < 0) {
         fprintf(stderr, "%s: %s\n", words.path, sqlite3_errmsg(words.database));
@@ -219,7 +203,7 @@ int main(int argc, char **argv) {
     raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members,
                         .member_count = member_count, .applied = (uint64_t)applied};
     raft_state_machine machine = {.size = sizeof machine, .user = &words, .apply = apply, .restore = restore,
-                                  .snapshot_begin = snapshot_begin, .snapshot_write = snapshot_write,
+                                  .snapshot_begin = snapshot_begin, .snapshot_files = snapshot_files,
                                   .snapshot_release = snapshot_release};
     raft_server *server;
     raft_group *group;

@@ -9,6 +9,8 @@
 typedef struct sqlite3 sqlite3;
 const char *sqlite3_errmsg(sqlite3 *database);
 bool run(sqlite3 *database, const char *sql);
+bool write_dump(void *snapshot, const char *path);
+bool load_dump(void *user, const char *path);
 bool apply_all(sqlite3 *database, const raft_command *commands, size_t count, raft_results *results);
 
 extern raft_config *config;

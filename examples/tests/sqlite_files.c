@@ -1,0 +1,163 @@
+// The database, the snapshots and the restore of sqlite.c, with commands that are SQL. test_files.py talks to it.
+//
+//     test-sqlite_files NUMBER LISTEN_ADDRESS ADDRESS_OF_1
+//
+// Server 1 is the only voter. The program prints its state as it finds it, and then answers each line by one:
+// `state`, `snapshot`, `add ADDRESS` (server 2, as a learner), or a statement of SQL.
+//
+// With DIE_IN=PATTERN and DIE_AFTER=BYTES, it kills itself when it has written so much to files whose paths match. A sync
+// counts as one byte. With DIE_IN=restored, it does so before `restore` returns.
+#define main main_of_the_example
+#include "../sqlite.c"
+#undef main
+
+#include <fnmatch.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <sys/syscall.h>
+
+enum { LONG_MS = 600000 };
+
+// ---- Kills: these functions replace those of the C library, for libraft and for SQLite ----
+
+static long count_written(int descriptor, long result, long bytes) {
+    static atomic_long written;
+    char link[32], path[4096] = "";
+    if (result < 0 || getenv("DIE_IN") == NULL) return result;
+    snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
+    bool matches = readlink(link, path, sizeof path - 1) > 0 && fnmatch(getenv("DIE_IN"), path, 0) == 0;
+    if (matches && (written += bytes) >= atol(getenv("DIE_AFTER"))) kill(getpid(), SIGKILL);
+    return result;
+}
+
+ssize_t write(int descriptor, const void *data, size_t length) {
+    return count_written(descriptor, syscall(SYS_write, descriptor, data, length), (long)length);
+}
+
+ssize_t pwrite64(int descriptor, const void *data, size_t length, off64_t offset) {
+    return count_written(descriptor, syscall(SYS_pwrite64, descriptor, data, length, offset), (long)length);
+}
+
+int fsync(int descriptor) {
+    return (int)count_written(descriptor, syscall(SYS_fsync, descriptor), 1);
+}
+
+// ---- Functions for SQL ----
+
+static uint64_t mix(uint64_t word) {
+    word = (word ^ word >> 31) * 0x9e3779b97f4a7c15;
+    return word ^ word >> 29;
+}
+
+// noise(SEED): bytes that fill one page, and that are in no other.
+static void noise(sqlite3_context *context, int count, sqlite3_value **values) {
+    uint64_t words[500], seed = (uint64_t)sqlite3_value_int64(values[0]);
+    for (size_t i = 0; i < 500; i++) words[i] = mix(mix(seed) + i);
+    sqlite3_result_blob(context, words, sizeof words, SQLITE_TRANSIENT);
+}
+
+// hash(SEED, BYTES): 32 bits.
+static void hash(sqlite3_context *context, int count, sqlite3_value **values) {
+    uint64_t sum = mix((uint64_t)sqlite3_value_int64(values[0])), word;
+    const uint8_t *bytes = sqlite3_value_blob(values[1]);
+    for (int at = 0, length = sqlite3_value_bytes(values[1]); at + 8 <= length; at += 8) {
+        memcpy(&word, bytes + at, 8);
+        sum = mix(sum ^ word);
+    }
+    sqlite3_result_int64(context, (int64_t)(mix(sum) >> 32));
+}
+
+static bool add_functions(sqlite3 *database) {
+    return sqlite3_create_function(database, "noise", 1, SQLITE_UTF8, NULL, noise, NULL, NULL) == SQLITE_OK &&
+           sqlite3_create_function(database, "hash", 2, SQLITE_UTF8, NULL, hash, NULL, NULL) == SQLITE_OK;
+}
+
+// ---- The program ----
+
+// A command is a statement with its NUL.
+static size_t apply_sql(void *user, const raft_command *commands, size_t count, raft_results *results) {
+    sqlite3 *database = ((struct words *)user)->database;
+    bool succeeds = run(database, "BEGIN IMMEDIATE");
+    for (size_t i = 0; i < count && succeeds; i++) succeeds = run(database, (const char *)commands[i].data);
+    char remember[64];
+    snprintf(remember, sizeof remember, "UPDATE applied SET number = %" PRIu64, commands[count - 1].revision);
+    if (succeeds && run(database, remember) && run(database, "COMMIT")) return count;
+    raft_results_set_failure(results, sqlite3_errmsg(database));
+    return 0;
+}
+
+static int32_t restore_or_die(void *user, raft_snapshot_reader *reader) {
+    int32_t status = restore(user, reader);
+    if (getenv("DIE_IN") != NULL && strcmp(getenv("DIE_IN"), "restored") == 0) kill(getpid(), SIGKILL);
+    return status;
+}
+
+static void print_notice(void *user, const raft_notice *notice) {
+    printf("# %s\n", notice->message);
+}
+
+// Prints the last revision, the number of words and a hash of all pages.
+static void print_state(const struct words *words) {
+    sqlite3 *database;
+    if (sqlite3_open(words->path, &database) != SQLITE_OK || !add_functions(database) || !run(database, "BEGIN")) exit(1);
+    printf("%" PRId64 " %" PRId64 " %" PRId64 "\n", number_of(database, APPLIED, NULL, 0),
+           number_of(database, "SELECT count(*) FROM words", NULL, 0),
+           number_of(database, "SELECT sum(hash(id, data)) FROM pages", NULL, 0));
+    sqlite3_close(database);
+}
+
+static void serve(raft_group *group, const struct words *words, const char *line) {
+    if (strcmp(line, "state") == 0) {
+        // The leader may die meanwhile.
+        while (raft_group_read(group, RAFT_READ_LINEARIZABLE, 0, 1000, NULL, NULL) != RAFT_OK) usleep(10000);
+        print_state(words);
+        return;
+    }
+    if (strcmp(line, "snapshot") == 0) {
+        must(raft_group_snapshot(group, LONG_MS, NULL, &error));
+    } else if (strncmp(line, "add ", 4) == 0) {
+        raft_member_change change = {.kind = RAFT_CHANGE_ADD, .id = 2, .role = RAFT_MEMBER_LEARNER, .address = line + 4};
+        must(raft_group_change_members(group, &change, 1, LONG_MS, -1, NULL, &error));
+    } else {
+        raft_result *result;
+        must(raft_group_propose(group, (const uint8_t *)line, strlen(line) + 1, LONG_MS, &result, &error));
+        raft_result_free(result);
+    }
+    printf("ok\n");
+}
+
+int main(int argc, char **argv) {
+    if (argc != 4) return 2;
+    setvbuf(stdout, NULL, _IOLBF, 0);
+    int id = atoi(argv[1]);
+    struct words words;
+    char directory[32], line[512];
+    snprintf(directory, sizeof directory, "words-%d", id);
+    snprintf(words.path, sizeof words.path, "words-%d.db", id);
+    snprintf(words.saved, sizeof words.saved, "words-%d.saved", id);
+    int64_t applied = open_database(&words);
+    if (applied < 0 || !add_functions(words.database)) return 1;
+    print_state(&words);
+
+    raft_config *config;
+    raft_server *server;
+    raft_group *group;
+    const raft_member voter = {.id = 1, .address = argv[3]};
+    raft_start start = {.size = sizeof start, .group = 1, .applied = (uint64_t)applied};
+    if (id == 1) start.how = RAFT_START_BOOTSTRAP, start.members = &voter, start.member_count = 1;
+    else start.how = RAFT_START_JOIN, start.contacts = &voter.address, start.contact_count = 1;
+    raft_state_machine machine = {.size = sizeof machine, .user = &words, .apply = apply_sql, .restore = restore_or_die,
+                                  .snapshot_begin = snapshot_begin, .snapshot_files = snapshot_files,
+                                  .snapshot_release = snapshot_release, .notice = print_notice};
+    must(raft_config_new("words", (uint64_t)id, directory, argv[2], &config, &error));
+    must(raft_config_set(config, "segment_bytes", "1048576", &error));
+    must(raft_server_open(config, &server, &error));
+    must(raft_server_start_group(server, &start, &machine, &group, &error));
+    raft_config_free(config);
+    while (fgets(line, sizeof line, stdin) != NULL) {
+        line[strcspn(line, "\n")] = '\0';
+        serve(group, &words, line);
+    }
+    raft_server_free(server, NULL);
+    return sqlite3_close(words.database);
+}

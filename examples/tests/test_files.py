@@ -1,0 +1,211 @@
+"""A database of SQLite as the snapshot: a new server gets all of it, and later what has changed. Both are killed at every stage.
+
+    make -C examples test           with 16 MB
+    make large-state                with 4 GB; MEGABYTES=n changes that
+"""
+
+import contextlib
+import os
+import queue
+import signal
+import socket
+import tempfile
+import threading
+import time
+import unittest
+from pathlib import Path
+
+from test_examples import BOUND_SECONDS, BUILD, Program, free_port
+
+MEGABYTES = int(os.environ.get("MEGABYTES", 16))
+PAGES = MEGABYTES * 256
+BYTES = PAGES * 4096
+SECONDS = BOUND_SECONDS + MEGABYTES / 10
+PROGRAM = BUILD / "test-sqlite_files"
+
+
+class Relay:
+    """The address of a server for its peer. It counts the bytes of both directions."""
+
+    def __init__(self):
+        self.target = free_port()
+        self.listener = socket.create_server(("127.0.0.1", free_port()))
+        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
+        self.bytes = 0
+        # After so many bytes, this function is called, and the connection ends.
+        self.alarm = None
+        self.lock = threading.Lock()
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with self.listener, contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self.connect, args=(self.listener.accept()[0],), daemon=True).start()
+
+    def connect(self, near):
+        with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.target)) as far:
+            back = threading.Thread(target=self.forward, args=(far, near), daemon=True)
+            back.start()
+            self.forward(near, far)
+            back.join()
+
+    def forward(self, source, sink):
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while (data := source.recv(1 << 18)) and self.count(len(data)):
+                sink.sendall(data)
+        for end in (source, sink):
+            with contextlib.suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
+
+    def count(self, length):
+        with self.lock:
+            self.bytes += length
+            if self.alarm is None or self.bytes < self.alarm[0]:
+                return True
+            self.alarm[1]()
+            self.alarm = None
+            return False
+
+
+class Server:
+    """A server of sqlite_files.c, through all its processes."""
+
+    def __init__(self, folder, number, relay, contact):
+        self.folder, self.directory = folder, Path(folder, f"words-{number}")
+        self.words = [PROGRAM, number, f"127.0.0.1:{relay.target}", contact.address]
+        self.program = None
+
+    def start(self, die_in=None, die_after=0):
+        """Kill the process if there is one, and start another. Return the state that it finds."""
+        self.kill()
+        self.lines, self.notices = queue.Queue(), []
+        death = {"DIE_IN": die_in, "DIE_AFTER": str(die_after)} if die_in else {}
+        self.program = Program(self.folder, self.words, self.told, **death)
+        return self.answer()
+
+    def told(self, line):
+        (self.notices.append if line and line.startswith("#") else self.lines.put)(line)
+
+    def answer(self):
+        try:
+            return self.lines.get(timeout=SECONDS)
+        except queue.Empty:
+            raise AssertionError(f"no answer after {self.notices}") from None
+
+    def ask(self, line):
+        """Return the answer; None if the process has died."""
+        with contextlib.suppress(BrokenPipeError):
+            self.program.process.stdin.write(f"{line}\n")
+            self.program.process.stdin.flush()
+        return self.answer()
+
+    def kill(self):
+        if self.program is not None:
+            self.program.kill()
+
+
+@unittest.skipUnless(PROGRAM.exists(), "sqlite3.h is missing")
+class FilesTest(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.relays = [Relay(), Relay()]
+        self.leader, self.learner = (Server(folder.name, at + 1, self.relays[at], self.relays[0]) for at in (0, 1))
+        for server, relay in zip((self.leader, self.learner), self.relays):
+            self.addCleanup(relay.listener.shutdown, socket.SHUT_RDWR)
+            self.addCleanup(server.kill)
+        self.words = 0
+        self.began = time.monotonic()
+
+    def note(self, text):
+        if "MEGABYTES" in os.environ:
+            print(f"{time.monotonic() - self.began:6.1f} s  {text}", flush=True)
+
+    def do(self, line):
+        self.assertEqual(self.leader.ask(line), "ok", self.leader.notices)
+
+    def sent(self):
+        return sum(relay.bytes for relay in self.relays)
+
+    def add_word(self):
+        self.words += 1
+        self.do(f"INSERT INTO words VALUES ('word {self.words}', 1)")
+
+    def assert_dies(self, server, line, stage):
+        self.assertIsNone(server.ask(line), f"{stage}: {server.notices}")
+        self.assertEqual(server.program.end(), -signal.SIGKILL, stage)
+        self.note(f"killed {stage}")
+
+    def take_snapshot(self):
+        """Leave a leader that has only a snapshot for the learner, and one command after it."""
+        for stage, files in (("while it copies its database", "*.saved"), ("while the copy is read", "*/snapshot-new-*")):
+            self.leader.start(files, BYTES // 2)
+            self.add_word()
+            self.assert_dies(self.leader, "snapshot", f"the leader {stage}")
+        self.leader.start()
+        self.add_word()
+        self.do("snapshot")
+        in_snapshot = self.leader.ask("state")
+        self.assertEqual(self.leader.start(), in_snapshot)
+        self.add_word()
+        self.note("took a snapshot")
+        return in_snapshot
+
+    def transfer(self, before, in_snapshot, leader_dies_after):
+        """Bring the learner from the state `before` to that of the leader.
+
+        A snapshot that has its name and no record in the log is dropped at a restart. So it is sent twice: with kills of both
+        servers, and without. Return the bytes that went over the network each time, as parts of the database.
+        """
+        latest = self.leader.ask("state")
+        self.assertEqual(int(latest.split()[1]), self.words)
+        sent = [self.sent()]
+        self.relays[1].alarm = (self.relays[1].bytes + leader_dies_after, self.leader.program.process.kill)
+        self.assertEqual(self.learner.start("*/incoming-*", BYTES // 2), before)
+        self.assertIsNone(self.leader.answer())
+        self.note("killed the leader while it sends")
+        self.assertEqual(self.leader.start(), latest)
+        self.assert_dies(self.learner, "state", "the learner while it receives")
+        for stage, files, after in (
+            ("when the snapshot has its name", "*/snapshot-1-*", 1),
+            ("while the folder is filled", "*/restoring-1/*", BYTES // 2),
+            ("in the middle of its restore", "*/words-2.db-wal", BYTES // 2),
+            ("at the end of its restore", "restored", 0),
+        ):
+            self.assertEqual(self.learner.start(files, after), before, f"before it is killed {stage}")
+            self.assert_dies(self.learner, "state", f"the learner {stage}")
+            sent.append(self.sent())
+        self.assertTrue((self.learner.directory / "restoring-1").exists())
+        self.assertEqual(self.learner.start(), in_snapshot)
+        self.assertEqual(self.learner.ask("state"), latest)
+        self.assertFalse((self.learner.directory / "restoring-1").exists())
+        parts = (sent[1] - sent[0]) / BYTES, (self.sent() - sent[1]) / BYTES
+        self.note(f"sent {parts[0]:.2%} with kills, and {parts[1]:.2%} without")
+        return parts
+
+    def test_a_second_transfer_sends_what_changed_despite_kills(self):
+        self.leader.start()
+        self.do("CREATE TABLE pages (id INTEGER PRIMARY KEY, data BLOB)")
+        for first in range(0, PAGES, 16_384):
+            numbers = f"SELECT {first} UNION ALL SELECT id + 1 FROM n WHERE id + 1 < {min(first + 16_384, PAGES)}"
+            self.do(f"WITH n(id) AS ({numbers}) INSERT INTO pages SELECT id, noise(id) FROM n")
+        self.note(f"filled {BYTES:,} bytes")
+        in_snapshot = self.take_snapshot()
+        empty = self.learner.start("*/incoming-*", BYTES // 500)
+        self.do(f"add {self.relays[1].address}")
+        self.assert_dies(self.learner, "state", "the learner while the hashes arrive")
+        self.assertGreater(min(self.transfer(empty, in_snapshot, BYTES // 4)), 0.99)
+
+        before = self.learner.ask("state")
+        self.learner.kill()
+        # One page of each hundred, at any place among them.
+        self.do("UPDATE pages SET data = noise(-1 - id) WHERE id % 100 = hash(id / 100, x'') % 100")
+        in_snapshot = self.take_snapshot()
+        self.assertNotEqual(before.split()[2], in_snapshot.split()[2])
+        self.assertLess(max(self.transfer(before, in_snapshot, BYTES // 500)), 0.05)
+        self.assertEqual([server.program.end() for server in (self.learner, self.leader)], [0, 0])
+
+
+if __name__ == "__main__":
+    unittest.main()
