@@ -298,6 +298,9 @@ struct command {
     std::chrono::nanoseconds log_time{};
     /// What was proposed. It lives until `apply` returns.
     std::string_view data;
+    /// This program proposed it with group::async_propose, and the callback or future is still open. That holds at most
+    /// once, on one server, so the state and the result must not depend on it.
+    bool is_proposed_here = false;
 };
 
 /// What a client asks the state machine.
@@ -429,7 +432,8 @@ public:
         return {given.revision,
                 given.term,
                 std::chrono::nanoseconds(given.log_time),
-                {reinterpret_cast<const char *>(given.data), given.length}};
+                {reinterpret_cast<const char *>(given.data), given.length},
+                (given.flags & RAFT_COMMAND_PROPOSED_HERE) != 0};
     }
 
     /// Stores the result of a command. Answer the commands in their order.
@@ -462,7 +466,8 @@ public:
     ///
     /// Effect and result must be the same on every server. They may depend on the state and the command, and not on a
     /// clock, a random number or the order of a hash table. Every server applies every command, and after a restart
-    /// again: so only change the state, and do not act on the outside world.
+    /// again: so only change the state, and do not act on the outside world, except to answer the client of a command
+    /// with `is_proposed_here`.
     ///
     /// Throw raft::rejected if the state does not allow the command, and leave the state as it was.
     virtual returned<bytes> apply(const command &command) = 0;

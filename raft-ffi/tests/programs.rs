@@ -28,6 +28,11 @@ fn a_host_may_dispatch_and_poll() {
 }
 
 #[test]
+fn apply_learns_which_commands_were_submitted_here() {
+    support::run("tags");
+}
+
+#[test]
 fn a_command_repeated_in_a_session_is_applied_once() {
     support::run("sessions");
 }

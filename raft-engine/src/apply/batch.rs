@@ -7,7 +7,7 @@ use super::completion::{Completion, Outcome, Unknown};
 use super::results::{CommandEnd, Results, SharedResults};
 use super::sessions::{Admitted, Command, Decision, Reply, ReplyChanges};
 use super::stop::Stop;
-use crate::types::{Entry, Index, NotApplied, Revision};
+use crate::types::{Commands, Entry, Index, NotApplied, Revision};
 
 /// Committed entries that the state machine applies together. `P` is who proposed the requests of one entry.
 #[derive(Debug)]
@@ -59,6 +59,16 @@ impl<P> Batch<P> {
     /// The entries that were proposed here: the position of the first request of each, and who proposed them.
     pub(crate) fn proposed(&self) -> impl Iterator<Item = (usize, &P)> {
         self.proposed.iter().map(|proposed| (proposed.first, &proposed.responder))
+    }
+
+    /// Those of them whose commands have no session: the place of the first command of each in the batch, and who proposed
+    /// them. The other commands of the entry follow it. A server never mixes commands with and without a session in an entry.
+    pub(crate) fn proposed_without_session(&self) -> impl Iterator<Item = (usize, &P)> {
+        self.proposed.iter().filter_map(|proposed| {
+            let first = self.command_of(proposed.first)?;
+            let payload = &self.admitted.entries()[proposed.entry].payload;
+            (!Commands::are_in_sessions(payload)).then_some((first, &proposed.responder))
+        })
     }
 
     /// Which command of the batch the request at this position became; `None` if the state machine does not get it. Positions

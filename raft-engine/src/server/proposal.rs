@@ -1,5 +1,7 @@
 //! Proposals on their way to the loop: commands gather in entries, each with the responders that get the answers.
 
+use std::ops::Range;
+
 use super::Completion;
 use super::responder::Responder;
 use crate::types::{CommandsBuilder, Entry, SessionKey};
@@ -65,16 +67,15 @@ impl Responders {
         self.tags.len()
     }
 
-    /// The requests whose answers go to the host's completion stream: their positions and their tags.
-    pub(super) fn stream_tags(&self) -> impl Iterator<Item = (usize, u64)> {
-        let mut others = self.others.iter().peekable();
-        let is_other = move |position: usize| others.next_if(|(of, _)| *of as usize == position).is_some();
-        self.tags
-            .iter()
-            .copied()
-            .enumerate()
-            .scan(is_other, |is_other, (position, tag)| Some((!is_other(position)).then_some((position, tag))))
-            .flatten()
+    /// The requests within `range` whose answers go to the host's completion stream: their positions and their tags.
+    pub(super) fn stream_tags(&self, range: Range<usize>) -> impl Iterator<Item = (usize, u64)> {
+        // They are the runs between the other requests, and mostly there is one run.
+        let others = || self.others.iter().map(|(position, _)| *position as usize);
+        let runs = std::iter::once(0).chain(others().map(|other| other + 1)).zip(others().chain([self.tags.len()]));
+        runs.flat_map(move |(start, end)| {
+            let run = start.max(range.start)..end.min(range.end);
+            run.clone().zip(self.tags.get(run).unwrap_or_default().iter().copied())
+        })
     }
 
     /// Answers every request. `end` gives the end of each, by position and tag. Those for the host's completion stream
@@ -186,7 +187,9 @@ mod tests {
         let mut responders = Responders::one(Responder::Stream(5));
         responders.push_other(Responder::Waiter(waiter.clone()));
         responders.tags.push(6);
-        assert_eq!(responders.stream_tags().collect::<Vec<_>>(), [(0, 5), (2, 6)]);
+        assert_eq!(responders.stream_tags(0..9).collect::<Vec<_>>(), [(0, 5), (2, 6)]);
+        assert_eq!(responders.stream_tags(1..3).collect::<Vec<_>>(), [(2, 6)]);
+        assert_eq!(responders.stream_tags(0..2).collect::<Vec<_>>(), [(0, 5)]);
         let mut stream = Vec::new();
         let end =
             |position, tag| Completion { tag, ..Completion::new(super::super::Outcome::Applied, 10 + position as u64) };

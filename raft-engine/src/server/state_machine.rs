@@ -32,7 +32,8 @@ pub trait StateMachine: Send {
     /// they may depend on the state and on the commands, and not on a clock, a random number or anything else.
     ///
     /// Every server applies every command, and after a restart applies old ones again, to an empty or restored state.
-    /// So `apply` must only change the state, and never act on the outside world.
+    /// So `apply` must only change the state, and never act on the outside world. There is one exception: it may answer
+    /// the clients of the commands in [`ApplyBatch::proposed_here`].
     ///
     /// # Errors
     /// [`ApplyFailure::applied`] says how many commands are applied. The group stops on this server before the next one,
@@ -179,13 +180,29 @@ impl<'a> ApplyBatch<'a> {
         self.range.clone().map(|position| batch.command(position))
     }
 
-    /// The commands that this host proposed with [`Group::propose_submit`](super::Group::propose_submit): their
-    /// positions and their tags, in the order of their completions. These follow in
-    /// [`StateMachine::completed`] when the batch is applied.
+    /// The commands that this host proposed with [`Group::propose_submit`](super::Group::propose_submit) and without a
+    /// session, and whose completions have not come yet: their positions, ascending, and their tags.
+    ///
+    /// `apply` may answer its own clients for these commands, and then needs to set no result for them on any server. A
+    /// command is named at most once, on one server, and never after a restart. Its completion still follows.
+    ///
+    /// A command that was proposed here is missing if its completion came earlier, with an unknown outcome. Commands of
+    /// waiting calls and of sessions are never named: set their results, on every server, because a retry may ask any.
+    pub fn proposed_here(&self) -> impl Iterator<Item = (usize, u64)> {
+        let Range { start, end } = self.range;
+        self.batch.proposed_without_session().flat_map(move |(first, responders)| {
+            let tags = responders.stream_tags(start.saturating_sub(first)..end.saturating_sub(first));
+            tags.map(move |(position, tag)| (first + position - start, tag))
+        })
+    }
+
+    /// As [`ApplyBatch::proposed_here`], and also the commands of sessions. For hosts that take their work out: they set
+    /// every result.
+    #[doc(hidden)]
     pub fn tags(&self) -> impl Iterator<Item = (usize, u64)> {
         let (batch, range) = (self.batch, self.range.clone());
         let all = batch.proposed().flat_map(move |(first, responders)| {
-            let tags = responders.stream_tags();
+            let tags = responders.stream_tags(0..usize::MAX);
             tags.filter_map(move |(position, tag)| Some((batch.command_of(first + position)?, tag)))
         });
         let start = range.start;

@@ -29,7 +29,10 @@ AT(raft_command, term, 8);
 AT(raft_command, log_time, 16);
 AT(raft_command, data, 24);
 AT(raft_command, length, 32);
-AT(raft_command, reserved, 40);
+AT(raft_command, tag, 40);
+AT(raft_command, flags, 48);
+AT(raft_command, reserved0, 52);
+AT(raft_command, reserved, 56);
 
 SIZE(raft_query, 48);
 AT(raft_query, data, 0);

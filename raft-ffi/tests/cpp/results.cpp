@@ -10,6 +10,8 @@ class account : public raft::state_machine {
     int balance = 2;
 
     raft::result<raft::bytes> apply(const raft::command &command) override {
+        // The first three commands come from waiting calls.
+        CHECK(command.is_proposed_here == (command.revision > 3));
         if (command.data == "fail") return raft::error(raft::errc::callback, "told to fail");
         if (balance == 0) return raft::rejected(1, "the account is empty");
         return std::to_string(--balance);

@@ -1,0 +1,91 @@
+/* `apply` learns which commands were submitted on its own server: once, with their tags, and before their completions. */
+#include "support.h"
+
+#define COUNT 500
+
+static journal journals[4];
+static raft_server *servers[4];
+static raft_group *groups[4];
+/* How many commands had the flag, by server. */
+static size_t flagged[4];
+static size_t applied[4];
+
+/* A command is its own tag. Its first byte is 0 if no server may see the flag, else the id of the one that must. */
+static size_t apply(void *user, const raft_command *commands, size_t count, raft_results *results) {
+    journal *j = user;
+    size_t id = (size_t)(j - journals);
+    (void)results;
+    for (size_t i = 0; i < count; i++) {
+        uint64_t tag;
+        memcpy(&tag, commands[i].data + 1, sizeof tag);
+        bool is_own = commands[i].data[0] == id && j->context == NULL;
+        CHECK(commands[i].flags == (is_own ? RAFT_COMMAND_PROPOSED_HERE : 0));
+        CHECK(commands[i].tag == (is_own ? tag : 0));
+        for (size_t done = 0; is_own && done < j->completed; done++) CHECK(j->completions[done].tag != tag);
+        flagged[id] += is_own;
+    }
+    applied[id] += count;
+    return count;
+}
+
+static void start(uint64_t id, bool is_restart) {
+    raft_member members[3];
+    for (uint64_t at = 0; at < 3; at++) members[at] = (raft_member){.id = at + 1, .address = address_of(at + 1)};
+    raft_start how = {.size = sizeof how, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members, .member_count = 3};
+    raft_config *config = config_of(id);
+    journal_init(&journals[id]);
+    journals[id].context = is_restart ? &journals[id] : NULL;
+    raft_state_machine machine = journal_machine(&journals[id]);
+    machine.apply = apply;
+    OK(raft_config_set(config, "dispatch", "host", &error));
+    OK(raft_server_open(config, &servers[id], &error));
+    raft_config_free(config);
+    OK(raft_server_start_group(servers[id], &how, &machine, &groups[id], &error));
+    applied[id] = 0;
+}
+
+/* Seven commands at a time: so `apply` gets entries in parts. */
+#define DISPATCH_UNTIL(condition) \
+    for (time_t began = time(NULL); !(condition);) { \
+        CHECK(time(NULL) - began < LIMIT_SECONDS); \
+        for (int each = 1; each <= 3; each++) OK(raft_server_dispatch(servers[each], 7, -1, 1, NULL, &error)); \
+    }
+
+static void submit(uint64_t id, uint64_t first_tag, uint64_t session) {
+    static uint8_t data[COUNT][9];
+    static raft_proposal proposals[COUNT];
+    for (uint64_t i = 0; i < COUNT; i++) {
+        uint64_t tag = first_tag + i;
+        data[i][0] = session == 0 ? (uint8_t)id : 0;
+        memcpy(data[i] + 1, &tag, sizeof tag);
+        proposals[i] = (raft_proposal){.tag = tag, .data = data[i], .length = sizeof data[i], .session = session};
+        if (session != 0) proposals[i].sequence = proposals[i].lowest_outstanding = i + 1;
+    }
+    OK(raft_group_propose_submit(groups[id], proposals, COUNT, -1, &error));
+}
+
+int main(void) {
+    for (uint64_t id = 1; id <= 3; id++) start(id, false);
+    OK(raft_group_open_session_submit(groups[1], UINT64_MAX, -1, &error));
+    DISPATCH_UNTIL(journals[1].completed == 1);
+    CHECK(journals[1].completions[0].status == RAFT_OK);
+
+    /* The leader and both followers propose. 0 is a tag like any other. */
+    submit(1, 1000, journals[1].completions[0].revision);
+    for (uint64_t id = 1; id <= 3; id++) submit(id, 0, 0);
+    DISPATCH_UNTIL(applied[1] + applied[2] + applied[3] == 3 * 4 * COUNT);
+    DISPATCH_UNTIL(journals[1].completed == 1 + 2 * COUNT && journals[2].completed + journals[3].completed == 2 * COUNT);
+    for (uint64_t id = 1; id <= 3; id++) CHECK(flagged[id] == COUNT);
+
+    /* After a restart the commands are applied again, and no client is answered again. */
+    OK(raft_server_free(servers[2], &error));
+    journal_end(&journals[2]);
+    start(2, true);
+    DISPATCH_UNTIL(applied[2] == 4 * COUNT);
+    CHECK(flagged[2] == COUNT);
+    for (uint64_t id = 1; id <= 3; id++) {
+        OK(raft_server_free(servers[id], &error));
+        journal_end(&journals[id]);
+    }
+    return 0;
+}
