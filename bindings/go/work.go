@@ -153,7 +153,7 @@ func (w *worker) ask(work *C.raft_work) (answer answer) {
 		for _, item := range unsafe.Slice(work.items, int(work.item_count)) {
 			// A copy for each command: one that is kept must not hold the memory of all.
 			own := append([]byte{}, data[item.offset:item.offset+item.length]...)
-			command := Command{uint64(item.revision), uint64(item.term), uint64(item.log_time), own}
+			command := Command{uint64(item.revision), uint64(item.term), uint64(item.log_time), int64(item.wall_time), own}
 			result, err := w.machine.Apply(command)
 			var rejected *Rejected
 			if err != nil && !errors.As(err, &rejected) {

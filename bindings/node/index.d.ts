@@ -19,6 +19,11 @@ export interface Command {
   term: number;
   /** The group's own time, in nanoseconds since the group was formed. It is the same on every server. */
   logTime: bigint;
+  /**
+   * The time of day, in nanoseconds since 1970. It is the same on every server, never goes back, and follows the median of
+   * the voters' clocks.
+   */
+  wallTime: bigint;
   /** What was proposed. */
   data: Buffer;
 }

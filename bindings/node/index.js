@@ -26,11 +26,17 @@ class Command {
     this.revision = read64(words, at + WORK_ITEM.REVISION);
     this.term = read64(words, at + WORK_ITEM.TERM);
     this.data = data;
-    this._time = [words[at + WORK_ITEM.LOG_TIME], words[at + WORK_ITEM.LOG_TIME + 1]];
+    const log = at + WORK_ITEM.LOG_TIME;
+    const wall = at + WORK_ITEM.WALL_TIME;
+    this._time = [words[log], words[log + 1], words[wall], words[wall + 1]];
   }
 
   get logTime() {
     return BigInt(this._time[0]) + (BigInt(this._time[1]) << 32n);
+  }
+
+  get wallTime() {
+    return BigInt(this._time[2]) + (BigInt(this._time[3]) << 32n);
   }
 }
 

@@ -164,7 +164,8 @@ exports.WORK_ITEM = Object.freeze({
   OUTCOME: 17,
   REJECTION_CODE: 18,
   RESERVED: 19,
-  WORDS: 20,
+  WALL_TIME: 20,
+  WORDS: 22,
 });
 
 exports.WORK_RESULT = Object.freeze({

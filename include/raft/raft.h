@@ -703,6 +703,18 @@ int32_t raft_group_get_settings(raft_group *group,
 /* ---- State machine ----------------------------------------------------------------------------------------------- */
 
 enum {
+    /**
+     * This server's program proposed the command with raft_group_propose_submit and without a session, and its
+     * completion has not come yet. So `apply` may answer the client that `tag` stands for. A command has this flag at
+     * most once, on one server, and never after a restart. The completion still comes, after `apply`.
+     *
+     * A command that was proposed here lacks the flag if its completion came earlier, with an unknown outcome. Commands
+     * of waiting calls and of sessions never have it.
+     */
+    RAFT_COMMAND_PROPOSED_HERE = 1,
+};
+
+enum {
     /** The group is formed: its initial members have connected to each other. */
     RAFT_NOTICE_FORMED = 1,
     /** This server's role in the group, the term or the leader changed. */
@@ -768,15 +780,30 @@ typedef struct raft_command {
     /**
      * The group's time, in nanoseconds since the group was formed. It is the same on every server and never goes
      * back. It also passes while nothing is proposed and while there is no leader, but not while all servers are
-     * stopped. Time without a leader counts for at most 200 days. A state machine may look at no other clock.
+     * stopped. Time without a leader counts for at most 200 days. Use it for durations, such as leases. A state
+     * machine may look at no clock but this one and `wall_time`.
      */
     uint64_t log_time;
     /** The bytes that were proposed. They live until `apply` returns. */
     const uint8_t *data;
     /** The length of `data` in bytes. */
     size_t length;
+    /** With RAFT_COMMAND_PROPOSED_HERE, the `tag` of the proposal; else 0. */
+    uint64_t tag;
+    /**
+     * RAFT_COMMAND_PROPOSED_HERE, or 0. Test the bit: later versions may set others. The flags and the tag differ
+     * between servers, so the state and the results must not depend on them.
+     */
+    uint32_t flags;
     /** Zero. */
-    uint64_t reserved[3];
+    uint32_t reserved;
+    /**
+     * The time of day when the command was appended, in nanoseconds since 1970-01-01 00:00 UTC. It is the same on
+     * every server and never goes back. It follows the median of the voters' clocks, so a minority of wrong clocks
+     * does not move it ahead. If it is behind, as after all servers were stopped, it jumps. If it is ahead, it runs at
+     * half speed until the clocks have caught up.
+     */
+    uint64_t wall_time;
 } raft_command;
 
 /** What a client asks the state machine. Lives until `query` returns. */
@@ -792,8 +819,13 @@ typedef struct raft_query {
      * once an hour: to find out whether something has expired, propose a command.
      */
     uint64_t log_time;
+    /**
+     * The raft_command.wall_time of the last command in the state; 0 before the first. Only commands move it: so what
+     * has expired for one read has expired for all later ones, on every server.
+     */
+    uint64_t wall_time;
     /** Zero. */
-    uint64_t reserved[2];
+    uint64_t reserved[1];
 } raft_query;
 
 /** How one request ended. */
@@ -892,6 +924,10 @@ typedef struct raft_state_machine {
      *
      * Every server applies every command, and after a restart applies old commands again, to an empty or restored
      * state. So `apply` must only change the state, and never act on the outside world.
+     *
+     * There is one exception: `apply` may answer the client of a command with RAFT_COMMAND_PROPOSED_HERE. Then no
+     * server needs to store a result for it. This holds only for commands without a session. For the others every
+     * server stores the result, because a retry may ask any of them.
      *
      * Returns how many commands it applied. Less than `count` reports that the next command failed: the group stops
      * on this server before that command, and tries it again only when the server is opened again. Never NULL.
@@ -2315,7 +2351,7 @@ void raft_simulation_report_free(raft_simulation_report *report);
 enum {
     /** Apply the commands in `items`. Answer with a result for each. */
     RAFT_WORK_APPLY = 1,
-    /** Answer the query in `data`. `revision` is that of the last command in the state, and `log_time` its time. */
+    /** Answer the query in `data`. `revision`, `log_time` and `wall_time` are as in raft_query. */
     RAFT_WORK_QUERY = 2,
     /**
      * Begin a snapshot: copy what later commands may change, and answer. Then write the snapshot with
@@ -2376,6 +2412,8 @@ typedef struct raft_work_item {
     int32_t rejection_code;
     /** Zero. */
     uint32_t reserved;
+    /** As raft_command.wall_time; 0 for a completion. */
+    uint64_t wall_time;
 } raft_work_item;
 
 /** A piece of work. Everything that it points to lives until raft_work_done. */
@@ -2404,8 +2442,10 @@ typedef struct raft_work {
     const raft_notice *notice;
     /** With RAFT_WORK_SNAPSHOT, where the snapshot goes; else NULL. */
     raft_snapshot_writer *writer;
+    /** See RAFT_WORK_... */
+    uint64_t wall_time;
     /** Zero. */
-    uint64_t reserved[4];
+    uint64_t reserved[3];
 } raft_work;
 
 /** What became of one command. */

@@ -288,14 +288,19 @@ struct event : notice {
 /// How important an event of a server is, for options::log.
 enum class log_level : std::uint32_t { error = RAFT_LOG_ERROR, warning = RAFT_LOG_WARNING, info = RAFT_LOG_INFO };
 
+/// A time of day that all servers agree on.
+using wall_time = std::chrono::time_point<std::chrono::system_clock, std::chrono::nanoseconds>;
+
 /// One committed command.
 struct command {
     /// Unique and ascending in the group, and the same on every server: a revision, or a fencing token.
     std::uint64_t revision = 0;
     std::uint64_t term = 0;
     /// The group's time since it was formed, the same on every server. It also passes while the group is idle. A state
-    /// machine may look at no other clock.
+    /// machine may look at no clock but this one and `wall_time`.
     std::chrono::nanoseconds log_time{};
+    /// The time of day: the same on every server, and it never goes back. It follows the median of the voters' clocks.
+    raft::wall_time wall_time{};
     /// What was proposed. It lives until `apply` returns.
     std::string_view data;
     /// This program proposed it with group::async_propose, and the callback or future is still open. That holds at most
@@ -309,6 +314,8 @@ struct query {
     std::uint64_t revision = 0;
     /// The group's time at the last entry in the state. To find out whether something has expired, propose a command.
     std::chrono::nanoseconds log_time{};
+    /// The wall time of the last command in the state.
+    raft::wall_time wall_time{};
     /// The bytes that the client sent. They live until `query` returns.
     std::string_view data;
 };
@@ -432,6 +439,7 @@ public:
         return {given.revision,
                 given.term,
                 std::chrono::nanoseconds(given.log_time),
+                wall_time(std::chrono::nanoseconds(given.wall_time)),
                 {reinterpret_cast<const char *>(given.data), given.length},
                 (given.flags & RAFT_COMMAND_PROPOSED_HERE) != 0};
     }
@@ -1186,6 +1194,7 @@ struct callbacks {
 
     static std::int32_t query(void *user, const raft_query *given, raft_reply *reply) noexcept {
         const raft::query query{given->revision, std::chrono::nanoseconds(given->log_time),
+                                wall_time(std::chrono::nanoseconds(given->wall_time)),
                                 text(given->data, given->length)};
         return answer(reply, attempt<bytes>([&] { return machine(user).query(query); }));
     }

@@ -18,7 +18,7 @@ def report_unraisable(error: BaseException, origin: object) -> None:
 class Command:
     """A committed command: the bytes of one proposal, with their revision and time."""
 
-    def __new__(cls, revision: int, term: int, log_time: int, data: bytes) -> Command: ...
+    def __new__(cls, revision: int, term: int, log_time: int, data: bytes, wall_time: int = 0) -> Command: ...
     @property
     def revision(self) -> int:
         """The revision of the command: unique and ascending in its group, and the same on all replicas. So it can serve
@@ -30,6 +30,10 @@ class Command:
     def log_time(self) -> int:
         """The group's own time when the command was appended: nanoseconds since the group was formed. It is the same
         on all replicas, never goes back, and does not follow the wall clock."""
+    @property
+    def wall_time(self) -> int:
+        """The time of day when the command was appended, as `time.time_ns` gives it. It is the same on all replicas,
+        never goes back, and follows the median of the voters' clocks."""
     @property
     def data(self) -> bytes:
         """The proposed bytes."""

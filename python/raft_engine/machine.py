@@ -48,8 +48,8 @@ class StateMachine:
     """The base class for your replicated state. Override `apply_command`, or `apply` for a whole batch at a time.
 
     Every replica applies the same commands in the same order, and must come to the same state. So `apply` may depend on
-    the state and the commands only: not on a clock (use `Command.log_time`), a random number, a file, or the order of a
-    set.
+    the state and the commands only: not on a clock (use `Command.log_time` or `Command.wall_time`), a random number, a
+    file, or the order of a set.
 
     Override `snapshot` and `restore`, too. Without snapshots the log grows for ever.
 

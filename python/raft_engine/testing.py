@@ -347,7 +347,8 @@ def _work() -> None:
     machine = _Noting(subject)
     if directory is None:
         for number, command in enumerate(commands, 1):
-            list(machine.apply([Command(number, 1, number * 1_000_000, bytes.fromhex(command))]))
+            passed = number * 1_000_000
+            list(machine.apply([Command(number, 1, passed, bytes.fromhex(command), 1_900_000_000 * 10**9 + passed)]))
     else:
         with tempfile.TemporaryDirectory(prefix="raft-replay-") as folder:
             copy = pathlib.Path(folder, "data")

@@ -16,6 +16,9 @@ pub(crate) struct Command {
     /// The group's own time when the command was appended: nanoseconds since the group was formed. It is the same on
     /// all replicas, never goes back, and does not follow the wall clock.
     log_time: u64,
+    /// The time of day when the command was appended, as `time.time_ns` gives it. It is the same on all replicas, never
+    /// goes back, and follows the median of the voters' clocks.
+    wall_time: u64,
     /// The proposed bytes.
     data: Py<PyBytes>,
 }
@@ -23,14 +26,17 @@ pub(crate) struct Command {
 #[pymethods]
 impl Command {
     #[new]
-    fn new(revision: u64, term: u64, log_time: u64, data: Py<PyBytes>) -> Self {
-        Self { revision, term, log_time, data }
+    #[pyo3(signature = (revision, term, log_time, data, wall_time = 0))]
+    fn new(revision: u64, term: u64, log_time: u64, data: Py<PyBytes>, wall_time: u64) -> Self {
+        Self { revision, term, log_time, wall_time, data }
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let Self { revision, term, log_time, data } = self;
+        let Self { revision, term, log_time, wall_time, data } = self;
         let data = data.bind(py).repr()?;
-        Ok(format!("Command(revision={revision}, term={term}, log_time={log_time}, data={data})"))
+        Ok(format!(
+            "Command(revision={revision}, term={term}, log_time={log_time}, data={data}, wall_time={wall_time})"
+        ))
     }
 }
 
@@ -38,7 +44,8 @@ impl Command {
     /// Copies a command of a batch.
     pub(crate) fn copy(py: Python<'_>, command: server::Command<'_>) -> Self {
         let data = PyBytes::new(py, command.data).unbind();
-        Self { revision: command.revision, term: command.term, log_time: command.log_time.0, data }
+        let server::Command { revision, term, log_time, wall_time, .. } = command;
+        Self { revision, term, log_time: log_time.0, wall_time: wall_time.0, data }
     }
 }
 

@@ -86,19 +86,23 @@ class Apply(NodeTest):
         self.check_refused(lambda self, commands: sys.exit(3), "SystemExit: 3")
 
     def test_a_command_has_its_number_term_and_time(self):
-        seen = []
+        seen, wall_times = [], []
 
         class Seeing(raft_engine.StateMachine):
             def apply_command(self, command):
                 seen.append((command.revision, command.term, command.log_time, command.data))
+                wall_times.append(command.wall_time)
 
         node = self.leader(Seeing())
         places = [node.propose(data, timeout=SECONDS) for data in (b"0", b"1", b"2")]
         self.assertEqual([(number, term) for number, term, _, _ in seen], [place[1:] for place in places])
         self.assertEqual([data for *_, data in seen], [b"0", b"1", b"2"])
-        times = [time for _, _, time, _ in seen]
+        times = [log_time for _, _, log_time, _ in seen]
         self.assertEqual(times, sorted(times))
-        self.assertEqual(repr(raft_engine.Command(3, 2, 1, b"x")), "Command(revision=3, term=2, log_time=1, data=b'x')")
+        self.assertEqual(wall_times, sorted(wall_times))
+        self.assertAlmostEqual(wall_times[0] / 1e9, time.time(), delta=600)
+        shown = "Command(revision=3, term=2, log_time=1, data=b'x', wall_time=4)"
+        self.assertEqual(repr(raft_engine.Command(3, 2, 1, b"x", 4)), shown)
 
 
 class OtherMethods(NodeTest):

@@ -199,7 +199,7 @@ pub use trial::{Difference, DifferenceKind, SimulationError, SimulationOptions, 
 // Names and places.
 #[doc(inline)]
 pub use types::{
-    ClusterId, GroupId, Identity, Incarnation, Index, Lineage, LogTime, Position, Revision, ServerId, Term,
+    ClusterId, GroupId, Identity, Incarnation, Index, Lineage, LogTime, Position, Revision, ServerId, Term, WallTime,
 };
 
 /// Running servers, over the network: their status, membership changes, leadership transfers and snapshots. For tools,

@@ -97,6 +97,7 @@ impl StateMachine for PulledMachine {
                 revision: command.revision,
                 term: command.term,
                 log_time: command.log_time.0,
+                wall_time: command.wall_time.0,
                 offset: piece.data.len() as u64,
                 length: command.data.len() as u64,
                 ..raft_work_item::default()
@@ -138,6 +139,7 @@ impl StateMachine for PulledMachine {
         let mut piece = self.piece(RAFT_WORK_QUERY);
         piece.data.extend_from_slice(query.request);
         (piece.shown.revision, piece.shown.log_time) = (query.revision, query.log_time.0);
+        piece.shown.wall_time = query.wall_time.0;
         let answer = self.queue.ask(piece).ok_or(CLOSING)?;
         reply.extend_from_slice(&answer.data);
         answer.failure.map_or(Ok(()), Err)
@@ -190,6 +192,7 @@ impl StateMachine for PulledMachine {
                 revision: each.revision,
                 term: each.term,
                 log_time: 0,
+                wall_time: 0,
                 tag: each.tag,
                 index: each.index,
                 leader: each.leader,

@@ -13,7 +13,7 @@ use crate::state_machine::raft_notice;
 
 /// Apply the commands in `items`. Answer with a result for each.
 pub const RAFT_WORK_APPLY: u32 = 1;
-/// Answer the query in `data`. `revision` is that of the last command in the state, and `log_time` its time.
+/// Answer the query in `data`. `revision`, `log_time` and `wall_time` are as in raft_query.
 pub const RAFT_WORK_QUERY: u32 = 2;
 /// Begin a snapshot: copy what later commands may change, and answer. Then write the snapshot with
 /// raft_snapshot_writer_write.
@@ -63,6 +63,8 @@ pub struct raft_work_item {
     pub rejection_code: i32,
     /// Zero.
     pub reserved: u32,
+    /// As raft_command.wall_time; 0 for a completion.
+    pub wall_time: u64,
 }
 
 /// A piece of work. Everything that it points to lives until raft_work_done.
@@ -94,8 +96,10 @@ pub struct raft_work {
     pub notice: *const raft_notice,
     /// With RAFT_WORK_SNAPSHOT, where the snapshot goes; else NULL.
     pub writer: *mut raft_snapshot_writer,
+    /// See RAFT_WORK_...
+    pub wall_time: u64,
     /// Zero.
-    pub reserved: [u64; 4],
+    pub reserved: [u64; 3],
 }
 
 /// What became of one command.
@@ -154,7 +158,8 @@ impl Work {
             log_time: 0,
             notice: ptr::null(),
             writer: ptr::null_mut(),
-            reserved: [0; 4],
+            wall_time: 0,
+            reserved: [0; 3],
         };
         let (items, data) = (Vec::new(), Vec::new());
         Self { shown, items, data, notice: None, snapshot: None, pipe: None, place: Arc::default() }

@@ -281,7 +281,7 @@ const APPEND_REPLY: u8 = 0x25;
 const WITH_DURABLE_TERM: &[u8] = &[0x21, 0x22, VOTE_REPLY, 0x24, APPEND_REPLY];
 /// Heartbeats, HeartbeatReplies: a count of rows, each of which begins with a group and its sender's term in it.
 const WITH_DURABLE_TERMS: &[u8] = &[0x26, 0x27];
-const HEARTBEAT_ROW_BYTES: usize = 32;
+const HEARTBEAT_ROW_BYTES: usize = 40;
 /// The variant of an AppendReply that acknowledges entries.
 const MATCHED: u32 = 0;
 
@@ -537,7 +537,7 @@ mod tests {
         assert!(story.verdict().is_err(), "the candidate's term is not on its disk");
         for (term, is_durable) in [(5, true), (6, false)] {
             let mut story = Story::new("O_RDWR|O_DSYNC");
-            let heartbeat = [1, 1, term, 3, 0].map(u64::to_le_bytes).concat();
+            let heartbeat = [1, 1, term, 3, 0, 0].map(u64::to_le_bytes).concat();
             story.write(2, &batch(&[], Some((5, 2)))).left(2, 4096).send(3, &frame(0x26, &heartbeat));
             assert_eq!(story.verdict().is_ok(), is_durable, "a leader's heartbeat in term {term}");
         }

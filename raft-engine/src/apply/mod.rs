@@ -42,7 +42,7 @@ pub use self::stop::Stop;
 use self::sessions::Admitted;
 use crate::types::{
     Entry, EntryKind, HostDigest, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId, SnapshotMeta,
-    StateDigest,
+    StateDigest, WallTime,
 };
 
 /// What decides about the committed entries of a group, and about reads of its state. `R` is who reads.
@@ -203,14 +203,17 @@ impl<R> Applier<R> {
         !self.reads.is_empty()
     }
 
-    /// Ends a read that is due. `query` asks the state machine, which is given the revision of its last command and its log
-    /// time.
-    pub(crate) fn answer(&self, query: impl FnOnce(Revision, LogTime) -> Result<Bytes, NotApplied>) -> Completion {
+    /// Ends a read that is due. `query` asks the state machine, which is given the revision of its last command, its log
+    /// time and its wall time.
+    pub(crate) fn answer(
+        &self,
+        query: impl FnOnce(Revision, LogTime, WallTime) -> Result<Bytes, NotApplied>,
+    ) -> Completion {
         let revision = self.reached.revision;
         let answer = match self.over {
             Some(Over::Stopped) => Err(NotApplied::Stopped),
             Some(Over::Closed) => Err(NotApplied::Closed),
-            None => query(revision, self.sessions.log_time()),
+            None => query(revision, self.sessions.log_time(), self.sessions.wall_time()),
         };
         match answer {
             Ok(result) => Completion { result, ..Completion::new(Outcome::Answered, revision) },

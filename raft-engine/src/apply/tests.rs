@@ -72,7 +72,7 @@ impl Replica {
 
     /// Ends a read that is due, and returns the revision that it covers or why it is not answered.
     fn answer(&self) -> Result<Revision, NotApplied> {
-        let completion = self.applier.answer(|_, _| Ok(Bytes::new()));
+        let completion = self.applier.answer(|_, _, _| Ok(Bytes::new()));
         match completion.outcome {
             Outcome::Answered => Ok(completion.revision),
             Outcome::NotApplied(reason) => Err(reason),

@@ -178,6 +178,7 @@ mod tests {
     use super::*;
     use crate::types::AppendOutcome::{Conflict, Matched};
     use crate::types::Position;
+    use crate::types::WallTime;
     use std::time::Duration;
 
     fn acknowledgement(number: u64, through: Index) -> Message {
@@ -226,7 +227,7 @@ mod tests {
 
         let mut disk = Durability::new(0);
         let mark = disk.record_append(6);
-        let refusal = Message::VoteReply { term: 1, granted: false };
+        let refusal = Message::VoteReply { term: 1, granted: false, clock: WallTime::UNKNOWN };
         let messages = [
             (ServerId(1), acknowledgement(1, 3)),
             (ServerId(2), acknowledgement(2, 6)),
@@ -247,7 +248,11 @@ mod tests {
         for number in 0..1_000 {
             let outcome = Conflict { previous: 9, hint, last: 1 };
             let promise = Duration::ZERO;
-            disk.hold(mark, ServerId(1), Message::HeartbeatReply { term: 1, round: number, promise });
+            disk.hold(
+                mark,
+                ServerId(1),
+                Message::HeartbeatReply { term: 1, round: number, promise, clock: WallTime::UNKNOWN },
+            );
             disk.hold(mark, ServerId(1), Message::AppendReply { term: 1, number, outcome });
             disk.hold(mark, ServerId(1), acknowledgement(number, 3));
         }
@@ -258,7 +263,7 @@ mod tests {
     fn no_message_leaves_before_its_term_is_durable() {
         let mut disk = Durability::new(9);
         let mark = disk.record_hard_state();
-        let reply = Message::VoteReply { term: 4, granted: false };
+        let reply = Message::VoteReply { term: 4, granted: false, clock: WallTime::UNKNOWN };
         assert_eq!(disk.hold(Mark(0), ServerId(2), reply.clone()), None);
         assert_eq!(disk.persisted(mark), vec![(ServerId(2), reply)]);
     }

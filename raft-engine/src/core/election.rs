@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Mark, Raft, Role, quorum};
-use crate::types::{MAX_TERM, Message, Position, ServerId, Term, Time};
+use crate::types::{MAX_TERM, Message, Position, ServerId, Term, Time, WallTime};
 
 /// A server that was reported as removed asks again after this many election timeouts.
 const TIMEOUTS_AFTER_REMOVAL: u32 = 20;
@@ -230,6 +230,7 @@ impl Raft {
         self.own_vote_pending = Some(mark);
         // A quorum would vote for this server, or its leader wants it to lead: reports of its removal were wrong.
         self.forget_removal();
+        self.replica.clocks.begin_term(now);
         self.role = Role::Candidate { granted: BTreeSet::new(), is_transfer };
         self.ask_voters(&Message::Vote { term, last: self.replica.log.last(), is_transfer });
     }
@@ -240,9 +241,9 @@ impl Raft {
         if self.promise.forbids_vote(now, term, is_transfer) {
             return;
         }
-        let current = self.replica.hard_state;
+        let (current, clock) = (self.replica.hard_state, self.replica.clocks.own(now));
         if term < current.term {
-            return self.replica.send(from, Message::VoteReply { term: current.term, granted: false });
+            return self.replica.send(from, Message::VoteReply { term: current.term, granted: false, clock });
         }
         let vote_is_free = term > current.term || current.vote.is_none();
         let granted = self.is_up_to_date(last) && (vote_is_free || current.vote == Some(from));
@@ -256,7 +257,7 @@ impl Raft {
         if granted {
             self.reset_election_timer(now);
         }
-        self.replica.send(from, Message::VoteReply { term, granted });
+        self.replica.send(from, Message::VoteReply { term, granted, clock });
     }
 
     /// A candidate's log must be at least as up to date as the voter's: its last entry has a later term, or the same
@@ -265,12 +266,13 @@ impl Raft {
         last >= self.replica.log.last()
     }
 
-    pub(super) fn on_vote_reply(&mut self, now: Time, from: ServerId, term: Term, granted: bool) {
+    pub(super) fn on_vote_reply(&mut self, now: Time, from: ServerId, term: Term, granted: bool, clock: WallTime) {
         if let Role::Candidate { granted: grants, .. } = &mut self.role
             && granted
             && term == self.replica.hard_state.term
         {
             grants.insert(from);
+            self.replica.clocks.hear_vote(now, from, clock);
             self.count_votes(now);
         }
     }

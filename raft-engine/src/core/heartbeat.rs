@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::progress::Progress;
 use super::replica::Replica;
 use super::{Leader, Raft, Role};
-use crate::types::{AppendOutcome, Index, LogTime, Message, ServerId, Term, Time};
+use crate::types::{AppendOutcome, Index, LogTime, Message, ServerId, Term, Time, WallTime};
 
 /// So many parts of long messages count in place of the heartbeats or answers that wait behind them. After that, the peer
 /// has nothing to say to this group.
@@ -35,9 +35,9 @@ impl Leader {
         replica: &mut Replica,
         now: Time,
         from: ServerId,
-        term: Term,
-        round: u64,
+        (term, round): (Term, u64),
         promise: Duration,
+        clock: WallTime,
     ) {
         if term != replica.hard_state.term {
             return;
@@ -48,6 +48,9 @@ impl Leader {
         peer.confirmed_round = peer.confirmed_round.max(round);
         self.renew_lease(from, round, promise);
         self.release_reads(replica);
+        if let Some(asked_at) = self.sent_rounds.sent_at(round) {
+            replica.clocks.hear(now, from, clock, asked_at);
+        }
     }
 }
 
@@ -69,7 +72,8 @@ impl Raft {
             self.replica.learn_log_time(now, log_time);
             (confirmed, promise) = (round, self.promise(now));
         }
-        self.replica.send(from, Message::HeartbeatReply { term: current, round: confirmed, promise });
+        let clock = self.replica.clocks.own(now);
+        self.replica.send(from, Message::HeartbeatReply { term: current, round: confirmed, promise, clock });
     }
 
     /// A part of a long message has arrived from a peer. Over a slow link, heartbeats and their answers wait behind it. So it
@@ -87,7 +91,7 @@ impl Raft {
             self.contact_at = now;
             // The leader must hear from this server, too. Round 0 confirms nothing.
             let (term, promise) = (self.replica.hard_state.term, Duration::ZERO);
-            self.replica.send(from, Message::HeartbeatReply { term, round: 0, promise });
+            self.replica.send(from, Message::HeartbeatReply { term, round: 0, promise, clock: WallTime::UNKNOWN });
         }
     }
 

@@ -7,8 +7,6 @@
 //! - when the group takes its vote away (§6), and
 //! - when the state of its state machine differs from the majority's (`Raft::resign` in `transfer.rs`).
 
-use bytes::Bytes;
-
 use super::lease::SentRounds;
 use super::membership::ChangeState;
 use super::options::Options;
@@ -16,14 +14,14 @@ use super::progress::Progress;
 use super::read::Reads;
 use super::replica::Replica;
 use super::{Leader, Raft, Role, StepDown, quorum};
-use crate::types::{Entry, EntryKind, NewEntry, ServerId, Time};
+use crate::types::{Entry, LogTime, Reading, ServerId, Time};
 
 impl Raft {
     /// Begins to lead. A no-op opens the term: entries of earlier terms are committed with it (§5.4.2, §8).
     pub(super) fn lead(&mut self, now: Time) {
         let replica = &mut self.replica;
         let mut leader = Leader::new(replica, now);
-        let no_op = NewEntry::of_engine(EntryKind::NoOp, Bytes::new());
+        let no_op = leader.no_op_with_reading(replica, now);
         let no_op = replica.next_entries(leader.log_time(replica, now), vec![no_op]);
         leader.append(replica, no_op);
         leader.send_heartbeats(replica, now);
@@ -56,11 +54,15 @@ impl Leader {
             uncommitted_bytes: replica.log.cost_bytes(freed_through + 1, last),
             freed_through,
             reads: Reads::default(),
+            last_reading: (Reading::ANY, LogTime(0)),
         }
     }
 
     /// Appends new entries. They are sent with the next flush.
     pub(super) fn append(&mut self, replica: &mut Replica, entries: Vec<Entry>) {
+        if let Some(first) = entries.first() {
+            self.note_step(replica, first.log_time);
+        }
         self.uncommitted_bytes += entries.iter().map(Entry::cost_bytes).sum::<usize>();
         replica.append(entries);
     }
@@ -82,6 +84,7 @@ impl Leader {
         if is_heartbeat_due {
             self.change.note_commit(replica.commit);
             self.keep_log_time(replica, now);
+            self.keep_wall_time(replica, now);
             self.send_heartbeats(replica, now);
             self.advance_change(replica, now)?;
             self.repeat_transfer(replica, now);

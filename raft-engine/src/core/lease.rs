@@ -53,7 +53,7 @@ impl SentRounds {
     }
 
     /// When `round` was sent, or a little earlier. `None` if that is too long ago to renew a lease.
-    fn sent_at(&self, round: u64) -> Option<Time> {
+    pub(super) fn sent_at(&self, round: u64) -> Option<Time> {
         let after = self.rounds.partition_point(|&(kept, _)| kept <= round);
         Some(self.rounds[after.checked_sub(1)?].1)
     }

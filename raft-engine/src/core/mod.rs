@@ -20,6 +20,7 @@
 //! | the beginning of a leadership and its end (§5.2, §8; dissertation §6.2) | `leadership.rs` |
 //! | heartbeats (§5.2) | `heartbeat.rs` |
 //! | the group's own time | `log_time.rs` |
+//! | the time of day that all replicas agree on (ours) | `wall_time.rs` |
 //! | AppendEntries at a leader: which entries each peer is sent, and what its answers mean (§5.3) | `replication.rs` |
 //! | probe, replicate, snapshot: how a leader sends to one peer (§5.3) | `progress.rs` |
 //! | AppendEntries at a follower: consistency check, truncation on conflict and only then (§5.3) | `append.rs` |
@@ -36,11 +37,13 @@
 //! | an early election when the leader is known to be dead (ours) | `suspicion.rs` |
 //! | an idle group needs no heartbeats of its own (ours) | `rest.rs` |
 //!
-//! The other files hold no rule: `log.rs` keeps terms and recent entries in memory, `effect.rs` and `options.rs` have
-//! the types of what goes out and what comes in, and `status.rs` answers questions about the state.
+//! The other files hold no rule: `log.rs` keeps terms and recent entries in memory, `clocks.rs` keeps what wall clocks
+//! showed, `effect.rs` and `options.rs` have the types of what goes out and what comes in, and
+//! `status.rs` answers questions about the state.
 
 mod append;
 mod apply;
+mod clocks;
 mod commit;
 mod durability;
 mod effect;
@@ -66,6 +69,7 @@ mod suspicion;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod wall_time;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +93,7 @@ use self::read::Reads;
 use self::replica::Replica;
 use self::suspicion::Suspicion;
 use self::transfer::Transfer;
-use crate::types::{Index, LogTime, Message, NewEntry, ServerId, Time};
+use crate::types::{Index, LogTime, Message, NewEntry, Reading, ServerId, Time};
 
 /// One server's part in one group.
 #[derive(Clone, Debug)]
@@ -161,6 +165,8 @@ struct Leader {
     check_quorum_at: Time,
     /// The log time of the last entry when the term began, and the clock at that moment.
     log_time_origin: (LogTime, Time),
+    /// The last reading of the wall clocks that this leader appended, and its log time.
+    last_reading: (Reading, LogTime),
     /// Entries that are not yet both committed and on this server's disk, in bytes.
     uncommitted_bytes: usize,
     /// The last entry that is both. It and all before it no longer count in `uncommitted_bytes`.
@@ -206,6 +212,7 @@ impl Raft {
             configurations: configurations.map(|(at, configuration)| (at, configuration.into())).collect(),
             pending_restore: None,
             has_room: true,
+            clocks: clocks::Clocks::default(),
             is_disk_stuck: false,
             effects: Vec::new(),
         };
@@ -249,7 +256,7 @@ impl Raft {
                 self.on_pre_vote_reply(now, from, term, campaign_term, granted);
             }
             Message::Vote { term, last, is_transfer } => self.on_vote(now, from, term, last, is_transfer),
-            Message::VoteReply { term, granted } => self.on_vote_reply(now, from, term, granted),
+            Message::VoteReply { term, granted, clock } => self.on_vote_reply(now, from, term, granted, clock),
             Message::Append { term, number, previous, commit, entries } => {
                 self.on_append(now, from, term, number, previous, commit, entries);
             }
@@ -261,9 +268,9 @@ impl Raft {
             Message::Heartbeat { term, round, commit, log_time } => {
                 self.on_heartbeat(now, from, (term, round), commit, log_time);
             }
-            Message::HeartbeatReply { term, round, promise } => {
+            Message::HeartbeatReply { term, round, promise, clock } => {
                 let Some((leader, replica)) = self.leading() else { return };
-                leader.on_heartbeat_reply(replica, now, from, term, round, promise);
+                leader.on_heartbeat_reply(replica, now, from, (term, round), promise, clock);
             }
             Message::TimeoutNow { term } => self.on_timeout_now(now, from, term),
             Message::Removed { index } => self.on_removed(from, index),

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::clocks::Clocks;
 use super::durability::{Durability, Mark};
 use super::effect::{Effect, Persist};
 use super::log::Log;
@@ -44,6 +45,8 @@ pub(super) struct Replica {
     pub(super) has_room: bool,
     /// Whether the disk makes no progress. Such a server leads only if there is no other voter.
     pub(super) is_disk_stuck: bool,
+    /// This server's wall clock, and what peers reported of theirs.
+    pub(super) clocks: Clocks,
     /// What the caller must do, in order.
     pub(super) effects: Vec<Effect>,
 }

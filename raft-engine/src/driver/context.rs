@@ -21,7 +21,7 @@ use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
     ClusterId, Entry, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Reached, ReadPoint, Revision,
-    Role, ServerId, Time,
+    Role, ServerId, Time, WallTime,
 };
 
 /// Which server this is.
@@ -177,6 +177,8 @@ fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
 pub(super) struct Shared {
     /// When the last event came.
     pub(super) now: Time,
+    /// A moment, and what the wall clock showed then.
+    pub(super) wall_clock: (Time, WallTime),
     pub(super) server: ServerState,
     pub(super) settings: Settings,
     pub(super) random: fastrand::Rng,
@@ -190,7 +192,10 @@ pub(super) struct Shared {
 impl Shared {
     /// What a part of the group with this core may touch now.
     pub(super) fn context<'a>(&'a mut self, now: Time, core: &'a mut Core) -> Context<'a> {
-        let Self { now: _, server, settings, random, log, peers, campaigns, effects, counts } = self;
+        let Self { now: _, wall_clock, server, settings, random, log, peers, campaigns, effects, counts } = self;
+        if let Some(formed) = &mut core.formed {
+            formed.raft.set_wall_clock(wall_clock.0, wall_clock.1);
+        }
         Context { now, server, settings, random, core, log, peers, campaigns, effects, counts }
     }
 

@@ -90,7 +90,7 @@ use self::log::Log;
 use self::operators::Operators;
 use self::peers::Peers;
 use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
-use crate::types::{GroupId, ReadFiles, Time};
+use crate::types::{GroupId, ReadFiles, Time, WallTime};
 
 /// While groups wait for room on a connection, each sends about this many bytes of entries before it is the next one's
 /// turn.
@@ -169,6 +169,7 @@ impl Driver {
         };
         let shared = Shared {
             now: Time::default(),
+            wall_clock: Default::default(),
             peers: Peers::new(server.me.id, identities, &settings),
             campaigns: Campaigns::new(settings.campaigns, settings.election_timeout),
             server,
@@ -192,6 +193,12 @@ impl Driver {
             truncation,
             is_settled: false,
         })
+    }
+
+    /// The wall clock showed `time` at the moment `at`. Call this before each turn. The clock decides only the wall time of
+    /// commands.
+    pub fn set_wall_clock(&mut self, at: Time, time: WallTime) {
+        self.shared.wall_clock = (at, time);
     }
 
     /// Takes one event. Effects gather until [`Driver::flush`].

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::types::Time;
+use crate::types::{Time, WallTime};
 
 /// A monotonic clock that begins at 0.
 #[derive(Clone, Copy)]
@@ -18,5 +18,13 @@ impl Clock {
 
     pub(super) fn now(&self) -> Time {
         Time::default() + self.origin.elapsed()
+    }
+
+    /// A moment, and what the wall clock showed then. It is read first: if the thread is held up in between, the clock seems
+    /// behind, which expires nothing.
+    #[allow(clippy::disallowed_types, reason = "the wall clock is read here, for the wall time of commands only")]
+    pub(super) fn wall(&self) -> (Time, WallTime) {
+        let time = WallTime(0) + std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        (self.now(), time)
     }
 }

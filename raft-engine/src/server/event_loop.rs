@@ -460,6 +460,8 @@ impl EventLoop {
 
     /// Gives the driver all events, and carries out its effects.
     fn drive(&mut self) {
+        let (at, time) = self.clock.wall();
+        self.driver.set_wall_clock(at, time);
         for round in 0..ROUNDS {
             let mut now = self.clock.now();
             // If polling fails, the next turn finds that, too.

@@ -180,10 +180,10 @@ impl Machine {
         for OpenRequest { responder, kind, .. } in requests {
             let mut panicked = None;
             let is_host_gone = || self.takes_work && shared.inbox.is_closed();
-            let completion = self.applier.answer(|revision, log_time| {
+            let completion = self.applier.answer(|revision, log_time, wall_time| {
                 let RequestKind::Query(request) = kind else { return Ok(Bytes::new()) };
                 let mut reply = Vec::new();
-                let query = Query { request: &request, revision, log_time };
+                let query = Query { request: &request, revision, log_time, wall_time };
                 let message = match call(|| self.host.query(query, &mut reply)) {
                     Ok(Ok(())) => return Ok(reply.into()),
                     Ok(Err(_)) if is_host_gone() => return Err(NotApplied::Closed),

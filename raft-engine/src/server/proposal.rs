@@ -42,11 +42,6 @@ pub(crate) struct Responders {
 }
 
 impl Responders {
-    /// The responder of an entry with one request, whose answer goes to the host's completion stream.
-    pub(crate) fn of_stream(tag: u64) -> Self {
-        Self::one(Responder::Stream(tag))
-    }
-
     /// The responder of an entry with one request.
     pub(super) fn one(responder: Responder) -> Self {
         let mut responders = Self::default();

@@ -19,7 +19,7 @@ use super::sys::SurvivesFileLimit;
 use super::{Completion, Notice, WorkHandler};
 use crate::apply::{Batch, Command, CommandEnd, Results, Sessions, SessionsReader};
 use crate::driver;
-use crate::types::{GroupId, HostDigest, LogTime, Revision, SnapshotMeta, SnapshotSection, Term};
+use crate::types::{GroupId, HostDigest, LogTime, Revision, SnapshotMeta, SnapshotSection, Term, WallTime};
 
 /// A replicated state machine. Every server of the group has a copy.
 ///
@@ -121,6 +121,9 @@ pub struct Query<'a> {
     /// The group's time at the last entry in the state, as [`Command::log_time`]. It is older, or 0, while the log has not
     /// reached a state that the host itself kept.
     pub log_time: LogTime,
+    /// The [`Command::wall_time`] of the last command in the state, or older, as `log_time`. Only commands move it: so what
+    /// has expired for one read has expired for all later ones, on every server. To let time pass, propose a command.
+    pub wall_time: WallTime,
 }
 
 /// Why and where `apply` failed.

@@ -3,7 +3,7 @@
 //! [`crate::sim::record`] runs a cluster with the simulator's own state machine, and returns these calls. Another state
 //! machine can then get the same calls, as often as needed, without a cluster.
 
-use crate::types::{LogTime, Revision, Term};
+use crate::types::{LogTime, Revision, Term, WallTime};
 
 /// A command that was committed, without its bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,6 +14,8 @@ pub struct Committed {
     pub term: Term,
     /// The log time of its entry.
     pub log_time: LogTime,
+    /// Its wall time.
+    pub wall_time: WallTime,
 }
 
 /// A call to a state machine, or its end.

@@ -35,6 +35,7 @@ macro_rules! counters {
 counters! {
     seeds_formed = "seeds whose group formed",
     elections_won = "elections won",
+    wall_times_ahead = "batches whose wall time was ahead, because a quorum of clocks was wrong",
     suspicions = "leaders suspected to be dead",
     changes_done = "changes of members done",
     changes_not_done = "changes of members refused, abandoned or cancelled",

@@ -11,7 +11,7 @@ use fastrand::Rng;
 use crate::driver::Observed;
 use crate::types::{
     AppendOutcome, Entry, EntryKind, LogTime, MAX_INDEX, MAX_TERM, Message, NewEntry, Position, ServerId,
-    TERMS_PER_AGE, Term,
+    TERMS_PER_AGE, Term, WallTime,
 };
 
 /// A message that server `from` sends to a server in the state `to`, whose last committed entry has the term
@@ -32,9 +32,9 @@ pub(super) fn forge(from: ServerId, to: &Observed, committed: Term, has_majority
         0 => append(wild_term, Position::default(), 0, Vec::new()),
         1 => Message::Heartbeat { term: wild_term, round: 1, commit: 0, log_time: LogTime(0) },
         2 => Message::Vote { term: wild_term, last, is_transfer: rng.bool() },
-        3 => Message::VoteReply { term: wild_term, granted: rng.bool() },
+        3 => Message::VoteReply { term: wild_term, granted: rng.bool(), clock: WallTime(u64::MAX) },
         4 => Message::PreVoteReply { term: wild_term, campaign_term: term + 1, granted: rng.bool() },
-        5 => Message::HeartbeatReply { term: wild_term, round: 1, promise },
+        5 => Message::HeartbeatReply { term: wild_term, round: 1, promise, clock: WallTime(u64::MAX) },
         6 => {
             let outcome = AppendOutcome::Matched { through: wild_index };
             Message::AppendReply { term: wild_term, number: 1, outcome }
@@ -57,7 +57,7 @@ pub(super) fn forge(from: ServerId, to: &Observed, committed: Term, has_majority
             let unreadable = Entry::new(next, LogTime::LAST, EntryKind::Configuration, vec![1, 2, 3].into());
             append(term + 1, last, 0, vec![unreadable])
         }
-        18 => Message::HeartbeatReply { term, round: rng.u64(1 << 61..), promise },
+        18 => Message::HeartbeatReply { term, round: rng.u64(1 << 61..), promise, clock: WallTime(u64::MAX) },
         _ => {
             let hint = Position { term: rng.u64(..), index: rng.u64(..) };
             let outcome = match rng.u8(..3) {
@@ -81,8 +81,8 @@ pub(super) fn greatest(to: &Observed, rng: &mut Rng) -> Message {
         // With a later term, the member would get a vote for a log that it lacks.
         2 => Message::Vote { term, last: Position { term: to.last.term.saturating_sub(1), ..last }, is_transfer: true },
         3 => Message::PreVote { campaign_term: term, last },
-        4 => Message::VoteReply { term: MAX_TERM - 1, granted: true },
-        5 => Message::HeartbeatReply { term: to.term, round: 0, promise: Duration::MAX },
+        4 => Message::VoteReply { term: MAX_TERM - 1, granted: true, clock: WallTime(u64::MAX) },
+        5 => Message::HeartbeatReply { term: to.term, round: 0, promise: Duration::MAX, clock: WallTime(u64::MAX) },
         _ => {
             let entries = vec![Entry::new(next, LogTime::LAST, EntryKind::NoOp, Bytes::new())];
             Message::Append { term, number: u64::MAX, previous: to.last, commit: 0, entries }

@@ -11,12 +11,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::frame::{HEADER_BYTES, MAX_FRAME_BYTES};
-use crate::types::{GroupId, Index, LogTime, Message, Position, Term};
+use crate::types::{GroupId, Index, LogTime, Message, Position, Term, WallTime};
 
 /// The group in the header of a frame that concerns many groups.
 pub const OF_ALL_GROUPS: GroupId = GroupId(0);
 
-/// The length of an encoded row in bytes: a heartbeat has 40, and a reply 32.
+/// The length of an encoded row in bytes, of a heartbeat and of a reply.
 pub(super) const ROW_BYTES: usize = 40;
 
 /// The most rows that fit in a frame, after their count.
@@ -48,6 +48,8 @@ pub struct HeartbeatReplyRow {
     pub round: u64,
     /// How long the follower promises to elect no other leader, in nanoseconds. 0: no promise.
     pub promise: u64,
+    /// The follower's wall clock.
+    pub clock: WallTime,
 }
 
 /// Tells a peer that the sender is alive, and what has changed about its idle groups.
@@ -85,7 +87,7 @@ impl HeartbeatRow {
 impl HeartbeatReplyRow {
     /// The group, and the message of its core.
     pub fn message(self) -> (GroupId, Message) {
-        let Self { group, term, round, promise } = self;
-        (group, Message::HeartbeatReply { term, round, promise: Duration::from_nanos(promise) })
+        let Self { group, term, round, promise, clock } = self;
+        (group, Message::HeartbeatReply { term, round, promise: Duration::from_nanos(promise), clock })
     }
 }

@@ -328,7 +328,7 @@ impl PeerMessage {
                 Message::PreVote { campaign_term, last } => plain!(campaign_term, last),
                 Message::PreVoteReply { term, campaign_term, granted } => plain!(term, campaign_term, granted),
                 Message::Vote { term, last, is_transfer } => plain!(term, last, is_transfer),
-                Message::VoteReply { term, granted } => plain!(term, granted),
+                Message::VoteReply { term, granted, clock } => plain!(term, granted, clock),
                 Message::Append { term, number, previous, commit, ref entries } => {
                     let follows = |(at, entry): (Index, &Entry)| entry.index == previous.index + at;
                     assert!((1..).zip(entries).all(follows), "entries must follow {previous:?}");
@@ -350,7 +350,7 @@ impl PeerMessage {
                 Message::Removed { index } => plain!(index),
             },
             Self::Heartbeats(rows) => encoded(FrameDraft::with(rows, 8 + 40 * rows.len()), Vec::new()),
-            Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + 32 * rows.len()), Vec::new()),
+            Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + 40 * rows.len()), Vec::new()),
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
             Self::Lineage(lineage) | Self::LineageRefused(lineage) => plain!(lineage),
             Self::Introduce { digest, formed } => plain!(digest, formed),
@@ -407,7 +407,9 @@ impl PeerMessage {
             FrameKind::Vote => {
                 plain!(|term, last, is_transfer| Self::Raft(Message::Vote { term, last, is_transfer }))
             }
-            FrameKind::VoteReply => plain!(|term, granted| Self::Raft(Message::VoteReply { term, granted })),
+            FrameKind::VoteReply => {
+                plain!(|term, granted, clock| Self::Raft(Message::VoteReply { term, granted, clock }))
+            }
             FrameKind::Append => {
                 let AppendIn { term, number, previous, commit, entries } = read_metadata(kind, metadata)?;
                 let entries = scatter(kind, previous.index, &entries, payload)?;

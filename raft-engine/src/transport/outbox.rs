@@ -230,9 +230,9 @@ impl Gathered {
             Message::Heartbeat { term, round, commit, log_time } => {
                 self.heartbeats.push(HeartbeatRow { group, term, round, commit, log_time });
             }
-            Message::HeartbeatReply { term, round, promise } => {
+            Message::HeartbeatReply { term, round, promise, clock } => {
                 let promise = u64::try_from(promise.as_nanos()).unwrap_or(u64::MAX);
-                self.replies.push(HeartbeatReplyRow { group, term, round, promise });
+                self.replies.push(HeartbeatReplyRow { group, term, round, promise, clock });
             }
             _ => unreachable!("only heartbeats and their replies gather"),
         }

@@ -10,8 +10,8 @@ use fastrand::Rng;
 
 use super::options::{Generator, SimulationError, SimulationOptions};
 use crate::server::call;
-use crate::sim::{Called, Calls};
-use crate::types::{LogTime, Revision, Term};
+use crate::sim::{Called, Calls, Committed};
+use crate::types::{LogTime, Revision, Term, WallTime};
 
 /// The longest command or query, in bytes.
 const MAX_BYTES: usize = 64 << 10;
@@ -25,6 +25,7 @@ pub(super) struct Logged {
     pub(super) revision: Revision,
     pub(super) term: Term,
     pub(super) log_time: LogTime,
+    pub(super) wall_time: WallTime,
     pub(super) data: Bytes,
 }
 
@@ -45,10 +46,9 @@ impl History {
     pub(super) fn new(seed: u64, calls: Calls, options: &mut SimulationOptions<'_>) -> Result<Self, SimulationError> {
         let mut rng = Rng::with_seed(seed);
         let mut commands = Vec::with_capacity(calls.commands.len());
-        for committed in &calls.commands {
+        for &Committed { revision, term, log_time, wall_time } in &calls.commands {
             let data = generate("commands", &mut options.commands, rng.u64(..))?.into();
-            let (revision, term, log_time) = (committed.revision, committed.term, committed.log_time);
-            commands.push(Logged { revision, term, log_time, data });
+            commands.push(Logged { revision, term, log_time, wall_time, data });
         }
         let mut queries = Vec::new();
         if let Some(generator) = &mut options.queries {

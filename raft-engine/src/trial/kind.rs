@@ -46,7 +46,9 @@ impl DifferenceKind {
                  `apply` changes while the snapshot is written. If only the snapshots differ, and may do so for equal \
                  states, give the state machine a digest."
             }
-            Self::Time => "Look for a clock in `apply`. The log time of a command is the same on every server.",
+            Self::Time => {
+                "Look for a clock in `apply`. The log time and the wall time of a command are the same on every server."
+            }
             Self::Model => "Either the state machine or the model is wrong.",
             Self::Failure => "In a group, this replica would stop before the command that failed.",
         }

@@ -12,7 +12,7 @@ use crate::server::{
     ApplyBatch, HostDigest, NotApplied, Packing, Query, Responders, SnapshotFile, SnapshotReader, SnapshotSource,
     StateMachine, call,
 };
-use crate::types::{Entry, EntryKind, NewEntry, Position, ServerId, SnapshotSection};
+use crate::types::{Entry, EntryKind, NewEntry, Position, Reading, ServerId, SnapshotSection};
 
 /// The id of its server.
 const ME: ServerId = ServerId(1);
@@ -63,19 +63,15 @@ impl Machine {
     /// Applies a batch, and returns the results.
     pub(super) fn apply(&mut self, commands: &[Logged]) -> Result<Vec<Seen>, String> {
         let Some(last) = commands.last() else { return Ok(Vec::new()) };
-        let entry = |command: &Logged| {
-            // Indexes may have gaps here, and so each command can have its own revision as the index.
-            let position = Position { term: command.term, index: command.revision };
-            Entry::numbered(position, command.log_time, command.revision - 1, NewEntry::command(None, &command.data))
-        };
-        let proposed = (0..commands.len()).map(|at| (at as u32, Responders::of_stream(at as u64)));
-        let batch = self.applier.committed(commands.iter().map(entry).collect(), proposed.collect());
+        // Every result is needed, and no client waits for an answer from `apply`.
+        let proposed = (0..commands.len()).map(|at| (2 * at as u32 + 1, Responders::default()));
+        let batch = self.applier.committed(commands.iter().flat_map(entries_of).collect(), proposed.collect());
         let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
         match call(|| machine.apply(&mut ApplyBatch::new(&batch, &mut self.results))) {
             Ok(Ok(())) => {
                 let mut completions = Vec::with_capacity(commands.len());
-                self.applier.applied(batch, &self.results, None).end_requests(&mut self.results, |responders, ends| {
-                    responders.answer(&mut completions, |position, tag| ends.of(position, tag));
+                self.applier.applied(batch, &self.results, None).end_requests(&mut self.results, |_, ends| {
+                    completions.push(ends.of(0, 0));
                 });
                 Ok(completions.iter().map(Seen::from).collect())
             }
@@ -103,11 +99,8 @@ impl Machine {
         let (revision, term) = last.map_or((0, 0), |last| (last.revision, last.term));
         self.applier = Applier::new(ME, 0);
         if let Some(last) = last {
-            // An entry without a command tells it the revision and the time.
-            let position = Position { term, index: revision };
-            let entry =
-                Entry::numbered(position, last.log_time, revision, NewEntry::of_engine(EntryKind::NoOp, Bytes::new()));
-            let batch = self.applier.committed::<()>(vec![entry], Vec::new());
+            // The last command tells the applier the revision and the times. The state machine does not get it.
+            let batch = self.applier.committed::<()>(entries_of(last).into(), Vec::new());
             drop(self.applier.applied(batch, &self.results, None));
         }
         let mut reader = SnapshotReader::in_memory(pieces, revision, term);
@@ -131,9 +124,9 @@ impl Machine {
         for query in queries {
             let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
             let mut panicked = None;
-            let completion = self.applier.answer(|revision, log_time| {
+            let completion = self.applier.answer(|revision, log_time, wall_time| {
                 let mut reply = Vec::new();
-                match call(|| machine.query(Query { request: query, revision, log_time }, &mut reply)) {
+                match call(|| machine.query(Query { request: query, revision, log_time, wall_time }, &mut reply)) {
                     Ok(answered) => answered.map(|()| reply.into()).map_err(NotApplied::Failed),
                     Err(message) => Err(NotApplied::Failed(panicked.insert(message).clone())),
                 }
@@ -153,6 +146,15 @@ impl Machine {
         let pieces: Vec<&[u8]> = pieces.iter().map(|(_, piece)| &piece[..]).collect();
         Ok(State::Snapshot(Seen::from(&pieces.concat()[..])))
     }
+}
+
+/// An entry with the command, after one whose reading gives it the wall time that it had in the cluster.
+fn entries_of(command: &Logged) -> [Entry; 2] {
+    // Indexes may have gaps and repeat here, and so each command can have its own revision as the index.
+    let position = Position { term: command.term, index: command.revision };
+    let reading = Reading { earliest: command.wall_time, latest: command.wall_time };
+    let entries = [NewEntry::of_engine(EntryKind::NoOp, reading.payload()), NewEntry::command(None, &command.data)];
+    entries.map(|new| Entry::numbered(position, command.log_time, command.revision - 1, new))
 }
 
 impl Drop for Machine {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Commands, CommandsBuilder, Index, LogTime, Position, Revision, SessionId, SessionKey, Term};
+use super::{Commands, CommandsBuilder, Index, LogTime, Position, Revision, SessionId, SessionKey, Term, WallTime};
 
 /// The kind of an entry, which says what its payload is. The numbers are on disk and on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -12,7 +12,7 @@ pub enum EntryKind {
     /// Entry 1: the arguments that the group was formed with, and the identity of every member.
     EntryOne = 1,
     /// The first entry of a leader's term. Once it is committed, so are the entries of earlier terms (§5.4.2, §8).
-    /// An idle leader also appends one an hour, for its log time. Empty.
+    /// An idle leader also appends one an hour, for its log time. Empty, or a [`Reading`] of the clocks.
     NoOp = 2,
     /// A [`super::Configuration`], in force from the moment it is appended (§6).
     Configuration = 3,
@@ -67,11 +67,46 @@ impl EntryKind {
     pub fn admits(self, payload: &[u8], count: u32) -> bool {
         match self {
             Self::EntryOne | Self::Configuration | Self::Recovery | Self::DigestVerdict => count == 0,
-            Self::NoOp | Self::DigestRequest => payload.is_empty() && count == 0,
+            Self::NoOp => (payload.is_empty() || Reading::read(payload).is_some()) && count == 0,
+            Self::DigestRequest => payload.is_empty() && count == 0,
             Self::Commands => Commands::read(payload).is_some_and(|commands| commands.count() == count),
             Self::SessionOpen => payload.is_empty() && count == 1,
             Self::SessionRenewal | Self::SessionClose => SessionId::read(payload).is_some() && count == 1,
         }
+    }
+}
+
+/// What a leader knew of the voters' wall clocks when it appended a no-op: their median was within these bounds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Reading {
+    /// A quorum of the clocks had reached this time.
+    pub earliest: WallTime,
+    /// A quorum of the clocks had not passed this time.
+    pub latest: WallTime,
+}
+
+impl Reading {
+    /// Nothing is known.
+    pub const ANY: Self = Self { earliest: WallTime(0), latest: WallTime::LAST };
+
+    /// The payload of a no-op with this reading.
+    pub fn payload(self) -> Bytes {
+        if self == Self::ANY {
+            Bytes::new()
+        } else {
+            [self.earliest, self.latest].map(|it| it.0.to_le_bytes()).concat().into()
+        }
+    }
+
+    /// The reading in an entry, if it has one.
+    pub fn in_entry(entry: &Entry) -> Option<Self> {
+        Self::read(&entry.payload).filter(|_| entry.kind == EntryKind::NoOp)
+    }
+
+    fn read(payload: &[u8]) -> Option<Self> {
+        let (&[earliest, latest], []) = payload.as_chunks() else { return None };
+        let [earliest, latest] = [earliest, latest].map(|bytes| WallTime(u64::from_le_bytes(bytes)));
+        (earliest <= latest && latest <= WallTime::LAST).then_some(Self { earliest, latest })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Entry, Index, LogTime, Position, Term};
+use super::{Entry, Index, LogTime, Position, Term, WallTime};
 
 /// A message from one server of a group to another. Every message has its sender's term, except two:
 /// [`Message::PreVote`] has the term that its sender would campaign in, and [`Message::Removed`] holds in every term.
@@ -40,6 +40,8 @@ pub enum Message {
         term: Term,
         /// Whether the candidate gets the vote.
         granted: bool,
+        /// The voter's wall clock.
+        clock: WallTime,
     },
     /// AppendEntries with entries, or a probe without (§5.3).
     Append {
@@ -85,6 +87,8 @@ pub enum Message {
         /// For how long the follower helps no other server to become leader, from the receipt of the heartbeat on
         /// (dissertation §6.4.1). Zero if it promises nothing.
         promise: Duration,
+        /// The follower's wall clock.
+        clock: WallTime,
     },
     /// Tells the receiver to campaign at once. This is the last step of a leadership transfer (dissertation §3.10).
     TimeoutNow {

@@ -54,6 +54,32 @@ pub struct LogTime(pub u64);
 impl LogTime {
     /// The last log time, after 292 years. There the time of a group stands still.
     pub const LAST: Self = Self((1 << 63) - 1);
+
+    /// The duration since `earlier`; zero if `earlier` is later.
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
+    }
+}
+
+/// A time of day, in nanoseconds since 1970-01-01 00:00 UTC, without leap seconds. That of a command is the same on every
+/// server, and never goes back. It follows the median of the voters' clocks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub struct WallTime(pub u64);
+
+impl WallTime {
+    /// What a server without a wall clock reports.
+    pub const UNKNOWN: Self = Self(0);
+
+    /// The last wall time, in the year 2262. No sum goes beyond it.
+    pub const LAST: Self = Self((1 << 63) - 1);
+}
+
+impl Add<Duration> for WallTime {
+    type Output = Self;
+
+    fn add(self, duration: Duration) -> Self {
+        Self(self.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX))).min(Self::LAST)
+    }
 }
 
 impl Add<Duration> for LogTime {

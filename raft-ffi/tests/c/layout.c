@@ -31,15 +31,16 @@ AT(raft_command, data, 24);
 AT(raft_command, length, 32);
 AT(raft_command, tag, 40);
 AT(raft_command, flags, 48);
-AT(raft_command, reserved0, 52);
-AT(raft_command, reserved, 56);
+AT(raft_command, reserved, 52);
+AT(raft_command, wall_time, 56);
 
 SIZE(raft_query, 48);
 AT(raft_query, data, 0);
 AT(raft_query, length, 8);
 AT(raft_query, revision, 16);
 AT(raft_query, log_time, 24);
-AT(raft_query, reserved, 32);
+AT(raft_query, wall_time, 32);
+AT(raft_query, reserved, 40);
 
 SIZE(raft_completion, 80);
 AT(raft_completion, tag, 0);
@@ -221,7 +222,7 @@ AT(raft_simulation_options, model, 32);
 AT(raft_simulation_options, first_seed, 40);
 AT(raft_simulation_options, seeds, 48);
 
-SIZE(raft_work_item, 80);
+SIZE(raft_work_item, 88);
 AT(raft_work_item, revision, 0);
 AT(raft_work_item, term, 8);
 AT(raft_work_item, log_time, 16);
@@ -234,6 +235,7 @@ AT(raft_work_item, status, 64);
 AT(raft_work_item, outcome, 68);
 AT(raft_work_item, rejection_code, 72);
 AT(raft_work_item, reserved, 76);
+AT(raft_work_item, wall_time, 80);
 
 SIZE(raft_work, 120);
 AT(raft_work, size, 0);
@@ -248,7 +250,8 @@ AT(raft_work, revision, 56);
 AT(raft_work, log_time, 64);
 AT(raft_work, notice, 72);
 AT(raft_work, writer, 80);
-AT(raft_work, reserved, 88);
+AT(raft_work, wall_time, 88);
+AT(raft_work, reserved, 96);
 
 SIZE(raft_work_result, 24);
 AT(raft_work_result, offset, 0);

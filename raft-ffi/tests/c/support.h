@@ -57,6 +57,7 @@ typedef struct journal {
     size_t length;
     uint64_t last_number;
     uint64_t last_log_time;
+    uint64_t last_wall_time;
     size_t restored;
     size_t destroyed;
     size_t snapshots_open;
@@ -104,6 +105,8 @@ static inline size_t journal_apply(void *user, const raft_command *commands, siz
         const raft_command *command = &commands[applied];
         CHECK(command->revision > j->last_number);
         CHECK(command->log_time >= j->last_log_time);
+        CHECK(command->wall_time >= j->last_wall_time);
+        CHECK(llabs((long long)(command->wall_time / 1000000000) - (long long)time(NULL)) < 600);
         CHECK(command->term > 0);
         if (command->length == 5 && memcmp(command->data, "!fail", 5) == 0) {
             CHECK(raft_results_set_failure(results, "told to fail") == RAFT_OK);
@@ -112,6 +115,7 @@ static inline size_t journal_apply(void *user, const raft_command *commands, siz
         journal_append(j, command->data, command->length);
         j->last_number = command->revision;
         j->last_log_time = command->log_time;
+        j->last_wall_time = command->wall_time;
         uint64_t length = j->length;
         CHECK(raft_results_set(results, applied, (const uint8_t *)&length, sizeof length) == RAFT_OK);
         CHECK(raft_results_set(results, count, NULL, 0) == RAFT_ERR_ARGUMENT);
@@ -127,6 +131,7 @@ static inline int32_t journal_query(void *user, const raft_query *query, raft_re
     int32_t status = 7;
     CHECK(pthread_mutex_lock(&j->lock) == 0);
     CHECK(query->revision >= j->last_number && query->log_time >= j->last_log_time);
+    CHECK(query->wall_time >= j->last_wall_time);
     if (query->length == 4 && memcmp(query->data, "text", 4) == 0) {
         CHECK(raft_reply_set(reply, (const uint8_t *)"overwritten", 11) == RAFT_OK);
         CHECK(raft_reply_set(reply, (const uint8_t *)j->text, j->length) == RAFT_OK);

@@ -10,6 +10,7 @@ class account : public raft::state_machine {
     int balance = 2;
 
     raft::result<raft::bytes> apply(const raft::command &command) override {
+        CHECK(std::chrono::abs(command.wall_time - std::chrono::system_clock::now()) < std::chrono::minutes(10));
         // The first three commands come from waiting calls.
         CHECK(command.is_proposed_here == (command.revision > 3));
         if (command.data == "fail") return raft::error(raft::errc::callback, "told to fail");

@@ -9,7 +9,7 @@ use raft_engine::transport::{
     ForwardAnswer, ForwardRefusal, HeartbeatReplyRow, HeartbeatRow, PeerMessage, Purpose, RequestId, SnapshotRefusal,
 };
 use raft_engine::types::{
-    AppendOutcome, Entry, LogTime, MAX_INDEX, MAX_TERM, Message, NewEntry, Position, SnapshotMeta,
+    AppendOutcome, Entry, LogTime, MAX_INDEX, MAX_TERM, Message, NewEntry, Position, SnapshotMeta, WallTime,
 };
 use raft_engine::{Bytes, ClusterId, Configuration, GroupId, GroupSettings, Lineage, ServerId};
 use raft_tests::cluster::pause;
@@ -74,8 +74,8 @@ pub(crate) fn strange_leaders(targets: &Targets) {
         Message::Vote { term, last, is_transfer: false },
         Message::TimeoutNow { term: targets.term },
         Message::TimeoutNow { term },
-        Message::HeartbeatReply { term, round: 0, promise: Duration::ZERO },
-        Message::VoteReply { term, granted: false },
+        Message::HeartbeatReply { term, round: 0, promise: Duration::ZERO, clock: WallTime(u64::MAX) },
+        Message::VoteReply { term, granted: false, clock: WallTime(u64::MAX) },
     ];
     while !targets.is_over() {
         let (mask, claim) = (Mask::invented(), &claims[fastrand::usize(..claims.len())]);
@@ -131,11 +131,17 @@ pub(crate) fn greatest_values(targets: &Targets) {
     let of_leader = [heartbeat(0), heartbeat(last), Message::Removed { index: last }].map(PeerMessage::Raft);
     // Two members that name a far term would be a quorum.
     let liar = targets.followers[0].1;
-    let far_term = PeerMessage::Raft(Message::VoteReply { term: MAX_TERM - 1, granted: false });
+    let far_term =
+        PeerMessage::Raft(Message::VoteReply { term: MAX_TERM - 1, granted: false, clock: WallTime(u64::MAX) });
     let of_follower = [
         PeerMessage::Forward { request, term, proposals: unknown },
         PeerMessage::ReadIndex { request, term },
-        PeerMessage::Raft(Message::HeartbeatReply { term, round: 0, promise: Duration::MAX }),
+        PeerMessage::Raft(Message::HeartbeatReply {
+            term,
+            round: 0,
+            promise: Duration::MAX,
+            clock: WallTime(u64::MAX),
+        }),
         far_term.clone(),
     ];
     while !targets.is_over() {
@@ -194,7 +200,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         Message::PreVote { campaign_term: MOST, last },
         Message::PreVoteReply { term: MOST, campaign_term: MOST, granted: true },
         Message::Vote { term: MOST, last, is_transfer: true },
-        Message::VoteReply { term: MOST, granted: true },
+        Message::VoteReply { term: MOST, granted: true, clock: WallTime(u64::MAX) },
         Message::TimeoutNow { term: MOST },
         Message::Removed { index: MOST },
     ]
@@ -205,7 +211,13 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
     all.extend([
         PeerMessage::Heartbeats(vec![HeartbeatRow { group, term: MOST, round, commit: MOST, log_time: LogTime(MOST) }]),
         PeerMessage::Heartbeats(vec![HeartbeatRow { group, term, round, commit: MOST, log_time: LogTime(0) }; 3_000]),
-        PeerMessage::HeartbeatReplies(vec![HeartbeatReplyRow { group, term, round, promise: MOST }]),
+        PeerMessage::HeartbeatReplies(vec![HeartbeatReplyRow {
+            group,
+            term,
+            round,
+            promise: MOST,
+            clock: WallTime(u64::MAX),
+        }]),
         PeerMessage::Lineage(Lineage([7; 32])),
         PeerMessage::LineageRefused(Lineage([7; 32])),
         PeerMessage::Introduce { digest: [7; 32], formed: None },

@@ -37,8 +37,8 @@ use self::replies::Replies;
 use self::table::{Bounds, Table, Verdict};
 use crate::codec;
 use crate::types::{
-    ClusterId, Commands, Configuration, Entry, EntryKind, GroupId, GroupSettings, Index, LogTime, PackedCommand,
-    Reached, Revision, SessionId, SessionKey, Term,
+    ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings, Index, LogTime,
+    PackedCommand, Reached, Revision, SessionId, SessionKey, Term, WallTime,
 };
 use bytes::Bytes;
 
@@ -108,8 +108,12 @@ pub struct Command<'a> {
     /// The term of the leader that appended the command.
     pub term: Term,
     /// The group's time, in nanoseconds since the group was formed. It is the same on every server and never goes back.
-    /// A state machine may look at no other clock.
+    /// Use it for durations, such as leases. A state machine may look at no clock but this one and `wall_time`.
     pub log_time: LogTime,
+    /// The time of day when the command was appended. It is the same on every server and never goes back. It follows the
+    /// median of the voters' clocks, so a minority of wrong clocks does not move it ahead. If it is behind, as after all
+    /// servers were stopped, it jumps. If it is ahead, it runs at half speed.
+    pub wall_time: WallTime,
     /// The bytes that were proposed.
     pub data: &'a [u8],
 }
@@ -129,6 +133,8 @@ struct Place {
 pub struct Admitted {
     /// The entries. They hold the bytes of the commands.
     entries: Vec<Entry>,
+    /// The wall time of each.
+    wall_times: Vec<WallTime>,
     /// The commands that the host must apply, in log order.
     commands: Vec<Place>,
     /// One for each request; empty if the host applies all of them.
@@ -164,7 +170,8 @@ impl Admitted {
         let place = &self.commands[at];
         let entry = &self.entries[place.entry as usize];
         let data = &entry.payload[place.start as usize..place.end as usize];
-        Command { revision: place.revision, term: entry.term, log_time: entry.log_time, data }
+        let wall_time = self.wall_times[place.entry as usize];
+        Command { revision: place.revision, term: entry.term, log_time: entry.log_time, wall_time, data }
     }
 
     /// How far the state is when the entries through `index` are applied.
@@ -220,6 +227,8 @@ pub struct Sessions {
     table: Table,
     replies: Replies,
     digests: Digests,
+    /// It is kept here, because it also depends on every entry, and belongs into every snapshot.
+    clock: GroupClock,
 }
 
 /// The changes of the replies that [`Sessions::admit`] leaves to [`Sessions::keep_replies`], in log order.
@@ -238,7 +247,7 @@ impl Sessions {
     /// include the commands through `included` already. They are not applied again, but change the sessions.
     /// [`Sessions::keep_replies`] must follow.
     pub fn admit(&mut self, entries: Vec<Entry>, included: Revision) -> (Admitted, ReplyChanges) {
-        let mut admitted = Admitted { entries, ..Admitted::default() };
+        let mut admitted = Admitted { wall_times: self.pass_wall_time(&entries), entries, ..Admitted::default() };
         let mut changes = ReplyChanges::default();
         if !self.admit_plain(&mut admitted, included) {
             admitted.commands.clear();
@@ -249,6 +258,16 @@ impl Sessions {
             admitted.entries = entries;
         }
         (admitted, changes)
+    }
+
+    /// The wall time at each of the next entries.
+    fn pass_wall_time(&mut self, entries: &[Entry]) -> Vec<WallTime> {
+        let mut before = self.table.now;
+        let pass = |entry: &Entry| {
+            self.clock.pass(entry, entry.log_time.since(std::mem::replace(&mut before, entry.log_time)));
+            self.clock.shown()
+        };
+        entries.iter().map(pass).collect()
     }
 
     /// The usual case: the host must apply all requests in these entries, because they are commands without a session.
@@ -394,6 +413,11 @@ impl Sessions {
         self.table.now
     }
 
+    /// The wall time of the last command.
+    pub fn wall_time(&self) -> WallTime {
+        self.clock.shown()
+    }
+
     /// The number of sessions. Sessions that have expired may still be among them.
     pub fn len(&self) -> usize {
         self.table.len()
@@ -413,7 +437,7 @@ impl Sessions {
     pub fn freeze(&mut self) -> FrozenSessions {
         let replies = &mut self.replies;
         self.table.expire(&mut |session| replies.end(session));
-        FrozenSessions::new(&self.table, &self.replies, &self.digests)
+        FrozenSessions::new(&self.table, &self.replies, &self.digests, self.clock)
     }
 
     /// Two digests: of the sessions without replies, which is equal on all servers with the same log, and of the
@@ -422,7 +446,7 @@ impl Sessions {
         let replies = &mut self.replies;
         self.table.expire(&mut |session| replies.end(session));
         let [decisions, all] = [&Replies::default(), &self.replies]
-            .map(|replies| FrozenSessions::new(&self.table, replies, &Digests::default()).digest());
+            .map(|replies| FrozenSessions::new(&self.table, replies, &Digests::default(), self.clock).digest());
         (decisions, all)
     }
 }

@@ -15,7 +15,7 @@ use super::replies::{Kept, Replies};
 use super::table::{Bounds, MAX_ABANDONED, MAX_APPLIED, Session, Table};
 use super::{Answer, MAX_REPLY_BYTES, Reply, Sessions};
 use crate::codec::{self, CodecError};
-use crate::types::{Index, LogTime, Revision, SessionId, SessionKey, StateDigest, Term};
+use crate::types::{GroupClock, Index, LogTime, Revision, SessionId, SessionKey, StateDigest, Term};
 
 /// The longest record in bytes. It holds a reply.
 const MAX_RECORD_BYTES: usize = MAX_REPLY_BYTES + 1024;
@@ -31,6 +31,7 @@ enum Record {
         reply_bytes: u32,
         sessions: u64,
         replies: u64,
+        clock: GroupClock,
     },
     Session {
         id: SessionId,
@@ -67,7 +68,7 @@ pub struct FrozenSessions {
 }
 
 impl FrozenSessions {
-    pub(super) fn new(table: &Table, replies: &Replies, digests: &Digests) -> Self {
+    pub(super) fn new(table: &Table, replies: &Replies, digests: &Digests, clock: GroupClock) -> Self {
         let head = Record::Head {
             log_time: table.now,
             expiry_nanoseconds: u64::try_from(table.bounds.expiry.as_nanos()).unwrap_or(u64::MAX),
@@ -75,6 +76,7 @@ impl FrozenSessions {
             reply_bytes: replies.bound,
             sessions: table.sessions.len() as u64,
             replies: replies.sessions.values().map(|kept| kept.replies.len() as u64).sum(),
+            clock,
         };
         Self {
             head: Some(head),
@@ -184,14 +186,22 @@ impl SessionsReader {
     }
 
     fn take(&mut self, record: Record) -> Result<(), StoredError> {
-        let Sessions { table, replies, digests } = &mut self.sessions;
+        let Sessions { table, replies, digests, clock: restored } = &mut self.sessions;
         match (record, &mut self.missing) {
             (
-                Record::Head { log_time, expiry_nanoseconds, max_sessions, reply_bytes, sessions, replies: count },
+                Record::Head {
+                    log_time,
+                    expiry_nanoseconds,
+                    max_sessions,
+                    reply_bytes,
+                    sessions,
+                    replies: count,
+                    clock,
+                },
                 missing @ None,
             ) => {
                 *missing = Some((sessions, count));
-                table.now = log_time;
+                (table.now, *restored) = (log_time, clock);
                 table.bounds = Bounds { expiry: Duration::from_nanos(expiry_nanoseconds), sessions: max_sessions };
                 replies.bound = reply_bytes;
             }

@@ -637,7 +637,7 @@ fn sessions_have_the_documented_bytes() {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let expected = [
         // Length, head: log time, expiry, most sessions, bytes of replies, sessions, replies.
-        "2c000000",
+        "4c000000",
         "00000000",
         "0300000000000000",
         "0201000000000000",
@@ -645,6 +645,8 @@ fn sessions_have_the_documented_bytes() {
         "40000000",
         "0100000000000000",
         "0100000000000000",
+        // The clock: the wall time of the last command, two estimates, the time at half speed.
+        &"0300000000000000".repeat(4),
         // Length, session: id, used by, used at, lowest, one sequence applied: 9 as command 3; known from 1 on, one range
         // abandoned: 1 to 7.
         "5c000000",
@@ -675,4 +677,31 @@ fn sessions_have_the_documented_bytes() {
         &"dd".repeat(32),
     ];
     assert_eq!(hex[..hex.len() - 8], expected.concat());
+}
+
+#[test]
+fn a_snapshot_keeps_the_wall_time() {
+    let reading = |time| {
+        let reading = crate::types::Reading { earliest: WallTime(time), latest: WallTime(time) };
+        NewEntry::of_engine(EntryKind::NoOp, reading.payload())
+    };
+    let mut script = Script::default();
+    for time in [5_000, 4_000, 9_000] {
+        script.add(reading(time));
+        for _ in 0..2 {
+            script.now += 99;
+            script.plain("command");
+        }
+    }
+    let times_of = |sessions: &mut Sessions, entries: &[Entry]| {
+        let (admitted, _) = sessions.admit(entries.to_vec(), 0);
+        (0..admitted.len()).map(|at| admitted.command(at).wall_time.0).collect::<Vec<_>>()
+    };
+    for (before, after) in (0..script.entries.len()).map(|at| script.entries.split_at(at)) {
+        let (mut sessions, mut reader) = (Sessions::default(), SessionsReader::default());
+        let mut times = times_of(&mut sessions, before);
+        reader.push(&sessions.freeze().next_piece(usize::MAX).0).unwrap();
+        times.extend(times_of(&mut reader.finish().unwrap(), after));
+        assert_eq!(times, [5_100, 5_200, 5_250, 5_300, 9_100, 9_200], "a snapshot after {} entries", before.len());
+    }
 }

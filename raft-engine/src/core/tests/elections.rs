@@ -2,6 +2,7 @@
 //! §4.2.3), and reports that a leader died.
 
 use super::*;
+use crate::types::WallTime;
 
 fn vote(term: Term, index: Index, last_term: Term) -> Message {
     Message::Vote { term, last: Position { term: last_term, index }, is_transfer: false }
@@ -115,7 +116,10 @@ fn a_vote_survives_a_restart() {
     restored.hard_state.vote = Some(ServerId(2));
     let mut raft = Raft::new(ServerId(1), Options::default(), restored, 1, Time(0));
     raft.receive(Time(0), ServerId(3), vote(4, 1, 0));
-    let refused = Effect::Send { to: ServerId(3), message: Message::VoteReply { term: 4, granted: false } };
+    let refused = Effect::Send {
+        to: ServerId(3),
+        message: Message::VoteReply { term: 4, granted: false, clock: WallTime::UNKNOWN },
+    };
     assert_eq!(raft.take_effects(), vec![refused]);
 }
 
@@ -320,7 +324,7 @@ fn a_new_term_forgets_the_leader_and_its_acknowledgements() {
     let sent: Vec<_> = cluster.wire.drain(..).filter(|(from, ..)| *from == 2).map(|(_, _, message)| message).collect();
     assert_eq!(
         sent,
-        [Message::VoteReply { term: 2, granted: true }],
+        [Message::VoteReply { term: 2, granted: true, clock: WallTime::UNKNOWN }],
         "the acknowledgement to the leader of term 1 is dropped"
     );
 }
@@ -367,7 +371,7 @@ fn a_reconnected_peer_is_asked_only_for_a_missing_vote() {
         .collect();
     raft.persisted(now, *marks.last().expect("its own vote"));
     sent(&mut raft);
-    raft.receive(now, ServerId(2), Message::VoteReply { term: 1, granted: true });
+    raft.receive(now, ServerId(2), Message::VoteReply { term: 1, granted: true, clock: WallTime::UNKNOWN });
     for (peer, is_asked) in [(2, false), (3, true)] {
         raft.peer_reconnected(now, ServerId(peer));
         let asked = sent(&mut raft);

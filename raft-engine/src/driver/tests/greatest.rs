@@ -9,7 +9,7 @@ use crate::storage::{Record, Storage, StorageOptions};
 use crate::transport::{PeerMessage, RequestId};
 use crate::types::{
     Configuration, HardState, Incarnation, Lineage, LogTime, MAX_INDEX, MAX_TERM, Position, QuorumRecovery,
-    SnapshotMeta,
+    SnapshotMeta, WallTime,
 };
 
 const LAST: u64 = MAX_INDEX - 1;
@@ -102,7 +102,7 @@ fn greatest(configuration: &Configuration, to: &Observed) -> Vec<(&'static str, 
             Message::Vote { term: next.term, last: Position { term, index: LAST }, is_transfer: true }
         }),
         ("the index of a removal", Message::Removed { index: LAST }),
-        ("the term of an answer", Message::VoteReply { term: MAX_TERM - 1, granted: false }),
+        ("the term of an answer", Message::VoteReply { term: MAX_TERM - 1, granted: false, clock: WallTime(u64::MAX) }),
     ];
     messages.into_iter().map(|(what, message)| (what, PeerMessage::Raft(message))).collect()
 }

@@ -7,6 +7,7 @@ use crate::driver::{Notice, Observed};
 use crate::transport::{PeerMessage, frame_of};
 use crate::types::{
     AppendOutcome, Configuration, Identity, LogTime, MAX_INDEX, MAX_TERM, Member, MemberChange, MemberRole, Position,
+    WallTime,
 };
 
 impl Cluster {
@@ -100,8 +101,14 @@ fn forgeries(to: &Observed) -> Vec<(&'static str, Message)> {
             "a commit before any entry",
             Message::Heartbeat { term: term + 1, round: 1, commit: last.index, log_time: LogTime(0) },
         ),
-        ("a round that was never sent", Message::HeartbeatReply { term, round: MAX_INDEX - 1, promise }),
-        ("an answer of the last term", Message::HeartbeatReply { term: u64::MAX, round: 0, promise }),
+        (
+            "a round that was never sent",
+            Message::HeartbeatReply { term, round: MAX_INDEX - 1, promise, clock: WallTime(u64::MAX) },
+        ),
+        (
+            "an answer of the last term",
+            Message::HeartbeatReply { term: u64::MAX, round: 0, promise, clock: WallTime(u64::MAX) },
+        ),
         ("an answer to no request", reply(MAX_INDEX - 1, AppendOutcome::Matched { through: 1 })),
         ("an acknowledgement beyond the log", reply(1, AppendOutcome::Matched { through: last.index + 1 })),
         ("a pre-vote for the last term", Message::PreVote { campaign_term: u64::MAX, last }),
@@ -112,7 +119,7 @@ fn forgeries(to: &Observed) -> Vec<(&'static str, Message)> {
         ("a pre-vote of the last term", {
             Message::PreVoteReply { term: u64::MAX, campaign_term: term + 1, granted: false }
         }),
-        ("a vote of the last term", Message::VoteReply { term: u64::MAX, granted: true }),
+        ("a vote of the last term", Message::VoteReply { term: u64::MAX, granted: true, clock: WallTime(u64::MAX) }),
         ("an order to campaign in the last term", Message::TimeoutNow { term: u64::MAX }),
         ("a removal that no log holds", Message::Removed { index: u64::MAX }),
         ("a removal", Message::Removed { index: last.index + 1 }),
@@ -151,7 +158,14 @@ fn a_term_far_ahead_is_followed_only_with_a_quorum() {
     let mut cluster = Cluster::new(3);
     let (leader, one, other) = cluster.roles();
     let term = cluster.observed(leader).term;
-    let reply = |term| PeerMessage::Raft(Message::HeartbeatReply { term, round: 0, promise: Duration::ZERO });
+    let reply = |term| {
+        PeerMessage::Raft(Message::HeartbeatReply {
+            term,
+            round: 0,
+            promise: Duration::ZERO,
+            clock: WallTime(u64::MAX),
+        })
+    };
     let far = term + (1 << 22);
     for _ in 0..3 {
         cluster.forge(one, leader, &reply(far));
@@ -165,7 +179,7 @@ fn a_term_far_ahead_is_followed_only_with_a_quorum() {
 #[test]
 fn a_quorum_leads_on_by_some_ages_in_a_minute() {
     let mut cluster = Cluster::new(3);
-    let reply = PeerMessage::Raft(Message::VoteReply { term: MAX_TERM - 1, granted: false });
+    let reply = PeerMessage::Raft(Message::VoteReply { term: MAX_TERM - 1, granted: false, clock: WallTime(u64::MAX) });
     let mut before = cluster.observed(1).term;
     for minute in 0..3 {
         for _ in 0..3 {
@@ -190,8 +204,12 @@ fn a_server_follows_where_a_lagging_one_can_follow() {
     cluster.kill(lagging);
     cluster.pass(3_000);
     let Observed { term, .. } = cluster.observed(follower);
-    let reply =
-        PeerMessage::Raft(Message::HeartbeatReply { term: term ^ (1 << 21), round: 0, promise: Duration::ZERO });
+    let reply = PeerMessage::Raft(Message::HeartbeatReply {
+        term: term ^ (1 << 21),
+        round: 0,
+        promise: Duration::ZERO,
+        clock: WallTime(u64::MAX),
+    });
     cluster.forge(confused, follower, &reply);
     assert_eq!(cluster.observed(follower).term, term ^ (1 << 21));
     cluster.kill(confused);

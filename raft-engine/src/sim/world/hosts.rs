@@ -168,11 +168,13 @@ impl World {
             let what = format!("server {server}: {:?} after {before}", entries.first());
             return Err(Violation::new("sessions process every entry, in order", what));
         }
-        let ended = host.applier.sessions().ended();
+        let (ended, wall_time) = (host.applier.sessions().ended(), host.applier.sessions().wall_time());
         let batch = host.applier.committed(entries.clone(), proposed);
+        self.judge_wall_times((server, group), wall_time, &batch)?;
         if let Some(calls) = &mut self.calls {
             let commands = (0..batch.len()).map(|at| batch.command(at));
-            let committed = |it: Command<'_>| Committed { revision: it.revision, term: it.term, log_time: it.log_time };
+            let committed =
+                |Command { revision, term, log_time, wall_time, .. }| Committed { revision, term, log_time, wall_time };
             calls.apply(self.steps, server, commands.map(committed));
         }
         let failure = if was_over { None } else { self.apply_commands(server, group, &entries, &batch)? };
@@ -512,7 +514,7 @@ impl World {
         let Some(process) = &self.servers[server].process else { return Ok(()) };
         let (host, operations) = (&process.hosts[group], &mut self.operations[group]);
         let key = operations.key_of(tag_of(ticket));
-        let completion = host.applier.answer(|revision, _| {
+        let completion = host.applier.answer(|revision, _, _| {
             if let Some(key) = key {
                 operations.saw(tag_of(ticket), host.state.value(key), revision);
             }

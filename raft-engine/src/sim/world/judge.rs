@@ -175,7 +175,7 @@ impl World {
                 self.invariants[group].votes(server, term, server)?;
                 is_vote = Some((term, server));
             }
-            Message::VoteReply { term, granted: true } => {
+            Message::VoteReply { term, granted: true, .. } => {
                 self.invariants[group].votes(server, term, to)?;
                 is_vote = Some((term, to));
             }
@@ -290,7 +290,7 @@ impl World {
                 let numbers = [to, group, term, last.index, last.term, u64::from(is_transfer)];
                 self.note(server, Kind::Vote, numbers);
             }
-            Message::VoteReply { term, granted } => {
+            Message::VoteReply { term, granted, .. } => {
                 self.note(server, Kind::VoteReply, [to, group, term, u64::from(granted)]);
             }
             Message::Append { term, number, previous, commit, ref entries } => {
@@ -308,7 +308,7 @@ impl World {
             Message::Heartbeat { term, round, commit, .. } => {
                 self.note(server, Kind::Heartbeat, [to, group, term, round, commit]);
             }
-            Message::HeartbeatReply { term, round, promise } => {
+            Message::HeartbeatReply { term, round, promise, .. } => {
                 let promise = promise.as_micros() as u64;
                 self.note(server, Kind::HeartbeatReply, [to, group, term, round, promise]);
             }

@@ -26,6 +26,7 @@ mod sessions;
 mod slow_links;
 mod standstill;
 mod strangers;
+mod wall_clocks;
 
 use self::digests::Comparing;
 use self::laggard::Laggard;
@@ -35,6 +36,7 @@ use self::sessions::Client;
 use self::slow_links::LongCommand;
 use self::standstill::Standstill;
 use self::strangers::Overheard;
+use self::wall_clocks::WallClocks;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -134,6 +136,7 @@ pub(super) struct World {
     /// Which limits the servers have.
     limits: limits::Change,
     overheard: Overheard,
+    wall_clocks: WallClocks,
     pub(super) queue: Queue<Scheduled>,
     pub(super) trace: Trace,
     pub(super) coverage: Coverage,
@@ -305,6 +308,7 @@ impl World {
             limit_rng,
             limits: limits::Change::Usual,
             overheard: Overheard::default(),
+            wall_clocks: WallClocks::new(options.seed ^ 0x7761_6c6c, &profile, options.records_calls),
             profile,
         };
         world.begin();

@@ -154,6 +154,7 @@ impl World {
         let this = &mut self.servers[server];
         let Some(process) = &mut this.process else { return Ok(()) };
         let clock = process.clock(now);
+        process.driver.set_wall_clock(clock, self.wall_clocks.read(server, now));
         process.driver.handle(clock, event);
         if process.is_turn_open {
             return Ok(());
@@ -174,6 +175,7 @@ impl World {
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         process.is_turn_open = false;
         let clock = process.clock(now);
+        process.driver.set_wall_clock(clock, self.wall_clocks.read(server, now));
         process.driver.flush(clock);
         let effects = process.driver.take_effects();
         let was_ready = process.is_ready;

@@ -15,7 +15,7 @@ use super::{Book, GROUP, NOW, Side, append, entry, exchange, limits, snapshot_me
 use crate::transport::{Load, ServerHeartbeat};
 use crate::types::{
     AppendOutcome, Entry, EntryKind, GroupId, HostDigest, Incarnation, Lineage, LogTime, Message, NewEntry, Position,
-    ServerId, StateDigest,
+    ServerId, StateDigest, WallTime,
 };
 
 /// A name, and the frame: magic, layout, kind, reserved, group, metadata length, payload length, CRC, metadata,
@@ -92,7 +92,11 @@ const FRAMES: &[(&str, &str)] = &[
         "726674 01 22 000000 0700000000000000 19000000 00000000 dde81d2f 0400000000000000 0300000000000000 \
          0c00000000000000 01",
     ),
-    ("VoteReply", "726674 01 23 000000 0700000000000000 09000000 00000000 92a7e778 0400000000000000 00"),
+    (
+        "VoteReply",
+        "726674 01 23 000000 0700000000000000 11000000 00000000 36e07a80 0400000000000000 00 \
+         0000000000000010",
+    ),
     (
         "Append, empty",
         "726674 01 24 000000 0700000000000000 30000000 00000000 9608e46e 0400000000000000 0800000000000000 \
@@ -125,10 +129,10 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "HeartbeatReplies",
-        "726674 01 27 000000 0000000000000000 48000000 00000000 4bd5dfe2 \
+        "726674 01 27 000000 0000000000000000 58000000 00000000 53b1e232 \
          0200000000000000 \
-         0700000000000000 0400000000000000 2100000000000000 8096980000000000 \
-         0900000000000000 0500000000000000 0000000000000000 0000000000000000",
+         0700000000000000 0400000000000000 2100000000000000 8096980000000000 0000000000000010 \
+         0900000000000000 0500000000000000 0000000000000000 0000000000000000 0000000000000010",
     ),
     ("TimeoutNow", "726674 01 28 000000 0700000000000000 08000000 00000000 8c55ee10 0400000000000000"),
     ("Removed", "726674 01 29 000000 0700000000000000 08000000 00000000 0b5d842b 0f00000000000000"),
@@ -279,7 +283,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("PreVote", raft(Message::PreVote { campaign_term: 4, last })),
         ("PreVoteReply", raft(Message::PreVoteReply { term: 3, campaign_term: 4, granted: true })),
         ("Vote", raft(Message::Vote { term: 4, last, is_transfer: true })),
-        ("VoteReply", raft(Message::VoteReply { term: 4, granted: false })),
+        ("VoteReply", raft(Message::VoteReply { term: 4, granted: false, clock: WallTime(1 << 60) })),
         ("Append, empty", raft(Message::Append { term: 4, number: 8, previous: last, commit: 10, entries: vec![] })),
         ("Append, of three", append(12, entries)),
         ("AppendReply, matched", {
@@ -302,7 +306,13 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             PeerMessage::Heartbeats(vec![row(7, 4, 33, 15, 1_500_000_000), row(9, 5, 2, 0, 0)])
         }),
         ("HeartbeatReplies", {
-            let row = |group, term, round, promise| HeartbeatReplyRow { group: GroupId(group), term, round, promise };
+            let row = |group, term, round, promise| HeartbeatReplyRow {
+                group: GroupId(group),
+                term,
+                round,
+                promise,
+                clock: WallTime(1 << 60),
+            };
             PeerMessage::HeartbeatReplies(vec![row(7, 4, 33, 10_000_000), row(9, 5, 0, 0)])
         }),
         ("TimeoutNow", raft(Message::TimeoutNow { term: 4 })),

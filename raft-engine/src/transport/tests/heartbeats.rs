@@ -5,13 +5,19 @@ use std::time::Duration;
 use super::super::heartbeats::{MOST_ROWS, OF_ALL_GROUPS};
 use super::{GROUP, LINEAGE, NOW, Purpose, Violation, exchange, heartbeat, heartbeats, limits, open};
 use crate::transport::{ConnectionEvent, FrameKind, HeartbeatReplyRow, HeartbeatRow, MAX_FRAME_BYTES, PeerMessage};
-use crate::types::{GroupId, LogTime, Message};
+use crate::types::{GroupId, LogTime, Message, WallTime};
 
 #[test]
 fn heartbeats_of_all_groups_share_a_frame() {
     let (mut dialler, mut acceptor) = open(Purpose::Messages, limits());
-    let reply =
-        |round| PeerMessage::Raft(Message::HeartbeatReply { term: 4, round, promise: Duration::from_nanos(round) });
+    let reply = |round| {
+        PeerMessage::Raft(Message::HeartbeatReply {
+            term: 4,
+            round,
+            promise: Duration::from_nanos(round),
+            clock: WallTime(1 << 60),
+        })
+    };
     for group in 1..=1_000 {
         let group = GroupId(group);
         assert!(dialler.connection.send(group, Some(LINEAGE), &reply(group.0)));
@@ -27,7 +33,13 @@ fn heartbeats_of_all_groups_share_a_frame() {
     frames.iter().for_each(|frame| acceptor.receive(frame.to_bytes()));
     let came: Vec<_> = acceptor.events.iter().skip(1_000).collect();
     let row = |group| HeartbeatRow { group: GroupId(group), term: 4, round: group, commit: 15, log_time: LogTime(0) };
-    let reply_row = |group| HeartbeatReplyRow { group: GroupId(group), term: 4, round: group, promise: group };
+    let reply_row = |group| HeartbeatReplyRow {
+        group: GroupId(group),
+        term: 4,
+        round: group,
+        promise: group,
+        clock: WallTime(1 << 60),
+    };
     let expected = [
         PeerMessage::Heartbeats((1..=1_000).map(row).collect()),
         PeerMessage::HeartbeatReplies((1..=1_000).map(reply_row).collect()),

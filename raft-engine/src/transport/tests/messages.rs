@@ -7,7 +7,7 @@ use super::super::kind::FrameKind;
 use super::super::message::PeerMessage;
 use super::super::{ENTRY_ROW_BYTES, Violation};
 use super::{GROUP, append, entry};
-use crate::types::{AppendOutcome, Entry, EntryKind, LogTime, Message, Position};
+use crate::types::{AppendOutcome, Entry, EntryKind, LogTime, Message, Position, WallTime};
 
 fn round_trip(message: &PeerMessage) -> Result<PeerMessage, Violation> {
     let mut bytes = message.encode().into_frame(GROUP).to_bytes();
@@ -20,7 +20,7 @@ fn random_message(random: &mut fastrand::Rng) -> PeerMessage {
     let position = |random: &mut fastrand::Rng| Position { term: random.u64(..), index: random.u64(..) };
     PeerMessage::Raft(match random.u8(..6) {
         0 => Message::PreVote { campaign_term: random.u64(..), last: position(random) },
-        1 => Message::VoteReply { term: random.u64(..), granted: random.bool() },
+        1 => Message::VoteReply { term: random.u64(..), granted: random.bool(), clock: WallTime(1 << 60) },
         2 => {
             let outcome = AppendOutcome::Matched { through: random.u64(..) };
             Message::AppendReply { term: random.u64(..), number: random.u64(..), outcome }

@@ -216,6 +216,7 @@ impl Words<'_> {
             compacted,
             truncations: _, // The core itself never reads it.
             group_time: _,  // It decides nothing here: all entries have the same time.
+            clocks: _,      // No server has a wall clock.
             configurations,
             pending_restore,
             has_room,
@@ -275,6 +276,7 @@ impl Words<'_> {
             reluctant: _,          // The deadline of a transfer comes before.
             check_quorum_at,
             log_time_origin: _,   // Nothing is decided by log time.
+            last_reading: _,      // No server has a wall clock.
             uncommitted_bytes: _, // Never near its budget.
             freed_through,
             reads,

@@ -198,7 +198,7 @@ impl Server {
             return Err(format!("{message:?} leaves, but term {term} is not durable"));
         }
         match *message {
-            Message::VoteReply { term, granted: true } if durable.term == term && durable.vote != Some(to) => {
+            Message::VoteReply { term, granted: true, .. } if durable.term == term && durable.vote != Some(to) => {
                 Err(format!("{message:?} leaves to {to}, but the vote on the disk is {:?}", durable.vote))
             }
             Message::AppendReply { outcome: AppendOutcome::Matched { through }, .. }

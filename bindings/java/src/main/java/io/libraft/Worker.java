@@ -243,6 +243,7 @@ final class Worker {
                     int length = (int) items.getLong(at + WORK_ITEM_LENGTH);
                     Command command = new Command(items.getLong(at + WORK_ITEM_REVISION),
                             items.getLong(at + WORK_ITEM_TERM), items.getLong(at + WORK_ITEM_LOG_TIME),
+                            items.getLong(at + WORK_ITEM_WALL_TIME),
                             Arrays.copyOfRange(piece.data(), from, from + length));
                     int begin = answer.length;
                     RejectedException failure = null;

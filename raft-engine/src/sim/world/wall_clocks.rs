@@ -1,0 +1,119 @@
+//! The wall clocks of the servers, and the wall time that their state machines get.
+//!
+//! What a clock shows depends on the seed, the server and the time only. So clocks take nothing from the other random
+//! streams, and need no events.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::super::profile::Profile;
+use super::super::violation::Violation;
+use super::{Checked, World, group_id, server_id};
+use crate::apply::Batch;
+use crate::driver::Ticket;
+use crate::types::{Revision, Term, Time, WallTime};
+
+const HOUR: u64 = 3_600_000_000_000;
+/// The true time of day when a run begins: in January 2030.
+const BEGIN: WallTime = WallTime(526_000 * HOUR);
+/// A wrong clock jumps so often, until the faults end.
+const JUMP_INTERVAL: Duration = Duration::from_secs(3);
+/// Right clocks differ by up to so many nanoseconds.
+const SKEW: u64 = 40_000_000;
+
+/// Which clocks are wrong in a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Wrong {
+    None,
+    /// This one, by anything. It may lead.
+    One(usize),
+    /// All of them, by up to an hour.
+    All,
+}
+
+pub(super) struct WallClocks {
+    seed: u64,
+    wrong: Wrong,
+    faults_end: Time,
+    /// The wall times that commands had, by group, term and revision.
+    seen: BTreeMap<(usize, Term, Revision), WallTime>,
+    /// The groups in which the server with the wrong clock was the only voter.
+    misled: BTreeSet<usize>,
+}
+
+impl WallClocks {
+    /// `is_trial`: a program's own state machine gets the times.
+    pub(super) fn new(seed: u64, profile: &Profile, is_trial: bool) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        // A confused member has a wrong clock, too.
+        let allows_one = profile.initial > 1 && profile.attacks.intrusion_interval.is_none() && !is_trial;
+        let wrong = match rng.u8(..4) {
+            0 => Wrong::All,
+            1 | 2 if allows_one => Wrong::One(rng.usize(..profile.initial)),
+            _ => Wrong::None,
+        };
+        let faults_end = Time(0) + profile.faults_end;
+        Self { seed, wrong, faults_end, seen: BTreeMap::new(), misled: BTreeSet::new() }
+    }
+
+    /// What the wall clock of a server shows.
+    pub(super) fn read(&self, server: usize, now: Time) -> WallTime {
+        let jump = now.min(self.faults_end).next_multiple(JUMP_INTERVAL).0;
+        let mut rng = Rng::with_seed(self.seed ^ (jump + server as u64));
+        let right = BEGIN.0 + now.0 + rng.u64(..SKEW);
+        WallTime(match self.wrong {
+            Wrong::All => right - HOUR + rng.u64(..2 * HOUR),
+            Wrong::One(wrong) if wrong == server => {
+                [right, right + HOUR, right - HOUR, 2 * right, now.0, u64::MAX][rng.usize(..6)]
+            }
+            _ => right,
+        })
+    }
+}
+
+impl World {
+    /// Checks the wall times of a batch. `before` is that of the last command in the server's state.
+    pub(super) fn judge_wall_times(
+        &mut self,
+        (server, group): (usize, usize),
+        mut before: WallTime,
+        batch: &Batch<Ticket>,
+    ) -> Checked {
+        let clocks = &mut self.wall_clocks;
+        if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {
+            let configurations = process.driver.observe_configurations(group_id(group));
+            if configurations.iter().any(|(_, it)| it.voters().eq([server_id(wrong)])) {
+                clocks.misled.insert(group);
+            }
+        }
+        if !self.invariants[group].takes_part(server) {
+            return Ok(());
+        }
+        // Monotonic clocks may be fast, and forged heartbeats move the log time by hours.
+        let (now, has_intruders) = (self.queue.now().0, self.profile.attacks.intrusion_interval.is_some());
+        let latest = WallTime(BEGIN.0 + now + now / 4 + if has_intruders { 400 * HOUR } else { 2 * SKEW });
+        let has_right_quorum = clocks.wrong != Wrong::All && !clocks.misled.contains(&group);
+        for command in (0..batch.len()).map(|at| batch.command(at)) {
+            let time = command.wall_time;
+            let first = *clocks.seen.entry((group, command.term, command.revision)).or_insert(time);
+            let rule = match () {
+                () if time != first => "a command has the same wall time on every server",
+                () if time < before => "the wall time never goes back",
+                () if has_right_quorum && time > latest => "one wrong clock does not move the wall time ahead",
+                () if clocks.wrong == Wrong::None && !has_intruders && time < BEGIN => {
+                    "the wall time follows the clocks"
+                }
+                () => {
+                    before = time;
+                    continue;
+                }
+            };
+            let what = format!("server {server}: command {} has {time:?} after {before:?}", command.revision);
+            return Err(Violation::new(rule, format!("{what}, and had {first:?}; wrong clocks: {:?}", clocks.wrong)));
+        }
+        self.coverage.wall_times_ahead += u64::from(before > latest);
+        Ok(())
+    }
+}
