@@ -64,6 +64,7 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
     (29605, "a member lied about its log, and won an election with the vote that this brought"),
     (37495, "a step of a disk began while the disk was slow, and stalled the leader's log when links were slow"),
     (23368, "a message from before links were slow was late, and held up all answers to the leader"),
+    (271, "a read waited at a replica that a verdict stops, and rightly ended as stopped"),
 ];
 
 #[test]

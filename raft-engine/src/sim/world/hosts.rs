@@ -180,9 +180,9 @@ impl World {
         let failure = if was_over { None } else { self.apply_commands(server, group, &entries, &batch)? };
         let Some(process) = &mut self.servers[server].process else { return Ok((None, None)) };
         let host = &mut process.hosts[group];
-        host.has_stopped |= failure.is_some();
         let mut applied = host.applier.applied(batch, &host.results, failure);
         let (stop, digest_request) = (applied.stop.take(), applied.digest_request);
+        host.has_stopped |= stop.is_some();
         let mut ends = Vec::new();
         applied.end_requests(&mut host.results, |ticket, requests| {
             let entry = requests.entry().clone();
