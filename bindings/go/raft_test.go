@@ -30,6 +30,9 @@ type journal struct {
 }
 
 func (j *journal) Apply(command raft.Command) ([]byte, error) {
+	if time.Since(time.Unix(0, command.WallTime)).Abs() > 10*time.Minute {
+		return nil, errors.New("the command does not have the time of day")
+	}
 	j.mutex.Lock()
 	defer j.mutex.Unlock()
 	switch data := string(command.Data); data {

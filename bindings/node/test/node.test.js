@@ -18,7 +18,8 @@ class Journal {
   applied = [];
   restored = 0;
 
-  apply({ data }) {
+  apply({ data, wallTime }) {
+    assert.ok(Math.abs(Number(wallTime / 1_000_000n) - Date.now()) < 600_000, 'a command has the time of day');
     const text = data.toString();
     if (text === 'reject') throw new Rejected('on request', 7);
     if (text === 'fail') throw new Error('failure on request');

@@ -159,3 +159,16 @@ fn a_group_at_rest_still_gets_an_entry_every_hour() {
     let after = status(&cluster, leader);
     assert_eq!((after.term, after.commit), (before.term, before.commit + 1));
 }
+
+#[test]
+fn a_group_that_wakes_reads_the_clocks_and_rests_again() {
+    let mut cluster = at_rest();
+    let (leader, ..) = cluster.roles();
+    let (before, now) = (status(&cluster, leader).commit, cluster.now);
+    (1..=3).for_each(|id| cluster.driver(id).set_wall_clock(now, crate::types::WallTime(1 << 60)));
+    cluster.pass(1_000);
+    assert_eq!((awake(&cluster), status(&cluster, leader).commit), (vec![], before));
+    cluster.propose_one(leader, b"wakes it");
+    cluster.pass(1_000);
+    assert_eq!((awake(&cluster), status(&cluster, leader).commit), (vec![], before + 2), "the command, and a reading");
+}

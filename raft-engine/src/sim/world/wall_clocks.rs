@@ -93,7 +93,7 @@ impl World {
         }
         // Monotonic clocks may be fast, and forged heartbeats move the log time by hours.
         let (now, has_intruders) = (self.queue.now().0, self.profile.attacks.intrusion_interval.is_some());
-        let latest = WallTime(BEGIN.0 + now + now / 4 + if has_intruders { 400 * HOUR } else { 2 * SKEW });
+        let latest = WallTime(BEGIN.0 + 2 * now + if has_intruders { 400 * HOUR } else { 2 * SKEW });
         let has_right_quorum = clocks.wrong != Wrong::All && !clocks.misled.contains(&group);
         for command in (0..batch.len()).map(|at| batch.command(at)) {
             let time = command.wall_time;

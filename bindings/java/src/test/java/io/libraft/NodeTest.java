@@ -48,6 +48,7 @@ class NodeTest {
         @Override
         public byte[] apply(Command command) {
             String data = new String(command.data());
+            assertTrue(Math.abs(command.wallTime() / 1_000_000 - System.currentTimeMillis()) < 600_000);
             threads.add(Thread.currentThread());
             switch (data) {
                 case "reject" -> throw new RejectedException("on request", 7);
