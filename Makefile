@@ -165,6 +165,7 @@ $(VENV)/ready: tests/requirements.txt
 tools: ## Installs the programs that only tests need, if they are missing
 	@tests/tools.sh redis-cli redis-benchmark strace c++
 	@tests/tools.sh pkg-config cmake abidiff abidw sqlite3.h || echo "The tests that need them will say so."
+	@tests/tools.sh valkey-server || echo "The tests that need it will say so."
 
 clean: ## Removes everything that was built, and .venv and .tools
 	rm -rf build $(VENV) .tools

@@ -3,7 +3,7 @@
 # installs the Debian package. Otherwise it unpacks the package of a program and its dependencies into .tools/, and makes a
 # script in .tools/bin that starts the program with these libraries. `make` puts .tools/bin first in PATH.
 #
-#     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h
+#     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h valkey-server
 set -eu
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -40,8 +40,22 @@ unpack() {
     cd "$root"
 }
 
+# Debian 12 has no Valkey, and the package of later versions starts a service. So it comes from conda-forge.
+get_valkey() {
+    if ! command -v micromamba >/dev/null 2>&1; then
+        echo "tests/tools.sh: 'valkey-server' is missing, and so is micromamba: install Valkey 8 or later" >&2
+        exit 1
+    fi
+    echo "tests/tools.sh: 'valkey-server' is missing: getting it from conda-forge"
+    micromamba create --quiet --yes --prefix "$tools/valkey" --override-channels --channel conda-forge valkey-server
+    ln -sf ../valkey/bin/valkey-server ../valkey/bin/valkey-benchmark ../valkey/bin/valkey-cli "$tools/bin"
+}
+
 for program in "$@"; do
     if is_there "$program"; then
+        continue
+    elif [ "$program" = valkey-server ]; then
+        get_valkey
         continue
     fi
     package=$(package_of "$program")

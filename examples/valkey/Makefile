@@ -1,0 +1,35 @@
+# The module for Valkey. `make` builds build/valkey/raft.so at the root of the tree, from the libraft.a that `make library`
+# left. `make test` and `make measure` need Valkey's programs in PATH: tests/tools.sh gets them.
+
+ROOT := $(abspath ../..)
+TARGET := $(or $(CARGO_TARGET_DIR),$(ROOT)/target)
+BUILD := $(ROOT)/build/valkey
+LIBRARY ?= $(TARGET)/release/libraft.a
+PYTHON ?= python3
+export PATH := $(PATH):$(ROOT)/.tools/bin
+
+CFLAGS ?= -O2 -g
+STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
+# Valkey unloads its modules when it ends. The threads of the library still run then, so the code must stay: nodelete.
+LINK = $(CC) $(STRICT) $(CFLAGS) -fPIC -shared -Wl,--exclude-libs,ALL,--gc-sections,-z,nodelete -o $@ $(filter %.c %.a,$^) -lpthread -ldl -lm
+SOURCES := raft.c api.h $(ROOT)/include/raft/raft.h $(LIBRARY)
+TIMED := raft_server_dispatch raft_server_start_group raft_group_propose_submit raft_group_read_submit
+
+.PHONY: all test measure
+
+all: $(BUILD)/raft.so
+
+$(BUILD)/raft.so: $(SOURCES)
+	@mkdir -p $(BUILD)
+	$(LINK)
+
+$(BUILD)/raft-timed.so: tests/stopwatch.c $(SOURCES)
+	@mkdir -p $(BUILD)
+	$(LINK) $(TIMED:%=-Wl,--wrap=%)
+
+test: all
+	@if command -v valkey-server >/dev/null; then cd tests && $(PYTHON) -W error -m unittest; \
+	else echo "not run: the tests of the Valkey module, because valkey-server is missing"; fi
+
+measure: $(BUILD)/raft-timed.so
+	cd tests && $(PYTHON) measure.py

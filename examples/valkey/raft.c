@@ -1,0 +1,476 @@
+/* A module that puts an unchanged Valkey under Raft. README.md says how it works. All of it runs on Valkey's main thread. */
+#include <ctype.h>
+#include <raft/raft.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "api.h"
+
+enum { GIVE_UP_AFTER_MS = 5000, TICK_MS = 100, MOST_COMMAND_BYTES = 8 << 20, MOST_GATHERED = 512 };
+
+static raft_server *server;
+static raft_group *group;
+/* Database 0 has the data of the clients. Database 1 has the module's own: the deadlines of keys. */
+static Context *data, *own;
+
+/* ---- Which commands there are. Whatever is not listed here is refused. ---- */
+
+/* Valkey closes a connection that says "post" or "host:". Commands inside MULTI are refused at EXEC. */
+static const char LOCALS[] =
+    " auth client command discard echo exec hello host: info latency multi ping post quit raft raft.call reset "
+    "shutdown slowlog time ";
+static const char READS[] =
+    " bitcount bitpos dbsize exists get getbit getrange hexists hget hgetall hkeys hlen hmget hrandfield hscan hstrlen "
+    "hvals keys lcs lindex llen lpos lrange mget randomkey scan scard sdiff sinter sintercard sismember smembers "
+    "smismember srandmember sscan strlen substr sunion type zcard zcount zdiff zinter zintercard zlexcount zmscore "
+    "zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan "
+    "zscore zunion ";
+/* TTL and its relatives are here because only a command in the log has a time. */
+static const char WRITES[] =
+    " append bitfield bitop decr decrby del expire expireat expiretime flushall flushdb getdel getex getset hdel "
+    "hincrby hincrbyfloat hmset hset hsetnx incr incrby incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset "
+    "ltrim mset msetnx persist pexpire pexpireat pexpiretime psetex pttl rename renamenx rpop rpoplpush rpush rpushx "
+    "sadd sdiffstore set setbit setex setnx setrange sinterstore smove spop srem sunionstore ttl unlink zadd "
+    "zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank "
+    "zremrangebyscore zunionstore ";
+
+static const char *text(const String *word) { return vk.StringPtrLen(word, NULL); }
+
+/* Whether a word is one of these names, which stand between spaces. As for Valkey, case does not count, and a NUL ends it. */
+static bool is(const String *word, const char *names) {
+    char wanted[24] = " ", *end = wanted + 1;
+    for (const char *it = word ? text(word) : ""; *it != 0; it++) {
+        if (*it <= ' ' || end == wanted + sizeof wanted - 2) return false;
+        *end++ = (char)tolower(*it);
+    }
+    *end = ' ';
+    return strstr(names, wanted) != NULL;
+}
+
+/* ---- Keys that expire. Valkey must never expire one by its own clock. So it gets each deadline FAR later. ---- */
+
+static const long long FAR = 1LL << 52, MOST_MS = 1LL << 50;
+/* The wall time of the present command, and a time before which no key expires; in milliseconds since 1970. */
+static long long now, nothing_due_before = INT64_MAX;
+
+static long long integer(Reply *reply) {
+    long long value = vk.CallReplyInteger(reply);
+    vk.FreeCallReply(reply);
+    return value;
+}
+
+/* Notes when a key expires, if it does. The note may become wrong: `expire_keys` asks again. */
+static void note_deadline(String *key) {
+    long long deadline = integer(vk.Call(data, "PEXPIRETIME", "s", key));
+    if (deadline < 0) return;
+    vk.FreeCallReply(vk.Call(own, "ZADD", "cls", "deadlines", deadline - FAR, key));
+    if (deadline - FAR < nothing_due_before) nothing_due_before = deadline - FAR;
+}
+
+static void expire_keys(void) {
+    if (now < nothing_due_before) return;
+    Reply *due = vk.Call(own, "ZRANGEBYSCORE", "ccl", "deadlines", "-inf", now);
+    for (size_t i = 0, length; i < vk.CallReplyLength(due); i++) {
+        const char *key = vk.CallReplyStringPtr(vk.CallReplyArrayElement(due, i), &length);
+        long long deadline = integer(vk.Call(data, "PEXPIRETIME", "b", key, length));
+        if (deadline >= 0 && deadline - FAR <= now) vk.FreeCallReply(vk.Call(data, "UNLINK", "b", key, length));
+    }
+    vk.FreeCallReply(due);
+    vk.FreeCallReply(vk.Call(own, "ZREMRANGEBYSCORE", "ccl", "deadlines", "-inf", now));
+    nothing_due_before = integer(vk.Call(own, "EXISTS", "c", "deadlines")) ? now + 1 : INT64_MAX;
+}
+
+static void replace(String **word, String *by) {
+    vk.FreeString(NULL, *word);
+    *word = by;
+}
+
+/* Replaces a time by the deadline for Valkey, and returns whether it is valid. `unit` is a name such as PX or EXPIREAT. */
+static bool shift(const String *unit, String **time, long long least) {
+    long long value, scale = tolower((unsigned char)*text(unit)) == 'p' ? 1 : 1000;
+    if (vk.StringToLongLong(*time, &value) != 0 || value < least || value > MOST_MS / scale) return false;
+    replace(time, vk.CreateStringFromLongLong(NULL, FAR + value * scale + (strcasestr(text(unit), "at") ? 0 : now)));
+    return true;
+}
+
+enum timing { UNTIMED, TIMED, INVALID };
+
+/* Rewrites a command that gives a key a time to live. There is room for one more word. */
+static enum timing rewrite_times(String **words, int *count) {
+    if (*count >= 3 && is(*words, " expire pexpire expireat pexpireat ")) {
+        if (!shift(words[0], &words[2], -MOST_MS / 1000)) return INVALID;
+        replace(&words[0], vk.CreateString(NULL, "PEXPIREAT", 9));
+        return TIMED;
+    }
+    if (*count == 4 && is(*words, " setex psetex ")) {
+        if (!shift(words[0], &words[2], 1)) return INVALID;
+        words[(*count)++] = words[2];
+        words[2] = words[3];
+        words[3] = vk.CreateString(NULL, "PXAT", 4);
+        replace(&words[0], vk.CreateString(NULL, "SET", 3));
+        return TIMED;
+    }
+    enum timing timing = UNTIMED;
+    for (int at = is(*words, " set ") ? 3 : is(*words, " getex ") ? 2 : *count; at + 1 < *count; at++) {
+        if (is(words[at], " ex px exat pxat ")) {
+            if (!shift(words[at], &words[at + 1], 1)) return INVALID;
+            replace(&words[at++], vk.CreateString(NULL, "PXAT", 4));
+            timing = TIMED;
+        } else if (!is(words[at], " nx xx get keepttl ")) {
+            at++; /* An option with a value, such as IFEQ. */
+        }
+    }
+    return timing;
+}
+
+/* TTL, PTTL, EXPIRETIME and PEXPIRETIME. */
+static long long time_to_live(const String *name, String *key) {
+    long long time = integer(vk.Call(data, "PEXPIRETIME", "s", key));
+    if (time < 0) return time;
+    time -= FAR + (is(name, " ttl pttl ") ? now : 0);
+    return is(name, " ttl expiretime ") ? (time + 500) / 1000 : time;
+}
+
+/* ---- Commands. `client` is where the answer goes; NULL on the servers that the client did not ask. ---- */
+
+/* SPOP. Valkey would draw other members on each server. This sorts them, and the revision says where to begin. */
+static void pop_members(Context *client, String **words, int count, uint64_t revision) {
+    long long wanted = 1;
+    Reply *size = vk.Call(data, "SCARD", "sE", words[1]);
+    if (count > 3 || (count == 3 && (vk.StringToLongLong(words[2], &wanted) != 0 || wanted < 0))) {
+        if (client) vk.ReplyWithErrorFormat(client, "ERR SPOP takes a key, and a count that is not negative");
+    } else if (vk.CallReplyType(size) == REPLY_ERROR) {
+        if (client) vk.ReplyWithCallReply(client, size);
+    } else {
+        Reply *sorted = vk.Call(data, "ZUNION", "ls", 1LL, words[1]);
+        size_t all = vk.CallReplyLength(sorted), taken = (size_t)wanted < all ? (size_t)wanted : all, length;
+        if (client && count == 3) vk.ReplyWithSet(client, (long)taken);
+        if (client && count == 2 && all == 0) vk.ReplyWithNull(client);
+        for (size_t i = 0; i < taken; i++) {
+            Reply *member = vk.CallReplyArrayElement(sorted, ((revision * 0x9e3779b97f4a7c15 >> 32) + i) % all);
+            const char *bytes = vk.CallReplyStringPtr(member, &length);
+            vk.FreeCallReply(vk.Call(data, "SREM", "sb", words[1], bytes, length));
+            if (client) vk.ReplyWithCallReply(client, member);
+        }
+        vk.FreeCallReply(sorted);
+    }
+    vk.FreeCallReply(size);
+}
+
+static void execute(Context *client, bool is_resp3, String **words, int *count, uint64_t revision) {
+    enum timing timing = rewrite_times(words, count);
+    if (timing == INVALID) {
+        if (client) vk.ReplyWithErrorFormat(client, "ERR invalid expire time in '%s' command", text(*words));
+    } else if (*count == 2 && is(*words, " ttl pttl expiretime pexpiretime ")) {
+        if (client) vk.ReplyWithLongLong(client, time_to_live(words[0], words[1]));
+    } else if (*count >= 2 && is(*words, " spop ")) {
+        pop_members(client, words, *count, revision);
+    } else {
+        Reply *reply = vk.Call(data, text(*words), is_resp3 ? "vE3" : "vE", words + 1, (size_t)*count - 1);
+        if (client) vk.ReplyWithCallReply(client, reply);
+        vk.FreeCallReply(reply);
+        if (timing == TIMED) note_deadline(words[1]);
+        if (*count == 3 && is(*words, " rename renamenx ")) note_deadline(words[2]);
+    }
+}
+
+/* A client that waits. Its address is the tag. `bytes` has each word of its command after its length, a uint32_t. */
+typedef struct { Blocked *client; bool is_resp3; size_t length; uint8_t bytes[]; } request;
+
+static void end_answer(request *asker, Context *client) {
+    vk.FreeThreadSafeContext(client);
+    vk.UnblockClient(asker->client, NULL);
+    asker->client = NULL;
+}
+
+/* Runs the command in these bytes, and answers `asker` if there is one. Returns false if they are none of `names`. */
+static bool run(const char *names, const uint8_t *bytes, size_t length, uint64_t revision, request *asker) {
+    String **words = vk.Alloc((length / sizeof(uint32_t) + 1) * sizeof *words);
+    int count = 0;
+    for (uint32_t size; length >= sizeof size; bytes += sizeof size + size, length -= sizeof size + size) {
+        memcpy(&size, bytes, sizeof size);
+        if (size > length - sizeof size) break;
+        words[count++] = vk.CreateString(NULL, (const char *)bytes + sizeof size, size);
+    }
+    bool is_known = length == 0 && count > 0 && is(words[0], names);
+    if (is_known) {
+        Context *client = asker ? vk.GetThreadSafeContext(asker->client) : NULL;
+        execute(client, asker && asker->is_resp3, words, &count, revision);
+        if (asker) end_answer(asker, client);
+    }
+    while (count > 0) vk.FreeString(NULL, words[--count]);
+    vk.Free(words);
+    return is_known;
+}
+
+/* ---- The state machine ---- */
+
+static bool is_leader, has_time_passed;
+
+/* An empty command only lets time pass. No result is stored: the server that the client asked answers it from here. */
+static size_t apply(void *user, const raft_command *commands, size_t count, raft_results *results) {
+    for (size_t i = 0; i < count; i++) {
+        const raft_command *it = &commands[i];
+        request *asker = it->flags & RAFT_COMMAND_PROPOSED_HERE ? (request *)it->tag : NULL;
+        now = (long long)(it->wall_time / 1000000);
+        expire_keys();
+        if (it->length > 0 && !run(WRITES, it->data, it->length, it->revision, asker)) {
+            raft_results_reject(results, i, 1, "this is no command of the Valkey module");
+        }
+        expire_keys();
+    }
+    has_time_passed = true;
+    return count;
+}
+
+/* Ends a request. A write that was applied has its answer already. A read may run now. What is left is RAFT DIGESTS. */
+static void end(request *asker, uint32_t outcome, int32_t status) {
+    raft_digest_check *check = NULL;
+    if (asker == NULL) return;
+    if (asker->client && status == RAFT_OK) run(READS, asker->bytes, asker->length, 0, asker);
+    if (asker->client) {
+        Context *client = vk.GetThreadSafeContext(asker->client);
+        const char *code = outcome == RAFT_OUTCOME_NOT_APPLIED ? "TRYAGAIN" : "UNKNOWN";
+        if (status == RAFT_OK) status = raft_group_last_digest_check(group, &check, NULL);
+        if (status == RAFT_OK) vk.ReplyWithSimpleString(client, raft_verdict_name(raft_digest_check_verdict(check)));
+        else vk.ReplyWithErrorFormat(client, "%s %s", code, raft_status_name(status));
+        raft_digest_check_free(check);
+        end_answer(asker, client);
+    }
+    vk.Free(asker);
+}
+
+static void completed(void *user, const raft_completion *ends, size_t count) {
+    for (size_t i = 0; i < count; i++) end((request *)ends[i].tag, ends[i].outcome, ends[i].status);
+}
+
+static void notice(void *user, const raft_notice *event) {
+    if (event->kind == RAFT_NOTICE_ROLE) is_leader = event->role == RAFT_ROLE_LEADER;
+    vk.Log(data, event->kind == RAFT_NOTICE_ROLE ? "notice" : "warning", "%s", event->message);
+}
+
+/* Valkey's own digest covers both databases, and does not depend on the order of hash tables. */
+static int32_t digest(void *user, uint8_t *bytes) {
+    Reply *reply = vk.Call(data, "DEBUG", "cE", "DIGEST");
+    size_t length = 0;
+    const char *digits = vk.CallReplyType(reply) == REPLY_ERROR ? "" : vk.CallReplyStringPtr(reply, &length);
+    memcpy(bytes, digits, length < RAFT_DIGEST_BYTES ? length : RAFT_DIGEST_BYTES);
+    vk.FreeCallReply(reply);
+    return length > 0 ? 0 : raft_fail("DEBUG DIGEST failed");
+}
+
+/* ---- Snapshots: a child process writes an RDB file. The file has no name, so a crash leaves nothing behind. ---- */
+
+static struct { int file, child; bool has_failed; } snapshot;
+
+static int unnamed_file(void) {
+    char name[] = "raft-XXXXXX";
+    int file = mkstemp(name);
+    if (file >= 0) unlink(name);
+    return file;
+}
+
+static int with_rdb(int (*save_or_load)(Context *, RdbStream *, int), int file) {
+    char path[32];
+    snprintf(path, sizeof path, "/proc/self/fd/%d", file);
+    RdbStream *stream = vk.RdbStreamCreateFromFile(path);
+    int status = save_or_load(data, stream, 0);
+    vk.RdbStreamFree(stream);
+    return status;
+}
+
+static void child_ended(int code, int signal, void *user) {
+    snapshot.child = 0;
+    snapshot.has_failed = code != 0 || signal != 0;
+}
+
+static void snapshot_release(void *user, void *unused) {
+    if (snapshot.child > 0) vk.KillForkChild(snapshot.child);
+    close(snapshot.file);
+}
+
+static int32_t snapshot_begin(void *user, void **unused) {
+    if ((snapshot.file = unnamed_file()) < 0) return raft_fail("no file can be made in Valkey's directory");
+    if ((snapshot.child = vk.Fork(child_ended, NULL)) == 0) vk.ExitFromChild(with_rdb(vk.RdbSave, snapshot.file));
+    if (snapshot.child > 0) return 0;
+    close(snapshot.file);
+    return raft_fail("Valkey cannot fork now");
+}
+
+static int32_t snapshot_write(void *user, void *unused, uint8_t *buffer, size_t capacity, size_t *written, bool *done) {
+    if (snapshot.child > 0) return 0; /* Not yet. */
+    ssize_t length = snapshot.has_failed ? -1 : read(snapshot.file, buffer, capacity);
+    if (length < 0) return raft_fail("the RDB file was not written, or cannot be read: see Valkey's log");
+    *written = (size_t)length;
+    *done = length == 0;
+    return 0;
+}
+
+static int32_t restore(void *user, raft_snapshot_reader *reader) {
+    static uint8_t buffer[1 << 18];
+    size_t length = 1;
+    int file = unnamed_file();
+    bool is_whole = file >= 0;
+    while (is_whole && length > 0) {
+        is_whole = raft_snapshot_reader_read(reader, buffer, sizeof buffer, &length) == RAFT_OK &&
+                   write(file, buffer, length) == (ssize_t)length;
+    }
+    is_whole = is_whole && with_rdb(vk.RdbLoad, file) == 0;
+    if (file >= 0) close(file);
+    nothing_due_before = 0;
+    return is_whole ? 0 : raft_fail("the snapshot was not copied to Valkey's directory, or not loaded: see Valkey's log");
+}
+
+/* ---- From the clients to the library. Requests gather until Valkey's event loop is about to sleep. ---- */
+
+static raft_proposal writes[MOST_GATHERED];
+static raft_read reads[MOST_GATHERED];
+static size_t write_count, read_count;
+
+static void submit(void) {
+    int32_t status = write_count ? raft_group_propose_submit(group, writes, write_count, GIVE_UP_AFTER_MS, NULL) : RAFT_OK;
+    for (size_t i = 0; status != RAFT_OK && i < write_count; i++) end((request *)writes[i].tag, RAFT_OUTCOME_NOT_APPLIED, status);
+    status = read_count ? raft_group_read_submit(group, reads, read_count, GIVE_UP_AFTER_MS, NULL) : RAFT_OK;
+    for (size_t i = 0; status != RAFT_OK && i < read_count; i++) end((request *)reads[i].tag, RAFT_OUTCOME_NOT_APPLIED, status);
+    write_count = read_count = 0;
+}
+
+static request *block(Context *client, size_t length) {
+    request *asker = vk.Alloc(sizeof *asker + length);
+    *asker = (request){.client = vk.BlockClient(client, NULL, NULL, NULL, 0), .is_resp3 = vk.GetContextFlags(client) & RESP3};
+    return asker;
+}
+
+/* Valkey calls this first for every command. "SET a 1" becomes "RAFT.CALL SET a 1". */
+static void intercept(Filter *filter) {
+    String *name = vk.CommandFilterArgGet(filter, 0), *first = vk.CommandFilterArgGet(filter, 1);
+    if (is(name, LOCALS) || (is(name, " config ") && is(first, " get ")) || (is(name, " select ") && is(first, " 0 "))) return;
+    vk.CommandFilterArgInsert(filter, 0, vk.CreateString(NULL, "raft.call", 9));
+}
+
+static int call_command(Context *client, String **words, int count) {
+    bool is_write = is(words[count > 1], WRITES);
+    if (!is_write && !is(words[count > 1], READS)) {
+        return vk.ReplyWithErrorFormat(client, "ERR '%.64s' is not available under Raft", text(words[count > 1]));
+    }
+    if (vk.GetContextFlags(client) & IN_MULTI) return vk.ReplyWithErrorFormat(client, "ERR MULTI is not available under Raft");
+    /* A dry run checks the number of arguments, and what this user may do. */
+    Reply *trial = vk.Call(client, text(words[1]), "vCD", words + 2, (size_t)count - 2);
+    bool is_refused = vk.CallReplyType(trial) == REPLY_ERROR;
+    if (is_refused) vk.ReplyWithCallReply(client, trial);
+    if (trial != NULL) vk.FreeCallReply(trial);
+    if (is_refused) return 0;
+    size_t length = 0, size;
+    for (int i = 1; i < count; i++) vk.StringPtrLen(words[i], &size), length += sizeof(uint32_t) + size;
+    if (length > MOST_COMMAND_BYTES) return vk.ReplyWithErrorFormat(client, "ERR a command has at most 8 MiB under Raft");
+
+    request *asker = block(client, length);
+    for (int i = 1; i < count; i++, asker->length += sizeof(uint32_t) + size) {
+        const char *word = vk.StringPtrLen(words[i], &size);
+        memcpy(mempcpy(asker->bytes + asker->length, &(uint32_t){(uint32_t)size}, sizeof(uint32_t)), word, size);
+    }
+    /* The library takes all of a call or nothing. So a long command has a call of its own. */
+    bool is_long = length > MOST_COMMAND_BYTES / MOST_GATHERED;
+    if (is_long || write_count == MOST_GATHERED || read_count == MOST_GATHERED) submit();
+    if (is_write) writes[write_count++] = (raft_proposal){.tag = (uintptr_t)asker, .data = asker->bytes, .length = length};
+    else reads[read_count++] = (raft_read){.tag = (uintptr_t)asker, .consistency = RAFT_READ_LINEARIZABLE};
+    if (is_long) submit();
+    return 0;
+}
+
+static int operators_command(Context *client, String **words, int count) {
+    String *verb = count == 2 && !(vk.GetContextFlags(client) & IN_MULTI) ? words[1] : NULL;
+    if (is(verb, " role ")) return vk.ReplyWithSimpleString(client, is_leader ? "leader" : "follower");
+    if (!is(verb, " digests ")) return vk.ReplyWithErrorFormat(client, "ERR use RAFT ROLE or RAFT DIGESTS");
+    request *asker = block(client, 0);
+    int32_t status = raft_group_check_digests_submit(group, (uintptr_t)asker, 60000, NULL);
+    if (status != RAFT_OK) end(asker, RAFT_OUTCOME_NOT_APPLIED, status);
+    return 0;
+}
+
+/* ---- Valkey's event loop ---- */
+
+static void before_sleep(Context *context, Event event, uint64_t subevent, void *unused) {
+    if (subevent == BEFORE_SLEEP) submit();
+}
+
+/* After 5 ms it is the turn of the clients. While `restore` loads, Valkey calls this again, and the library refuses. */
+static void dispatch(int descriptor, void *user, int mask) { raft_server_dispatch(server, 0, 5, 0, NULL, NULL); }
+
+/* Keys must also expire while no client writes. */
+static void tick(Context *context, void *user) {
+    if (is_leader && !has_time_passed && nothing_due_before != INT64_MAX) {
+        raft_group_propose_submit(group, &(raft_proposal){0}, 1, 0, NULL);
+    }
+    has_time_passed = false;
+    vk.CreateTimer(context, TICK_MS, tick, NULL);
+}
+
+/* Valkey loads its RDB file after its modules. Only now can the module see that it begins with the empty state. */
+static void begin(Context *context, void *user) {
+    int32_t descriptor = -1;
+    raft_server_descriptor(server, &descriptor, NULL);
+    bool is_empty = integer(vk.Call(data, "DBSIZE", "")) + integer(vk.Call(own, "DBSIZE", "")) == 0;
+    if (!is_empty) vk.Log(context, "warning", "Valkey has loaded keys that the group lacks: move its RDB file away");
+    if (!is_empty || vk.EventLoopAdd(descriptor, READABLE, dispatch, NULL) != 0) exit(1);
+    tick(context, user);
+}
+
+/* The words are: ID ADDRESS form|join ADDRESS,ADDRESS,... [SETTING VALUE]... */
+static int32_t open_group(uint64_t id, String **words, int count, raft_error **error) {
+    raft_member members[16];
+    const char *addresses[16];
+    size_t size = 0;
+    for (char *rest = strdupa(text(words[3])); rest != NULL && size < 16; size++) {
+        addresses[size] = strsep(&rest, ",");
+        members[size] = (raft_member){.id = size + 1, .address = addresses[size]};
+    }
+    raft_start start = {.how = RAFT_START_BOOTSTRAP, .members = members, .member_count = size};
+    if (is(words[2], " join ")) start = (raft_start){.how = RAFT_START_JOIN, .contacts = addresses, .contact_count = size};
+    start.size = sizeof start, start.group = 1;
+    raft_state_machine machine = {.size = sizeof machine, .apply = apply, .completed = completed, .notice = notice,
+                                  .digest = digest, .snapshot_begin = snapshot_begin, .snapshot_write = snapshot_write,
+                                  .snapshot_release = snapshot_release, .restore = restore};
+    raft_config *config = NULL;
+    int32_t status = raft_config_new("valkey", id, "raft", text(words[1]), &config, error);
+    for (int i = 4; i < count && status == RAFT_OK; i += 2) {
+        status = raft_config_set(config, text(words[i]), text(words[i + 1]), error);
+    }
+    if (status == RAFT_OK) status = raft_config_set(config, "dispatch", "host", error);
+    if (status == RAFT_OK) status = raft_server_open(config, &server, error);
+    if (status == RAFT_OK) status = raft_server_start_group(server, &start, &machine, &group, error);
+    raft_config_free(config);
+    return status;
+}
+
+static int fail(Context *context, const char *reason) {
+    vk.Log(context, "warning", "%s", reason);
+    raft_server_free(server, NULL);
+    return 1;
+}
+
+int ValkeyModule_OnLoad(Context *context, String **words, int count) {
+    long long id = 0;
+    raft_error *error = NULL;
+    if (!find_api(context)) return 1;
+    vk.SetModuleAttribs(context, "raft", 1, 1);
+    if (count < 4 || count % 2 || vk.StringToLongLong(words[0], &id) != 0 || !is(words[2], " form join ")) {
+        return fail(context, "usage: --loadmodule raft.so ID ADDRESS form|join ADDRESS,ADDRESS,... [SETTING VALUE]...");
+    }
+    data = vk.GetDetachedThreadSafeContext(context);
+    own = vk.GetDetachedThreadSafeContext(context);
+    int flags = vk.GetContextFlags(context) & (AT_START | REPLICA | CLUSTER | AOF | SAVES | MAXMEMORY);
+    if (flags != AT_START || vk.SelectDb(own, 1) != 0) {
+        return fail(context, "only Raft may change or keep the data: load the module at the start, with save \"\" and two "
+                             "databases or more, and without appendonly, maxmemory, replicaof and cluster-enabled");
+    }
+    if (open_group((uint64_t)id, words, count, &error) != RAFT_OK) return fail(context, raft_error_message(error));
+    vk.RegisterCommandFilter(context, intercept, FILTER_NOT_OWN_CALLS);
+    vk.CreateTimer(context, 0, begin, NULL);
+    bool has_failed = vk.CreateCommand(context, "raft.call", call_command, "", 0, 0, 0) ||
+                      vk.CreateCommand(context, "raft", operators_command, "admin", 0, 0, 0) ||
+                      vk.SubscribeToServerEvent(context, (Event){EVENT_LOOP, 1}, before_sleep);
+    return has_failed ? fail(context, "another module has the commands RAFT and RAFT.CALL") : 0;
+}

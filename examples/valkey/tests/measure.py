@@ -1,0 +1,31 @@
+"""How much of its time does Valkey's main thread spend in libraft, at 30,000 commands a second? See stopwatch.c."""
+
+import contextlib
+import sys
+import time
+from pathlib import Path
+
+from servers import leader_of, start_group
+
+RATE, SECONDS, CLIENTS = 30_000, 5, 200
+
+
+def clocks(server):
+    """Seconds that have passed, that the main thread has run, and that it has run in libraft."""
+    pid = server.process.pid
+    run = int(Path(f"/proc/{pid}/task/{pid}/schedstat").read_text().split()[0])
+    in_library = int.from_bytes((server.directory / "stopwatch").read_bytes(), sys.byteorder)
+    return time.monotonic(), run / 1e9, in_library / 1e9
+
+
+with contextlib.ExitStack() as stack:
+    servers = start_group(stack.callback, module="raft-timed.so")
+    leader = leader_of(servers)
+    follower = next(server for server in servers if server is not leader)
+    print("command  clients at  per second  main thread busy  in libraft  of the busy time")
+    for name, server in ("leader", leader), ("follower", follower):
+        for test in "set", "get":
+            before = clocks(server)
+            (rate,) = server.benchmark("-t", test, "-c", CLIENTS, "-r", 100_000, "-n", RATE * SECONDS, "--rps", RATE).values()
+            passed, busy, in_library = (after - earlier for after, earlier in zip(clocks(server), before))
+            print(f"{test:8} {name:10} {rate:11,.0f} {busy / passed:17.1%} {in_library / passed:11.1%} {in_library / busy:17.1%}")

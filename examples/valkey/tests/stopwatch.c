@@ -1,0 +1,70 @@
+/* Counts the processor time that Valkey's main thread spends in libraft, with its system calls and without the module's
+ * callbacks. The linker puts these functions between the module and the library. `make measure` reads the sum from a file.
+ */
+#include <fcntl.h>
+#include <raft/raft.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <time.h>
+#include <unistd.h>
+
+/* In nanoseconds. It changes only when the library returns. */
+static volatile int64_t *total;
+static int64_t spent;
+static raft_state_machine of_module;
+
+static int64_t now(void) {
+    struct timespec time;
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+    return time.tv_sec * 1000000000 + time.tv_nsec;
+}
+
+#define TIMED(call) \
+    spent -= now(); \
+    int32_t status = call; \
+    *total = spent += now(); \
+    return status
+
+static size_t apply(void *user, const raft_command *commands, size_t count, raft_results *results) {
+    spent += now();
+    size_t applied = of_module.apply(user, commands, count, results);
+    spent -= now();
+    return applied;
+}
+
+static void completed(void *user, const raft_completion *completions, size_t count) {
+    spent += now();
+    of_module.completed(user, completions, count);
+    spent -= now();
+}
+
+__typeof__(raft_server_start_group) __real_raft_server_start_group;
+__typeof__(raft_server_dispatch) __real_raft_server_dispatch;
+__typeof__(raft_group_propose_submit) __real_raft_group_propose_submit;
+__typeof__(raft_group_read_submit) __real_raft_group_read_submit;
+
+int32_t __wrap_raft_server_start_group(raft_server *server, const raft_start *start, const raft_state_machine *machine,
+                                       raft_group **out, raft_error **error) {
+    int file = open("stopwatch", O_RDWR | O_CREAT, 0600);
+    if (file < 0 || ftruncate(file, sizeof *total) != 0) abort();
+    total = mmap(NULL, sizeof *total, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    raft_state_machine timed = of_module = *machine;
+    timed.apply = apply;
+    timed.completed = completed;
+    return __real_raft_server_start_group(server, start, &timed, out, error);
+}
+
+int32_t __wrap_raft_server_dispatch(raft_server *server, size_t commands, int64_t ms, int64_t timeout_ms, size_t *count,
+                                    raft_error **error) {
+    TIMED(__real_raft_server_dispatch(server, commands, ms, timeout_ms, count, error));
+}
+
+int32_t __wrap_raft_group_propose_submit(raft_group *group, const raft_proposal *proposals, size_t count, int64_t ms,
+                                         raft_error **error) {
+    TIMED(__real_raft_group_propose_submit(group, proposals, count, ms, error));
+}
+
+int32_t __wrap_raft_group_read_submit(raft_group *group, const raft_read *reads, size_t count, int64_t ms,
+                                      raft_error **error) {
+    TIMED(__real_raft_group_read_submit(group, reads, count, ms, error));
+}
