@@ -32,13 +32,20 @@ class GuideTest(unittest.TestCase):
         for block in found:
             # A snippet is either functions or statements.
             source = block if block.startswith("static ") else f"void snippet(void) {{\n{block}}}\n"
-            compiler = shlex.split(os.environ.get("CC", "cc"))
-            command = [*compiler, *FLAGS, f"-I{ROOT / 'include'}", "-include", TESTS / "guide.h", "-xc", "-"]
-            result = subprocess.run(command, input=source, text=True, capture_output=True)
-            self.assertEqual(result.returncode, 0, f"{source}\n{result.stderr}")
+            self.check_compiles(source, "-include", TESTS / "guide.h")
+
+    def test_the_code_for_existing_programs_compiles(self):
+        (source,) = blocks("docs/existing-programs.md")
+        self.check_compiles(source)
+
+    def check_compiles(self, source, *options):
+        compiler = shlex.split(os.environ.get("CC", "cc"))
+        command = [*compiler, *FLAGS, f"-I{ROOT / 'include'}", *options, "-xc", "-"]
+        result = subprocess.run(command, input=source, text=True, capture_output=True)
+        self.assertEqual(result.returncode, 0, f"{source}\n{result.stderr}")
 
     def test_every_link_of_the_guide_leads_somewhere(self):
-        for name in ("c-guide.md", "embedding.md"):
+        for name in ("c-guide.md", "embedding.md", "existing-programs.md"):
             page = ROOT / "docs" / name
             for path, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", page.read_text()):
                 target = (page.parent / path).resolve() if path else page
