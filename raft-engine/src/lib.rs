@@ -202,13 +202,14 @@ pub use types::{
     ClusterId, GroupId, Identity, Incarnation, Index, Lineage, LogTime, Position, Revision, ServerId, Term, WallTime,
 };
 
-/// Running servers, over the network: their status, membership changes, leadership transfers and snapshots. For tools,
-/// monitoring and scripts; a program that embeds a server uses its [`Group`].
+/// Running servers, over the network: their status, events, metrics and settings, membership changes,
+/// leadership transfers and snapshots. For tools, monitoring and scripts; a program that embeds a server uses its
+/// [`Group`].
 pub mod operator {
     #[doc(inline)]
-    pub use crate::server::operator::{Credentials, Operator, OperatorError, ServerReport};
+    pub use crate::server::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
     #[doc(inline)]
-    pub use crate::types::GroupSummary;
+    pub use crate::types::{EventKind, EventReport, GroupSummary, ServerHealth};
 }
 
 /// Data directories of servers that do not run: what they hold, how to recover a group that lost its majority, and how to

@@ -12,11 +12,11 @@ use bytes::Bytes;
 
 use super::outcome::{NotApplied, Outcome, Ticket};
 use crate::apply::Stop;
-use crate::transport::Frame;
+use crate::transport::{Frame, OperatorAnswer};
 use crate::types::{
     Configuration, DigestCheck, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, FileName, GroupId, GroupSettings,
-    Identity, Index, Member, MemberChange, MemberRole, NewEntry, Reached, ReadPoint, Revision, Role, ServerId,
-    SnapshotMeta, SnapshotSection, StateDigest, Subject, Term, Time, is_plain,
+    Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Reached, ReadPoint, Revision, Role,
+    ServerId, SnapshotMeta, SnapshotSection, StateDigest, Subject, Term, Time, is_plain,
 };
 
 /// One connection to or from a peer. The driver gives even numbers to connections that it dials; the I/O layer gives
@@ -140,6 +140,18 @@ pub enum Report {
     Restored { index: Index },
 }
 
+/// What an operator asks, and only the I/O layer knows.
+#[allow(missing_docs, reason = "the text of each variant describes its fields")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Question {
+    /// The latest events of level `least` and of more important ones.
+    Events { least: LogLevel },
+    /// The numbers for monitoring.
+    Metrics,
+    /// The configuration, without secrets.
+    Settings,
+}
+
 /// What happens to a server.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -168,6 +180,8 @@ pub enum Event {
     Request { group: GroupId, ticket: Ticket, request: Request },
     /// The state machine did something.
     Report { group: GroupId, report: Report },
+    /// The answer to [`Effect::Ask`].
+    Answered { connection: ConnectionId, group: GroupId, answer: Box<OperatorAnswer> },
     /// The host closes the server. Every open request ends, and nothing more is sent.
     Close,
 }
@@ -211,6 +225,8 @@ pub enum Effect {
     RestoreSessions { group: GroupId, file: FileName, meta: SnapshotMeta },
     /// The answer to [`Event::StartGroup`]. `Err` says why the group was not started, and what to do.
     Started { group: GroupId, result: Result<(), String> },
+    /// The operator at this connection has a question about the server and a group. Say [`Event::Answered`] once.
+    Ask { connection: ConnectionId, group: GroupId, question: Question },
     /// Notify the host.
     Notice(Notice),
 }

@@ -64,7 +64,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::context::Me;
 pub use self::counts::{ForwardCounts, RareCounts};
-pub use self::event::{ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Report, Request, StartHow};
+pub use self::event::{
+    ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Question, Report, Request, StartHow,
+};
 pub(crate) use self::notices::{About, NoticeLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, core_messages, frame_of};
 pub use self::offline::{
@@ -242,6 +244,9 @@ impl Driver {
                     group.report(&mut cx, report);
                 }
             }
+            Event::Answered { connection, group, answer } => {
+                self.operators.answer(now, connection, group, *answer, &mut self.shared.effects);
+            }
             Event::Close => self.on_close(now),
         }
     }
@@ -358,10 +363,10 @@ impl Driver {
     pub fn deadline(&self) -> Time {
         let Shared { server, log, peers, campaigns, .. } = &self.shared;
         if !server.is_running() {
-            return Time::NEVER;
+            return self.operators.deadline();
         }
         if !server.is_ready {
-            return log.storage.deadline().min(self.groups.deadline_of_requests());
+            return log.storage.deadline().min(self.groups.deadline_of_requests()).min(self.operators.deadline());
         }
         self.groups
             .deadline()
@@ -401,7 +406,7 @@ impl Driver {
 
     // ---- the end ----
 
-    /// Stops the server: its log failed, or its directory is a copy. It still answers its host.
+    /// Stops the server: its log failed, or its directory is a copy. It still answers its host and operators.
     fn stop_server(&mut self, now: Time, reason: String) {
         if !self.shared.server.is_running() {
             return;

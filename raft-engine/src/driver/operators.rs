@@ -6,6 +6,9 @@
 //!
 //! Operators never take the place of members: their connections, requests and bytes have limits of their own. Each
 //! connection has at most one request at a time.
+//!
+//! A server that has stopped, or that cannot recover for lack of room, talks to no peer. It still answers operators: they
+//! need it most then.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +16,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Driver;
-use super::event::{ConnectionId, Effect, Request};
+use super::event::{ConnectionId, Effect, Question, Request};
 use super::notices::{About, Topic};
 use super::outcome::{NotApplied, Outcome, Ticket};
-use crate::transport::{OperatorAnswer, OperatorConnection, OperatorRequest, Refusal, RefusalKind, Violation};
-use crate::types::{GroupId, GroupSummary, ServerId, Time};
+use crate::transport::{
+    Greeted, Greeting, OperatorAnswer, OperatorConnection, OperatorRequest, Refusal, RefusalKind, Violation,
+};
+use crate::types::{GroupId, GroupSummary, ServerId, Subject, Time};
 
 /// The most connections of operators. Another one ends the one that has been idle for the longest time.
 const MAX_CONNECTIONS: usize = 8;
@@ -25,6 +30,8 @@ const MAX_CONNECTIONS: usize = 8;
 const MAX_REQUESTS: usize = 16;
 /// How long an operator may take for its next request, and for receiving the answer before.
 const IDLE_TIME: Duration = Duration::from_secs(60);
+/// How long a server that talks to no peer waits for the hello of an operator.
+const HELLO_TIME: Duration = Duration::from_secs(2);
 /// The most groups in one answer.
 const GROUPS_PER_ANSWER: usize = 256;
 
@@ -45,6 +52,8 @@ impl Operator {
 #[derive(Default)]
 pub(super) struct Operators {
     operators: BTreeMap<ConnectionId, Operator>,
+    /// Connections to a server that talks to no peer, and until when their first frame must come.
+    greetings: BTreeMap<ConnectionId, (Greeting, Time)>,
     /// The requests that groups work on, and where their answers go.
     open: BTreeMap<Ticket, ConnectionId>,
     /// How many requests groups were given.
@@ -54,7 +63,8 @@ pub(super) struct Operators {
 impl Operators {
     /// When [`Driver::serve_operators`] must be called next.
     pub(super) fn deadline(&self) -> Time {
-        self.operators.values().map(Operator::deadline).min().unwrap_or(Time::NEVER)
+        let greetings = self.greetings.values().map(|(_, until)| *until);
+        self.operators.values().map(Operator::deadline).chain(greetings).min().unwrap_or(Time::NEVER)
     }
 
     /// The system took bytes of a connection. Returns whether it is that of an operator.
@@ -64,7 +74,7 @@ impl Operators {
 
     /// A connection ended. Returns whether it was that of an operator. Its request goes on.
     pub(super) fn closed(&mut self, id: ConnectionId) -> bool {
-        self.operators.remove(&id).is_some()
+        self.operators.remove(&id).is_some() || self.greetings.remove(&id).is_some()
     }
 
     /// Welcomes an operator, or refuses it if all others have requests in progress.
@@ -85,7 +95,7 @@ impl Operators {
         effects.push(Effect::Send { connection: id, frame });
     }
 
-    fn answer(
+    pub(super) fn answer(
         &mut self,
         now: Time,
         id: ConnectionId,
@@ -135,7 +145,12 @@ impl Operators {
 /// What an operator may ask of a group. `None`: the server itself answers.
 fn request_to_group(request: OperatorRequest) -> Option<Request> {
     Some(match request {
-        OperatorRequest::ServerStatus { .. } | OperatorRequest::GroupStatus => return None,
+        OperatorRequest::ServerStatus { .. }
+        | OperatorRequest::GroupStatus
+        | OperatorRequest::Health
+        | OperatorRequest::Events { .. }
+        | OperatorRequest::Metrics
+        | OperatorRequest::Settings => return None,
         OperatorRequest::ChangeMembers { changes, give_up_after } => Request::ChangeMembers { changes, give_up_after },
         OperatorRequest::CancelChange => Request::CancelChange,
         OperatorRequest::TransferLeadership { to, give_up_after } => Request::TransferLeadership { to, give_up_after },
@@ -145,7 +160,48 @@ fn request_to_group(request: OperatorRequest) -> Option<Request> {
     })
 }
 
+/// What an operator may ask, and only the I/O layer knows.
+fn question_of(request: &OperatorRequest) -> Option<Question> {
+    match *request {
+        OperatorRequest::Events { least } => Some(Question::Events { least }),
+        OperatorRequest::Metrics => Some(Question::Metrics),
+        OperatorRequest::Settings => Some(Question::Settings),
+        _ => None,
+    }
+}
+
 impl Driver {
+    /// A connection was accepted while this server takes no part in its groups. If that will last, the first frame decides
+    /// whether the dialler is an operator. Every other connection is closed.
+    pub(super) fn on_accepted_while_out(&mut self, now: Time, id: ConnectionId, authenticated: Option<Subject>) {
+        let (server, effects) = (&self.shared.server, &mut self.shared.effects);
+        let will_last = server.stopped.is_some() || !self.shared.log.storage.has_room();
+        if server.is_closed || !will_last || matches!(authenticated, Some(Subject::Server(_))) {
+            return effects.push(Effect::Close { connection: id });
+        }
+        let greetings = &mut self.operators.greetings;
+        if greetings.len() >= MAX_CONNECTIONS {
+            effects.extend(greetings.pop_first().map(|(connection, _)| Effect::Close { connection }));
+        }
+        greetings.insert(id, (Greeting::new(authenticated), now + HELLO_TIME));
+    }
+
+    /// Takes the first bytes of a connection. Returns `false` if the connection waits for no hello of an operator.
+    fn on_greeting_bytes(&mut self, now: Time, id: ConnectionId, bytes: &Bytes) -> bool {
+        let Some((greeting, _)) = self.operators.greetings.get_mut(&id) else { return false };
+        let (me, effects) = (&self.shared.server.me, &mut self.shared.effects);
+        let Some(greeted) = greeting.receive(bytes.clone(), &me.cluster, me.id) else { return true };
+        self.operators.greetings.remove(&id);
+        match greeted {
+            Greeted::Operator => self.operators.admit(now, id, me.id, effects),
+            Greeted::Refused(frame) => {
+                effects.extend([Effect::Send { connection: id, frame }, Effect::Close { connection: id }]);
+            }
+            Greeted::Other => effects.push(Effect::Close { connection: id }),
+        }
+        true
+    }
+
     /// A dialler has shown that it is an operator.
     pub(super) fn on_operator(&mut self, now: Time, id: ConnectionId) {
         self.shared.peers.release(id);
@@ -154,7 +210,9 @@ impl Driver {
 
     /// Takes bytes of an operator. Returns `false` if the connection is not that of one.
     pub(super) fn on_operator_bytes(&mut self, now: Time, id: ConnectionId, bytes: &Bytes) -> bool {
-        let Some(operator) = self.operators.operators.get_mut(&id) else { return false };
+        let Some(operator) = self.operators.operators.get_mut(&id) else {
+            return self.on_greeting_bytes(now, id, bytes);
+        };
         match operator.connection.receive(bytes.clone()) {
             Ok(None) => {}
             Ok(Some((group, request))) => self.on_operator_request(now, id, group, request),
@@ -171,9 +229,14 @@ impl Driver {
     }
 
     fn on_operator_request(&mut self, now: Time, id: ConnectionId, group: GroupId, request: OperatorRequest) {
+        if let Some(question) = question_of(&request) {
+            return self.shared.effects.push(Effect::Ask { connection: id, group, question });
+        }
         let refused = |reason| OperatorAnswer::Ended(Outcome::NotApplied(reason));
         let answer = if let OperatorRequest::ServerStatus { from } = request {
             self.status_for_operator(from)
+        } else if request == OperatorRequest::Health {
+            OperatorAnswer::Health(self.health())
         } else if let Some(status) = self.group_status(group) {
             match request_to_group(request) {
                 None => OperatorAnswer::GroupStatus(Box::new(status)),
@@ -211,14 +274,16 @@ impl Driver {
     }
 
     /// At the end of a turn: answers the requests that groups have ended, and ends connections that are idle. All end
-    /// when the server no longer runs.
+    /// when the server is closed.
     pub(super) fn serve_operators(&mut self, now: Time) {
         for (id, group, outcome) in self.operators.take_ended(&mut self.shared.effects) {
             let answer = self.with_address(outcome);
             self.operators.answer(now, id, group, answer, &mut self.shared.effects);
         }
-        let is_running = self.shared.server.is_running();
-        let over = self.operators.operators.extract_if(.., |_, operator| !is_running || operator.deadline() <= now);
+        let is_closed = self.shared.server.is_closed;
+        let late = self.operators.greetings.extract_if(.., |_, (_, until)| is_closed || *until <= now);
+        self.shared.effects.extend(late.map(|(connection, _)| Effect::Close { connection }));
+        let over = self.operators.operators.extract_if(.., |_, operator| is_closed || operator.deadline() <= now);
         self.shared.effects.extend(over.map(|(connection, _)| Effect::Close { connection }));
     }
 

@@ -74,7 +74,7 @@ impl Driver {
 
     pub(super) fn on_accepted(&mut self, now: Time, id: ConnectionId, authenticated: Option<Subject>) {
         if !self.shared.server.takes_part() {
-            return self.shared.effects.push(super::Effect::Close { connection: id });
+            return self.on_accepted_while_out(now, id, authenticated);
         }
         if let Some(ended) = self.shared.peers.make_room(&mut self.shared.effects) {
             self.on_closed(now, ended, false);

@@ -2,7 +2,7 @@
 
 use super::Driver;
 use super::context::Shared;
-use crate::types::{GroupId, GroupStatus, Role, ServerId, ServerStatus};
+use crate::types::{GroupId, GroupStatus, Role, ServerHealth, ServerId, ServerStatus};
 
 impl Driver {
     /// The status of a group, if it is started.
@@ -73,6 +73,18 @@ impl Driver {
     /// Whether the disk has room for entries.
     pub fn has_room_on_disk(&self) -> bool {
         self.shared.log.storage.has_room()
+    }
+
+    /// What keeps the server from its work, and which peers it hears.
+    pub(super) fn health(&self) -> ServerHealth {
+        let Shared { now, log, peers, settings, .. } = &self.shared;
+        ServerHealth {
+            is_disk_full: !log.storage.has_room(),
+            is_disk_stalled: log.stall_reason().is_some(),
+            is_directory_refused: log.storage.is_directory_refused(),
+            // A server without a leader asks for votes at least once in two election timeouts.
+            heard_peers: peers.heard_within(*now, 3 * settings.election_timeout),
+        }
     }
 
     /// The status of the server.

@@ -531,6 +531,10 @@ impl EventLoop {
                     self.work.push(Work::Restore(restore));
                 }
                 Effect::Started { group, result } => self.started(group, result),
+                Effect::Ask { connection, group, question } => {
+                    let answer = Box::new(super::questions::answer(&self.shared, group, question));
+                    self.events.push(Event::Answered { connection, group, answer });
+                }
                 Effect::Notice(notice) => self.notify(notice),
             }
         }

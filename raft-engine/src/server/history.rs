@@ -13,7 +13,7 @@ use std::time::SystemTime;
 
 use super::Notice;
 use super::sync::{Mutex, lock};
-use crate::types::GroupId;
+use crate::types::{EventKind, EventReport, GroupId, LogLevel};
 
 /// How many events are kept.
 const MAX_EVENTS: usize = 1_000;
@@ -31,6 +31,25 @@ impl PastEvent {
     /// An event that happens now.
     pub(super) fn now(notice: Notice) -> Self {
         Self { at: SystemTime::now(), notice }
+    }
+
+    fn report(&self) -> EventReport {
+        let Self { at, notice } = self;
+        let (kind, peer) = match notice {
+            Notice::Formed { .. } => (EventKind::Formed, None),
+            Notice::Role { .. } => (EventKind::Role, None),
+            Notice::Configuration { .. } => (EventKind::Configuration, None),
+            Notice::Removed { .. } => (EventKind::Removed, None),
+            Notice::Diverged { .. } => (EventKind::Diverged, None),
+            Notice::Snapshot { .. } => (EventKind::Snapshot, None),
+            Notice::GroupStopped { .. } => (EventKind::GroupStopped, None),
+            Notice::ServerStopped { .. } => (EventKind::ServerStopped, None),
+            Notice::Refused { peer, .. } => (EventKind::Refused, *peer),
+            Notice::Warning { .. } => (EventKind::Warning, None),
+            Notice::Room => (EventKind::Room, None),
+        };
+        let at_ms = at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+        EventReport { at_ms, level: notice.into(), kind, group: notice.group(), peer, text: notice.to_string() }
     }
 }
 
@@ -51,17 +70,11 @@ impl History {
     pub(super) fn events(&self) -> Vec<PastEvent> {
         lock(&self.0).iter().cloned().collect()
     }
-}
 
-/// How much an event matters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum LogLevel {
-    /// A group or the server stopped, or replicas differ. Somebody must look at it now.
-    Error,
-    /// Something is wrong, and the group continues.
-    Warning,
-    /// Normal life: elections, members, snapshots.
-    Info,
+    /// The events of this level and of more important ones, for an operator. Oldest first.
+    pub(super) fn reports(&self, least: LogLevel) -> Vec<EventReport> {
+        lock(&self.0).iter().filter(|event| LogLevel::from(&event.notice) <= least).map(PastEvent::report).collect()
+    }
 }
 
 impl From<&Notice> for LogLevel {

@@ -21,6 +21,7 @@ mod forks;
 mod group;
 mod history;
 mod input;
+mod listed;
 mod lock;
 mod machine;
 mod metrics;
@@ -30,6 +31,7 @@ mod offline;
 pub mod operator;
 mod ownership;
 mod proposal;
+mod questions;
 mod requests;
 mod resolve;
 mod responder;
@@ -56,7 +58,7 @@ pub(crate) use callback::call;
 pub use config::{Config, ConfigError, Dispatch, Plaintext};
 pub use error::{CallError, CloseError, DispatchError, OpenError, Refused, ReloadError, StartError};
 pub use group::{Answered, Applied, Group, QueryRequest, ReadRequest};
-pub use history::{Log, LogLevel, LogRecord, PastEvent};
+pub use history::{Log, LogRecord, PastEvent};
 pub use metrics::{GroupMetrics, Lag, Latencies, Metrics};
 pub use offline::{COPY_RISK, OfflineError, RECOVERY_RISK, inspect, recover_quorum, reopen};
 pub use proposal::Proposal;
@@ -78,6 +80,6 @@ pub use crate::driver::{
     Consistency, DirectoryReport, GroupReport, GroupStatus, MemberArgument, NotApplied, Notice, Recovered,
     RecoveryRefusal, Role, Settings, StartHow,
 };
-pub use crate::types::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
+pub use crate::types::{Change, Configuration, GroupSettings, LogLevel, Member, MemberChange, MemberRole};
 pub use crate::types::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, HostDigest, StateDigest};
 pub use crate::types::{PortableSession, SessionId, SessionKey, SessionKeyError};

@@ -193,11 +193,7 @@ impl Server {
 
     /// The server's status at the end of the loop's last turn. Never blocks.
     pub fn status(&self) -> ServerStatus {
-        let shared = self.shared();
-        let mut status = ServerStatus::clone(&lock(&shared.status));
-        status.is_closed = shared.is_closed.load(Ordering::Acquire);
-        status.queued_bytes = shared.queued_bytes();
-        status
+        self.shared().server_status()
     }
 
     /// How long it took to write to the log and to make it durable. Never blocks.
@@ -210,10 +206,7 @@ impl Server {
     pub fn metrics(&self) -> Metrics {
         let shared = self.shared();
         let cells: Vec<_> = lock(&shared.groups).values().cloned().collect();
-        let groups = cells.iter().filter_map(|cell| {
-            let status = Group::new(shared.clone(), cell.clone()).status()?;
-            Some(cell.counters.read(cell.id, shared.clock.now(), &status))
-        });
+        let groups = cells.into_iter().filter_map(|cell| Group::new(shared.clone(), cell).metrics());
         Metrics::new(self.status(), &shared.sync, groups.collect())
     }
 
@@ -423,7 +416,7 @@ fn listen(config: &Config, is_encrypted: bool) -> Result<Unshared<TcpListener>, 
         if !is_encrypted && !config.plaintext.allows(&address) {
             let message = format!(
                 "listening on {address} would send and accept unencrypted data beyond this machine. Give every server of \
-                 the cluster the same secret (secret_file or secret; `python -m raft_engine secret` and \
+                 the cluster the same secret (secret_file or secret; `raftctl secret` and \
                  raft_secret_generate make one), or certificates (tls_ca, tls_certificate, tls_key). Or listen on a \
                  loopback address; or set plaintext=anywhere, if only you can reach that network"
             );

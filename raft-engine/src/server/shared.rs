@@ -51,6 +51,8 @@ pub(super) struct Shared {
     pub(super) sync: Histogram,
     /// The events that are about no group.
     pub(super) history: History,
+    /// The configuration, as operators get it.
+    pub(super) settings: Vec<(String, String)>,
     /// The host's log.
     log: Option<Log>,
     /// The [shortages](Shortage) for which requests were refused, and of whose end the host was not told yet.
@@ -95,9 +97,18 @@ impl Shared {
             clock,
             sync: Histogram::default(),
             history: History::default(),
+            settings: super::listed::settings(config),
             log: config.log.clone(),
             shortages: AtomicU8::new(0),
         }
+    }
+
+    /// The server's status at the end of the loop's last turn.
+    pub(super) fn server_status(&self) -> ServerStatus {
+        let mut status = ServerStatus::clone(&lock(&self.status));
+        status.is_closed = self.is_closed.load(Ordering::Acquire);
+        status.queued_bytes = self.queued_bytes();
+        status
     }
 
     /// A forked child has none of the threads, and their locks may be held for ever: refuses its calls.

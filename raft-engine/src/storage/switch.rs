@@ -540,6 +540,11 @@ impl Storage {
         self.pump_manifest();
     }
 
+    /// Whether the directory is refused.
+    pub fn is_directory_refused(&self) -> bool {
+        self.manifest.refused.is_some()
+    }
+
     /// Records the end of the log in the manifest. Nothing may be written behind it any more.
     pub(super) fn record_end(&mut self) {
         if let Some(last) = self.manifest.segments.last_mut() {

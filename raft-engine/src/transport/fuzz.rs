@@ -47,7 +47,13 @@ pub fn message(input: &[u8]) -> bool {
         FrameKind::OperatorHello => check_metadata::<OperatorHello>(&metadata),
         FrameKind::OperatorWelcome => check_metadata::<OperatorWelcome>(&metadata),
         FrameKind::OperatorRequest => check_metadata::<OperatorRequest>(&metadata),
-        FrameKind::OperatorAnswer => check_metadata::<OperatorAnswer>(&metadata),
+        FrameKind::OperatorAnswer => {
+            if let Ok(mut answer) = codec::decode::<OperatorAnswer>(&metadata) {
+                answer.make_plain();
+                assert!(answer.texts().iter().all(|text| !text.contains(char::is_control)));
+            }
+            check_metadata::<OperatorAnswer>(&metadata)
+        }
         // Texts for people are changed when they are read: they must not control a terminal.
         FrameKind::Refused => {
             let refusal = read_refusal(&metadata);
@@ -151,6 +157,7 @@ fn u32_at(bytes: &[u8], at: usize) -> usize {
 pub(crate) mod tests {
     use super::*;
     use crate::transport::tests::golden::frames;
+    use crate::transport::tests::operators;
 
     /// Examples for each target, by their names.
     pub(crate) fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
@@ -180,6 +187,7 @@ pub(crate) mod tests {
             ("connection", "dialled".to_owned(), [&[61][..], &frame("Welcome"), &frame("Ready")].concat()),
         ];
         examples.extend(frames().map(|(name, frame)| ("message", name.to_owned(), frame)));
+        examples.extend(operators::frames().map(|(name, frame)| ("message", name.replace(':', ""), frame)));
         examples
     }
 }

@@ -33,7 +33,9 @@ pub use handshake::{Holds, Local, PROTOCOL_VERSION, Peer, Purpose, Registry};
 pub use heartbeats::{HeartbeatReplyRow, HeartbeatRow, Load, OF_ALL_GROUPS, ServerHeartbeat};
 pub use kind::FrameKind;
 pub use message::{ENTRY_ROW_BYTES, PeerMessage, SnapshotRefusal, core_messages};
-pub use operator::{OperatorAnswer, OperatorClient, OperatorConnection, OperatorReply, OperatorRequest};
+pub use operator::{
+    Greeted, Greeting, OperatorAnswer, OperatorClient, OperatorConnection, OperatorReply, OperatorRequest,
+};
 pub use outbox::frame_of;
 pub use refusal::{Refusal, RefusalKind, RefusedBy};
 

@@ -31,8 +31,8 @@ use super::message::Encoded;
 use super::refusal::{Refusal, RefusalKind, check_certificate, read_refusal, refused_frame};
 use super::text::{cut, received};
 use crate::types::{
-    ClusterId, GroupId, GroupStatus, GroupSummary, MemberChange, NotApplied, Outcome, ServerId, ServerStatus, Subject,
-    nanoseconds, to_plain,
+    ClusterId, EventReport, GroupId, GroupStatus, GroupSummary, LogLevel, MemberChange, NotApplied, Outcome,
+    ServerHealth, ServerId, ServerStatus, Subject, nanoseconds, to_plain,
 };
 
 /// The version of requests and answers. It is apart from the protocol version of servers, so that a new field of a
@@ -45,7 +45,16 @@ const ANY_SERVER: ServerId = ServerId(0);
 /// The longest answer in bytes. The status of a group with the most and longest members has less.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// What an operator asks for. All requests but the first concern the group in the header of their frame.
+/// The most bytes of the events, the metrics or the settings in one answer. The server's loop encodes them.
+const MAX_LIST_BYTES: usize = 256 << 10;
+
+/// An upper bound of what an item of such a list takes on the wire, besides its texts.
+const ITEM_BYTES: usize = 48;
+
+/// The longest hello, in bytes.
+const MAX_HELLO_BYTES: usize = 2 << 10;
+
+/// What an operator asks for. Requests that concern a group name it in the header of their frame.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum OperatorRequest {
@@ -76,6 +85,14 @@ pub enum OperatorRequest {
     },
     /// Takes a snapshot at this server now.
     Snapshot,
+    /// What keeps the server from its work.
+    Health,
+    /// The latest events of the server and the group, of level `least` and of more important ones.
+    Events { least: LogLevel },
+    /// The numbers of the server and the group.
+    Metrics,
+    /// The configuration of the server, without secrets.
+    Settings,
 }
 
 impl OperatorRequest {
@@ -95,27 +112,49 @@ pub enum OperatorAnswer {
     Ended(Outcome),
     /// The request was not carried out: `leader` must be asked, at `address`.
     AskLeader { leader: ServerId, address: String },
+    /// What keeps the server from its work.
+    Health(ServerHealth),
+    /// Events, oldest first.
+    Events(Vec<EventReport>),
+    /// Lines in the text format of Prometheus.
+    Metrics(Vec<String>),
+    /// Names and values.
+    Settings(Vec<(String, String)>),
 }
 
 impl OperatorAnswer {
-    /// The text for people. It may be long, and may come from a callback of a host.
-    fn text(&mut self) -> Option<&mut String> {
+    /// The texts for people. They may be long, and may come from a callback of a host.
+    pub(super) fn texts(&mut self) -> Vec<&mut String> {
         match self {
-            Self::ServerStatus { server, .. } => server.stopped.as_mut(),
-            // A group that stopped is not said to be forming.
-            Self::GroupStatus(status) => status.stopped.as_mut().or(status.not_formed.as_mut()),
+            Self::ServerStatus { server, .. } => server.stopped.iter_mut().collect(),
+            Self::GroupStatus(status) => status.stopped.iter_mut().chain(&mut status.not_formed).collect(),
             Self::Ended(Outcome::NotApplied(
                 NotApplied::Invalid(text) | NotApplied::GivenUp(text) | NotApplied::Failed(text),
-            )) => Some(text),
-            Self::Ended(_) | Self::AskLeader { .. } => None,
+            )) => vec![text],
+            Self::Events(events) => events.iter_mut().map(|event| &mut event.text).collect(),
+            Self::Metrics(lines) => lines.iter_mut().collect(),
+            Self::Settings(settings) => settings.iter_mut().flat_map(|(name, value)| [name, value]).collect(),
+            Self::Ended(_) | Self::AskLeader { .. } | Self::Health(_) => Vec::new(),
+        }
+    }
+
+    /// Cuts every text, and every list of texts. Of events, the latest ones stay.
+    fn shorten(&mut self) {
+        self.texts().into_iter().for_each(|text| text.truncate(cut(text).len()));
+        match self {
+            Self::Events(events) => {
+                let kept = fitting(events.iter().rev().map(|event| event.text.len()));
+                events.drain(..events.len() - kept);
+            }
+            Self::Metrics(lines) => lines.truncate(fitting(lines.iter().map(String::len))),
+            Self::Settings(all) => all.truncate(fitting(all.iter().map(|(name, value)| name.len() + value.len()))),
+            _ => {}
         }
     }
 
     /// Makes sure that no text of the server controls the operator's terminal. The contexts of members are bytes of the host.
-    fn make_plain(&mut self) {
-        if let Some(text) = self.text() {
-            *text = received(std::mem::take(text));
-        }
+    pub(super) fn make_plain(&mut self) {
+        self.texts().into_iter().for_each(|text| *text = received(std::mem::take(text)));
         let plain = |address: &mut String| *address = to_plain(std::mem::take(address));
         match self {
             Self::AskLeader { address, .. } => plain(address),
@@ -124,9 +163,19 @@ impl OperatorAnswer {
                 let targets = configuration.change.iter_mut().flat_map(|change| &mut change.target);
                 configuration.members.iter_mut().chain(targets).for_each(|member| plain(&mut member.address));
             }
-            Self::ServerStatus { .. } | Self::Ended(_) => {}
+            _ => {}
         }
     }
+}
+
+/// How many items, whose texts have these lengths, fit into [`MAX_LIST_BYTES`].
+fn fitting(text_bytes: impl Iterator<Item = usize>) -> usize {
+    let mut sum = 0;
+    let fits = |bytes: &usize| {
+        sum += ITEM_BYTES + bytes;
+        sum <= MAX_LIST_BYTES
+    };
+    text_bytes.take_while(fits).count()
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -183,6 +232,42 @@ pub(super) fn check_hello(
 
 fn wrong_server(wanted: ServerId) -> String {
     format!("another server than server {wanted} has this address: check the address")
+}
+
+/// The first frame of a dialler, at a server that talks to operators only.
+pub struct Greeting {
+    cutter: FrameCutter,
+    authenticated: Option<Subject>,
+}
+
+/// What the first frame of a dialler showed.
+pub enum Greeted {
+    /// It is an operator of this server.
+    Operator,
+    /// It is an operator, and is not accepted. This frame tells it why.
+    Refused(Frame),
+    /// It is a peer, or another program.
+    Other,
+}
+
+impl Greeting {
+    /// `authenticated` is the subject of the dialler's certificate; `None` if the stream is not encrypted.
+    pub fn new(authenticated: Option<Subject>) -> Self {
+        Self { cutter: FrameCutter::default(), authenticated }
+    }
+
+    /// Takes bytes of the stream, at server `id` of `cluster`. `None`: the frame is not complete yet.
+    pub fn receive(&mut self, mut bytes: Bytes, cluster: &ClusterId, id: ServerId) -> Option<Greeted> {
+        let Ok(frame) = self.cutter.next(&mut bytes, MAX_HELLO_BYTES).transpose()? else { return Some(Greeted::Other) };
+        if frame.kind != FrameKind::OperatorHello || !frame.payload.is_empty() || !bytes.is_empty() {
+            return Some(Greeted::Other);
+        }
+        Some(match check_hello(&frame.metadata, cluster, id, self.authenticated) {
+            Ok(Ok(())) => Greeted::Operator,
+            Ok(Err(refusal)) => Greeted::Refused(refused_frame(&refusal)),
+            Err(_) => Greeted::Other,
+        })
+    }
 }
 
 /// The server's end of a connection with an operator.
@@ -246,9 +331,7 @@ impl OperatorConnection {
     /// If there is no request.
     pub fn answer(&mut self, group: GroupId, mut answer: OperatorAnswer) -> Vec<Frame> {
         assert!(std::mem::take(&mut self.is_asked), "an answer without a request");
-        if let Some(text) = answer.text() {
-            *text = cut(text).to_owned();
-        }
+        answer.shorten();
         let kind = FrameKind::OperatorAnswer;
         let encoded = Encoded { kind, draft: FrameDraft::with(&answer, 256), payloads: Vec::new() };
         let frames = if encoded.frame_bytes() <= MAX_FRAME_BYTES {

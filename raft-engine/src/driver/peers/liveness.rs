@@ -9,6 +9,7 @@
 //! Servers with few groups send no such heartbeats until they get one, and their groups never rest: it would save nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::{Peers, Stream};
 use crate::driver::event::ConnectionId;
@@ -65,6 +66,13 @@ impl Peers {
     }
 
     // ---- which peers are present ----
+
+    /// The peers that sent bytes within this time, in order of id.
+    pub(in crate::driver) fn heard_within(&self, now: Time, time: Duration) -> Vec<ServerId> {
+        let heard = self.streams.values().filter(|stream| now.since(stream.statements.heard.get()) <= time);
+        let ids: BTreeSet<_> = heard.filter_map(Stream::peer).map(|peer| peer.id).collect();
+        ids.into_iter().collect()
+    }
 
     /// A connection has begun or ended.
     pub(super) fn check_presence_soon(&mut self) {

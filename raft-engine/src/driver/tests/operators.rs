@@ -195,3 +195,62 @@ fn a_server_that_closes_answers_its_operators() {
     let unknown = OperatorAnswer::Ended(Outcome::Unknown(Unknown::Closed));
     assert_eq!(cluster.replies(&mut operator), [Some(OperatorReply::Answer(GROUP, unknown)), None]);
 }
+
+#[test]
+fn a_stopped_server_answers_operators_and_no_peer() {
+    let mut cluster = Cluster::new(3);
+    let (leader, stopped, _) = cluster.roles();
+    let mut before = cluster.welcomed(stopped, 0);
+    let now = cluster.now;
+    cluster.driver(stopped).stop_server(now, "on purpose".into());
+    cluster.pass(3_000);
+    assert_eq!(cluster.driver(leader).server_status().connected_peers.len(), 1);
+    assert_eq!(cluster.driver(stopped).server_status().connected_peers, []);
+    let mut after = cluster.welcomed(stopped, 1);
+    for operator in [&mut before, &mut after] {
+        let answer = cluster.answer(operator, GroupId(0), &OperatorRequest::ServerStatus { from: GroupId(0) });
+        let OperatorAnswer::ServerStatus { server, .. } = answer else { panic!("{answer:?}") };
+        assert_eq!(server.stopped.as_deref(), Some("on purpose"));
+        for request in [endless_change(), OperatorRequest::Snapshot] {
+            assert_eq!(cluster.answer(operator, GROUP, &request), not_applied(NotApplied::Stopped));
+        }
+    }
+}
+
+#[test]
+fn a_stopped_server_admits_only_its_own_operators() {
+    let mut cluster = Cluster::new(1);
+    let now = cluster.now;
+    cluster.driver(1).stop_server(now, "on purpose".into());
+    let dial = |cluster: &mut Cluster, number: u64, name: &str, authenticated, speaks: bool| {
+        let connection = ConnectionId(2_000_001 + 2 * number);
+        let (client, hello) = OperatorClient::dial(&ClusterId::new(name).unwrap(), None, None);
+        cluster.handle(1, Event::Accepted { connection, authenticated });
+        if speaks {
+            cluster.handle(1, Event::Received { connection, bytes: hello.to_bytes() });
+        }
+        cluster.settle();
+        Operator { server: 1, connection, client }
+    };
+    let mut member = dial(&mut cluster, 0, "test", Some(Subject::Server(ServerId(2))), true);
+    assert_eq!(cluster.replies(&mut member), [None]);
+    let mut foreign = dial(&mut cluster, 1, "other", None, true);
+    assert!(matches!(cluster.replies(&mut foreign)[..], [Some(OperatorReply::Refused(_)), None]));
+    // Silent connections have few places, and little time.
+    let mut silent: Vec<_> = (2..11).map(|number| dial(&mut cluster, number, "test", None, false)).collect();
+    assert_eq!((cluster.replies(&mut silent[0]), cluster.replies(&mut silent[1])), (vec![None], vec![]));
+    cluster.pass(2_100);
+    assert!(silent[1..].iter_mut().all(|operator| cluster.replies(operator) == [None]));
+}
+
+#[test]
+fn a_peer_is_heard_only_while_it_sends() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    cluster.pass(2_000);
+    let followers: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+    let ids: Vec<_> = followers.iter().copied().map(ServerId).collect();
+    assert_eq!(cluster.driver(leader).health().heard_peers, ids);
+    assert_eq!(cluster.driver(followers[0]).server_status().connected_peers.len(), 2);
+    assert_eq!(cluster.driver(followers[0]).health().heard_peers, [ServerId(leader)]);
+}

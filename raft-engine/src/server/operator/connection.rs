@@ -15,7 +15,7 @@ use super::super::clock::Clock;
 use super::super::resolve::Resolver;
 use super::super::tls;
 use super::super::{NotApplied, Unknown};
-use super::OperatorError;
+use super::{ConnectFailure, OperatorError};
 use crate::driver::{ConnectionId, Frame, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest};
 use crate::types::{ClusterId, GroupId, ServerId, Time};
 
@@ -23,8 +23,11 @@ use crate::types::{ClusterId, GroupId, ServerId, Time};
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// A server closes connections until it has recovered its log. For so long, an operator tries again after a pause.
-const START_TIME: Duration = Duration::from_secs(1);
+pub(super) const START_TIME: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// The first byte of an alert and of a handshake (RFC 8446, section 5.1).
+const TLS_RECORDS: [u8; 2] = [21, 22];
 
 /// When the time of a call is over.
 #[derive(Clone, Copy)]
@@ -51,8 +54,30 @@ enum Failure {
     TimedOut,
     /// The server closed it.
     Closed,
+    /// The system of the server says that no process listens at the address.
+    NotListening,
+    /// The TLS handshake failed, for this reason.
+    Untrusted(String),
+    /// The first bytes of the other side are not those of a server that speaks as this operator does.
+    Foreign(String),
+    /// The server refused the operator, or is not the wanted one.
+    Refused(String),
     /// What happened, for people.
     Broken(String),
+}
+
+impl Failure {
+    fn cause(&self) -> ConnectFailure {
+        match self {
+            Self::TimedOut => ConnectFailure::Silent,
+            Self::Closed => ConnectFailure::Closed,
+            Self::NotListening => ConnectFailure::NotListening,
+            Self::Untrusted(_) => ConnectFailure::Untrusted,
+            Self::Foreign(_) => ConnectFailure::Foreign,
+            Self::Refused(_) => ConnectFailure::Refused,
+            Self::Broken(_) => ConnectFailure::Other,
+        }
+    }
 }
 
 impl fmt::Display for Failure {
@@ -60,7 +85,10 @@ impl fmt::Display for Failure {
         f.write_str(match self {
             Self::TimedOut => "it did not answer in time",
             Self::Closed => "the server closed the connection",
-            Self::Broken(message) => message,
+            Self::NotListening => "no program listens there",
+            Self::Untrusted(message) | Self::Foreign(message) | Self::Refused(message) | Self::Broken(message) => {
+                message
+            }
         })
     }
 }
@@ -69,6 +97,8 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         match error.kind() {
             ErrorKind::TimedOut => Self::TimedOut,
+            ErrorKind::ConnectionRefused => Self::NotListening,
+            ErrorKind::ConnectionReset => Self::Closed,
             _ => Self::Broken(error.to_string()),
         }
     }
@@ -90,21 +120,36 @@ impl Way {
         to: Option<ServerId>,
         deadline: Deadline,
     ) -> Result<Connection, OperatorError> {
+        self.dial_during(START_TIME, address, to, deadline)
+    }
+
+    /// As [`Way::dial`]. For `start_time`, tries again if the server closes the connection.
+    pub(super) fn dial_during(
+        &self,
+        start_time: Duration,
+        address: &str,
+        to: Option<ServerId>,
+        deadline: Deadline,
+    ) -> Result<Connection, OperatorError> {
         if is_in_callback() {
             return Err(OperatorError::InCallback);
         }
-        let patience = Deadline::after(START_TIME);
+        let patience = Deadline::after(start_time);
+        let mut was_closed = false;
         loop {
             let failure = match self.try_dial(address, to, deadline) {
                 // A server that has just started is not ready yet.
                 Err(Failure::Closed) if patience.left().is_ok() && deadline.left().is_ok() => {
+                    was_closed = true;
                     std::thread::park_timeout(PAUSE);
                     continue;
                 }
+                Err(Failure::TimedOut) if was_closed => Failure::Closed,
                 Err(failure) => failure,
                 Ok(connection) => return Ok(connection),
             };
-            return Err(OperatorError::NoConnection { address: address.into(), message: failure.to_string() });
+            let (cause, message) = (failure.cause(), failure.to_string());
+            return Err(OperatorError::NoConnection { address: address.into(), cause, message });
         }
     }
 
@@ -112,7 +157,7 @@ impl Way {
         let stream = self.open(resolve(address, deadline)?, deadline)?;
         stream.set_nodelay(true)?;
         let session = self.credentials.as_ref().map(|credentials| tls::Session::dial(credentials));
-        let mut line = Line { stream, session: session.transpose().map_err(Failure::Broken)? };
+        let mut line = Line { stream, session: session.transpose().map_err(Failure::Broken)?, speaks_tls: false };
         let authenticated = match &self.credentials {
             Some(credentials) => Some(line.secure(credentials, deadline)?),
             None => None,
@@ -123,7 +168,7 @@ impl Way {
         let mut connection = Connection { line, client, received: Bytes::new(), address, server: ServerId(0) };
         match connection.receive(deadline)? {
             OperatorReply::Welcome(server) => Ok(Connection { server, ..connection }),
-            OperatorReply::Refused(refusal) => Err(Failure::Broken(refusal.to_string())),
+            OperatorReply::Refused(refusal) => Err(Failure::Refused(refusal.to_string())),
             OperatorReply::Answer(..) => unreachable!("the client takes no answer before its welcome"),
         }
     }
@@ -164,6 +209,8 @@ fn resolve(address: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, Failure
 struct Line {
     stream: TcpStream,
     session: Option<tls::Session>,
+    /// The other side has sent a record of TLS.
+    speaks_tls: bool,
 }
 
 impl Line {
@@ -174,7 +221,7 @@ impl Line {
             self.read(deadline)?;
         }
         let session = self.session.as_ref().ok_or_else(|| Failure::Broken("there is no session".into()))?;
-        session.peer(credentials).map_err(Failure::Broken)
+        session.peer(credentials).map_err(Failure::Untrusted)
     }
 
     fn send(&mut self, frame: &Frame, deadline: Deadline) -> Result<(), Failure> {
@@ -201,11 +248,12 @@ impl Line {
             return Err(Failure::Closed);
         }
         let Some(session) = &mut self.session else { return Ok(Bytes::copy_from_slice(&buffer[..length])) };
+        self.speaks_tls |= TLS_RECORDS.contains(&buffer[0]);
         let mut received = BytesMut::new();
         if let Err(reason) = session.receive(&buffer[..length], &mut received) {
             // The server learns the reason, if it still listens.
             let _ = self.write(VecDeque::new(), deadline);
-            return Err(Failure::Broken(reason));
+            return Err(if self.speaks_tls { Failure::Untrusted(reason) } else { Failure::Foreign(reason) });
         }
         Ok(received.freeze())
     }
@@ -287,16 +335,14 @@ impl Connection {
             Ok(OperatorReply::Answer(about, answer)) if about == group => Ok(answer),
             Ok(_) => Err(OperatorError::ConnectionLost { address, message: "it answered another request".into() }),
             Err(Failure::TimedOut) => Err(OperatorError::Unknown(Unknown::TimedOut)),
-            Err(failure @ (Failure::Closed | Failure::Broken(_))) => {
-                Err(OperatorError::ConnectionLost { address, message: failure.to_string() })
-            }
+            Err(failure) => Err(OperatorError::ConnectionLost { address, message: failure.to_string() }),
         }
     }
 
     fn receive(&mut self, deadline: Deadline) -> Result<OperatorReply, Failure> {
         loop {
             let reply = self.client.receive(&mut self.received);
-            if let Some(reply) = reply.map_err(|violation| Failure::Broken(violation.to_string()))? {
+            if let Some(reply) = reply.map_err(|violation| Failure::Foreign(violation.to_string()))? {
                 return Ok(reply);
             }
             self.received = self.line.read(deadline)?;
@@ -351,7 +397,7 @@ mod tests {
                 last.extend([0; 10_000]);
                 accepted.write_all(&last).unwrap();
             });
-            let mut line = Line { stream, session: Some(tls::Session::dial(&operator).unwrap()) };
+            let mut line = Line { stream, session: Some(tls::Session::dial(&operator).unwrap()), speaks_tls: false };
             assert!(line.secure(&operator, deadline).and_then(|_| line.write(VecDeque::new(), deadline)).is_ok());
             // The stream itself stays open.
             let failure = loop {

@@ -13,6 +13,8 @@ pub enum OperatorError {
     NoConnection {
         /// The address that was dialled.
         address: String,
+        /// Why, for programs.
+        cause: ConnectFailure,
         /// Why, and what to do.
         message: String,
     },
@@ -33,6 +35,25 @@ pub enum OperatorError {
     /// The method waits, and was called in a callback of a server of this process. It might wait for that callback.
     #[error("this call waits, and cannot be made in a callback")]
     InCallback,
+}
+
+/// Why no connection to a server was made.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ConnectFailure {
+    /// The machine answered that no program listens at the address.
+    NotListening,
+    /// Nothing answered in time: the machine is down or cut off, or the process is suspended.
+    Silent,
+    /// A program accepted the connection and closed it. A server does so while it starts, and if only one side uses TLS.
+    Closed,
+    /// The TLS handshake failed: the secrets, the authorities or the names of the clusters differ.
+    Untrusted,
+    /// A program answered, and is no server. Or only the server uses TLS.
+    Foreign,
+    /// A server answered, and is not the wanted one, or does not accept this operator.
+    Refused,
+    /// Anything else, such as a name that has no address.
+    Other,
 }
 
 impl OperatorError {

@@ -11,12 +11,12 @@ mod error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::connection::{Connection, Deadline, Way};
+use self::connection::{Connection, Deadline, START_TIME, Way};
 pub use self::credentials::Credentials;
-pub use self::error::OperatorError;
+pub use self::error::{ConnectFailure, OperatorError};
 use super::{DigestCheck, EngineStatus, GroupStatus, MemberChange, NotApplied};
 use crate::driver::{OperatorAnswer, OperatorRequest, Outcome};
-use crate::types::{GroupId, GroupSummary, Index, Revision, ServerId};
+use crate::types::{EventReport, GroupId, GroupSummary, Index, LogLevel, Revision, ServerHealth, ServerId};
 
 /// How many leaders are asked, one after the other, before a request is given up. Leaders seldom change twice in a row.
 const MAX_HOPS: usize = 4;
@@ -74,7 +74,8 @@ pub struct ServerReport {
 }
 
 impl Operator {
-    /// Connects to the server at `address`, as `host:port`. Reads the files that `credentials` name.
+    /// Connects to the server at `address`, as `host:port`. Reads the files that `credentials` name. A server closes
+    /// connections until it has recovered its log, so this tries again for up to a second.
     ///
     /// # Errors
     /// The credentials cannot be used, or no server of the cluster accepted the connection.
@@ -83,8 +84,29 @@ impl Operator {
         credentials: &Credentials,
         timeout: Duration,
     ) -> Result<Self, OperatorError> {
-        let (address, way) = (address.into(), credentials.load()?);
-        let connection = way.dial(&address, None, Deadline::after(timeout))?;
+        Self::connect_during(START_TIME, address.into(), credentials, timeout)
+    }
+
+    /// As [`Operator::connect`], and tries only once. This is for monitoring, which wants to know how a server is now.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn connect_once(
+        address: impl Into<String>,
+        credentials: &Credentials,
+        timeout: Duration,
+    ) -> Result<Self, OperatorError> {
+        Self::connect_during(Duration::ZERO, address.into(), credentials, timeout)
+    }
+
+    fn connect_during(
+        start_time: Duration,
+        address: String,
+        credentials: &Credentials,
+        timeout: Duration,
+    ) -> Result<Self, OperatorError> {
+        let way = credentials.load()?;
+        let connection = way.dial_during(start_time, &address, None, Deadline::after(timeout))?;
         Ok(Self { way, address, server: connection.server(), connection: Some(connection) })
     }
 
@@ -122,6 +144,58 @@ impl Operator {
     pub fn group_status(&mut self, group: GroupId, timeout: Duration) -> Result<GroupStatus, OperatorError> {
         match self.ask(group, &OperatorRequest::GroupStatus, Deadline::after(timeout))? {
             OperatorAnswer::GroupStatus(status) => Ok(*status),
+            other => Err(self.other_end(other)),
+        }
+    }
+
+    /// What keeps the server from its work, and which peers it hears.
+    ///
+    /// # Errors
+    /// The server did not answer in time.
+    pub fn health(&mut self, timeout: Duration) -> Result<ServerHealth, OperatorError> {
+        match self.ask(GroupId(0), &OperatorRequest::Health, Deadline::after(timeout))? {
+            OperatorAnswer::Health(health) => Ok(health),
+            other => Err(self.other_end(other)),
+        }
+    }
+
+    /// The latest events of the server and of a group there, oldest first: those of level `least` and of more important
+    /// ones, up to 256 KiB. If the group is not started there, only those of the server.
+    ///
+    /// # Errors
+    /// The server did not answer in time.
+    pub fn events(
+        &mut self,
+        group: GroupId,
+        least: LogLevel,
+        timeout: Duration,
+    ) -> Result<Vec<EventReport>, OperatorError> {
+        match self.ask(group, &OperatorRequest::Events { least }, Deadline::after(timeout))? {
+            OperatorAnswer::Events(events) => Ok(events),
+            other => Err(self.other_end(other)),
+        }
+    }
+
+    /// The numbers of the server and of a group there, as lines in the text format of Prometheus
+    /// ([`Metrics`](super::Metrics)). If the group is not started there, only those of the server.
+    ///
+    /// # Errors
+    /// The server did not answer in time.
+    pub fn metrics(&mut self, group: GroupId, timeout: Duration) -> Result<Vec<String>, OperatorError> {
+        match self.ask(group, &OperatorRequest::Metrics, Deadline::after(timeout))? {
+            OperatorAnswer::Metrics(lines) => Ok(lines),
+            other => Err(self.other_end(other)),
+        }
+    }
+
+    /// The settings of the server, with the names and values of [`Config::set`](super::Config::set). Before them come `version`
+    /// (of the library), `data_directory`, `listen` and `dispatch`. Secrets are not among the values.
+    ///
+    /// # Errors
+    /// The server did not answer in time.
+    pub fn settings(&mut self, timeout: Duration) -> Result<Vec<(String, String)>, OperatorError> {
+        match self.ask(GroupId(0), &OperatorRequest::Settings, Deadline::after(timeout))? {
+            OperatorAnswer::Settings(settings) => Ok(settings),
             other => Err(self.other_end(other)),
         }
     }

@@ -23,6 +23,11 @@ impl Default for UriTemplate {
 }
 
 impl UriTemplate {
+    /// The template, as the setting has it.
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// Reads a template. `None` if it is not a URI, or if a URI would not name exactly one server.
     pub(in crate::server) fn parse(text: &str) -> Option<Self> {
         let (before, after) = text.split_once(ID)?;

@@ -65,7 +65,7 @@ impl Secret {
     /// Reads a secret as [`Secret::reveal`] writes it. The error says what is wrong, and does not repeat the text.
     pub(in crate::server) fn parse(text: &str) -> Result<Self, String> {
         const REMEDY: &str = "make one with the function for it (raft_secret_generate in C, generate_secret in Python), or with \
-                              `python -m raft_engine secret FILE`";
+                              `raftctl secret FILE`";
         let Some(digits) = text.strip_prefix(PREFIX) else {
             return Err(format!("a secret begins with `{PREFIX}`: passwords are not accepted; {REMEDY}"));
         };

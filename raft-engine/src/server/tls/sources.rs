@@ -90,6 +90,25 @@ impl Sources {
         self.uris = uris;
     }
 
+    /// The settings that are set, with their values. Of `secret`, only how many there are.
+    pub(in crate::server) fn listed(&self) -> Vec<(&'static str, String)> {
+        let mut listed = Vec::new();
+        for source in &self.order {
+            match source {
+                Source::Secrets(secrets) => listed.push(("secret", format!("({}, not shown)", secrets.len()))),
+                Source::SecretFile(path) => listed.push(("secret_file", path.display().to_string())),
+                Source::Certificates => {
+                    let files =
+                        [("tls_ca", &self.authorities), ("tls_certificate", &self.certificate), ("tls_key", &self.key)];
+                    let set = files.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?)));
+                    listed.extend(set.map(|(name, path)| (name, path.display().to_string())));
+                    listed.push(("tls_identity", self.uris.as_str().to_owned()));
+                }
+            }
+        }
+        listed
+    }
+
     /// A source has the place at which it was first set.
     fn set(&mut self, source: Source) {
         let is_same = |known: &&mut Source| std::mem::discriminant(*known) == std::mem::discriminant(&source);

@@ -104,6 +104,7 @@ impl World {
                 return self.host_task(server, group, Task::Restore { file, meta, with_host: false });
             }
             Effect::Started { group, result } => return self.started(server, group, result),
+            Effect::Ask { .. } => unreachable!("no operator connects to a simulated server"),
             Effect::Notice(notice) => return self.notice(server, notice),
         }
         Ok(())

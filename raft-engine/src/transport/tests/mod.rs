@@ -7,7 +7,7 @@ mod handshake;
 mod heartbeats;
 mod lanes;
 mod messages;
-mod operators;
+pub(crate) mod operators;
 mod stream;
 
 use std::collections::BTreeMap;

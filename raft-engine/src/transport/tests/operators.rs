@@ -16,9 +16,10 @@ use super::super::{
 use super::golden::hex;
 use super::{Book, CHALLENGE, ConnectionEvent, GROUP, NOW, Purpose, Side, limits};
 use crate::types::{
-    Change, ClusterId, Configuration, DigestAnswer, DigestCheck, Divergence, GroupId, GroupSettings, GroupStatus,
-    GroupSummary, HostDigest, Identity, Incarnation, LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome,
-    Role, ServerId, ServerStatus, StateDigest, Subject, Unknown,
+    Change, ClusterId, Configuration, DigestAnswer, DigestCheck, Divergence, EventKind, EventReport, GroupId,
+    GroupSettings, GroupStatus, GroupSummary, HostDigest, Identity, Incarnation, LogLevel, LogTime, Member,
+    MemberChange, MemberRole, NotApplied, Outcome, Role, ServerHealth, ServerId, ServerStatus, StateDigest, Subject,
+    Unknown,
 };
 
 /// A name, and the frame.
@@ -115,7 +116,40 @@ pub(super) const FRAMES: &[(&str, &str)] = &[
         "726674 01 71 000000 0700000000000000 17000000 00000000 bdab5f33 0300000002000000 0000000003000000 \
          00000000623a32",
     ),
+    ("request: health", "726674 01 70 000000 0700000000000000 04000000 00000000 11d845c5 08000000"),
+    ("request: events", "726674 01 70 000000 0700000000000000 08000000 00000000 b3bd2cf7 0900000001000000"),
+    ("request: metrics", "726674 01 70 000000 0700000000000000 04000000 00000000 90fb227a 0a000000"),
+    ("request: settings", "726674 01 70 000000 0700000000000000 04000000 00000000 285167a7 0b000000"),
+    (
+        "answer: health",
+        "726674 01 71 000000 0700000000000000 17000000 00000000 321a4e70 0400000001000101 0000000000000002 \
+         00000000000000",
+    ),
+    (
+        "answer: events",
+        "726674 01 71 000000 0700000000000000 38000000 00000000 7c20c54d 0500000001000000 0000000063000000 \
+         0000000001000000 0800000001070000 0000000000010200 0000000000000200 0000000000006e6f",
+    ),
+    (
+        "answer: metrics",
+        "726674 01 71 000000 0700000000000000 17000000 00000000 1c7f6426 0600000001000000 0000000003000000 \
+         00000000612031",
+    ),
+    (
+        "answer: settings",
+        "726674 01 71 000000 0700000000000000 1e000000 00000000 c0756ffd 0700000001000000 0000000001000000 \
+         0000000061010000 000000000031",
+    ),
 ];
+
+/// The whole frames of the table, by their names.
+pub(crate) fn frames() -> impl Iterator<Item = (&'static str, Vec<u8>)> {
+    let byte = |digits: &[u8]| u8::from_str_radix(std::str::from_utf8(digits).unwrap(), 16).unwrap();
+    let pinned = FRAMES.iter().filter(|(name, _)| *name != "answer: group status");
+    let pinned = pinned.map(move |(name, _)| (*name, self::pinned(name).as_bytes().chunks(2).map(byte).collect()));
+    let status = asked().1.answer(GROUP, OperatorAnswer::GroupStatus(Box::new(group_status())));
+    pinned.chain([("answer: group status", status[0].to_bytes().to_vec())])
+}
 
 fn pinned(name: &str) -> String {
     let found = FRAMES.iter().find(|(known, _)| *known == name);
@@ -142,6 +176,10 @@ fn requests() -> Vec<(&'static str, OperatorRequest)> {
         ("request: cancel transfer", OperatorRequest::CancelTransfer),
         ("request: check digests", OperatorRequest::CheckDigests { give_up_after }),
         ("request: snapshot", OperatorRequest::Snapshot),
+        ("request: health", OperatorRequest::Health),
+        ("request: events", OperatorRequest::Events { least: LogLevel::Warning }),
+        ("request: metrics", OperatorRequest::Metrics),
+        ("request: settings", OperatorRequest::Settings),
     ]
 }
 
@@ -204,6 +242,8 @@ fn answers() -> Vec<(&'static str, OperatorAnswer)> {
     };
     let (role, leader) = (Role::Follower, Some(ServerId(2)));
     let summary = GroupSummary { id: GROUP, role, term: 5, leader, commit: 20, applied: 18, is_stopped: false };
+    let heard_peers = vec![ServerId(2)];
+    let health = ServerHealth { is_disk_full: true, is_disk_stalled: false, is_directory_refused: true, heard_peers };
     let (ended, index, to) = (OperatorAnswer::Ended, 18, ServerId(2));
     vec![
         ("answer: server status", {
@@ -219,7 +259,16 @@ fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         ("answer: transfer cancelled", ended(Outcome::TransferCancelled { to })),
         ("answer: replicas compared", ended(Outcome::DigestsChecked(Arc::new(digest_check())))),
         ("answer: ask the leader", OperatorAnswer::AskLeader { leader: to, address: "b:2".into() }),
+        ("answer: health", OperatorAnswer::Health(health)),
+        ("answer: events", OperatorAnswer::Events(vec![event(99, "no")])),
+        ("answer: metrics", OperatorAnswer::Metrics(vec!["a 1".into()])),
+        ("answer: settings", OperatorAnswer::Settings(vec![("a".into(), "1".into())])),
     ]
+}
+
+fn event(at_ms: u64, text: &str) -> EventReport {
+    let (level, kind) = (LogLevel::Warning, EventKind::Refused);
+    EventReport { at_ms, level, kind, group: Some(GROUP), peer: Some(ServerId(2)), text: text.into() }
 }
 
 /// The group in the header of a frame about it.
@@ -381,6 +430,33 @@ fn no_answer_controls_the_terminal_of_an_operator() {
             other => panic!("{other:?}"),
         };
         assert_eq!(shown, "\u{fffd}[2J:1");
+    }
+}
+
+#[test]
+fn lists_of_texts_are_limited_and_plain() {
+    let text = "\x1b[2J\n".repeat(1000);
+    for answer in [
+        OperatorAnswer::Events((0..2000).map(|at_ms| event(at_ms, &text)).collect()),
+        OperatorAnswer::Metrics(vec![text.clone(); 2000]),
+        OperatorAnswer::Settings(vec![(text.clone(), text.clone()); 2000]),
+    ] {
+        let (mut client, mut server) = asked();
+        let frames = server.answer(GROUP, answer);
+        assert!((200 << 10..=257 << 10).contains(&frames.iter().map(|frame| frame.len()).sum::<usize>()));
+        let reply = frames.iter().find_map(|frame| client.receive(&mut frame.to_bytes()).unwrap());
+        let texts = match reply {
+            Some(OperatorReply::Answer(_, OperatorAnswer::Events(events))) => {
+                assert_eq!(events.last().unwrap().at_ms, 1999, "the latest ones stay");
+                events.into_iter().map(|event| event.text).collect()
+            }
+            Some(OperatorReply::Answer(_, OperatorAnswer::Metrics(lines))) => lines,
+            Some(OperatorReply::Answer(_, OperatorAnswer::Settings(all))) => {
+                all.into_iter().flat_map(|(name, value)| [name, value]).collect()
+            }
+            other => panic!("{other:?}"),
+        };
+        assert!(texts.iter().all(|text| text.chars().count() == 1024 && !text.contains(char::is_control)));
     }
 }
 

@@ -1,0 +1,31 @@
+//! Answers to operators that only the real server has: events, metrics and settings. The driver has admitted the operator,
+//! and limits what is sent.
+
+use std::sync::Arc;
+
+use super::Group;
+use super::metrics::Metrics;
+use super::shared::Shared;
+use crate::driver::{OperatorAnswer, Question};
+use crate::types::{EventReport, GroupId, LogLevel};
+
+/// Answers a question about the server and one group. If that group is not started, the answer is about the server alone.
+pub(super) fn answer(shared: &Arc<Shared>, group: GroupId, question: Question) -> OperatorAnswer {
+    match question {
+        Question::Events { least } => OperatorAnswer::Events(events(shared, group, least)),
+        Question::Metrics => OperatorAnswer::Metrics(metrics(shared, group).lines().map(str::to_owned).collect()),
+        Question::Settings => OperatorAnswer::Settings(shared.settings.clone()),
+    }
+}
+
+fn events(shared: &Shared, group: GroupId, least: LogLevel) -> Vec<EventReport> {
+    let mut events = shared.history.reports(least);
+    events.extend(shared.cell(group).into_iter().flat_map(|cell| cell.history.reports(least)));
+    events.sort_by_key(|event| event.at_ms);
+    events
+}
+
+fn metrics(shared: &Arc<Shared>, group: GroupId) -> String {
+    let group = shared.cell(group).and_then(|cell| Group::new(shared.clone(), cell).metrics());
+    Metrics::new(shared.server_status(), &shared.sync, group.into_iter().collect()).to_string()
+}
