@@ -19,7 +19,7 @@ endif
 # builds always name the whole workspace, because cargo builds the engine again for every other set of features.
 PROFILE ?= release
 CHECKED := --workspace --all-features --profile checked
-BUILD_LIBRARY := $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-ffi)
+BUILD_LIBRARY := $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-ffi -p raftctl)
 BUILT := $(TARGET)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 SEEDS ?= 10000
 KILLS ?= 200
@@ -93,8 +93,8 @@ lint: ## Checks format and lints, with warnings as errors
 header: ## Writes raft.h, and the enums and structs of all languages, from the sources of the C ABI
 	$(CARGO) run --quiet -p raft-header
 
-library: ## Builds libraft.so, libraft-simulator.so and libraft.a; PROFILE=checked builds them with debug assertions
-	@echo "--- lib$(or $(LIBNAME),raft).so and lib$(or $(LIBNAME),raft).a, in $(BUILT)"
+library: ## Builds libraft.so, libraft-simulator.so, libraft.a and raftctl; PROFILE=checked builds them with debug assertions
+	@echo "--- lib$(or $(LIBNAME),raft).so, lib$(or $(LIBNAME),raft).a and raftctl, in $(BUILT)"
 	@$(CARGO) build --quiet $(BUILD_LIBRARY)
 	@raft-ffi/install/library.sh "$(BUILT)"
 
@@ -134,6 +134,7 @@ wheel: $(VENV)/ready ## Builds a wheel of the Python package without optimisatio
 	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check --target build/wheel/installed build/wheel/*.whl
 	@cd build/wheel/installed && $(VENV_PYTHON) -I -c 'import sys; sys.path.insert(0, "."); import raft_engine; \
 	    raft_engine.Server; print("raft_engine", raft_engine.__version__, "from", raft_engine.__file__)'
+	@PYTHONPATH=build/wheel/installed build/wheel/installed/bin/raftctl --version
 
 wheels: wheel ## Installs the wheel into every CPython that is here, and tests it there
 	@python/wheels.sh build/wheel

@@ -69,8 +69,8 @@ STEPS = [
     Step("build", "everything builds", make("build")),
     Step(
         "unit",
-        "unit tests, recovery, real servers in one process",
-        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-engine/tests"), *tests_in("tests/tests")),
+        "unit tests, recovery, real servers in one process, raftctl",
+        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-engine/tests"), *tests_in("raftctl/tests"), *tests_in("tests/tests")),
         ("build",),
     ),
     Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",)),

@@ -205,7 +205,7 @@ class Bridge:
         if self._trouble is not None:
             return self._trouble
         if self._is_joining and not self.is_formed:
-            return "this server waits until the leader adds it (change_members, or `python -m raft_engine add`)"
+            return "this server waits until the leader adds it (change_members, or `raftctl add`)"
         if missing:
             return f"no connection to server {' and '.join(map(str, missing))}"
         return ""

@@ -36,7 +36,7 @@ def generate_secret() -> str:
     """Return a new secret for a cluster: the value of the setting `secret`, or the content of a `secret_file`.
 
     With it, the servers encrypt everything that they send to each other, and accept only each other. Keep it as you
-    would keep a private key: every holder can pose as every server. `python -m raft_engine secret FILE` makes a file.
+    would keep a private key: every holder can pose as every server. `raftctl secret FILE` makes a file.
     """
     return _native.generate_secret()
 

@@ -54,6 +54,13 @@ mod _native {
     #[pymodule_export]
     use crate::simulation::simulate;
 
+    /// Runs the program `raftctl` with these arguments, and returns its exit code.
+    #[pyfunction]
+    #[pyo3(name = "raftctl")]
+    fn run_raftctl(py: Python<'_>, arguments: Vec<std::ffi::OsString>) -> u8 {
+        py.detach(|| ::raftctl::run(arguments))
+    }
+
     /// The engine's threads attach to the main interpreter, and could not use the objects of another one.
     fn refuse_subinterpreters() -> PyResult<()> {
         // SAFETY: this thread is attached to an interpreter, because it initialises a module.

@@ -2,38 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
-import io
 import unittest
 
 import raft_engine
-from raft_engine import __main__ as command
 from raft_engine import errors
 from support import SECONDS, NodeTest, free_ports, until
 
 
 class Secret(NodeTest):
-    def test_the_command_prints_a_new_secret(self):
-        printed = []
-        for _ in range(2):
-            out = io.StringIO()
-            with contextlib.redirect_stdout(out):
-                self.assertEqual(command.main(["secret"]), 0)
-            printed.append(out.getvalue())
-        self.assertRegex(printed[0], r"^raft-secret-1-[0-9a-z]{56}\n$")
-        self.assertNotEqual(*printed)
-
-    def test_only_the_owner_can_read_the_file_of_a_new_secret(self):
-        file = self.folder / "secret"
-        self.assertEqual(command.main(["secret", str(file)]), 0)
-        self.assertEqual(file.stat().st_mode & 0o777, 0o600)
-        secret = file.read_text()
-        self.assertRegex(secret, r"^raft-secret-1-[0-9a-z]{56}\n$")
-        with contextlib.redirect_stderr(io.StringIO()) as said:
-            self.assertEqual(command.main(["secret", str(file)]), 1)
-        self.assertIn("File exists", said.getvalue())
-        self.assertEqual(file.read_text(), secret)
-
     def test_three_servers_share_a_secret_file(self):
         file = self.folder / "secret"
         file.write_text(f"# the first one\n{raft_engine.generate_secret()}\n")

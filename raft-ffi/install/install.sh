@@ -1,6 +1,6 @@
 #!/bin/sh
-# Installs the library that `make library` has built in FOLDER, or removes it. `make install` and `make uninstall` call this;
-# docs/embedding.md describes the variables.
+# Installs the library and the program that `make library` has built in FOLDER, or removes them. `make install` and
+# `make uninstall` call this; docs/embedding.md describes the variables.
 #
 #     raft-ffi/install/install.sh install|uninstall FOLDER
 set -eu
@@ -12,6 +12,7 @@ DESTDIR=${DESTDIR-}
 PREFIX=${PREFIX:-/usr/local}
 LIBDIR=${LIBDIR:-$PREFIX/lib}
 INCLUDEDIR=${INCLUDEDIR:-$PREFIX/include}
+BINDIR=${BINDIR:-$PREFIX/bin}
 shared="lib$name lib$name-simulator"
 doc=$PREFIX/share/doc/lib$name
 
@@ -49,9 +50,10 @@ prepare() {
         [ -f "$file" ] || fail "there is no $file. First run, as the user that builds: make library${LIBNAME:+ LIBNAME=$name}"
         [ ! "$header" -nt "$file" ] || fail "$file is older than raft.h. Run again, as the user that builds: make library"
     done
+    [ -f "$built/raftctl" ] || fail "there is no $built/raftctl. First run, as the user that builds: make library"
     objcopy=${OBJCOPY:-objcopy}
     if [ "${STRIP:-yes}" = no ]; then
-        cp "$built/lib$name.so" "$built/lib$name-simulator.so" "$built/lib$name.a" "$work"
+        cp "$built/lib$name.so" "$built/lib$name-simulator.so" "$built/lib$name.a" "$built/raftctl" "$work"
     else
         for library in $shared; do
             debug=$work/$library.so.$version.debug
@@ -59,13 +61,18 @@ prepare() {
             "$objcopy" --strip-unneeded --add-gnu-debuglink="$debug" "$built/$library.so" "$work/$library.so"
         done
         "$objcopy" --strip-unneeded "$built/lib$name.a" "$work/lib$name.a"
+        "$objcopy" --strip-unneeded "$built/raftctl" "$work/raftctl"
     fi
+    "$built/raftctl" manual >"$work/raftctl.1"
+    for shell in bash zsh fish; do
+        "$built/raftctl" completions $shell >"$work/raftctl.$shell"
+    done
     for template in pkgconfig.in config.cmake.in config-version.cmake.in; do
         fill_in $template
     done
 }
 
-for directory in "$PREFIX" "$LIBDIR" "$INCLUDEDIR"; do
+for directory in "$PREFIX" "$LIBDIR" "$INCLUDEDIR" "$BINDIR"; do
     case $directory in
         /*) ;;
         *) fail "'$directory' is not an absolute path" ;;
@@ -94,6 +101,11 @@ place 644 "$work/lib$name.a" "$LIBDIR/lib$name.a"
 place 644 "$work/pkgconfig.in" "$LIBDIR/pkgconfig/lib$name.pc"
 place 644 "$work/config.cmake.in" "$LIBDIR/cmake/lib$name/lib$name-config.cmake"
 place 644 "$work/config-version.cmake.in" "$LIBDIR/cmake/lib$name/lib$name-config-version.cmake"
+place 755 "$work/raftctl" "$BINDIR/raftctl"
+place 644 "$work/raftctl.1" "$PREFIX/share/man/man1/raftctl.1"
+place 644 "$work/raftctl.bash" "$PREFIX/share/bash-completion/completions/raftctl"
+place 644 "$work/raftctl.zsh" "$PREFIX/share/zsh/site-functions/_raftctl"
+place 644 "$work/raftctl.fish" "$PREFIX/share/fish/vendor_completions.d/raftctl.fish"
 
 if [ "$action" = uninstall ]; then
     # Other packages may have files there.

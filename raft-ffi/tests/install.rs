@@ -63,6 +63,7 @@ fn uninstall_removes_what_install_installed_and_no_more() {
     assert_eq!(
         others_and_own,
         [
+            "bin/raftctl",
             "include/raft/raft.h",
             "include/raft/raft.hpp",
             "include/raft/types.hpp",
@@ -80,8 +81,15 @@ fn uninstall_removes_what_install_installed_and_no_more() {
             &real,
             "lib/pkgconfig/libraft.pc",
             "lib/pkgconfig/raft.pc",
+            "share/bash-completion/completions/raftctl",
+            "share/fish/vendor_completions.d/raftctl.fish",
+            "share/man/man1/raftctl.1",
+            "share/zsh/site-functions/_raftctl",
         ]
     );
+    let manual = Command::new(root.join("usr/bin/raftctl")).arg("manual").output().unwrap();
+    let page = fs::read_to_string(root.join("usr/share/man/man1/raftctl.1")).unwrap();
+    assert_eq!(support::expect_success("raftctl manual", &manual), page);
     let size = |path: &Path| fs::metadata(path).unwrap().len();
     assert!(size(&root.join("usr").join(real)) < size(&support::library_directory().join("libraft.so")) / 2);
     support::expect_success("make uninstall", &make("uninstall", &variables));

@@ -23,7 +23,9 @@ pub(crate) fn make(target: &str) -> Command {
     make.arg(format!("PROFILE={}", if name == "debug" { "dev" } else { name }));
     make.env("CARGO_TARGET_DIR", built.parent().expect("TARGET")).env("CARGO", env!("CARGO"));
     // What `make test` was given is not for this one.
-    for variable in ["MAKEFLAGS", "MAKELEVEL", "LIBNAME", "DESTDIR", "PREFIX", "LIBDIR", "INCLUDEDIR", "STRIP"] {
+    for variable in
+        ["MAKEFLAGS", "MAKELEVEL", "LIBNAME", "DESTDIR", "PREFIX", "LIBDIR", "INCLUDEDIR", "BINDIR", "STRIP"]
+    {
         make.env_remove(variable);
     }
     // Cargo describes the package of this test here. Build scripts read the same variables, so cargo would run them again.

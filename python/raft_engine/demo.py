@@ -1,4 +1,4 @@
-"""`python -m raft_engine demo`: three servers in processes of their own, and a prompt to play with them."""
+"""`python -m raft_engine.demo`: three servers in processes of their own, and a prompt to play with them."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class _Servers:
 
     def start(self, ids: list[int]) -> None:
         for id in ids:
-            program = f"from raft_engine import _demo; _demo.serve({id}, {self._folder!r}, {self.addresses!r})"
+            program = f"from raft_engine import demo; demo.serve({id}, {self._folder!r}, {self.addresses!r})"
             self._processes[id] = subprocess.Popen(
                 [sys.executable, "-c", program],
                 stdin=subprocess.PIPE,
@@ -153,7 +153,7 @@ def main() -> int:
         try:
             servers.start([1, 2, 3])
             servers.ask(1, "list")  # Returns when there is a leader.
-            asking = f"python -m raft_engine status --cluster {_CLUSTER} --address {servers.addresses[0]}"
+            asking = f"raftctl status --cluster {_CLUSTER} --address {servers.addresses[0]}"
             print(f"{_HELP}\nIn another terminal: {asking}")
             with contextlib.suppress(EOFError):
                 while words := input("> ").split(maxsplit=2) or ["help"]:
@@ -164,3 +164,10 @@ def main() -> int:
             for id in servers.living():
                 servers.kill(id)
     return 0
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)

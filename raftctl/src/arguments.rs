@@ -1,0 +1,252 @@
+//! The command line. The comments here are the help, and the manual page.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand};
+use raft_engine::Position;
+
+const BEGINNING: &str = "\
+When something is broken, begin here. It names the cause, and says what to do:
+
+  raftctl status --address HOST:PORT --cluster NAME --secret-file FILE
+
+If a server does not start, run this on its machine:
+
+  raftctl verify DIRECTORY
+
+Exit codes: 0 all is well; 1 the command failed, or something needs attention; 2 the arguments are wrong; 3 (status, health) a \
+group cannot serve, or no server answers.";
+
+/// Looks after servers that embed libraft: finds what is wrong, and says what to do
+#[derive(Parser)]
+#[command(name = "raftctl", version, after_help = BEGINNING)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+    /// Print JSON, one value in a line. Errors are JSON, too
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+// Which servers are asked, and what proves to them that the user is an operator.
+#[derive(Args)]
+#[command(next_help_heading = "Options for running servers")]
+pub(crate) struct Target {
+    /// Where a server listens for its peers. Give several, with commas, in case some are down
+    #[arg(long, global = true, env = "RAFT_ADDRESS", value_name = "HOST:PORT", value_delimiter = ',')]
+    pub(crate) address: Vec<String>,
+    /// The name of the cluster
+    #[arg(long, global = true, env = "RAFT_CLUSTER", value_name = "NAME")]
+    pub(crate) cluster: Option<String>,
+    /// The group
+    #[arg(long, global = true, env = "RAFT_GROUP", value_name = "ID", default_value_t = 1)]
+    pub(crate) group: u64,
+    /// The file with the secret of the cluster
+    #[arg(long, global = true, env = "RAFT_SECRET_FILE", value_name = "FILE", hide_env_values = true)]
+    pub(crate) secret_file: Option<String>,
+    /// In place of a secret: the trusted authorities (PEM)
+    #[arg(long, global = true, env = "RAFT_TLS_CA", value_name = "FILE")]
+    pub(crate) tls_ca: Option<String>,
+    /// The certificate of an operator (PEM)
+    #[arg(long, global = true, env = "RAFT_TLS_CERTIFICATE", value_name = "FILE")]
+    pub(crate) tls_certificate: Option<String>,
+    /// The key of that certificate (PEM)
+    #[arg(long, global = true, env = "RAFT_TLS_KEY", value_name = "FILE", hide_env_values = true)]
+    pub(crate) tls_key: Option<String>,
+    /// The URI in the certificates, if the servers have the setting tls_identity
+    #[arg(long, global = true, env = "RAFT_TLS_IDENTITY", value_name = "URI")]
+    pub(crate) tls_identity: Option<String>,
+    /// Where to ask without encryption, if the cluster has no secret
+    #[arg(long, global = true, value_name = "WHERE", value_parser = ["loopback", "anywhere"])]
+    pub(crate) plaintext: Option<String>,
+    /// How long to wait for each server. Without it: 2, but only a moment for a member that its peers do not hear either
+    #[arg(long, global = true, value_name = "SECONDS", value_parser = seconds)]
+    pub(crate) timeout: Option<Duration>,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Show every member of a group, what is wrong, and what to do
+    Status,
+    /// Show only what is wrong. For probes: the exit code is 0 (healthy), 1 (degraded) or 3 (unavailable)
+    Health {
+        /// Judge only the server at --address: it works, and knows a leader
+        #[arg(long)]
+        local: bool,
+    },
+    /// Show the status again and again
+    Watch {
+        /// The pause between two
+        #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "1")]
+        interval: Duration,
+    },
+    /// List the members of a group
+    Members,
+    /// Show what happened on all members: elections, snapshots, refusals, warnings
+    Events {
+        /// Show only warnings and errors
+        #[arg(long)]
+        warnings: bool,
+        /// How many events to show
+        #[arg(long, value_name = "COUNT", default_value_t = 100)]
+        last: usize,
+    },
+    /// Print the numbers of the server at --address and of one group, as Prometheus reads them
+    Metrics,
+    /// Show the settings of all members
+    Settings,
+    /// Collect status, events, metrics and settings of all members for a bug report, as JSON
+    ///
+    /// A bundle has names, addresses and paths. It has no secret and no data of the program: no commands, no contexts of
+    /// members, no digests, and no messages that may come from the state machine.
+    Bundle {
+        /// A new file for it; without one, it is printed
+        file: Option<PathBuf>,
+        /// Keep the messages that may come from the state machine. Read them before you send the bundle
+        #[arg(long)]
+        with_messages: bool,
+    },
+    #[command(flatten)]
+    Change(Change),
+    /// Check the data directories of stopped servers: every checksum, and whether a server can start
+    Verify {
+        /// Run the command as the user that owns them
+        #[arg(required = true, value_name = "DIRECTORY")]
+        directories: Vec<PathBuf>,
+    },
+    /// Show the groups in the data directories of stopped servers, the most recent log first
+    Inspect {
+        /// Run the command as the user that owns them
+        #[arg(required = true, value_name = "DIRECTORY")]
+        directories: Vec<PathBuf>,
+    },
+    /// Make a stopped server the only member of a group whose majority is lost for good. Data may be lost
+    ///
+    /// It needs --cluster and --group. `raftctl inspect` prints the whole command.
+    Recover(Recovery),
+    /// Let a server start on a directory that was refused as a copy. Data may be lost
+    Reopen {
+        /// The data directory
+        directory: PathBuf,
+        #[command(flatten)]
+        risk: Risk,
+    },
+    /// Make a secret for a cluster. Every holder can pose as every server
+    Secret {
+        /// A new file for it, which only you can read; without one, it is printed
+        file: Option<PathBuf>,
+    },
+    /// Print the script with which a shell completes these commands
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Print the manual page, for man(1)
+    Manual,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Change {
+    /// Add a server, or replace one. The new server runs already, with an empty directory, and waits to be added
+    Add {
+        /// An id that the group has never used
+        id: u64,
+        /// Where the other members connect to it
+        #[arg(value_name = "HOST:PORT")]
+        member_address: String,
+        /// Remove this member in the same change. It may be dead
+        #[arg(long, value_name = "ID")]
+        replace: Option<u64>,
+        /// It gets the log, and does not vote
+        #[arg(long)]
+        learner: bool,
+        /// What the program keeps about each member, often its address for clients. `raftctl members` shows the others
+        #[arg(long, value_name = "TEXT")]
+        context: Option<String>,
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// Remove a member. Its id is never used again
+    Remove {
+        /// The member
+        id: u64,
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// Tell the group the new address of a member
+    Move {
+        /// The member
+        id: u64,
+        /// Where the other members connect to it from now on
+        #[arg(value_name = "HOST:PORT")]
+        member_address: String,
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// Cancel the membership change that is in progress
+    Cancel {
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// Make another member the leader
+    Transfer {
+        /// The next leader; without it, the best one
+        #[arg(value_name = "ID")]
+        to: Option<u64>,
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// Take a snapshot on the server at --address
+    Snapshot {
+        #[command(flatten)]
+        limit: Limit,
+    },
+    /// Find out whether replicas differ. The group stops on those that differ from the majority
+    Compare {
+        /// How long to wait for the digest of a replica
+        #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+        give_up_after: Duration,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct Limit {
+    /// How long it may take
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "60")]
+    pub(crate) give_up_after: Duration,
+}
+
+#[derive(Args)]
+pub(crate) struct Recovery {
+    /// The data directory of the remaining server with the most recent log
+    pub(crate) directory: PathBuf,
+    /// The id of that server
+    #[arg(long)]
+    pub(crate) id: u64,
+    /// The last entry of the group there, as `raftctl inspect` shows it
+    #[arg(long, value_name = "TERM:INDEX", value_parser = position)]
+    pub(crate) last: Position,
+    #[command(flatten)]
+    pub(crate) risk: Risk,
+}
+
+#[derive(Args)]
+pub(crate) struct Risk {
+    /// Without this, the command shows the risks and changes nothing
+    #[arg(long = "i-accept-that-data-may-be-lost")]
+    pub(crate) is_accepted: bool,
+}
+
+fn seconds(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse().ok().filter(|seconds| (0.001..=1e7).contains(seconds));
+    seconds.map(Duration::from_secs_f64).ok_or("expected seconds, from 0.001 to 10000000")
+}
+
+fn position(text: &str) -> Result<Position, &'static str> {
+    let (term, index) = text.split_once(':').unwrap_or_default();
+    let position = term.parse().and_then(|term| Ok(Position { term, index: index.parse()? }));
+    position.map_err(|_| "expected TERM:INDEX, such as 3:1207")
+}

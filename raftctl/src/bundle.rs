@@ -1,0 +1,86 @@
+//! `raftctl bundle`: everything that a bug report needs, and nothing of the user's secrets or data.
+//!
+//! Servers give operators no secrets and no commands. Three things can still hold data of the program: the contexts of members,
+//! digests, and messages of the state machine. The JSON of a status has no contexts. The other two are taken out of the survey
+//! before anything is made from it.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use raft_engine::operator::EventKind;
+use raft_engine::{DigestCheck, HostDigest};
+use serde_json::{Value, json};
+
+use crate::arguments::Target;
+use crate::output::{Exit, Failure, Output, plain, write_new};
+use crate::reports::{event_json, metrics_json, settings_json};
+use crate::status::described;
+use crate::survey::{Answer, Scope, Survey};
+
+const LEFT_OUT: &str = "(left out: it may hold data of the program)";
+
+pub(crate) fn bundle(
+    target: &Target,
+    file: Option<&Path>,
+    with_messages: bool,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let mut survey = Survey::take(target, Scope::Everything)?;
+    for answer in survey.servers.iter_mut().filter_map(|asked| asked.result.as_mut().ok()) {
+        remove_digests(answer);
+        if !with_messages {
+            remove_messages(answer);
+        }
+    }
+    let (mut bundle, ..) = described(&survey);
+    bundle["raftctl"] = env!("CARGO_PKG_VERSION").into();
+    bundle["time"] = humantime::format_rfc3339_millis(SystemTime::now()).to_string().into();
+    for (place, asked) in survey.servers.iter().enumerate() {
+        let (Some(answer), server) = (asked.answer(), &mut bundle["servers"][place]) else { continue };
+        server["settings"] = settings_json(answer);
+        server["events"] = answer.events.iter().map(event_json).collect::<Value>();
+        server["metrics"] = metrics_json(&answer.metrics);
+    }
+    let Some(file) = file else { return output.finish(&bundle, &format!("{bundle:#}")) };
+    write_new(file, &format!("{bundle:#}"))?;
+    let (answered, asked) = (survey.answers().count(), survey.servers.len());
+    let text = format!("{} has the answers of {answered} of {asked} servers", plain(file.display()));
+    output.finish(&json!({ "file": file.to_string_lossy(), "answered": answered, "asked": asked }), &text)
+}
+
+/// A state machine's message reaches the reason why its group stopped, and warnings of its group.
+fn remove_messages(answer: &mut Answer) {
+    answer.group.iter_mut().flat_map(|status| &mut status.stopped).for_each(|reason| *reason = LEFT_OUT.into());
+    let is_of_group = |kind| matches!(kind, EventKind::GroupStopped | EventKind::Warning);
+    let events = answer.events.iter_mut().filter(|event| event.group.is_some() && is_of_group(event.kind));
+    events.for_each(|event| event.text = LEFT_OUT.into());
+}
+
+/// A host chooses its digests, and that of a small state may be the state itself. Texts about a difference name them.
+fn remove_digests(answer: &mut Answer) {
+    let mut has_diverged = false;
+    if let Some(status) = &mut answer.group {
+        status.digest_check.iter_mut().for_each(|check| number_digests(Arc::make_mut(check)));
+        if let Some(divergence) = status.divergence.as_mut().map(Arc::make_mut) {
+            number_digests(&mut divergence.check);
+            (divergence.own, status.stopped, has_diverged) = (None, Some(LEFT_OUT.into()), true);
+        }
+    }
+    let names_digests = |kind| kind == EventKind::Diverged || (kind == EventKind::GroupStopped && has_diverged);
+    answer.events.iter_mut().filter(|event| names_digests(event.kind)).for_each(|event| event.text = LEFT_OUT.into());
+}
+
+/// Replaces the digests by numbers. Equal ones stay equal.
+fn number_digests(check: &mut DigestCheck) {
+    let mut seen = Vec::new();
+    let given = check.replicas.iter_mut().filter_map(|(_, answer)| match answer {
+        raft_engine::DigestAnswer::Given(digest) => Some(digest),
+        _ => None,
+    });
+    for digest in check.majority.iter_mut().chain(given) {
+        seen.push(digest.host);
+        let first = seen.iter().position(|host| *host == digest.host).unwrap_or_default();
+        digest.host = HostDigest::from(first as u64 + 1);
+    }
+}

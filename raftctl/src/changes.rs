@@ -1,0 +1,109 @@
+//! The commands that ask a group to do something: change its members or its leader, take a snapshot, compare its replicas.
+
+use std::time::Duration;
+
+use raft_engine::operator::{Operator, OperatorError};
+use raft_engine::{DigestVerdict, GroupId, Member, MemberChange, MemberRole, NotApplied, ServerId};
+use serde_json::json;
+
+use crate::arguments::{Change, Limit, Target};
+use crate::output::{Exit, Failure, Output, list};
+use crate::status::answered;
+use crate::survey::{Scope, credentials, timeout};
+
+pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<Exit, Failure> {
+    let group = GroupId(target.group);
+    // The group ends a request in time, and its answer still has to arrive.
+    let wait = |give_up_after: Duration| give_up_after + timeout(target);
+    let change_members = |changes, Limit { give_up_after }, text: String| {
+        let changed = connect_to_leader(target)?.change_members(group, changes, give_up_after, wait(give_up_after));
+        output.finish(&json!({ "index": changed.map_err(explained)? }), &text)
+    };
+    match change {
+        Change::Add { id, member_address: address, replace, learner, context, limit } => {
+            let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
+            let (priority, context) = (Member::DEFAULT_PRIORITY, context.unwrap_or_default().into_bytes());
+            let mut changes = vec![MemberChange::Add { id: ServerId(id), role, priority, address, context }];
+            changes.extend(replace.map(|old| MemberChange::Remove { id: ServerId(old) }));
+            let instead = replace.map(|old| format!(", in place of server {old}")).unwrap_or_default();
+            change_members(changes, limit, format!("server {id} is a member now{instead}"))
+        }
+        Change::Remove { id, limit } => {
+            let text = format!("server {id} is no member any more: stop it, unless it has other groups");
+            change_members(vec![MemberChange::Remove { id: ServerId(id) }], limit, text)
+        }
+        Change::Move { id, member_address: address, limit } => {
+            let text = format!("server {id} has the address {address} now");
+            change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], limit, text)
+        }
+        Change::Cancel { limit } => {
+            let index = connect_to_leader(target)?.cancel_change(group, limit.give_up_after).map_err(explained)?;
+            output.finish(&json!({ "index": index }), "the change is cancelled")
+        }
+        Change::Transfer { to, limit: Limit { give_up_after } } => {
+            let mut operator = connect_to_leader(target)?;
+            let leader = operator.transfer_leadership(group, to.map(ServerId), give_up_after, wait(give_up_after));
+            let leader = leader.map_err(explained)?;
+            output.finish(&json!({ "leader": leader.0 }), &format!("server {leader} leads now"))
+        }
+        Change::Snapshot { limit } => {
+            let mut operator = connect_to_named(target)?;
+            let (revision, id) = (operator.snapshot(group, limit.give_up_after).map_err(explained)?, operator.server());
+            let text = format!("the snapshot of server {id} covers every command up to revision {revision}");
+            output.finish(&json!({ "server": id.0, "revision": revision }), &text)
+        }
+        Change::Compare { give_up_after } => compare(target, give_up_after, output),
+    }
+}
+
+fn compare(target: &Target, give_up_after: Duration, output: Output) -> Result<Exit, Failure> {
+    let wait = give_up_after + timeout(target);
+    let check =
+        connect_to_leader(target)?.check_digests(GroupId(target.group), give_up_after, wait).map_err(explained)?;
+    let different = check.replicas.iter().map(|(id, _)| *id).filter(|id| check.differs_from_majority(*id));
+    let different = list(different.map(|id| format!("server {id}")));
+    let (verdict, meaning) = match check.verdict() {
+        DigestVerdict::Agreed => ("agreed", "No replica that gave a digest differs.".to_owned()),
+        DigestVerdict::Diverged => {
+            ("diverged", format!("The group stops on {different}. `raftctl status` says what to do."))
+        }
+        DigestVerdict::Split => ("split", "No state has a majority. `raftctl status` says what to do.".to_owned()),
+        DigestVerdict::Undecided => (
+            "undecided",
+            "Too few servers gave a digest. They must run, and their program must provide digests.".into(),
+        ),
+    };
+    let replicas =
+        check.replicas.iter().map(|(id, it)| json!({ "id": id.0, "digest": it.given().map(|it| it.to_string()) }));
+    let json = json!({ "verdict": verdict, "index": check.index, "replicas": replicas.collect::<Vec<_>>() });
+    output.show(&json, &format!("{verdict}: {check}\n{meaning}"))?;
+    Ok(if check.verdict() == DigestVerdict::Agreed { Exit::Done } else { Exit::Failed })
+}
+
+/// Connects to the leader, or to the server that is most likely to find it.
+fn connect_to_leader(target: &Target) -> Result<Operator, Failure> {
+    let survey = answered(target, Scope::Members)?;
+    let best = survey.best_informed().map(|(asked, _)| asked).or(survey.answers().map(|(asked, _)| asked).next());
+    connect(target, &best.expect("a server answered").address)
+}
+
+/// Connects to the one server that a command is about.
+pub(crate) fn connect_to_named(target: &Target) -> Result<Operator, Failure> {
+    if target.address.len() > 1 {
+        return Err(Failure::usage("this command is about one server: give only its address to --address"));
+    }
+    connect(target, target.address.first().map_or("", String::as_str))
+}
+
+fn connect(target: &Target, address: &str) -> Result<Operator, Failure> {
+    Operator::connect(address, &credentials(target)?.1, timeout(target)).map_err(explained)
+}
+
+/// An error, and where to look next unless the error says what to do.
+fn explained(error: OperatorError) -> Failure {
+    match error {
+        OperatorError::Credentials(error) => Failure::usage(error),
+        OperatorError::NotApplied(NotApplied::Invalid(_)) => error.into(),
+        _ => Failure::new(format_args!("{error}. `raftctl status` shows the state of the group, and what to do")),
+    }
+}

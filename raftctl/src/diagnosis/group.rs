@@ -1,0 +1,154 @@
+//! What is wrong with the group as a whole, and with the other groups of its servers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_engine::operator::{ConnectFailure, EventKind};
+use raft_engine::{Configuration, DigestVerdict, GroupId, ServerId};
+
+use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
+use crate::output::{list, quoted};
+use crate::survey::{Asked, Survey};
+
+pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
+    if survey.answers().next().is_none() {
+        let finding = Finding::unavailable("no-answer", "no server answers, so the state of the group is not known")
+            .step("Give the addresses of other members, too: --address HOST:PORT,HOST:PORT. One answer is enough.");
+        return vec![finding];
+    }
+    let of_majority =
+        survey.configuration.as_ref().and_then(|it| no_quorum(survey, it).or_else(|| no_room(survey, it)));
+    let mut findings: Vec<_> = of_majority.or_else(|| no_leader(survey)).into_iter().collect();
+    findings.extend(split(survey));
+    findings.extend(other_groups(survey));
+    findings
+}
+
+/// The voters that `counts`, and all voters, if the former are no majority. A joint configuration needs two majorities.
+fn lacks_majority(
+    survey: &Survey,
+    configuration: &Configuration,
+    counts: impl Fn(&Asked) -> bool,
+) -> Option<(Vec<ServerId>, Vec<ServerId>)> {
+    let counted: BTreeSet<_> = survey.servers.iter().filter(|asked| counts(asked)).filter_map(Asked::id).collect();
+    [configuration.voters().collect(), configuration.outgoing_voters.clone()].into_iter().find_map(|voters: Vec<_>| {
+        let found: Vec<_> = voters.iter().copied().filter(|id| counted.contains(id)).collect();
+        (!voters.is_empty() && found.len() <= voters.len() / 2).then_some((found, voters))
+    })
+}
+
+/// Whether a member takes part in the group, by its own word or by that of others.
+fn works(survey: &Survey, asked: &Asked) -> bool {
+    asked.member.as_ref().is_some_and(|member| match asked.answer() {
+        Some(answer) => answer.active().is_some() && answer.server.identity == member.identity,
+        None => survey.is_heard(member.id),
+    })
+}
+
+fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
+    let (working, voters) = lacks_majority(survey, configuration, |asked| works(survey, asked))?;
+    let (group, needed) = (survey.group, voters.len() / 2 + 1);
+    let missing = list(voters.iter().filter(|id| !working.contains(id)).map(|id| format!("server {id}")));
+    let cause = format!(
+        "group {group} has lost its quorum, and commits nothing: it needs {needed} of its {} voters, and has {}",
+        voters.len(),
+        working.len()
+    );
+    let finding = Finding::unavailable("no-quorum", cause).step(format!(
+        "Bring back at least {} of these, each with its own data directory: {missing}. The problems below say how. The group \
+         then continues by itself, and nothing is lost.",
+        needed - working.len()
+    ));
+    // Servers that run somewhere still have their data, and a recovery beside them would make two groups.
+    let may_have_data = |asked: &Asked| match &asked.result {
+        Ok(answer) => {
+            let is_own = asked.member.as_ref().is_some_and(|member| member.identity == answer.server.identity);
+            is_own && !answer.health.is_directory_refused
+        }
+        Err(absence) => {
+            works(survey, asked) || matches!(absence.cause, ConnectFailure::Untrusted | ConnectFailure::Closed)
+        }
+    };
+    if lacks_majority(survey, configuration, may_have_data).is_none() {
+        return Some(finding);
+    }
+    let remaining = survey.answers().filter(|(asked, _)| may_have_data(asked));
+    let directories = remaining.map(|(asked, answer)| {
+        let directory = answer.setting("data_directory").map_or_else(|| "DIRECTORY".into(), quoted);
+        format!("`raftctl inspect {directory}` for {}", asked.name())
+    });
+    Some(finding.step(format!(
+        "Only if they are lost for good, with their disks, recover the group from one remaining server. This can lose data. \
+         Make sure that the lost servers cannot start again, stop the remaining ones, keep copies of their directories, and \
+         run on their machines: {}. It prints the command `raftctl recover`.",
+        list(directories)
+    )))
+}
+
+fn no_room(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
+    let has_trouble =
+        |asked: &Asked| asked.answer().is_some_and(|it| it.health.is_disk_full || it.health.is_disk_stalled);
+    lacks_majority(survey, configuration, |asked| works(survey, asked) && !has_trouble(asked))?;
+    let cause = format!("group {} commits nothing: too few of its voters can write to their disks", survey.group);
+    Some(Finding::unavailable("no-disks", cause).step("Mend the problems below. The group then continues by itself."))
+}
+
+fn no_leader(survey: &Survey) -> Option<Finding> {
+    if survey.leader().is_some() {
+        return None;
+    }
+    let group = survey.group;
+    let Some((asked, status)) = survey.best_informed() else {
+        let cause = format!("group {group} does not run on any server that answered");
+        return Some(Finding::unavailable("no-leader", cause).step("Mend the problems below."));
+    };
+    let cause =
+        format!("group {group} has no leader: {} has heard none for {} ms", asked.name(), status.leader_silence_ms);
+    let finding = Finding::unavailable("no-leader", cause)
+        .seen(latest_event(asked, |event| event.kind == EventKind::Warning))
+        .step(format!(
+            "Run {} again: an election takes about a second. Mend what it shows.",
+            command(survey, "status")
+        ));
+    let timeout = asked.answer().and_then(|answer| answer.setting("election_timeout_ms")).unwrap_or("?");
+    Some(finding.step(format!(
+        "If all servers reach each other and the term (now {}) keeps growing, disks or links are too slow for elections. \
+         Raise election_timeout_ms (now {timeout}) on every server, and restart them.",
+        status.term
+    )))
+}
+
+/// Replicas differ, and no state has a majority. Replicas that differ from a majority stop, and are found by that.
+fn split(survey: &Survey) -> Option<Finding> {
+    let checks = survey.answers().filter_map(|(_, answer)| answer.group.as_ref()?.digest_check.as_ref());
+    let check = checks.max_by_key(|check| check.index).filter(|check| check.verdict() == DigestVerdict::Split)?;
+    let cause = format!("the replicas of group {} differ, and no state has a majority", survey.group);
+    Some(
+        Finding::degraded("split", cause)
+            .seen([check.to_string()])
+            .step("Stop the clients. Save the state of every server with your program, and choose the correct one.")
+            .step(format!("Make that server the leader: {}.", command(survey, "transfer ID")))
+            .step(format!("Replace the others, one at a time: {}.", command(survey, "add NEW HOST:PORT --replace OLD")))
+            .step(format!("Run {} again.", command(survey, "compare")))
+            .step(NOT_DETERMINISTIC),
+    )
+}
+
+/// What the summaries show of the groups that the survey is not about.
+fn other_groups(survey: &Survey) -> Vec<Finding> {
+    let mut is_led: BTreeMap<GroupId, bool> = BTreeMap::new();
+    let mut stopped = BTreeSet::new();
+    let running = survey.answers().filter(|(_, answer)| answer.server.stopped.is_none());
+    for summary in running.flat_map(|(_, answer)| &answer.groups).filter(|summary| summary.id != survey.group) {
+        *is_led.entry(summary.id).or_default() |= summary.leader.is_some() && !summary.is_stopped;
+        stopped.extend(summary.is_stopped.then_some(summary.id));
+    }
+    let leaderless: BTreeSet<_> = is_led.into_iter().filter(|(_, is_led)| !is_led).map(|(id, _)| id).collect();
+    // These servers may have been removed from such a group, which then works without them. So it is only `degraded`.
+    let finding = |(groups, what): (BTreeSet<GroupId>, &str)| {
+        let first = groups.first()?;
+        let cause = format!("other groups {what}: {} in all, such as {}", groups.len(), list(groups.iter().take(10)));
+        Some(Finding::degraded("other-groups", cause).step(format!("Run `raftctl status --group {first}`.")))
+    };
+    let kinds = [(leaderless, "have no leader that these servers know"), (stopped, "have stopped on some server")];
+    kinds.into_iter().filter_map(finding).collect()
+}

@@ -1,0 +1,97 @@
+//! Turns a survey into findings: what is wrong, how it shows, and what to do. Nothing here touches the network.
+//!
+//! `absent` explains servers that did not answer, `present` those that did, and `group` what follows for the group. The
+//! remedies are those of docs/operations.md. A remedy that can lose data always comes after the one that cannot.
+
+mod absent;
+mod finding;
+mod group;
+mod present;
+
+use std::time::{Duration, SystemTime};
+
+use raft_engine::ServerId;
+use raft_engine::operator::{EventKind, EventReport};
+
+pub(crate) use self::finding::{Finding, Verdict};
+use crate::survey::{Asked, Survey};
+
+/// A server repeats a notice at least every ten minutes while its cause lasts. So older ones are over.
+const RECENT: Duration = Duration::from_secs(11 * 60);
+
+/// Everything that is wrong, the worst first.
+pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
+    let mut findings = group::findings(survey);
+    findings.extend(survey.servers.iter().filter_map(|asked| {
+        let mut finding = match &asked.result {
+            Ok(answer) => present::finding(survey, asked, answer)?,
+            Err(absence) => absent::finding(survey, asked, absence),
+        };
+        finding.server = asked.id();
+        Some(finding)
+    }));
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
+    findings
+}
+
+/// The latest recent event of a server that `is_wanted`, as a sentence.
+pub(crate) fn latest_event(asked: &Asked, is_wanted: impl Fn(&EventReport) -> bool) -> Option<String> {
+    let event = asked.answer()?.events.iter().rfind(|event| is_wanted(event))?;
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let age = now.saturating_sub(Duration::from_millis(event.at_ms));
+    (age < RECENT).then(|| format!("{}, {} s ago: {}", asked.name(), age.as_secs(), event.text))
+}
+
+/// What up to two other servers noted last about their connections with this one.
+fn refusals_of(survey: &Survey, asked: &Asked) -> Vec<String> {
+    let names_address = |text: &str| text.split(' ').any(|word| word.trim_end_matches([':', ',']) == asked.address);
+    let is_about = |event: &EventReport| {
+        event.group.is_none_or(|_| event.kind == EventKind::Refused)
+            && (event.peer.is_some_and(|peer| asked.id() == Some(peer)) || names_address(&event.text))
+    };
+    let others = survey.servers.iter().filter(|other| other.address != asked.address);
+    others.filter_map(|other| latest_event(other, is_about)).take(2).collect()
+}
+
+/// A command of this program, for the group of the survey.
+fn command(survey: &Survey, words: impl std::fmt::Display) -> String {
+    match survey.group.0 {
+        1 => format!("`raftctl {words}`"),
+        group => format!("`raftctl {words} --group {group}`"),
+    }
+}
+
+/// How a member is replaced: the end of a sentence.
+fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
+    let (Some(configuration), Some(old), Some((contact, _))) = (&survey.configuration, old, survey.best_informed())
+    else {
+        let status = command(survey, "status");
+        return format!("replace it by a server with a new id. {status} at the address of another member says how");
+    };
+    let new = configuration.highest_id.0.saturating_add(1);
+    let has_context = configuration.member(old).is_some_and(|member| !member.context.is_empty());
+    let context = if has_context { " --context TEXT" } else { "" };
+    format!(
+        "replace server {old}{}: start a new server with id {new} and an empty directory, let it join at {}, and run {}. \
+         Never use id {old} with another directory",
+        if survey.leader().is_none() { ", once the group has a leader" } else { "" },
+        contact.address,
+        command(survey, format_args!("add {new} HOST:PORT --replace {old}{context}")),
+    )
+}
+
+/// A replica that differs from the majority.
+fn diverged(survey: &Survey, asked: &Asked) -> Finding {
+    let name = asked.name();
+    Finding::degraded(
+        "diverged",
+        format!("the state of {name} differs from the majority's, so the group stopped there"),
+    )
+    .step("Keep a copy of its data directory and of the program's logs, to find the cause.")
+    .step(format!("Restart {name} with the same arguments. This helps if only its memory was wrong."))
+    .step(format!("If it stops again, {}.", replacement(survey, asked.id())))
+    .step(NOT_DETERMINISTIC)
+}
+
+const NOT_DETERMINISTIC: &str = "If it happens to other servers, too, the state machine is not deterministic: look for \
+                                 clocks, random numbers, the order of hash tables, and different versions of the program.";

@@ -1,0 +1,185 @@
+//! What is wrong with a server that answered. Only the first cause is named, because the later ones follow from it.
+
+use raft_engine::operator::{EventKind, EventReport};
+use raft_engine::{GroupStatus, ServerId};
+
+use super::{Finding, command, diverged, latest_event, refusals_of, replacement};
+use crate::output::{list, quoted};
+use crate::survey::{Answer, Asked, STUCK_AFTER, Survey};
+
+/// A server that lacks more entries is behind. Under load, servers differ by less in the moment that a survey takes.
+const BEHIND_ENTRIES: u64 = 10_000;
+
+pub(super) fn finding(survey: &Survey, asked: &Asked, answer: &Answer) -> Option<Finding> {
+    let server = Present { survey, asked, answer, name: asked.name() };
+    server.of_directory().or_else(|| server.of_disk()).or_else(|| match &answer.group {
+        None => Some(server.not_started()),
+        Some(status) => (server.of_membership(status).or_else(|| server.of_connections(status)))
+            .or_else(|| server.of_progress(status)),
+    })
+}
+
+struct Present<'a> {
+    survey: &'a Survey,
+    asked: &'a Asked,
+    answer: &'a Answer,
+    name: String,
+}
+
+impl Present<'_> {
+    fn directory(&self) -> String {
+        self.answer.setting("data_directory").map_or_else(|| "DIRECTORY".into(), quoted)
+    }
+
+    fn replacement(&self) -> String {
+        replacement(self.survey, self.asked.id())
+    }
+
+    fn latest(&self, kind: EventKind) -> Option<String> {
+        latest_event(self.asked, |event: &EventReport| event.kind == kind)
+    }
+
+    fn of_directory(&self) -> Option<Finding> {
+        let (name, directory, server) = (&self.name, self.directory(), &self.answer.server);
+        let put_back = "If its real directory still exists, stop the server, put that directory back, and start it.";
+        if self.answer.health.is_directory_refused {
+            let cause = format!("{name} has stopped: its data directory {directory} is an older copy, and is refused");
+            let finding = Finding::degraded("directory-refused", cause).seen(server.stopped.clone()).step(put_back);
+            return Some(finding.step(format!("Otherwise stop it, and {}.", self.replacement())).step(format!(
+                "Only if the group cannot go on without it: stop it, and read what `raftctl reopen {directory}` says."
+            )));
+        }
+        if self.asked.member.as_ref().is_some_and(|member| member.identity != server.identity) {
+            let cause = format!(
+                "{name} runs on another data directory than the one that the group knows, so its peers refuse it: \
+                 {directory} was emptied or exchanged"
+            );
+            let finding = Finding::degraded("directory-exchanged", cause).step(put_back);
+            return Some(finding.step(format!("Otherwise stop it, and {}.", self.replacement())));
+        }
+        let finding = Finding::degraded("server-stopped", format!("{name} has stopped: {}", server.stopped.as_ref()?));
+        Some(
+            finding
+                .step(format!("Check the disk of {directory}, and repair it. If the reason names a defect, report it."))
+                .step(format!("Restart {name} with the same arguments. It keeps everything that was durable."))
+                .step(format!("If its disk is lost, {}.", self.replacement())),
+        )
+    }
+
+    fn of_disk(&self) -> Option<Finding> {
+        let (name, directory, health) = (&self.name, self.directory(), &self.answer.health);
+        let finding = if health.is_disk_full {
+            // The warning before the last one has the error of the system, which may also be a limit of the process.
+            let error = latest_event(self.asked, |event| event.group.is_none() && event.text.contains("os error"));
+            return Some(
+                Finding::degraded("disk-full", format!("the disk of {name} is full, so it takes no more entries"))
+                    .seen(error)
+                    .step(format!("Free space on the disk of {directory}, or make it larger."))
+                    .step("Do not delete files in that directory. The server continues by itself when there is room.")
+                    .step("Until then, let its clients use another server."),
+            );
+        } else if health.is_disk_stalled {
+            Finding::degraded("disk-stalled", format!("the disk of {name} does not answer, so it refuses requests"))
+                .step(format!("Look at the disk of {directory}. The server continues by itself when it answers."))
+                .step(format!("If the disk is broken, {}.", self.replacement()))
+        } else if !self.answer.server.ready {
+            Finding::degraded("not-ready", format!("{name} has not recovered its log yet"))
+                .step(format!("Ask again. If this lasts, look at the disk of {directory}."))
+        } else {
+            return None;
+        };
+        Some(finding.seen(self.latest(EventKind::Warning)))
+    }
+
+    fn not_started(&self) -> Finding {
+        let (name, group) = (&self.name, self.survey.group);
+        let others = list(self.answer.groups.iter().take(10).map(|summary| summary.id));
+        Finding::degraded("group-not-started", format!("the program of {name} has not started group {group}"))
+            .seen([format!("the groups of {name} begin with: {others}")])
+            .step("If you mean another group, name it with --group.")
+            .step("Otherwise read what the program prints, and restart it with the same arguments as always.")
+    }
+
+    fn of_membership(&self, status: &GroupStatus) -> Option<Finding> {
+        let (name, group) = (&self.name, self.survey.group);
+        if let Some(divergence) = &status.divergence {
+            return Some(diverged(self.survey, self.asked).seen([divergence.check.to_string()]));
+        }
+        if let Some(reason) = &status.stopped {
+            let finding = Finding::degraded("group-stopped", format!("group {group} has stopped on {name}: {reason}"))
+                .step("If the state machine failed, correct the program. If the log was not read, check the disk.")
+                .step(format!("Restart {name} with the same arguments. It continues with the command that failed."));
+            return Some(
+                finding.step(format!("If the reason names a defect, report it, with {}.", self.run("bundle"))),
+            );
+        }
+        if let Some(reason) = &status.not_formed {
+            let finding = Finding::degraded("not-formed", format!("group {group} is not formed on {name}: {reason}"))
+                .seen(self.latest(EventKind::Refused))
+                .step("A new group needs all its members once. Start them with the same list of members and secret.")
+                .step(format!("If this server joins a group that runs, add it: {}.", self.run("add ID HOST:PORT")));
+            return Some(finding.step("If it was a member and has lost its directory, stop it: it needs a new id."));
+        }
+        let is_outside = self.survey.configuration.is_some() && self.asked.member.is_none();
+        (is_outside || status.removed.is_some()).then(|| {
+            Finding::degraded("not-a-member", format!("{name} runs, and is no member of group {group} any more"))
+                .seen(self.latest(EventKind::Refused))
+                .step("Stop it, unless it has other groups. It was removed, or the group was recovered without it.")
+                .step("To use its machine again, add it as a new server, with a new id and an empty directory.")
+        })
+    }
+
+    /// Members that work, and do not reach each other.
+    fn of_connections(&self, status: &GroupStatus) -> Option<Finding> {
+        let (survey, name, own) = (self.survey, &self.name, &self.answer.server);
+        let works = |(asked, answer): &(&Asked, &Answer)| {
+            asked.member.as_ref().is_some_and(|it| it.identity == answer.server.identity) && answer.active().is_some()
+        };
+        let others = survey.answers().filter(works).map(|(_, answer)| answer.server.id).filter(|id| *id != own.id);
+        let is_cut_off = |id: &ServerId| {
+            let is_lost_leader = survey.leader() == Some(*id) && status.leader.is_none();
+            !own.connected_peers.contains(id) || is_lost_leader
+        };
+        let missing: Vec<_> = others.filter(is_cut_off).collect();
+        let first = survey.servers.iter().find(|asked| asked.id().is_some_and(|id| missing.contains(&id)))?;
+        let missing = list(missing.iter().map(|id| format!("server {id}")));
+        let refusals = refusals_of(survey, first).into_iter().chain(refusals_of(survey, self.asked)).take(2);
+        Some(
+            Finding::degraded("cut-off", format!("{name} runs, and does not reach {missing}"))
+                .seen(refusals)
+                .step("If one of them has just started, ask again. If a refusal is shown, do what it says.")
+                .step("Check the network and the firewalls between them, in both directions.")
+                .step(format!(
+                    "Check their addresses in {}, and peer.ID in {}.",
+                    self.run("members"),
+                    self.run("settings")
+                )),
+        )
+    }
+
+    fn of_progress(&self, status: &GroupStatus) -> Option<Finding> {
+        let (name, unapplied) = (&self.name, status.commit.min(status.durable).saturating_sub(status.applied));
+        if self.answer.is_stuck || unapplied > BEHIND_ENTRIES {
+            let how = match self.answer.is_stuck {
+                true => format!("applied nothing while this command watched it for {} ms", STUCK_AFTER.as_millis()),
+                false => "is too slow".to_owned(),
+            };
+            let cause = format!("the state machine of {name} {how}; committed entries that wait: {unapplied}");
+            let finding = Finding::degraded("state-machine-slow", cause)
+                .step("Ask again. If it stays so, the program hangs or is busy: find out what it waits for.")
+                .step(format!("If it leads, let another server lead: {}.", self.run("transfer")));
+            return Some(finding.step(format!("Restart {name} with the same arguments. Nothing is lost by that.")));
+        }
+        let lacking = self.survey.best_informed()?.1.commit.saturating_sub(status.durable);
+        (lacking > BEHIND_ENTRIES).then(|| {
+            Finding::degraded("behind", format!("{name} lacks {lacking} committed entries"))
+                .seen(self.latest(EventKind::Warning))
+                .step("Ask again. If the number falls, it catches up by itself.")
+                .step(format!("Otherwise check its disk and its link, and read {}.", self.run("events --warnings")))
+        })
+    }
+
+    fn run(&self, words: &str) -> String {
+        command(self.survey, words)
+    }
+}

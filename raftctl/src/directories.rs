@@ -1,0 +1,198 @@
+//! The commands for the data directories of servers that do not run: `verify`, `inspect`, `recover` and `reopen`.
+
+use std::cmp::Reverse;
+use std::path::{Path, PathBuf};
+
+use raft_engine::offline::{
+    self, COPY_RISK, DirectoryReport, GroupReport, OfflineError, RECOVERY_RISK, RecoveryRefusal,
+};
+use raft_engine::{GroupId, OpenError};
+use serde_json::{Value, json};
+
+use crate::arguments::{Recovery, Risk, Target};
+use crate::diagnosis::Finding;
+use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
+
+const REPLACE: &str = "replace the server by one with a new id and an empty directory. `raftctl status`, at the address of \
+                       another member, prints the command";
+
+/// A directory, and what it holds. Reading it checks every checksum of its log and its snapshots.
+struct Read<'a> {
+    path: &'a Path,
+    result: Result<DirectoryReport, OfflineError>,
+}
+
+impl<'a> Read<'a> {
+    fn all(paths: &'a [PathBuf]) -> Vec<Self> {
+        paths.iter().map(|path| Self { path, result: offline::inspect(path) }).collect()
+    }
+
+    /// Why no server starts on it.
+    fn problem(&self) -> Option<Finding> {
+        let path = quoted(self.path.display());
+        let error = match &self.result {
+            Ok(report) => return Some(refused(&path, report.refused.as_ref()?)),
+            Err(error) => error,
+        };
+        let finding = match error {
+            OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_damage() => {
+                Finding::degraded("directory-damaged", format!("{path} is damaged, and no server starts on it"))
+                    .step("Look for errors of this disk in the system's log. Do not change or delete files.")
+                    .step("Run this command again: a second read may succeed. Then the server can start.")
+                    .step(format!(
+                        "If the damage stays, keep a copy of the directory, and {REPLACE}. Use another disk."
+                    ))
+            }
+            OfflineError::Refused { refusal: RecoveryRefusal::NoServer, .. } => {
+                Finding::degraded("directory-empty", format!("{path} is not the data directory of a server"))
+                    .step("Check the path, and that its disk is mounted.")
+                    .step(format!("If a member has lost its data, do not start it under its old id, but {REPLACE}."))
+            }
+            OfflineError::Directory(OpenError::Locked { holder, .. }) => {
+                Finding::degraded("directory-in-use", format!("{holder} has {path} open, so no other can start on it"))
+                    .step("If that is the server, it runs already: ask it with `raftctl status`.")
+                    .step("To check the directory, or to start the server anew, end that process first.")
+            }
+            OfflineError::Directory(_) | OfflineError::Refused { .. } => {
+                Finding::degraded("directory-unusable", format!("{path} cannot be used"))
+                    .step("Do what the message says. Check the path, and run this command as the user of the server.")
+                    .step(format!("If the directory or its disk is lost, {REPLACE}."))
+            }
+        };
+        Some(finding.seen([plain(error)]))
+    }
+
+    fn json(&self) -> Value {
+        let report = self.result.as_ref().ok();
+        json!({
+            "directory": plain(self.path.display()),
+            "problem": self.problem().as_ref().map(Finding::json),
+            "cluster": report.map(|report| report.cluster.as_str()),
+            "server": report.map(|report| report.server.0),
+            "identity": report.map(|report| report.identity.to_string()),
+            "groups": report.map(|report| report.groups.iter().map(group_json).collect::<Value>()),
+        })
+    }
+}
+
+fn refused(path: &str, reason: &str) -> Finding {
+    Finding::degraded("directory-refused", format!("{path} is an older copy of a data directory, and is refused"))
+        .seen([plain(reason)])
+        .step("If the real directory still exists, put it back, and start the server.")
+        .step(format!("Otherwise {REPLACE}."))
+        .step(format!("Only if the group cannot go on without this server: read what `raftctl reopen {path}` says."))
+}
+
+/// The voters of both configurations, if a change is in its joint phase.
+fn voters(group: &GroupReport) -> Vec<u64> {
+    let configuration = &group.configuration;
+    configuration.members.iter().filter(|member| configuration.is_voter(member.id)).map(|member| member.id.0).collect()
+}
+
+fn last(group: &GroupReport) -> String {
+    format!("{}:{}", group.last.term, group.last.index)
+}
+
+fn group_json(group: &GroupReport) -> Value {
+    json!({
+        "group": group.group.0,
+        "last": last(group),
+        "last_term": group.last.term,
+        "last_index": group.last.index,
+        "commit": group.commit,
+        "term": group.term,
+        "snapshot": group.snapshot.index,
+        "voters": voters(group),
+        "lineage": group.lineage.to_string(),
+        "recovered": group.is_recovered,
+    })
+}
+
+/// Prints the text and the problems of the directories. The exit code says whether there are any.
+fn finish(directories: &[Read<'_>], mut text: String, output: Output) -> Result<Exit, Failure> {
+    let problems: Vec<_> = directories.iter().filter_map(Read::problem).collect();
+    text.extend(problems.iter().map(|problem| format!("\n{problem}")));
+    output.show(&directories.iter().map(Read::json).collect(), text.trim_start())?;
+    Ok(if problems.is_empty() { Exit::Done } else { Exit::Failed })
+}
+
+pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure> {
+    let directories = Read::all(paths);
+    let mut text = String::new();
+    for Read { path, result } in &directories {
+        let Some(DirectoryReport { server, cluster, .. }) = result.as_ref().ok().filter(|it| it.refused.is_none())
+        else {
+            continue;
+        };
+        let path = quoted(path.display());
+        text += &format!("{path} is intact. Server {server} of cluster {cluster} can start on it, and no other.\n");
+    }
+    if !text.is_empty() {
+        text += "If the server still does not start, its error says why. Check its id and cluster, that its port is free, and \
+                 that it can read its secret.\n";
+    }
+    finish(&directories, text, output)
+}
+
+pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure> {
+    let directories = Read::all(paths);
+    let reports = directories.iter().filter_map(|read| Some((read.path, read.result.as_ref().ok()?)));
+    let mut groups: Vec<_> =
+        reports.flat_map(|(path, it)| it.groups.iter().map(move |group| (path, it, group))).collect();
+    groups
+        .sort_by_key(|(_, it, group)| (it.cluster.as_str(), group.group, Reverse((group.last.term, group.last.index))));
+    let mut rows = vec![heading("CLUSTER GROUP SERVER LAST COMMIT TERM SNAPSHOT VOTERS LINEAGE DIRECTORY")];
+    for (path, report, group) in &groups {
+        let mut row = vec![report.cluster.to_string(), group.group.to_string(), report.server.to_string(), last(group)];
+        row.extend([group.commit, group.term, group.snapshot.index].map(|number| number.to_string()));
+        let recovered = if group.is_recovered { " (recovered)" } else { "" };
+        row.extend([list(voters(group)), format!("{}{recovered}", group.lineage), plain(path.display())]);
+        rows.push(row);
+    }
+    groups.retain(|(_, report, _)| report.refused.is_none());
+    groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
+    groups.retain(|(_, report, group)| voters(group) != [report.server.0]);
+    let mut text = table(&rows);
+    if !groups.is_empty() {
+        text += "\nOnly if a majority of a group is lost for good: compare LAST (TERM:INDEX) of all remaining servers, the term \
+                 first, and recover the group on the highest. Among these directories, that is:\n";
+    }
+    for (path, DirectoryReport { cluster, server, .. }, group) in groups {
+        let (path, cluster, id, last) = (quoted(path.display()), quoted(cluster), group.group, last(group));
+        text += &format!("  raftctl recover {path} --cluster {cluster} --id {server} --group {id} --last {last}\n");
+    }
+    finish(&directories, text, output)
+}
+
+/// Fails with the risks, unless the user has accepted them.
+fn accept(risk: &Risk, risks: &str) -> Result<(), Failure> {
+    match risk.is_accepted {
+        true => Ok(()),
+        false => Err(Failure::new(format_args!(
+            "read this first.\n\n{risks}\n\nNothing was changed. To go on, add --i-accept-that-data-may-be-lost."
+        ))),
+    }
+}
+
+pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> Result<Exit, Failure> {
+    let (Recovery { directory, id, last, risk }, group) = (recovery, GroupId(target.group));
+    let cluster =
+        target.cluster.as_ref().ok_or_else(|| Failure::usage("give --cluster NAME: see `raftctl inspect`"))?;
+    accept(risk, RECOVERY_RISK)?;
+    let recovered = offline::recover_quorum(directory, cluster, *id, group, *last)?;
+    let new = recovered.recovery.configuration.highest_id.0.saturating_add(1);
+    let text = format!(
+        "Server {id} is now the only member of group {group}.\n  What to do:\n    \
+         1. Start it with the same arguments as always, and check your data.\n    \
+         2. Start new servers with empty directories and ids from {new} on, let them join at server {id}, and add each: \
+         `raftctl add {new} HOST:PORT`.\n    \
+         3. Do not start the other old servers again. The group refuses them."
+    );
+    output.finish(&json!({ "group": group.0, "server": id, "lineage": recovered.lineage.to_string() }), &text)
+}
+
+pub(crate) fn reopen(directory: &Path, risk: &Risk, output: Output) -> Result<Exit, Failure> {
+    accept(risk, COPY_RISK)?;
+    offline::reopen(directory)?;
+    output.finish(&json!({ "reopened": plain(directory.display()) }), "The directory is reopened: start the server.")
+}

@@ -1,0 +1,46 @@
+//! `raftctl manual` and `raftctl completions`: both are made from the description of the command line.
+
+use clap::CommandFactory;
+use clap_complete::Shell;
+use clap_mangen::Man;
+use serde_json::json;
+
+use crate::arguments::Arguments;
+use crate::output::{Exit, Failure, Output};
+
+pub(crate) fn completions(shell: Shell, output: Output) -> Result<Exit, Failure> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Arguments::command(), "raftctl", &mut script);
+    let script = String::from_utf8(script)?;
+    output.finish(&json!({ "script": script }), &script)
+}
+
+/// One page for all commands. `Man::render` would refer to a page for each.
+pub(crate) fn page(output: Output) -> Result<Exit, Failure> {
+    let program = Arguments::command();
+    let whole = Man::new(program.clone());
+    let mut page = Vec::new();
+    whole.render_title(&mut page)?;
+    whole.render_name_section(&mut page)?;
+    page.extend(b".SH SYNOPSIS\n\\fBraftctl\\fR \\fICOMMAND\\fR [\\fIOPTIONS\\fR]\n");
+    whole.render_extra_section(&mut page)?;
+    let mut page = String::from_utf8(page)?.replace(".SH EXTRA", ".SH DESCRIPTION") + ".SH COMMANDS\n";
+    for command in program.get_subcommands() {
+        let name = command.get_name();
+        let part = Man::new(command.clone().bin_name(format!("raftctl {name}")).disable_help_flag(true));
+        let mut sections = Vec::new();
+        part.render_synopsis_section(&mut sections)?;
+        part.render_description_section(&mut sections)?;
+        part.render_options_section(&mut sections)?;
+        page += &format!(".SS {name}\n");
+        for line in String::from_utf8(sections)?.lines() {
+            page += if line.starts_with(".SH") { ".PP" } else { line };
+            page += "\n";
+        }
+    }
+    let mut options = Vec::new();
+    whole.render_options_section(&mut options)?;
+    page += &String::from_utf8(options)?;
+    page += ".SH SEE ALSO\ndocs/operations.md and docs/security.md, which are installed in share/doc/libraft.\n";
+    output.finish(&json!({ "page": page }), &page)
+}

@@ -1,0 +1,179 @@
+//! `raftctl status`, `health` and `watch`: a survey and its diagnosis.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use raft_engine::operator::{EventKind, GroupSummary};
+use raft_engine::{GroupStatus, Member, MemberRole, ServerId};
+use serde_json::{Value, json};
+
+use crate::arguments::Target;
+use crate::diagnosis::{Finding, Verdict, diagnose, latest_event};
+use crate::output::{Exit, Failure, Output, heading, list, table};
+use crate::survey::{Answer, Asked, Scope, Survey};
+
+pub(crate) fn status(target: &Target, output: Output) -> Result<Exit, Failure> {
+    let (json, text, verdict) = described(&Survey::take(target, Scope::Members)?);
+    output.show(&json, &text)?;
+    Ok(verdict.exit())
+}
+
+pub(crate) fn watch(target: &Target, interval: Duration, output: Output) -> Result<Exit, Failure> {
+    let clear_screen = if std::io::stdout().is_terminal() { "\x1b[H\x1b[2J" } else { "" };
+    loop {
+        let (json, text, _) = described(&Survey::take(target, Scope::Members)?);
+        output.show(&json, &format!("{clear_screen}{text}"))?;
+        std::thread::sleep(interval);
+    }
+}
+
+pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<Exit, Failure> {
+    let survey = Survey::take(target, if is_local { Scope::Named } else { Scope::Members })?;
+    let findings = diagnose(&survey);
+    output.show(&summary(&survey, &findings), &(headline(&survey, &findings) + &problems(&findings)))?;
+    Ok(Verdict::of(&findings).exit())
+}
+
+/// A survey in which some server answered. The failure says why none did.
+pub(crate) fn answered(target: &Target, scope: Scope) -> Result<Survey, Failure> {
+    let survey = Survey::take(target, scope)?;
+    if survey.answers().next().is_none() {
+        return Err(Failure::new(format_args!("no server answers\n{}", problems(&diagnose(&survey)))));
+    }
+    Ok(survey)
+}
+
+/// The whole status: as JSON, as text, and in a word.
+pub(crate) fn described(survey: &Survey) -> (Value, String, Verdict) {
+    let findings = diagnose(survey);
+    let mut json = summary(survey, &findings);
+    json["servers"] = survey.servers.iter().map(server_json).collect();
+    let change = survey.configuration.as_ref().and_then(|configuration| configuration.change.as_ref());
+    let target = change.map(|change| change.target.iter().map(|member| member.id.0).collect::<Vec<_>>());
+    json["changing_to"] = json!(target);
+
+    let mut rows = vec![heading("SERVER ADDRESS MEMBER STATE TERM COMMIT DURABLE APPLIED SNAPSHOT PEERS")];
+    rows.extend(survey.servers.iter().map(row));
+    let mut text = format!("{}\n{}", headline(survey, &findings), table(&rows));
+    if let Some(target) = target {
+        text += &format!("\nThe members are changing to {}. `raftctl cancel` ends that.\n", list(target));
+    }
+    text += &problems(&findings);
+    if findings.is_empty() {
+        text += "\nNo problem was found. If servers give different answers, run `raftctl compare`.\n";
+        let warnings =
+            survey.servers.iter().filter_map(|asked| latest_event(asked, |it| it.kind == EventKind::Warning));
+        text.extend(warnings.map(|warning| format!("A recent warning, which may be over: {warning}\n")));
+    }
+    (json, text, Verdict::of(&findings))
+}
+
+fn headline(survey: &Survey, findings: &[Finding]) -> String {
+    let leader = survey.leader().map_or_else(|| "no leader is known".into(), |id| format!("server {id} leads"));
+    format!("group {} of cluster {} is {}: {leader}\n", survey.group, survey.cluster, Verdict::of(findings).name())
+}
+
+pub(crate) fn problems(findings: &[Finding]) -> String {
+    findings.iter().map(|finding| format!("\n{finding}")).collect()
+}
+
+fn summary(survey: &Survey, findings: &[Finding]) -> Value {
+    json!({
+        "cluster": survey.cluster,
+        "group": survey.group.0,
+        "health": Verdict::of(findings).name(),
+        "leader": survey.leader().map(|id| id.0),
+        "term": survey.best_informed().map(|(_, status)| status.term),
+        "problems": findings.iter().map(Finding::json).collect::<Value>(),
+    })
+}
+
+pub(crate) fn role_of(member: &Member) -> &'static str {
+    match member.role {
+        MemberRole::Voter => "voter",
+        MemberRole::Learner => "learner",
+    }
+}
+
+fn state_of(asked: &Asked) -> String {
+    match asked.answer() {
+        None => "no answer".into(),
+        Some(answer) if answer.server.stopped.is_some() => "stopped".into(),
+        Some(Answer { group: None, .. }) => "not started".into(),
+        Some(Answer { group: Some(GroupStatus { stopped: Some(_), .. }), .. }) => "stopped".into(),
+        Some(Answer { group: Some(status), .. }) => status.role.to_string(),
+    }
+}
+
+fn row(asked: &Asked) -> Vec<String> {
+    let mut row =
+        vec![list(asked.id()), asked.address.clone(), list(asked.member.as_ref().map(role_of)), state_of(asked)];
+    if let Some(Answer { server, group: Some(status), .. }) = asked.answer() {
+        let numbers = [status.term, status.commit, status.durable, status.applied, status.snapshot];
+        row.extend(numbers.iter().map(u64::to_string).chain([list(&server.connected_peers)]));
+    }
+    row
+}
+
+fn numbers(ids: &[ServerId]) -> Vec<u64> {
+    ids.iter().map(|id| id.0).collect()
+}
+
+fn server_json(asked: &Asked) -> Value {
+    json!({
+        "id": asked.id().map(|id| id.0),
+        "address": asked.address,
+        "member": asked.member.as_ref().map(role_of),
+        "state": state_of(asked),
+        "error": asked.result.as_ref().err().map(|absence| &absence.message),
+        "server": asked.answer().map(|Answer { server, health, groups, .. }| json!({
+            "identity": server.identity.to_string(),
+            "incarnation": server.incarnation.number,
+            "ready": server.ready,
+            "stopped": server.stopped,
+            "disk_full": health.is_disk_full,
+            "disk_stalled": health.is_disk_stalled,
+            "log_writes": server.log_writes,
+            "log_bytes": server.log_bytes,
+            "connected_peers": numbers(&server.connected_peers),
+            "heard_peers": numbers(&health.heard_peers),
+            "groups": groups.iter().map(summary_json).collect::<Value>(),
+        })),
+        "group": asked.answer().and_then(|answer| answer.group.as_ref()).map(group_json),
+    })
+}
+
+fn summary_json(summary: &GroupSummary) -> Value {
+    json!({
+        "id": summary.id.0,
+        "role": summary.role.to_string(),
+        "term": summary.term,
+        "leader": summary.leader.map(|id| id.0),
+        "commit": summary.commit,
+        "applied": summary.applied,
+        "stopped": summary.is_stopped,
+    })
+}
+
+fn group_json(status: &GroupStatus) -> Value {
+    json!({
+        "role": status.role.to_string(),
+        "term": status.term,
+        "leader": status.leader.map(|id| id.0),
+        "leader_silence_ms": status.leader_silence_ms,
+        "commit": status.commit,
+        "delivered": status.delivered,
+        "applied": status.applied,
+        "applied_revision": status.applied_revision,
+        "first": status.first,
+        "last": status.last,
+        "durable": status.durable,
+        "snapshot": status.snapshot,
+        "stopped": status.stopped,
+        "not_formed": status.not_formed,
+        "followers": status.followers.iter().map(|(id, durable)| json!({ "id": id.0, "durable": durable })).collect::<Value>(),
+        "transferring_to": status.transferring_to.map(|id| id.0),
+        "removed": status.removed,
+        "diverged": status.divergence.as_ref().map(|divergence| divergence.check.index),
+    })
+}

@@ -1,0 +1,313 @@
+//! Asks the servers that the user names, and all members that they name, at the same time. Each has a thread of its own, so a
+//! silent one delays no other.
+//!
+//! A dead process is known at once, and a dead machine only by waiting. So the survey uses what the cluster knows. It waits
+//! the whole timeout for a member that another one has heard lately, and only a moment for one that no member hears.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use raft_engine::operator::{
+    ConnectFailure, Credentials, EventReport, GroupSummary, Operator, OperatorError, ServerHealth,
+};
+use raft_engine::{Configuration, EngineStatus, GroupId, GroupStatus, LogLevel, Member, NotApplied, Role, ServerId};
+
+use crate::arguments::Target;
+use crate::output::Failure;
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How much longer than the first server a member may take that no other member hears.
+const MOMENT: Duration = Duration::from_millis(40);
+/// A state machine is stuck if it has entries, and applies none of them for so long.
+pub(crate) const STUCK_AFTER: Duration = Duration::from_millis(500);
+/// The most addresses in a survey. Servers name them, and each costs a thread.
+const MAX_ADDRESSES: usize = 4 * Configuration::MAX_MEMBERS;
+
+/// What is asked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// The state of the servers that the user names.
+    Named,
+    /// The state of all members.
+    Members,
+    /// Their state, all their events and their metrics.
+    Everything,
+}
+
+/// What one server said.
+#[derive(Clone)]
+pub(crate) struct Answer {
+    pub(crate) server: EngineStatus,
+    pub(crate) health: ServerHealth,
+    pub(crate) groups: Vec<GroupSummary>,
+    /// The group of the survey; `None` if it is not started there.
+    pub(crate) group: Option<GroupStatus>,
+    /// Its state machine applied nothing for [`STUCK_AFTER`].
+    pub(crate) is_stuck: bool,
+    pub(crate) settings: Vec<(String, String)>,
+    /// Oldest first. Only warnings and errors, except with [`Scope::Everything`].
+    pub(crate) events: Vec<EventReport>,
+    /// Empty, except with [`Scope::Everything`].
+    pub(crate) metrics: Vec<String>,
+}
+
+impl Answer {
+    pub(crate) fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The status of the group, if the server takes part in it.
+    pub(crate) fn active(&self) -> Option<&GroupStatus> {
+        let takes_part = |group: &&GroupStatus| group.stopped.is_none() && group.role != Role::Forming;
+        self.group.as_ref().filter(takes_part).filter(|_| self.server.ready && self.server.stopped.is_none())
+    }
+
+    fn configuration(&self) -> Option<&Arc<Configuration>> {
+        self.group.as_ref()?.configuration.as_ref()
+    }
+}
+
+/// Why a server said nothing.
+#[derive(Clone)]
+pub(crate) struct Absence {
+    pub(crate) cause: ConnectFailure,
+    pub(crate) message: String,
+}
+
+/// A server that was asked.
+pub(crate) struct Asked {
+    pub(crate) address: String,
+    /// What the configuration says of it; `None` if it is no member, or if no configuration is known.
+    pub(crate) member: Option<Member>,
+    pub(crate) result: Result<Answer, Absence>,
+}
+
+impl Asked {
+    pub(crate) fn id(&self) -> Option<ServerId> {
+        self.member.as_ref().map(|member| member.id).or(self.answer().map(|answer| answer.server.id))
+    }
+
+    pub(crate) fn answer(&self) -> Option<&Answer> {
+        self.result.as_ref().ok()
+    }
+
+    /// "server 3", or "the server at host:port".
+    pub(crate) fn name(&self) -> String {
+        self.id().map_or_else(|| format!("the server at {}", self.address), |id| format!("server {id}"))
+    }
+}
+
+/// What the servers of a group said, at about the same moment.
+pub(crate) struct Survey {
+    pub(crate) cluster: String,
+    pub(crate) group: GroupId,
+    /// The most recent one that a server has. `None` with [`Scope::Named`].
+    pub(crate) configuration: Option<Arc<Configuration>>,
+    /// The members in order of id, and then other servers that the user named.
+    pub(crate) servers: Vec<Asked>,
+}
+
+/// The result for each address; `None` while it is awaited.
+type Results = BTreeMap<String, Option<Result<Answer, Absence>>>;
+
+impl Survey {
+    /// Asks. Fails only if the arguments or the credentials cannot be used.
+    pub(crate) fn take(target: &Target, scope: Scope) -> Result<Self, Failure> {
+        let (cluster, credentials) = credentials(target)?;
+        let inquiry = Inquiry { credentials, group: GroupId(target.group), scope, timeout: timeout(target) };
+        let began = Instant::now();
+        let results = inquiry.ask_all(&target.address, target.timeout.is_some())?;
+        let message = format!("it did not answer within {} ms", began.elapsed().as_millis());
+        let silent = Absence { cause: ConnectFailure::Silent, message };
+        let results = results.into_iter().map(|(address, result)| (address, result.unwrap_or(Err(silent.clone()))));
+        Ok(Self::of(cluster, inquiry.group, scope, results.collect()))
+    }
+
+    fn of(cluster: String, group: GroupId, scope: Scope, results: Vec<(String, Result<Answer, Absence>)>) -> Self {
+        let answers = || results.iter().filter_map(|(address, result)| Some((address, result.as_ref().ok()?)));
+        let formed = answers().filter_map(|(_, answer)| Some((answer.group.as_ref()?, answer.configuration()?)));
+        let latest =
+            formed.max_by_key(|(status, _)| (status.leader.is_some(), status.term, status.commit, status.last));
+        let configuration = latest.map(|(_, configuration)| configuration.clone()).filter(|_| scope != Scope::Named);
+        let members = configuration.iter().flat_map(|configuration| &configuration.members);
+        let mut servers: Vec<_> = members.map(|member| find(member, &results)).collect();
+        for (address, result) in &results {
+            let is_listed = |answer: &Answer| servers.iter().any(|asked| asked.id() == Some(answer.server.id));
+            if result.as_ref().map_or(configuration.is_none(), |answer| !is_listed(answer)) {
+                servers.push(Asked { address: address.clone(), member: None, result: result.clone() });
+            }
+        }
+        Self { cluster, group, configuration, servers }
+    }
+
+    /// The servers that answered.
+    pub(crate) fn answers(&self) -> impl Iterator<Item = (&Asked, &Answer)> {
+        self.servers.iter().filter_map(|asked| Some((asked, asked.answer()?)))
+    }
+
+    /// The status at the member that knows best: the leader, or else one that follows it, or else that with the latest term.
+    pub(crate) fn best_informed(&self) -> Option<(&Asked, &GroupStatus)> {
+        let members = self.answers().filter(|(asked, _)| asked.member.is_some() || self.configuration.is_none());
+        let active = members.filter_map(|(asked, answer)| Some((asked, answer.active()?)));
+        active.max_by_key(|(_, status)| (status.leader.is_some(), status.term, status.role == Role::Leader))
+    }
+
+    pub(crate) fn leader(&self) -> Option<ServerId> {
+        self.best_informed()?.1.leader
+    }
+
+    /// Whether a server that answered has heard this one lately.
+    pub(crate) fn is_heard(&self, id: ServerId) -> bool {
+        self.answers().any(|(_, answer)| answer.health.heard_peers.contains(&id))
+    }
+}
+
+/// What a member said: at its own address, or else at one that the user named.
+fn find(member: &Member, results: &[(String, Result<Answer, Absence>)]) -> Asked {
+    let is_member = |result: &Result<Answer, _>| result.as_ref().is_ok_and(|answer| answer.server.id == member.id);
+    let rank = |(address, result): &&(String, _)| (is_member(result), *address == member.address);
+    let (address, result) = results.iter().max_by_key(rank).expect("a server named this member");
+    let absent = |cause, message| (member.address.clone(), Err(Absence { cause, message }));
+    let (address, result) = match result {
+        _ if is_member(result) => (address.clone(), result.clone()),
+        _ if *address != member.address => absent(ConnectFailure::Other, "it was not asked".into()),
+        Ok(other) => absent(ConnectFailure::Refused, format!("server {} has this address", other.server.id)),
+        Err(absence) => absent(absence.cause, absence.message.clone()),
+    };
+    Asked { address, member: Some(member.clone()), result }
+}
+
+/// How long one server may take for an answer.
+pub(crate) fn timeout(target: &Target) -> Duration {
+    target.timeout.unwrap_or(DEFAULT_TIMEOUT)
+}
+
+/// The name of the cluster, and what proves to it that the user is an operator.
+pub(crate) fn credentials(target: &Target) -> Result<(String, Credentials), Failure> {
+    let Some(cluster) = target.cluster.clone().filter(|_| !target.address.is_empty()) else {
+        return Err(Failure::usage(
+            "give --address HOST:PORT and --cluster NAME, and --secret-file FILE if the cluster has a secret. Or set \
+             RAFT_ADDRESS, RAFT_CLUSTER and RAFT_SECRET_FILE",
+        ));
+    };
+    let mut credentials = Credentials::new(&cluster);
+    for (key, value) in [
+        ("secret_file", &target.secret_file),
+        ("tls_ca", &target.tls_ca),
+        ("tls_certificate", &target.tls_certificate),
+        ("tls_key", &target.tls_key),
+        ("tls_identity", &target.tls_identity),
+        ("plaintext", &target.plaintext),
+    ] {
+        value.iter().try_for_each(|value| credentials.set(key, value)).map_err(Failure::usage)?;
+    }
+    Ok((cluster, credentials))
+}
+
+/// What every server is asked.
+#[derive(Clone)]
+struct Inquiry {
+    credentials: Credentials,
+    group: GroupId,
+    scope: Scope,
+    timeout: Duration,
+}
+
+impl Inquiry {
+    /// `waits_for_all`: also a member that no other one hears gets the whole timeout.
+    fn ask_all(&self, named: &[String], waits_for_all: bool) -> Result<Results, Failure> {
+        let (sender, receiver) = mpsc::channel();
+        let (mut results, mut to_ask) = (Results::new(), named.to_vec());
+        let (began, mut asked_at, mut first_took) = (Instant::now(), Instant::now(), None);
+        loop {
+            for address in to_ask.drain(..) {
+                if results.len() < MAX_ADDRESSES && !results.contains_key(&address) {
+                    results.insert(address.clone(), None);
+                    asked_at = Instant::now();
+                    let (inquiry, sender) = (self.clone(), sender.clone());
+                    thread::Builder::new().spawn(move || drop(sender.send((inquiry.ask(&address), address))))?;
+                }
+            }
+            if results.values().all(Option::is_some) {
+                return Ok(results);
+            }
+            let wait = match first_took.filter(|_| !waits_for_all && !is_answer_likely(&results)) {
+                Some(first_took) => self.timeout.min(MOMENT + first_took),
+                // The threads end by themselves, and know better why.
+                None => self.timeout + STUCK_AFTER + MOMENT,
+            };
+            let Ok((result, address)) = receiver.recv_timeout(wait.saturating_sub(asked_at.elapsed())) else {
+                return Ok(results);
+            };
+            let result = result.map_or_else(|error| absence(error).map(Err), |answer| Ok(Ok(answer)))?;
+            if let Ok(answer) = &result {
+                first_took.get_or_insert(began.elapsed());
+                let members = answer.configuration().into_iter().flat_map(|configuration| &configuration.members);
+                let others = members.filter(|member| member.id != answer.server.id && self.scope != Scope::Named);
+                to_ask.extend(others.map(|member| member.address.clone()));
+            }
+            results.insert(address, Some(result));
+        }
+    }
+
+    fn ask(&self, address: &str) -> Result<Answer, OperatorError> {
+        let began = Instant::now();
+        let left = || self.timeout.saturating_sub(began.elapsed());
+        let mut operator = Operator::connect_once(address, &self.credentials, left())?;
+        let report = operator.server_status(left())?;
+        let group = match operator.group_status(self.group, left()) {
+            Err(OperatorError::NotApplied(NotApplied::Invalid(_))) => None,
+            status => Some(status?),
+        };
+        let wants_all = self.scope == Scope::Everything;
+        let mut answer = Answer {
+            server: report.server,
+            groups: report.groups,
+            group,
+            health: operator.health(left())?,
+            settings: operator.settings(left())?,
+            events: operator.events(self.group, if wants_all { LogLevel::Info } else { LogLevel::Warning }, left())?,
+            metrics: if wants_all { operator.metrics(self.group, left())? } else { Vec::new() },
+            is_stuck: false,
+        };
+        if let Some(status) = answer.active().filter(|status| status.applied < status.delivered) {
+            answer.is_stuck = self.is_stuck(&mut operator, status)?;
+        }
+        Ok(answer)
+    }
+
+    /// Watches a state machine that has entries, until it applies one. A healthy one has done so already.
+    fn is_stuck(&self, operator: &mut Operator, before: &GroupStatus) -> Result<bool, OperatorError> {
+        let began = Instant::now();
+        while operator.group_status(self.group, self.timeout)?.applied == before.applied {
+            if began.elapsed() >= STUCK_AFTER {
+                return Ok(true);
+            }
+            thread::sleep(STUCK_AFTER / 50);
+        }
+        Ok(false)
+    }
+}
+
+/// Whether the cluster gives a reason to wait for a server that has not answered: a member hears it, or no member can tell.
+fn is_answer_likely(results: &Results) -> bool {
+    let answers = results.values().flatten().flatten();
+    let witnesses: Vec<_> = answers.filter(|answer| answer.active().is_some()).collect();
+    let hears_awaited = |witness: &&Answer| {
+        let heard = witness.health.heard_peers.iter().filter_map(|&id| witness.configuration()?.member(id));
+        heard.into_iter().any(|member| matches!(results.get(&member.address), Some(None)))
+    };
+    witnesses.is_empty() || witnesses.iter().any(hears_awaited)
+}
+
+/// What an error says about its server. Fails if it is about the user's credentials instead.
+fn absence(error: OperatorError) -> Result<Absence, Failure> {
+    Ok(match error {
+        OperatorError::Credentials(error) => return Err(Failure::usage(error)),
+        OperatorError::NoConnection { cause, message, .. } => Absence { cause, message },
+        OperatorError::Unknown(_) => Absence { cause: ConnectFailure::Silent, message: "it stopped answering".into() },
+        other => Absence { cause: ConnectFailure::Other, message: other.to_string() },
+    })
+}

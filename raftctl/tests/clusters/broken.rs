@@ -1,0 +1,354 @@
+//! Broken clusters: the program names the cause and the remedy, and the remedy works.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::os::unix::fs::FileExt;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use raft_engine::Config;
+
+use crate::cluster::{Cluster, Ran, raftctl, until};
+
+const ACCEPT: &str = "--i-accept-that-data-may-be-lost";
+
+/// The words of the first command in a text that begins like this.
+fn advised(ran: &Ran, beginning: &str) -> String {
+    let at = ran.text.find(&format!("raftctl {beginning}")).unwrap_or_else(|| panic!("no {beginning}: {}", ran.text));
+    ran.text[at + "raftctl ".len()..].split(['`', '\n']).next().unwrap().to_owned()
+}
+
+fn offline(words: &str) -> Ran {
+    Ran::of(&mut raftctl(words))
+}
+
+/// Replaces server 3 as the status says.
+fn replace(cluster: &mut Cluster, status: &Ran) {
+    assert!(status.text.contains("start a new server with id 4"), "{}", status.text);
+    cluster.start(4);
+    cluster.change(1, &advised(status, "add").replace("HOST:PORT", &cluster.address(4)));
+    cluster.until_healthy(4);
+}
+
+#[test]
+fn a_dead_server_is_started_or_replaced() {
+    let mut cluster = Cluster::new();
+    cluster.stop(3);
+    let status = cluster.until_problems(1, &[("server-down", Some(3))]);
+    status.says(1, &["is degraded", &format!("server 3 at {} does not run", cluster.address(3)), "Start server 3"]);
+    until(|| Some(cluster.ask(1, "health --local")).filter(|ran| ran.code == 0).ok_or("server 1 is unhealthy".into()));
+    cluster.ask(3, "health --local").says(3, &["does not run"]);
+    // The dead server is the only one that the user names, or one of several.
+    cluster.ask(3, "status").says(3, &["no server answers", "Give the addresses of other members"]);
+    cluster.ask(1, &format!("members --address {},{}", cluster.address(3), cluster.address(2))).says(0, &["voter"]);
+    replace(&mut cluster, &status);
+}
+
+#[test]
+fn a_full_disk_is_named_until_it_has_room() {
+    const INSIDE: &str = "RAFT_TEST_MAY_MOUNT";
+    if std::env::var_os(INSIDE).is_none() {
+        // Any user may mount a small disk in namespaces of its own. The test runs again there.
+        let unshare = || Command::new("unshare");
+        if !unshare()
+            .args(["-Urm", "mount", "-t", "tmpfs", "tmpfs", "/tmp"])
+            .output()
+            .is_ok_and(|it| it.status.success())
+        {
+            // The test runner hides what the macros print.
+            let line = b"\nnot run: raftctl with a full disk, because `unshare -Urm` cannot mount one\n";
+            return std::io::stderr().write_all(line).unwrap();
+        }
+        let mut inside = unshare();
+        inside.arg("-Urm").arg(std::env::current_exe().unwrap()).arg("a_full_disk_is_named").env(INSIDE, "1");
+        Ran::of(&mut inside).says(0, &["1 passed"]);
+        return;
+    }
+    let cluster = Cluster::stopped();
+    let (disk, ballast) = (cluster.path("disk-3"), cluster.path("disk-3/ballast"));
+    Ran::of(Command::new("mount").args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"]).arg(&disk)).says(0, &[]);
+    let mut cluster = cluster.started();
+    fs::write(&ballast, vec![1; 32 << 20]).unwrap_err();
+    (0..16).for_each(|_| cluster.propose(1, 256 << 10));
+    let remedy = format!("Free space on the disk of {}", cluster.directory(3));
+    let says = ["the disk of server 3 is full", "No space left", &remedy];
+    cluster.until_problems(1, &[("disk-full", Some(3))]).says(1, &says);
+    cluster.ask(3, "health --local").says(1, &says);
+    // A server that starts on a full disk talks to no peer, and still to operators.
+    cluster.stop(3);
+    fs::write(cluster.path("disk-3/more"), vec![1; 32 << 20]).unwrap_err();
+    cluster.start(3);
+    cluster.until_problems(1, &[("disk-full", Some(3))]).says(1, &says);
+    fs::remove_file(ballast).unwrap();
+    cluster.until_healthy(1);
+    cluster.stop(3);
+    Ran::of(Command::new("umount").arg("--lazy").arg(&disk)).says(0, &[]);
+}
+
+#[test]
+fn a_lost_quorum_comes_back_or_is_recovered() {
+    let mut cluster = Cluster::new();
+    let lost = [("no-quorum", None), ("server-down", Some(1)), ("server-down", Some(2))];
+    [1, 2].into_iter().for_each(|id| cluster.stop(id));
+    let says = ["has lost its quorum", "needs 2 of its 3 voters", "at least 1 of these", "server 1, server 2"];
+    cluster.until_problems(3, &lost).says(3, &says);
+    cluster.start(2);
+    cluster.until_problems(3, &[("server-down", Some(1))]);
+
+    cluster.stop(2);
+    let inspect = advised(&cluster.until_problems(3, &lost), "inspect");
+    offline(&inspect).says(1, &["has", "open, so no other can start on it"]);
+    cluster.stop(3);
+    let recover = advised(offline(&inspect).says(0, &["1, 2, 3"]), "recover");
+    let before = offline(&format!("{inspect} --json")).json();
+    offline(&recover).says(1, &["is LOST", "Nothing was changed"]);
+    offline(&format!("{recover}0 {ACCEPT}")).says(1, &[before[0]["groups"][0]["last"].as_str().unwrap()]);
+    offline(&format!("{recover}-1 {ACCEPT}")).says(2, &["TERM:INDEX"]);
+    assert_eq!(offline(&format!("{inspect} --json")).json(), before);
+    offline(&format!("{recover} {ACCEPT}")).says(0, &["Server 3 is now the only member", "ids from 4 on"]);
+    offline(&format!("{recover} {ACCEPT}")).says(1, &["nothing to recover"]);
+    cluster.start(3);
+    cluster.until_healthy(3);
+    // An old server that comes back is told to stay away.
+    cluster.start(1);
+    cluster.until_problems(1, &[("not-a-member", Some(1))]).says(1, &["Stop it"]);
+}
+
+#[test]
+fn the_most_recent_log_is_the_one_to_recover() {
+    let mut cluster = Cluster::new();
+    cluster.stop(1);
+    cluster.propose(2, 1);
+    [2, 3].into_iter().for_each(|id| cluster.stop(id));
+    for (first, second) in [(1, 2), (2, 1)] {
+        let shown = offline(&format!("inspect {} {}", cluster.directory(first), cluster.directory(second)));
+        assert!(advised(&shown, "recover").contains("--id 2 "), "{}", shown.text);
+    }
+}
+
+#[test]
+fn a_wrong_secret_is_found_from_both_sides() {
+    let mut cluster = Cluster::new();
+    cluster.stop(3);
+    let (wrong, file) = (cluster.path("wrong"), cluster.path("secret-3"));
+    Ran::of(raftctl("secret").arg(&wrong)).says(0, &[]);
+    fs::copy(&wrong, &file).unwrap();
+    cluster.start(3);
+    let remedy = format!("Give server 3 the secret of server 1 ({} there)", cluster.path("secret-1").display());
+    cluster.until_problems(1, &[("wrong-secret", Some(3))]).says(1, &["runs with another secret", &remedy]);
+    cluster.ask(3, "status").says(3, &["has other credentials than this command", "Ask another member"]);
+    // The user is on the machine of server 3, and has its secret. The others run, so nothing must be recovered.
+    let there = cluster.ask(3, &format!("status --secret-file {}", wrong.display()));
+    there.says(3, &["Give server 3 and this command the secret of server 1"]);
+    assert!(!there.text.contains("recover"), "{}", there.text);
+    until(|| {
+        Some(cluster.ask(1, "events --warnings").text).filter(|it| it.contains("another secret")).ok_or("".into())
+    });
+    fs::copy(cluster.path("secret"), &file).unwrap();
+    cluster.until_healthy(3);
+}
+
+#[test]
+fn what_answers_in_place_of_a_server_is_named() {
+    let mut cluster = Cluster::new();
+    cluster.stop(3);
+    cluster.start_with(Config::new("shop", 3, cluster.directory(3), cluster.address(3)));
+    cluster.until_problems(1, &[("connection-closed", Some(3))]).says(1, &["only one side uses encryption"]);
+    cluster.stop(3);
+    let mut config = cluster.config(4);
+    config.listen = cluster.address(3);
+    cluster.start_with(config);
+    cluster
+        .until_problems(1, &[("wrong-server", Some(3)), ("not-formed", Some(4))])
+        .says(1, &["server 4 has this address"]);
+    cluster.stop(4);
+    let listener = until(|| TcpListener::bind(cluster.address(3)).map_err(|error| error.to_string()));
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let _ = stream.read(&mut [0; 4096]).and_then(|_| stream.write_all(b"-ERR unknown command\r\n"));
+        }
+    });
+    cluster.until_problems(1, &[("other-program", Some(3))]).says(1, &["has taken the port"]);
+}
+
+/// Starts server 3 on an older copy of its directory.
+fn with_a_copy() -> (Cluster, Ran) {
+    let mut cluster = Cluster::new();
+    let (directory, copy) = (cluster.directory(3), cluster.path("copy"));
+    cluster.stop(3);
+    Ran::of(Command::new("cp").arg("-a").arg(&directory).arg(&copy)).says(0, &[]);
+    cluster.start(3);
+    cluster.propose(3, 1);
+    cluster.until_healthy(3);
+    cluster.stop(3);
+    fs::remove_dir_all(&directory).unwrap();
+    fs::rename(copy, &directory).unwrap();
+    cluster.start(3);
+    let status = cluster.until_problems(1, &[("directory-refused", Some(3))]);
+    status.says(1, &[&format!("{directory} is an older copy"), "put that directory back"]);
+    cluster.stop(3);
+    (cluster, status)
+}
+
+#[test]
+fn a_refused_directory_is_replaced() {
+    let (mut cluster, status) = with_a_copy();
+    // Many programs end when their server stops. Then the status leads to the directory.
+    let verify = advised(&cluster.until_problems(1, &[("server-down", Some(3))]), "verify");
+    offline(&verify.replace("DIRECTORY", &cluster.directory(3))).says(1, &["is an older copy", "replace the server"]);
+    replace(&mut cluster, &status);
+}
+
+#[test]
+fn a_refused_directory_is_reopened_only_on_purpose() {
+    let (mut cluster, status) = with_a_copy();
+    let (reopen, verify) = (advised(&status, "reopen"), format!("verify {}", cluster.directory(3)));
+    offline(&reopen).says(1, &["CAN BE LOST", "Nothing was changed"]);
+    offline(&verify).says(1, &["is refused"]);
+    offline(&format!("{reopen} {ACCEPT}")).says(0, &["start the server"]);
+    offline(&verify).says(0, &["is intact"]);
+    cluster.start(3);
+    cluster.until_healthy(3);
+}
+
+#[test]
+fn an_emptied_directory_is_replaced() {
+    let mut cluster = Cluster::new();
+    cluster.stop(3);
+    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    offline(&format!("verify {}", cluster.directory(3))).says(1, &["cannot be used", "is lost, replace"]);
+    offline(&format!("verify {}", cluster.path("disk-3").display())).says(1, &["do not start it under its old id"]);
+    cluster.start(3);
+    let status = cluster.until_problems(1, &[("directory-exchanged", Some(3))]);
+    cluster.stop(3);
+    replace(&mut cluster, status.says(1, &["was emptied or exchanged"]));
+}
+
+#[test]
+fn damage_is_found_with_its_file_and_offset() {
+    let mut cluster = Cluster::new();
+    cluster.propose(3, 100_000);
+    cluster.stop(3);
+    let verify = format!("verify {}", cluster.directory(3));
+    offline(&verify).says(0, &["is intact", "Server 3 of cluster shop"]);
+    let files = fs::read_dir(cluster.directory(3)).unwrap().map(|file| file.unwrap().path());
+    let has_command =
+        |file: &std::path::PathBuf| fs::read(file).unwrap().windows(5).position(|bytes| bytes == b"alice");
+    let (file, offset) = files.filter_map(|file| Some((file.clone(), has_command(&file)?))).next().unwrap();
+    fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(b"b", offset as u64).unwrap();
+    let place = format!("{} at offset", file.file_name().unwrap().display());
+    offline(&verify).says(1, &["is damaged", &place, "replace the server"]);
+    assert_eq!(offline(&format!("{verify} --json")).json()[0]["problem"]["code"], "directory-damaged");
+}
+
+#[test]
+fn a_failed_state_machine_cannot_forge_a_problem() {
+    let mut cluster = Cluster::new();
+    cluster.faults[&3].lock().unwrap().fails = true;
+    cluster.propose(1, 1);
+    let status = cluster.until_problems(1, &[("group-stopped", Some(3))]);
+    status.says(1, &["no account", "correct the program", "Restart server 3"]);
+    for text in [status.text, cluster.ask(1, "events").text] {
+        assert!(text.contains("\u{fffd}\u{fffd}[2JPROBLEM: forged") && !text.contains('\x1b'), "{text}");
+    }
+    cluster.stop(3);
+    cluster.faults.clear();
+    cluster.start(3);
+    cluster.until_healthy(3);
+}
+
+#[test]
+fn a_program_that_hangs_is_named() {
+    let cluster = Cluster::new();
+    let hanging = cluster.faults[&3].lock().unwrap();
+    cluster.propose(1, 1);
+    cluster.until_problems(3, &[("state-machine-slow", Some(3))]).says(1, &["applied nothing", "the program hangs"]);
+    drop(hanging);
+    cluster.until_healthy(3);
+}
+
+#[test]
+fn a_replica_that_differs_is_found_also_after_its_end() {
+    let mut cluster = Cluster::new();
+    cluster.change(1, "compare").says(0, &["agreed"]);
+    cluster.faults[&3].lock().unwrap().wrong_digest = 1;
+    until(|| Some(cluster.ask(1, "compare")).filter(|it| it.text.contains("stops on server 3")).ok_or("".into()))
+        .says(1, &[]);
+    let says = ["the state of server 3 differs", "Restart server 3", "--replace 3"];
+    cluster.until_problems(1, &[("diverged", Some(3))]).says(1, &says);
+    cluster.stop(3);
+    let status = cluster.until_problems(1, &[("diverged", Some(3))]);
+    replace(&mut cluster, status.says(1, &says));
+}
+
+#[test]
+fn replicas_without_a_majority_are_a_split() {
+    let cluster = Cluster::new();
+    (1..=3).for_each(|id| cluster.faults[&id].lock().unwrap().wrong_digest = id);
+    until(|| Some(cluster.ask(1, "compare")).filter(|it| it.text.starts_with("split")).ok_or("".into())).says(1, &[]);
+    cluster.until_problems(2, &[("split", None)]).says(1, &["choose the correct one"]);
+}
+
+#[test]
+fn a_group_that_is_not_formed_names_the_missing_server() {
+    let mut cluster = Cluster::stopped();
+    [1, 2].into_iter().for_each(|id| cluster.start(id));
+    let status = cluster.until_problems(1, &[("no-leader", None), ("not-formed", Some(1))]);
+    status.says(3, &[&cluster.address(3), "needs all its members once"]);
+}
+
+#[test]
+fn a_server_that_dials_a_wrong_address_is_cut_off() {
+    let mut cluster = Cluster::new();
+    cluster.stop(3);
+    let mut config = cluster.config(3);
+    ["peer.1", "peer.2"].into_iter().for_each(|peer| config.set(peer, &cluster.address(9)).unwrap());
+    cluster.start_with(config);
+    let status = cluster.until_problems(1, &[("cut-off", Some(3))]);
+    status.says(1, &["server 3 runs, and does not reach server 1, server 2", "raftctl settings"]);
+    cluster.ask(1, "settings").says(0, &["peer.1", &cluster.address(9)]);
+    // A majority runs, and cannot elect a leader.
+    cluster.stop(2);
+    let status = cluster.until_problems(1, &[("no-leader", None), ("server-down", Some(2)), ("cut-off", Some(3))]);
+    status.says(3, &["has no leader", "election_timeout_ms (now 300)"]);
+}
+
+#[test]
+fn a_moved_server_is_found_at_its_new_address() {
+    let mut cluster = Cluster::new();
+    cluster.stop(3);
+    let mut config = cluster.config(3);
+    config.listen = cluster.address(7);
+    cluster.start_with(config);
+    cluster.until_problems(1, &[("not-asked", Some(3))]).says(1, &["raftctl move ID HOST:PORT"]);
+    cluster.change(1, &format!("move 3 {}", cluster.address(7)));
+    cluster.until_healthy(1);
+}
+
+#[test]
+fn other_groups_without_a_leader_are_named() {
+    let mut cluster = Cluster::new();
+    cluster.start_group(&cluster.server(1), 7);
+    let status = cluster.until_problems(2, &[("other-groups", None)]);
+    cluster.ask(1, &advised(&status, "status")).says(3, &["group 7 is not formed on server 1"]);
+    cluster.ask(2, "status --group 7").says(3, &["has not started group 7"]);
+}
+
+#[test]
+fn silent_members_are_not_waited_for() {
+    let mut cluster = Cluster::new();
+    [1, 2].into_iter().for_each(|id| cluster.stop(id));
+    // The system accepts connections for them, as it does for a suspended process.
+    let _silent = [1, 2].map(|id| until(|| TcpListener::bind(cluster.address(id)).map_err(|error| error.to_string())));
+    // A busy machine only adds time, so the best attempt counts. To wait for them would take 2 s each time.
+    until(|| {
+        let began = Instant::now();
+        let status = Ran::of(&mut cluster.command(3, "status"));
+        if began.elapsed() < Duration::from_millis(100) { Ok(status) } else { Err(format!("{:?}", began.elapsed())) }
+    })
+    .says(3, &["has lost its quorum", &format!("server 1 at {} is silent", cluster.address(1)), "start server 2"]);
+    let began = Instant::now();
+    Ran::of(&mut cluster.command(3, "status --timeout 0.5")).says(3, &[]);
+    assert!(began.elapsed() >= Duration::from_millis(500), "a timeout of the user holds for all");
+}

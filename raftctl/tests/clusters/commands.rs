@@ -1,0 +1,154 @@
+//! What each command does for a cluster that works, and with wrong words.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use raft_engine::GroupId;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, PRIVATE, Ran, raftctl, until};
+
+#[test]
+fn an_operator_changes_members_and_leader() {
+    let mut cluster = Cluster::new();
+    cluster.start(4);
+    cluster.until_problems(4, &[("no-leader", None), ("not-formed", Some(4))]).says(3, &["raftctl add"]);
+    cluster.change(1, &format!("add 4 {} --learner --context a\x1bb", cluster.address(4)));
+    cluster.until_healthy(4);
+    let added =
+        json!({ "id": 4, "address": cluster.address(4), "role": "learner", "priority": 1, "context": r"a\u{1b}b" });
+    assert_eq!(cluster.ask(2, "members --json").json()["members"][3], added);
+    for to in [2, 3] {
+        until(|| {
+            cluster.ask(4, &format!("transfer {to}"));
+            let status = cluster.ask(4, "status --json").json();
+            if status["servers"][to - 1]["state"] == "leader" { Ok(()) } else { Err(status.to_string()) }
+        });
+    }
+    let snapshot = cluster.change(2, "snapshot --json").json();
+    assert!(snapshot["server"] == 2 && snapshot["revision"].as_u64() >= Some(1), "{snapshot}");
+    cluster.change(1, "remove 4").says(0, &["server 4 is no member any more"]);
+    cluster.ask(1, "members").says(0, &["an id above 4"]);
+    assert!(cluster.ask(1, "remove 4 --json").says(1, &[]).json()["error"].is_string());
+
+    let mut endless =
+        cluster.command(1, &format!("add 5 {}", cluster.address(5))).stderr(Stdio::null()).spawn().unwrap();
+    // If the leader changes, the change ends by itself.
+    until(|| match cluster.ask(2, "cancel").code == 0 || endless.try_wait().unwrap().is_some() {
+        true => Ok(()),
+        false => Err("nothing to cancel".into()),
+    });
+    assert_eq!(endless.wait().unwrap().code(), Some(1));
+}
+
+#[test]
+fn events_metrics_and_settings_come_from_the_servers() {
+    let cluster = Cluster::new();
+    let events = cluster.ask(1, "events --json --last 1000").json()["events"].as_array().unwrap().clone();
+    let mut formed: Vec<_> =
+        events.iter().filter(|it| it["kind"] == "formed").map(|it| it["server"].as_u64()).collect();
+    formed.sort_unstable();
+    assert_eq!(formed, [1, 2, 3].map(Some));
+    assert!(events.is_sorted_by_key(|event| event["time"].as_str()));
+    assert_eq!(cluster.ask(1, "events --last 2").text.lines().count(), 3);
+    assert!(!cluster.ask(1, "events --warnings").text.contains("is formed"));
+
+    cluster.ask(2, "metrics").says(0, &["# TYPE raft_term gauge\n", "raft_term{server=\"2\",group=\"1\"} "]);
+    let metrics = cluster.ask(1, "metrics --json").json();
+    assert!(metrics["metrics"]["raft_applied_total{server=\"1\",group=\"1\"}"].as_u64() >= Some(1), "{metrics}");
+
+    let settings = &cluster.ask(1, "settings --json").json()["servers"][2]["settings"];
+    assert_eq!(
+        (&settings["segment_bytes"], &settings["data_directory"]),
+        (&json!("1048576"), &json!(cluster.directory(3)))
+    );
+}
+
+#[test]
+fn a_bundle_has_no_secret_and_no_data_of_the_program() {
+    let mut cluster = Cluster::new();
+    let secret = fs::read_to_string(cluster.path("secret")).unwrap();
+    cluster.stop(1);
+    let mut config = cluster.config(1);
+    config.set("secret", secret.trim()).unwrap();
+    cluster.start_with(config);
+    cluster.until_healthy(1);
+    cluster.faults[&2].lock().unwrap().wrong_digest = 1;
+    until(|| Some(cluster.ask(1, "compare")).filter(|it| it.text.contains("stops on server 2")).ok_or("".into()));
+    cluster.until_problems(1, &[("diverged", Some(2))]).says(1, &["feedface"]);
+    cluster.faults[&3].lock().unwrap().fails = true;
+    cluster.ask(3, "snapshot").says(1, &[PRIVATE]);
+    until(|| {
+        // The group loses its quorum by this command, so it may never end.
+        let _ = cluster.server(1).group(GroupId(1)).unwrap().propose("x", Duration::from_millis(500));
+        Some(cluster.ask(3, "health").text).filter(|it| it.contains("no account")).ok_or("".into())
+    });
+
+    let file = cluster.path("bundle.json");
+    cluster.ask(1, &format!("bundle {}", file.display())).says(0, &["3 of 3 servers"]);
+    let text = fs::read_to_string(&file).unwrap();
+    for private in [&secret[20..40], PRIVATE, "feedface"] {
+        assert!(!text.contains(private), "{private} in {text}");
+    }
+    let bundle: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(bundle["servers"][0]["settings"]["secret"], "(1, not shown)");
+    for server in bundle["servers"].as_array().unwrap() {
+        assert!(server["events"][0]["text"].is_string() && server["group"]["term"].is_u64(), "{server}");
+        assert!(server["metrics"].as_object().unwrap().len() > 50, "{server}");
+    }
+    let with_messages = cluster.ask(1, "bundle --with-messages");
+    assert!(!with_messages.says(0, &["cannot save", "no account"]).text.contains("feedface"));
+    cluster.ask(1, &format!("bundle {}", file.display())).says(1, &["File exists"]);
+}
+
+#[test]
+fn watch_prints_until_its_reader_has_enough() {
+    let cluster = Cluster::new();
+    let mut watch = cluster.command(1, "watch --json --interval 0.01").stdout(Stdio::piped()).spawn().unwrap();
+    for line in BufReader::new(watch.stdout.take().unwrap()).lines().take(2) {
+        assert_eq!(serde_json::from_str::<Value>(&line.unwrap()).unwrap()["cluster"], "shop");
+    }
+    assert_eq!(watch.wait().unwrap().code(), Some(1));
+}
+
+#[test]
+fn wrong_words_and_credentials_are_explained() {
+    let run = |words: &str| Ran::of(&mut raftctl(words));
+    run("").says(2, &["When something is broken, begin here"]);
+    run("stauts").says(2, &["status"]);
+    run("status").says(2, &["RAFT_ADDRESS"]);
+    run("status --timeout nan").says(2, &["expected seconds"]);
+    assert!(run("events --json").says(2, &[]).json()["error"].is_string());
+    let cluster = Cluster::new();
+    cluster.ask(1, "status --secret-file /nowhere").says(2, &["/nowhere"]);
+    cluster.ask(1, "status --cluster other").says(3, &["Check --cluster and --secret-file"]);
+    cluster.ask(1, "remove 2 --cluster other").says(1, &["Check --cluster and --secret-file"]);
+    Ran::of(cluster.command(1, "status").env_remove("RAFT_SECRET_FILE")).says(3, &["secret"]);
+    cluster.ask(1, "status --address no-port").says(3, &["cannot be reached"]);
+    cluster.ask(1, "snapshot --address a:1,b:2").says(2, &["one server"]);
+}
+
+#[test]
+fn only_the_owner_can_read_the_file_of_a_new_secret() {
+    let [first, second] = [0, 1].map(|_| Ran::of(&mut raftctl("secret")).says(0, &["raft-secret-1-"]).text.clone());
+    assert_ne!(first, second);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("secret");
+    assert_eq!(Ran::of(raftctl("secret").arg(&file)).says(0, &[]).text, "");
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+    let secret = fs::read_to_string(&file).unwrap();
+    assert_eq!(secret.len(), first.len());
+    Ran::of(raftctl("secret").arg(&file)).says(1, &["File exists"]);
+    assert_eq!(fs::read_to_string(&file).unwrap(), secret);
+}
+
+#[test]
+fn the_manual_and_the_completions_have_the_commands() {
+    Ran::of(&mut raftctl("manual")).says(0, &[".TH raftctl 1", ".SS recover", r"\-\-replace", r"\-\-secret\-file"]);
+    let script = Ran::of(&mut raftctl("completions bash")).text;
+    let complete = "COMP_WORDS=(raftctl ver); COMP_CWORD=1; _raftctl raftctl ver raftctl; echo ${COMPREPLY[@]}";
+    assert_eq!(Ran::of(Command::new("bash").args(["-c", &format!("{script}\n{complete}")])).text, "verify\n");
+}
