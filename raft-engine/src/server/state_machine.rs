@@ -293,7 +293,7 @@ impl<T: AsRef<[u8]> + Send> SnapshotSource for Cursor<T> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SnapshotStep {
     /// How many bytes are in the buffer. 0, unless this is the last step, means "not yet": the engine asks again after 1 ms,
-    /// and then less and less often, down to every 32 ms.
+    /// and then less and less often, down to every 100 ms.
     pub bytes: usize,
     /// Whether the snapshot is complete.
     pub is_last: bool,

@@ -239,7 +239,7 @@ fn a_host_that_has_nothing_yet_is_asked_again_later() {
     cluster.pass(1_000);
     assert_eq!((cluster.applied(1), cluster.end_of(1, 100)), (vec![&b"meanwhile"[..]], None));
     let asked = cluster.not_yet.take();
-    assert!(matches!(asked, Some(50..70)), "{asked:?}");
-    cluster.pass(35);
+    assert!(matches!(asked, Some(20..30)), "{asked:?}");
+    cluster.pass(105);
     assert!(matches!(cluster.end_of(1, 100), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
 }

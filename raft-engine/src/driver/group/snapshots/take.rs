@@ -25,7 +25,7 @@ const SLICE: Duration = Duration::from_millis(2);
 
 /// The delay after an empty piece doubles from the first to the second of these. So a pipe from another process is read again
 /// soon, and a long wait costs next to nothing.
-const NOT_YET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(32));
+const NOT_YET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
 
 /// A complete snapshot file, with what its record in the log says.
 #[derive(Debug)]
