@@ -16,7 +16,7 @@ typedef struct { uint64_t id, version; } Event;
 enum { EVENT_LOOP = 15, BEFORE_SLEEP = 0, READABLE = 1, FILTER_NOT_OWN_CALLS = 1, REPLY_ERROR = 1 };
 /* Flags of a context. */
 enum { IN_MULTI = 1 << 1, REPLICA = 1 << 3, CLUSTER = 1 << 5, AOF = 1 << 6, SAVES = 1 << 7, MAXMEMORY = 1 << 8 };
-enum { RESP3 = 1 << 22, AT_START = 1 << 24 };
+enum { RESP3 = 1 << 22, AT_START = 1 << 24, OTHER_KEEPERS = REPLICA | CLUSTER | AOF | SAVES | MAXMEMORY };
 
 #define API(F) \
     F(void, SetModuleAttribs, Context *, const char *name, int version, int api_version) \

@@ -177,7 +177,7 @@ static void execute(Context *client, bool is_resp3, String **words, int *count, 
 }
 
 /* A client that waits. Its address is the tag. `bytes` has each word of its command after its length, a uint32_t. */
-typedef struct { Blocked *client; bool is_resp3; size_t length; uint8_t bytes[]; } request;
+typedef struct request { Blocked *client; struct request *next; bool is_resp3; size_t length; uint8_t bytes[]; } request;
 
 static void end_answer(request *asker, Context *client) {
     vk.FreeThreadSafeContext(client);
@@ -225,13 +225,13 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
     return count;
 }
 
-/* Ends a request. A write that was applied has its answer already. A read may run now. What is left is RAFT DIGESTS. */
+/* Ends requests. A write that was applied has its answer already. A read may run now. What is left is RAFT DIGESTS. */
 static void end(request *asker, uint32_t outcome, int32_t status) {
-    raft_digest_check *check = NULL;
-    if (asker == NULL) return;
-    if (asker->client && status == RAFT_OK) run(READS, asker->bytes, asker->length, 0, asker);
-    if (asker->client) {
+    for (request *next; asker != NULL; next = asker->next, vk.Free(asker), asker = next) {
+        if (asker->client && status == RAFT_OK) run(READS, asker->bytes, asker->length, 0, asker);
+        if (asker->client == NULL) continue;
         Context *client = vk.GetThreadSafeContext(asker->client);
+        raft_digest_check *check = NULL;
         const char *code = outcome == RAFT_OUTCOME_NOT_APPLIED ? "TRYAGAIN" : "UNKNOWN";
         if (status == RAFT_OK) status = raft_group_last_digest_check(group, &check, NULL);
         if (status == RAFT_OK) vk.ReplyWithSimpleString(client, raft_verdict_name(raft_digest_check_verdict(check)));
@@ -239,7 +239,6 @@ static void end(request *asker, uint32_t outcome, int32_t status) {
         raft_digest_check_free(check);
         end_answer(asker, client);
     }
-    vk.Free(asker);
 }
 
 static void completed(void *user, const raft_completion *ends, size_t count) {
@@ -263,7 +262,8 @@ static int32_t digest(void *user, uint8_t *bytes) {
 
 /* ---- Snapshots: a child process writes an RDB file. The file has no name, so a crash leaves nothing behind. ---- */
 
-static struct { int file, child; bool has_failed; } snapshot;
+/* `child` is its pid while it runs. Then it is 0, or -1 if the child has failed. */
+static struct { int file, child; } snapshot;
 
 static int unnamed_file(void) {
     char name[] = "raft-XXXXXX";
@@ -281,10 +281,7 @@ static int with_rdb(int (*save_or_load)(Context *, RdbStream *, int), int file) 
     return status;
 }
 
-static void child_ended(int code, int signal, void *user) {
-    snapshot.child = 0;
-    snapshot.has_failed = code != 0 || signal != 0;
-}
+static void child_ended(int code, int signal, void *user) { snapshot.child = code == 0 && signal == 0 ? 0 : -1; }
 
 static void snapshot_release(void *user, void *unused) {
     if (snapshot.child > 0) vk.KillForkChild(snapshot.child);
@@ -301,7 +298,7 @@ static int32_t snapshot_begin(void *user, void **unused) {
 
 static int32_t snapshot_write(void *user, void *unused, uint8_t *buffer, size_t capacity, size_t *written, bool *done) {
     if (snapshot.child > 0) return 0; /* Not yet. */
-    ssize_t length = snapshot.has_failed ? -1 : read(snapshot.file, buffer, capacity);
+    ssize_t length = snapshot.child < 0 ? -1 : read(snapshot.file, buffer, capacity);
     if (length < 0) return raft_fail("the RDB file was not written, or cannot be read: see Valkey's log");
     *written = (size_t)length;
     *done = length == 0;
@@ -326,15 +323,18 @@ static int32_t restore(void *user, raft_snapshot_reader *reader) {
 /* ---- From the clients to the library. Requests gather until Valkey's event loop is about to sleep. ---- */
 
 static raft_proposal writes[MOST_GATHERED];
-static raft_read reads[MOST_GATHERED];
-static size_t write_count, read_count;
+static size_t write_count;
+/* A list. All of them came before the read that is submitted for them, so they can share it. */
+static request *readers;
 
 static void submit(void) {
     int32_t status = write_count ? raft_group_propose_submit(group, writes, write_count, GIVE_UP_AFTER_MS, NULL) : RAFT_OK;
     for (size_t i = 0; status != RAFT_OK && i < write_count; i++) end((request *)writes[i].tag, RAFT_OUTCOME_NOT_APPLIED, status);
-    status = read_count ? raft_group_read_submit(group, reads, read_count, GIVE_UP_AFTER_MS, NULL) : RAFT_OK;
-    for (size_t i = 0; status != RAFT_OK && i < read_count; i++) end((request *)reads[i].tag, RAFT_OUTCOME_NOT_APPLIED, status);
-    write_count = read_count = 0;
+    raft_read shared = {.tag = (uintptr_t)readers, .consistency = RAFT_READ_LINEARIZABLE};
+    status = readers ? raft_group_read_submit(group, &shared, 1, GIVE_UP_AFTER_MS, NULL) : RAFT_OK;
+    if (status != RAFT_OK) end(readers, RAFT_OUTCOME_NOT_APPLIED, status);
+    write_count = 0;
+    readers = NULL;
 }
 
 static request *block(Context *client, size_t length) {
@@ -352,10 +352,9 @@ static void intercept(Filter *filter) {
 
 static int call_command(Context *client, String **words, int count) {
     bool is_write = is(words[count > 1], WRITES);
-    if (!is_write && !is(words[count > 1], READS)) {
-        return vk.ReplyWithErrorFormat(client, "ERR '%.64s' is not available under Raft", text(words[count > 1]));
-    }
-    if (vk.GetContextFlags(client) & IN_MULTI) return vk.ReplyWithErrorFormat(client, "ERR MULTI is not available under Raft");
+    const char *refused = is_write || is(words[count > 1], READS) ? NULL : text(words[count > 1]);
+    if (vk.GetContextFlags(client) & IN_MULTI) refused = "MULTI";
+    if (refused) return vk.ReplyWithErrorFormat(client, "ERR '%.64s' is not available under Raft", refused);
     /* A dry run checks the number of arguments, and what this user may do. */
     Reply *trial = vk.Call(client, text(words[1]), "vCD", words + 2, (size_t)count - 2);
     bool is_refused = vk.CallReplyType(trial) == REPLY_ERROR;
@@ -373,9 +372,9 @@ static int call_command(Context *client, String **words, int count) {
     }
     /* The library takes all of a call or nothing. So a long command has a call of its own. */
     bool is_long = length > MOST_COMMAND_BYTES / MOST_GATHERED;
-    if (is_long || write_count == MOST_GATHERED || read_count == MOST_GATHERED) submit();
+    if (is_long || write_count == MOST_GATHERED) submit();
     if (is_write) writes[write_count++] = (raft_proposal){.tag = (uintptr_t)asker, .data = asker->bytes, .length = length};
-    else reads[read_count++] = (raft_read){.tag = (uintptr_t)asker, .consistency = RAFT_READ_LINEARIZABLE};
+    else asker->next = readers, readers = asker;
     if (is_long) submit();
     return 0;
 }
@@ -461,8 +460,7 @@ int ValkeyModule_OnLoad(Context *context, String **words, int count) {
     }
     data = vk.GetDetachedThreadSafeContext(context);
     own = vk.GetDetachedThreadSafeContext(context);
-    int flags = vk.GetContextFlags(context) & (AT_START | REPLICA | CLUSTER | AOF | SAVES | MAXMEMORY);
-    if (flags != AT_START || vk.SelectDb(own, 1) != 0) {
+    if ((vk.GetContextFlags(context) & (AT_START | OTHER_KEEPERS)) != AT_START || vk.SelectDb(own, 1) != 0) {
         return fail(context, "only Raft may change or keep the data: load the module at the start, with save \"\" and two "
                              "databases or more, and without appendonly, maxmemory, replicaof and cluster-enabled");
     }

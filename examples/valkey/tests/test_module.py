@@ -106,7 +106,7 @@ class Commands(unittest.TestCase):
                         "debug reload", "module unload raft", "raft.call debug reload", "raft.call", "watch k", "subscribe c"]:
             self.assertRegex(client(*command.split()), "^ERR '.*' is not available under Raft$", command)
         self.assertEqual([client("MULTI"), client("SET", "k", "w")], ["OK", "QUEUED"])
-        self.assertEqual(client("EXEC"), ["ERR MULTI is not available under Raft"])
+        self.assertEqual(client("EXEC"), ["ERR 'MULTI' is not available under Raft"])
         self.assertRegex(client("SET", "k", "x" * (8 << 20)), "at most 8 MiB")
         self.assertEqual([client("SELECT", 0), client("KEYS", "*"), client("GET", "k")], ["OK", ["k"], "v"])
 
