@@ -198,10 +198,19 @@ pub(crate) fn server(handle: *const raft_server) -> Result<Arc<LiveServer>, Fail
 
 /// The group with this handle.
 pub(crate) fn group(handle: *const raft_group) -> Result<Arc<LiveGroup>, Failure> {
+    with_group(handle, |group| Ok(group.clone()))
+}
+
+/// Calls `call` with the group that has this handle. This saves a reference count. No handle is made or released
+/// meanwhile, so `call` must not wait, call the host, or use another handle.
+pub(crate) fn with_group<T>(
+    handle: *const raft_group,
+    call: impl FnOnce(&Arc<LiveGroup>) -> Result<T, Failure>,
+) -> Result<T, Failure> {
     refuse_forked()?;
     let registry = REGISTRY.read().unwrap_or_else(PoisonError::into_inner);
-    let group = registry.groups.get(&handle.addr()).map(|(_, group)| group.clone());
-    group.ok_or_else(not_a_group)
+    let (_, group) = registry.groups.get(&handle.addr()).ok_or_else(not_a_group)?;
+    call(group)
 }
 
 /// Gives a new session of a group its handle.
