@@ -51,6 +51,8 @@ const POSTPONED_FOR: Duration = Duration::from_millis(100);
 /// A loop that has not looked at its sockets for this time was held up. It looks again before the driver acts on timeouts:
 /// heartbeats may have come meanwhile.
 const HELD_UP_AFTER: Duration = Duration::from_millis(20);
+/// A log write of this many bytes takes longer than a change of threads. So another thread runs the loop meanwhile.
+const LONG_WRITE_BYTES: usize = 192 << 10;
 /// The longest sleep: the system counts milliseconds in 32 bits.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
@@ -147,7 +149,8 @@ fn write_log(
     queue: &Arc<Queue>,
 ) -> Option<Box<EventLoop>> {
     let clock = event_loop.clock;
-    ownership.release(event_loop, Blocking::Write);
+    let blocking = if write.length() < LONG_WRITE_BYTES { Blocking::Write } else { Blocking::Wait };
+    ownership.release(event_loop, blocking);
     if shared.has_work_takers.load(Ordering::Relaxed) {
         // A host that does not take the batch is called here.
         hand_over(shared, queue);

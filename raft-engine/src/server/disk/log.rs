@@ -1,5 +1,5 @@
-//! Log writes by the thread that holds the turn. It puts the turn down meanwhile, as for a call to the host, so that a
-//! stuck disk stops nothing else. There is one write at a time; what gathers during it is the next one.
+//! Log writes by the thread that owns the event loop. It releases the loop meanwhile, as for a call to the host, so
+//! that a stuck disk stops nothing else. There is one write at a time; what gathers during it is the next one.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -45,6 +45,11 @@ pub(in crate::server) struct Written {
 }
 
 impl LogWrite {
+    /// How many bytes it writes.
+    pub(in crate::server) fn length(&self) -> usize {
+        self.data.length()
+    }
+
     /// Writes. Blocks until the bytes are durable.
     pub(in crate::server) fn carry_out(self) -> Written {
         let Self { id, name, file, offset, data, mode, mut memory } = self;
