@@ -15,12 +15,13 @@ use bytes::Bytes;
 use self::delta::Delta;
 use super::listing::Listing;
 use super::names::{SnapshotKey, incoming, incoming_name, new_snapshot_name, snapshot_name};
+use super::segment::BLOCK_BYTES;
 use super::snapshot_file::{FileHead, encode_blocks, encode_blocks_of, encode_footer, encode_header};
 use super::work::{Purpose, StoringStep};
 use super::{ReadError, ReadToken, SnapshotError, SnapshotHead, SnapshotOrigin, SnapshotReader, Storage, StorageEvent};
 use crate::types::{DiskError, DiskStep, DiskWork, FileName, GroupId, Index, Position, SnapshotMeta, SnapshotSection};
 
-/// How much is read back at once, in bytes, and no more than a log write has. Commands wait while it is verified.
+/// The most that is read back at once, in bytes. Commands wait while it is verified.
 const VERIFY_BYTES: u64 = 256 << 10;
 
 /// A snapshot is synced whenever so many more bytes were written. One sync of a long file would hold up the next segment of
@@ -377,6 +378,7 @@ impl Storage {
         result: Result<Bytes, DiskError>,
     ) {
         let key = (group, origin);
+        let piece_bytes = self.piece_bytes(VERIFY_BYTES);
         let Some(storing) = self.snapshots.storing.get_mut(&key).filter(|storing| storing.attempt == attempt) else {
             return;
         };
@@ -414,7 +416,6 @@ impl Storage {
             }
             (StoringStep::Rename, Ok(_)) => return self.stored(group, origin),
         };
-        let piece_bytes = VERIFY_BYTES.min(self.options.batch_bytes as u64);
         match checked.and_then(|()| storing.next_work(group, piece_bytes)) {
             Ok(None) => {}
             Ok(Some((work, step))) => self.work.submit(work, Purpose::Storing { group, origin, attempt, step }),
@@ -427,6 +428,11 @@ impl Storage {
             }
         }
         self.advance_delta(group);
+    }
+
+    /// How much of a snapshot to read or copy in one step: as much as a log write has, from one block up to `most_bytes`.
+    fn piece_bytes(&self, most_bytes: u64) -> u64 {
+        (self.options.batch_bytes as u64).clamp(BLOCK_BYTES, most_bytes)
     }
 
     fn stored(&mut self, group: GroupId, origin: SnapshotOrigin) {

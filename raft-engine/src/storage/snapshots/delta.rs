@@ -20,10 +20,10 @@ use super::super::{SnapshotError, SnapshotOrigin, SnapshotReader, Storage};
 use super::MOST_UNWRITTEN_BYTES;
 use crate::types::{DiskStep, DiskWork, GroupId, SnapshotMeta, SnapshotSection};
 
-/// So many bytes of hashes are compared at once, and no more than a log write has. Commands wait meanwhile.
+/// At most so many bytes of hashes are compared at once. Commands wait meanwhile.
 const SCAN_BYTES: u64 = 64 << 10;
 
-/// The longest copy in bytes, and no more than a log write has.
+/// The longest copy in bytes.
 const COPY_BYTES: u64 = 1 << 20;
 
 /// So many of the longest copies wait for the disk, unless a chunk that has arrived needs more.
@@ -165,7 +165,7 @@ impl Storage {
 
     /// Reads the next hashes, or copies the next blocks.
     pub(super) fn advance_delta(&mut self, group: GroupId) {
-        let origin = SnapshotOrigin::Peer;
+        let (origin, scan_bytes) = (SnapshotOrigin::Peer, self.piece_bytes(SCAN_BYTES));
         let Some(storing) = self.snapshots.storing.get_mut(&(group, origin)) else { return };
         let Some(delta) = storing.delta.as_mut().filter(|delta| !delta.is_reading && !storing.is_finished) else {
             return;
@@ -176,9 +176,9 @@ impl Storage {
             (storing.temporary.clone(), &delta.of_new.unread)
         } else {
             let written_bytes = storing.written_bytes;
-            return self.copy_until(group, written_bytes + COPIES_AHEAD * self.copy_bytes());
+            return self.copy_until(group, written_bytes + COPIES_AHEAD * self.piece_bytes(COPY_BYTES));
         };
-        let length = (unread.end - unread.start).min(SCAN_BYTES).min(self.options.batch_bytes as u64) as usize;
+        let length = (unread.end - unread.start).min(scan_bytes) as usize;
         let purpose = Purpose::Storing { group, origin, attempt: storing.attempt, step: StoringStep::Compare };
         self.work.submit(DiskWork::Read { file, offset: unread.start, length }, purpose);
         delta.is_reading = true;
@@ -186,7 +186,7 @@ impl Storage {
 
     /// Appends blocks of the base to the file, until it has reached `end` or needs the sender.
     pub(super) fn copy_until(&mut self, group: GroupId, end: u64) {
-        let (origin, most_bytes) = (SnapshotOrigin::Peer, self.copy_bytes());
+        let (origin, most_bytes) = (SnapshotOrigin::Peer, self.piece_bytes(COPY_BYTES));
         while let Some(storing) = self.snapshots.storing.get_mut(&(group, origin))
             && storing.file_bytes < end.min(storing.written_bytes + MOST_UNWRITTEN_BYTES)
             && let Some(delta) = &mut storing.delta
@@ -196,9 +196,5 @@ impl Storage {
             let copy = DiskStep::Copy { from, from_offset, file, offset: storing.file_bytes, length: length as usize };
             self.extend(group, origin, length, Some(copy));
         }
-    }
-
-    fn copy_bytes(&self) -> u64 {
-        COPY_BYTES.min(self.options.batch_bytes as u64)
     }
 }

@@ -1,9 +1,9 @@
 //! Snapshot files: sent from one server to another, interrupted, damaged, outdated, and on a full disk.
 
 use super::rules::{GROUP, ready, refused, write};
-use super::world::{Crash, LINEAGE, World, is_explained};
+use super::world::{Crash, LINEAGE, World, is_explained, options};
 use crate::memory_disk::Disk;
-use crate::storage::{ReadToken, Record, SnapshotError, SnapshotOrigin, SnapshotReader, StorageEvent};
+use crate::storage::{ReadToken, Record, SnapshotError, SnapshotOrigin, SnapshotReader, StorageEvent, StorageOptions};
 use crate::types::{DiskStep, DiskWork, SnapshotSection};
 
 /// The bytes of the snapshot file that was marked last.
@@ -352,4 +352,17 @@ fn chunks_that_wait_for_the_disk_have_a_limit() {
     let crc = crc32c::crc32c(&chunk);
     let sent = (0..50).try_for_each(|at| target.storage.receive_chunk(GROUP, at << 20, chunk.clone(), crc));
     assert_eq!(sent, Err(SnapshotError::Behind { group: GROUP }));
+}
+
+#[test]
+fn short_log_writes_do_not_slow_a_snapshot_down() {
+    let mut world = World::open_with(Disk::default(), 1, StorageOptions { batch_bytes: 1, ..options() }).unwrap();
+    world.settle_all();
+    write(&mut world, 1, 20, 1, 100);
+    world.settle_all();
+    let before = world.steps;
+    world.begin_snapshot(GROUP, 15, &[7; 9000]);
+    world.settle();
+    assert_eq!(world.mark_stored(), 1);
+    assert!(world.steps - before < 100, "{} steps of the disk", world.steps - before);
 }
