@@ -55,8 +55,9 @@ impl<'a> Read<'a> {
             }
             OfflineError::Directory(_) | OfflineError::Refused { .. } => {
                 Finding::degraded("directory-unusable", format!("{path} cannot be used"))
-                    .step("Do what the message says. Check the path, and run this command as the user of the server.")
+                    .step("Check the path, that its disk is mounted, and that this command runs as the server's user.")
                     .step(format!("If the directory or its disk is lost, {REPLACE}."))
+                    .step("If a majority of the servers is lost, `raftctl status` says how to recover the group.")
             }
         };
         Some(finding.seen([plain(error)]))

@@ -61,6 +61,9 @@ pub(crate) fn described(survey: &Survey) -> (Value, String, Verdict) {
     text += &problems(&findings);
     if findings.is_empty() {
         text += "\nNo problem was found. If servers give different answers, run `raftctl compare`.\n";
+        if survey.configuration.as_ref().is_some_and(|configuration| configuration.voters().count() < 3) {
+            text += "With fewer than three voters, the group survives no failure. `raftctl add` adds servers.\n";
+        }
         let warnings =
             survey.servers.iter().filter_map(|asked| latest_event(asked, |it| it.kind == EventKind::Warning));
         text.extend(warnings.map(|warning| format!("A recent warning, which may be over: {warning}\n")));

@@ -68,12 +68,14 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
         let status = command(survey, "status");
         return format!("replace it by a server with a new id. {status} at the address of another member says how");
     };
-    let new = configuration.highest_id.0.saturating_add(1);
+    // Each absent member gets advice, and no two new servers may have one id.
+    let absent = survey.servers.iter().filter(|asked| asked.result.is_err()).filter_map(Asked::id);
+    let new = configuration.highest_id.0.saturating_add(1 + absent.filter(|&id| id < old).count() as u64);
     let has_context = configuration.member(old).is_some_and(|member| !member.context.is_empty());
     let context = if has_context { " --context TEXT" } else { "" };
     format!(
-        "replace server {old}{}: start a new server with id {new} and an empty directory, let it join at {}, and run {}. \
-         Never use id {old} with another directory",
+        "replace server {old}{}: start a new server with id {new} and an empty directory, let it join at {}, and run {} with its \
+         address, and with the options of this command. Never use id {old} with another directory",
         if survey.leader().is_none() { ", once the group has a leader" } else { "" },
         contact.address,
         command(survey, format_args!("add {new} HOST:PORT --replace {old}{context}")),

@@ -92,7 +92,7 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     let lost = [("no-quorum", None), ("server-down", Some(1)), ("server-down", Some(2))];
     [1, 2].into_iter().for_each(|id| cluster.stop(id));
     let says = ["has lost its quorum", "needs 2 of its 3 voters", "at least 1 of these", "server 1, server 2"];
-    cluster.until_problems(3, &lost).says(3, &says);
+    cluster.until_problems(3, &lost).says(3, &says).says(3, &["with id 4", "with id 5"]);
     cluster.start(2);
     cluster.until_problems(3, &[("server-down", Some(1))]);
 
@@ -110,6 +110,7 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     offline(&format!("{recover} {ACCEPT}")).says(1, &["nothing to recover"]);
     cluster.start(3);
     cluster.until_healthy(3);
+    cluster.ask(3, "status").says(0, &["survives no failure"]);
     // An old server that comes back is told to stay away.
     cluster.start(1);
     cluster.until_problems(1, &[("not-a-member", Some(1))]).says(1, &["Stop it"]);
