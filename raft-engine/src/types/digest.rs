@@ -193,7 +193,10 @@ impl fmt::Display for Divergence {
             Some(own) => write!(f, "here {own}; {check}")?,
             None => write!(f, "{check}")?,
         }
-        write!(f, ". This server must not serve it: replace it by a new one with an empty directory under a new id")
+        write!(
+            f,
+            ". Restart this server. If it stops again, replace it by a new one with an empty directory under a new id"
+        )
     }
 }
 
