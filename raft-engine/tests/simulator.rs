@@ -43,6 +43,7 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
         23166,
         "copies of old entries waited for room on a full disk, and the mark of the snapshot that frees it behind them",
     ),
+    (220, "the last spare file became a segment, and none was left to give its room to a snapshot"),
     // The rest were mistakes of the simulator. They show what is no defect of the engine.
     (7215116, "a paused process without connections never woke up again"),
     (34622, "a server with pre-votes from a majority is in a later term, and deposes the leader"),

@@ -146,6 +146,7 @@ impl Driver {
             cluster: me.cluster.clone(),
             server: me.id,
             segment_bytes: settings.segment_bytes,
+            planned_bytes: settings.log_bytes.saturating_mul(2),
             batch_bytes: settings.write_bytes(),
             ignores_refusal: false,
             tail_bytes: settings.cache_bytes,

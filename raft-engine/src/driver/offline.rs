@@ -236,7 +236,15 @@ fn open(
     seed: [u8; 32],
 ) -> Result<(Storage, crate::storage::Recovered), RecoveryRefusal> {
     let batch_bytes = Settings::default().batch_bytes;
-    let options = StorageOptions { cluster, server, segment_bytes, batch_bytes, ignores_refusal, tail_bytes: 0 };
+    let options = StorageOptions {
+        cluster,
+        server,
+        segment_bytes,
+        planned_bytes: u64::MAX,
+        batch_bytes,
+        ignores_refusal,
+        tail_bytes: 0,
+    };
     Storage::open(options, files, seed).map_err(RecoveryRefusal::Directory)
 }
 

@@ -297,10 +297,9 @@ impl Profile {
         self
     }
 
-    /// In a third of the runs, snapshots have files; but not on small disks. What the log leaves of those may be too little for
-    /// all but the shortest snapshots, and then an operator must free more. Drawn from a random stream of its own.
+    /// In a third of the runs, snapshots have files. Drawn from a random stream of its own.
     pub(super) fn with_files(mut self, rng: &mut Rng) -> Self {
-        self.has_files = rng.u8(..3) == 0 && self.attacks.small_disks.is_none();
+        self.has_files = rng.u8(..3) == 0;
         self
     }
 

@@ -20,6 +20,8 @@ pub struct StorageOptions {
     pub server: ServerId,
     /// The length of a new segment in bytes: a multiple of 4 KiB, at least 64 KiB, at most 2 GiB.
     pub segment_bytes: u64,
+    /// How many bytes of segments the disk is meant to hold. A longer log may fill it, so it keeps a spare file in reserve.
+    pub planned_bytes: u64,
     /// The length of a write in bytes, about. A longer entry gets a write of its own.
     pub batch_bytes: usize,
     /// Opens the directory even if it is refused. Only for a look at it.

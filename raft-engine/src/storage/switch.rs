@@ -69,7 +69,7 @@ pub(super) struct Switching {
     /// Dead segments that are being renamed to spare files.
     recycling: Vec<(FileName, u64)>,
     next_spare: u64,
-    /// The disk had no room for something, and no spare file was completed since. So it is not certain that there will be a
+    /// The disk had no room for something, and there were not enough spare files since. So it is not certain that there is a
     /// next segment. Until then, the spare files give way to all other work, and entries leave the rest of the active
     /// segment to votes and to records that free room.
     pub(super) lacks_room: bool,
@@ -213,7 +213,9 @@ impl Storage {
         if self.closing != Closing::No || self.failure.is_some() || !self.in_flight.is_empty() {
             return;
         }
-        if let Some((file, bytes)) = self.switching.ready.pop_front() {
+        if self.has_enough_spares()
+            && let Some((file, bytes)) = self.switching.ready.pop_front()
+        {
             self.submit_segment(need, file, bytes, false);
             return;
         }
@@ -444,19 +446,26 @@ impl Storage {
     pub(super) fn complete_recycle(&mut self, result: Result<(), DiskError>) {
         let recycled = std::mem::take(&mut self.switching.recycling);
         // If it failed, another spare file is filled, and the next open removes what is left.
-        if result.is_ok() && !recycled.is_empty() {
+        if result.is_ok() {
             self.switching.ready.extend(recycled);
-            self.switching.lacks_room = false;
         }
         self.ensure_spare();
         self.advance_switch();
     }
 
-    /// Starts to fill a spare file if there is none.
+    /// Whether a spare file is ready to become the next segment. A log that is longer than planned needs a second one, which
+    /// stays. Else the next segment could take the last room of the disk, and no file could give way to a snapshot.
+    fn has_enough_spares(&self) -> bool {
+        let bytes: u64 = self.manifest.segments.iter().map(|segment| segment.bytes).sum();
+        self.switching.ready.len() > usize::from(bytes > self.options.planned_bytes)
+    }
+
+    /// Starts to fill a spare file if there are not enough. If there are, the log has room.
     fn ensure_spare(&mut self) {
-        let switching = &self.switching;
-        let is_coming = switching.filling.is_some() || switching.is_recycling();
-        if switching.ready.is_empty() && !is_coming && self.failure.is_none() {
+        let is_coming = self.switching.filling.is_some() || self.switching.is_recycling();
+        if self.has_enough_spares() {
+            self.switching.lacks_room = false;
+        } else if !is_coming && self.failure.is_none() {
             self.switching.filling = Some(self.new_filling());
         }
         self.continue_filling();
@@ -503,8 +512,8 @@ impl Storage {
         }
         if let Some(Filling { file, bytes, .. }) = self.switching.filling.take() {
             self.switching.ready.push_back((file, bytes));
-            self.switching.lacks_room = false;
         }
+        self.ensure_spare();
         self.advance_switch();
     }
 
@@ -512,7 +521,7 @@ impl Storage {
     pub(super) fn fill_later(&mut self, lacking: Lacking) {
         if !self.switching.drop_given_up() {
             let has_no_room = matches!(lacking.what, Lack::Room | Lack::Length);
-            if has_no_room && self.switching.ready.is_empty() {
+            if has_no_room && !self.has_enough_spares() {
                 self.lack_room();
             }
             self.postpone(lacking, Purpose::Fill);

@@ -30,6 +30,7 @@ impl Cluster {
             cluster: ClusterId::new("test").expect("a name"),
             server: ServerId(id),
             segment_bytes: 1 << 20,
+            planned_bytes: u64::MAX,
             batch_bytes: 1 << 16,
             ignores_refusal: false,
             tail_bytes: 1 << 20,

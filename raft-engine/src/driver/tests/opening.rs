@@ -44,6 +44,7 @@ fn a_crash_never_keeps_entry_one_without_the_lineage() {
         cluster: cluster(),
         server: ME,
         segment_bytes: 64 << 10,
+        planned_bytes: u64::MAX,
         batch_bytes: 4096,
         ignores_refusal: false,
         tail_bytes: 1 << 20,

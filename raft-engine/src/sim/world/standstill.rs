@@ -34,7 +34,10 @@ impl World {
         let now = self.queue.now();
         let until = now + Duration::from_millis(self.attack_rng.u64(1_000..8_000));
         let dies_at = now + Duration::from_millis(self.attack_rng.u64(..8_000));
-        let room_bytes = segments * self.profile.settings.segment_bytes + ROOM_FOR_SNAPSHOTS;
+        let settings = self.profile.server_settings();
+        // What an operator must plan for the log. Snapshots without files are so short that they get less.
+        let least_bytes = if self.profile.has_files { 2 * (settings.log_bytes + settings.segment_bytes) } else { 0 };
+        let room_bytes = least_bytes.max(segments * settings.segment_bytes + ROOM_FOR_SNAPSHOTS);
         self.note(server, Kind::Standstill, [room_bytes]);
         self.coverage.standstills += 1;
         self.network.profile.slow_permille = 0;

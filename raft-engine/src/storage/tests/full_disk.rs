@@ -92,6 +92,29 @@ fn spare_files_give_way_to_a_snapshot() {
     }
 }
 
+/// The disk may end anywhere, also right behind a segment.
+#[test]
+fn a_log_longer_than_planned_leaves_room_for_a_snapshot() {
+    for more_bytes in [4 << 10, 100 << 10, 600 << 10, 1 << 20] {
+        let mut disk = Disk::default();
+        disk.set_room(Some((5 << 20) + more_bytes));
+        let options = StorageOptions { planned_bytes: 3 << 20, ..long_segments() };
+        let mut world = World::open_with(disk, 1, options).unwrap();
+        world.settle();
+        let mut last = 0;
+        while world.storage.has_room() {
+            last += 1;
+            write(&mut world, last, last, 1, 10_000);
+        }
+        pass(&mut world);
+        assert!(!world.storage.has_room(), "entries do not get the reserve");
+        assert!(takes_snapshot(&mut world, last, &[7; 900_000]), "{more_bytes} bytes behind the last segment");
+        assert!(world.storage.has_room());
+        write(&mut world, last + 1, last + 100, 1, 10_000);
+        assert_eq!(world.storage.durable_index(GROUP), last + 100);
+    }
+}
+
 #[test]
 fn entries_leave_room_for_votes_on_a_full_disk() {
     let mut world = ready(Disk::default(), 1);
