@@ -282,6 +282,7 @@ fn a_panic_is_caught_in_the_stripped_libraries() {
     for script in files(&support::root().join("raft-ffi/install")) {
         fs::copy(&script, path("raft-ffi/install").join(script.file_name().unwrap())).unwrap();
     }
+    fs::copy(support::library_directory().join("raftctl"), path("built/raftctl")).unwrap();
     fs::write(path("include/raft/raft.h"), "int raft_catch(int index);\n").unwrap();
     fs::write(path("include/raft/raft.hpp"), "").unwrap();
     fs::write(path("include/raft/types.hpp"), "").unwrap();
