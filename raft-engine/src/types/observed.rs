@@ -22,7 +22,7 @@ pub struct ServerHealth {
 /// How much an event matters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum LogLevel {
-    /// A group or the server stopped, or replicas differ. Somebody must look at it now.
+    /// A group or the server stopped, or replicas differ. An operator must look at it now.
     Error,
     /// Something is wrong, and the group continues.
     Warning,
