@@ -29,7 +29,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test check demo build sim exhaustive bench bench-languages kills large-state fuzz hostile mutants fmt lint header library install uninstall abi \
-    deny kv-c examples python wheel wheels pytests bindings runtimes tools clean
+    deny kv-c examples python wheel wheels pytests bindings browser runtimes tools clean
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{ printf "  make %-14s %s\n", $$1, $$2 }'
@@ -148,6 +148,9 @@ bindings: drivers ## Builds and tests the bindings for Go, Java and Node.js, as 
 	@$(MAKE) --no-print-directory -C bindings test BUILT="$(BUILT)"
 	PROFILE=$(notdir $(BUILT)) $(VENV_PYTHON) -W error -m unittest discover -s tests/bindings
 
+browser: library ## Tests the pages in headless Chromium; PICTURES=folder keeps pictures of them
+	@BUILT="$(BUILT)" lab/tests/run.sh
+
 runtimes: drivers ## Runs a server in each language and runtime that is on this machine
 	@PATH="$(VENV)/bin:$$PATH" $(VENV_PYTHON) tests/runtimes/run.py "$(BUILT)"
 
@@ -167,7 +170,8 @@ tools: ## Installs the programs that only tests need, if they are missing
 	@tests/tools.sh redis-cli redis-benchmark strace c++
 	@tests/tools.sh pkg-config cmake abidiff abidw sqlite3.h || echo "The tests that need them will say so."
 	@tests/tools.sh valkey-server || echo "The tests that need it will say so."
+	@tests/tools.sh chromium || echo "The tests that need it will say so."
 
 clean: ## Removes everything that was built, and .venv and .tools
-	rm -rf build $(VENV) .tools
+	rm -rf build $(VENV) .tools lab/tests/node_modules
 	$(CARGO) clean --quiet

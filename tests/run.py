@@ -95,6 +95,7 @@ STEPS = [
     Step("sim", f"{SEEDS} seeds of the simulator", [PROGRAMS / "raft-sim", "--seeds", SEEDS, "--threads", CORES], ("build",), back=True),
     Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",)),
     Step("bindings", "the bindings for Go, Java and Node.js, and the same program in seven languages", make("bindings", "PROFILE=checked"), ("tools", "examples", "pytests")),
+    Step("browser", "the pages, in headless Chromium", make("browser", "PROFILE=checked"), ("tools", "build")),
     Step(
         "processes",
         "real servers: kills, clients, mistakes, attacks, system calls",
@@ -113,13 +114,14 @@ CARGO_COUNT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed;", re.
 UNITTEST_COUNT = re.compile(r"^Ran (\d+) tests? in", re.M)
 UNITTEST_BAD = re.compile(r"\b(?:failures|errors)=(\d+)")
 NOT_RUN = re.compile(r"^not run: .+", re.M)
+NODE_COUNT = re.compile(r"^ℹ pass (\d+)\nℹ fail (\d+)$", re.M)
 OWN_COUNT = re.compile(r"\b(\d+) passed, (\d+) failed$", re.M)
 
 
 def count(text, succeeded):
     """How many tests of a step passed and failed, by its own account, corrected by its exit status."""
     passed = failed = 0
-    for match in [*CARGO_COUNT.finditer(text), *OWN_COUNT.finditer(text)]:
+    for match in [*CARGO_COUNT.finditer(text), *NODE_COUNT.finditer(text), *OWN_COUNT.finditer(text)]:
         passed, failed = passed + int(match[1]), failed + int(match[2])
     for match in UNITTEST_COUNT.finditer(text):
         bad = sum(map(int, UNITTEST_BAD.findall(text)))

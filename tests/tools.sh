@@ -3,7 +3,7 @@
 # installs the Debian package. Otherwise it unpacks the package of a program and its dependencies into .tools/, and makes a
 # script in .tools/bin that starts the program with these libraries. `make` puts .tools/bin first in PATH.
 #
-#     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h valkey-server
+#     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h valkey-server chromium
 set -eu
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -25,6 +25,12 @@ is_there() {
         *.h) ${CC:-cc} -E -include "$1" -x c /dev/null >/dev/null 2>&1 ;;
         *) command -v "$1" >/dev/null 2>&1 || [ -x "$tools/bin/$1" ] ;;
     esac
+}
+
+install() {
+    # A browser recommends half of a desktop.
+    [ "$1" != chromium ] || set -- --no-install-recommends chromium fonts-dejavu-core
+    DEBIAN_FRONTEND=noninteractive apt-get install -qq -y "$@" >/dev/null
 }
 
 # Unpacks a package, without being root, and everything that it needs and the system does not have.
@@ -65,11 +71,10 @@ for program in "$@"; do
     fi
     echo "tests/tools.sh: '$program' is missing: getting the Debian package $package"
     if [ "$(id -u)" = 0 ]; then
-        DEBIAN_FRONTEND=noninteractive apt-get install -qq -y "$package" >/dev/null 2>&1 ||
-            { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y "$package" >/dev/null; }
+        install "$package" 2>/dev/null || { apt-get update -qq && install "$package"; }
     else
         case $program in
-            c++ | *.h) echo "tests/tools.sh: only root can install $program (Debian: $package)" >&2; exit 1 ;;
+            c++ | chromium | *.h) echo "tests/tools.sh: only root can install $program (Debian: $package)" >&2; exit 1 ;;
         esac
         [ -n "$(find "$tools/root" -path "*bin/$program" 2>/dev/null)" ] || unpack "$package"
         libraries=$(find "$tools/root" -type d -path '*lib/*-linux-gnu*' | tr '\n' ':')
