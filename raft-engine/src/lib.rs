@@ -118,9 +118,11 @@
 //! The repository's `docs/` has more: `operations.md` for operators, `architecture.md` for those who read the source.
 //!
 //! The crate runs on Linux, on x86-64 and aarch64. It needs no asynchronous runtime: a server has a few threads of its
-//! own.
+//! own. Without the feature `server`, which is on by default, only the layers that decide and the simulator are left. They
+//! also build for `wasm32-unknown-unknown`.
 
 #![deny(unsafe_code)]
+#![cfg_attr(not(feature = "server"), allow(dead_code, unused_imports, reason = "only the server uses some parts"))]
 
 /// Compiles the program in Rust of the repository's front page.
 #[cfg(doctest)]
@@ -138,10 +140,12 @@ pub mod codec;
 pub mod core;
 #[doc(hidden)]
 pub mod driver;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod fuzz;
 #[doc(hidden)]
 pub mod memory_disk;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod server;
 #[doc(hidden)]
@@ -150,6 +154,7 @@ pub mod sim;
 pub mod storage;
 #[doc(hidden)]
 pub mod transport;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod trial;
 #[doc(hidden)]
@@ -161,6 +166,7 @@ pub mod types;
 pub use bytes::Bytes;
 
 // A server.
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use server::{
     CloseError, Config, ConfigError, Dispatch, DispatchError, EngineStatus, OpenError, Plaintext, ReloadError, Server,
@@ -168,6 +174,7 @@ pub use server::{
 };
 
 // A group on it, and its state machine.
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use server::{
     ApplyBatch, ApplyFailure, Command, Group, GroupSettings, GroupStatus, MemberArgument, Notice, Query, Role,
@@ -176,6 +183,7 @@ pub use server::{
 };
 
 // Requests to a group, and how they end.
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use server::{
     Answered, Applied, CallError, Completion, Consistency, NotApplied, Outcome, PortableSession, Proposal,
@@ -183,16 +191,20 @@ pub use server::{
 };
 
 // Members.
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use server::{Change, Configuration, Member, MemberChange, MemberRole};
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use server::{GroupMetrics, Lag, Latencies, Log, LogLevel, LogRecord, Metrics, PastEvent};
 
 // Comparing replicas.
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use server::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, HostDigest, StateDigest};
 
 // Your state machine in simulated clusters.
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use trial::{Difference, DifferenceKind, SimulationError, SimulationOptions, SimulationReport, simulate};
 
@@ -205,6 +217,7 @@ pub use types::{
 /// Running servers, over the network: their status, events, metrics and settings, membership changes,
 /// leadership transfers and snapshots. For tools, monitoring and scripts; a program that embeds a server uses its
 /// [`Group`].
+#[cfg(feature = "server")]
 pub mod operator {
     #[doc(inline)]
     pub use crate::server::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
@@ -216,6 +229,7 @@ pub mod operator {
 /// reopen a directory that was refused.
 ///
 /// Read [`RECOVERY_RISK`](offline::RECOVERY_RISK) or [`COPY_RISK`](offline::COPY_RISK) first, and `docs/operations.md` in the repository.
+#[cfg(feature = "server")]
 pub mod offline {
     #[doc(inline)]
     pub use crate::server::{

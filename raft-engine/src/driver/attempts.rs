@@ -19,6 +19,9 @@ use crate::types::{Commands, EntryKind, NewEntry, ServerId, Term, Time};
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 
+/// What a request without an entry counts against limits. It is a number, so that a seed takes one course on all machines.
+const REQUEST_BYTES: usize = 88;
+
 /// What is tried again.
 #[derive(Clone, Debug)]
 pub(super) enum Asked {
@@ -44,7 +47,7 @@ impl Asked {
     fn cost_bytes(&self) -> usize {
         match self {
             Self::Entry(entry) => entry.cost_bytes(),
-            Self::Read(_) | Self::Nothing => size_of::<Request>(),
+            Self::Read(_) | Self::Nothing => REQUEST_BYTES,
         }
     }
 }

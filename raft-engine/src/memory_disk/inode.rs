@@ -152,7 +152,7 @@ impl Inode {
             self.synced.resize(self.visible.len(), 0);
         }
         let sectors = self.unsynced.take();
-        let prefix = rng.usize(..=sectors.len());
+        let prefix = rng.u64(..=sectors.len() as u64) as usize;
         for (number, sector) in sectors.into_iter().enumerate() {
             if kept.keeps(number, prefix, rng) {
                 self.sync_sector(sector);

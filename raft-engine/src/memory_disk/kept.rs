@@ -14,7 +14,7 @@ pub(super) enum Kept {
 
 impl Kept {
     pub(super) fn random(rng: &mut Rng) -> Self {
-        [Self::Nothing, Self::Everything, Self::Prefix, Self::Some, Self::Some][rng.usize(..5)]
+        [Self::Nothing, Self::Everything, Self::Prefix, Self::Some, Self::Some][rng.u64(..5) as usize]
     }
 
     /// Whether the piece with this number is kept; `prefix` is how many the first pieces are.

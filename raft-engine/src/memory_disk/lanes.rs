@@ -211,7 +211,7 @@ impl Lanes {
             let kept = Kept::random(rng);
             // Around the page cache, what the kernel has taken is done unless the power goes.
             let (kept, is_synced) = match (self.is_direct, is_power_cut) {
-                (true, false) => ([Kept::Nothing, Kept::Everything, Kept::Prefix][rng.usize(..3)], true),
+                (true, false) => ([Kept::Nothing, Kept::Everything, Kept::Prefix][rng.u64(..3) as usize], true),
                 (true, true) => (kept, true),
                 (false, _) => (kept, rng.u8(..4) == 0),
             };
@@ -234,7 +234,7 @@ impl Lanes {
 /// Writes what a crash keeps of a log write, to the disk itself or only to the page cache.
 fn crash_write(inode: &mut Inode, offset: u64, data: &[u8], kept: Kept, is_synced: bool, rng: &mut Rng) {
     let sectors = data.len() / SECTOR_BYTES;
-    let prefix = rng.usize(..=sectors);
+    let prefix = rng.u64(..=sectors as u64) as usize;
     for (number, sector) in data.chunks(SECTOR_BYTES).enumerate() {
         if kept.keeps(number, prefix, rng) {
             let offset = offset + (number * SECTOR_BYTES) as u64;

@@ -252,7 +252,7 @@ impl Disk {
 
     /// Does a part of a step, as a crash leaves it.
     fn do_part_of(&mut self, step: &DiskStep, rng: &mut Rng) {
-        let part = |length: usize, rng: &mut Rng| if length == 0 { 0 } else { rng.usize(..=length) };
+        let part = |length: usize, rng: &mut Rng| if length == 0 { 0 } else { rng.u64(..=length as u64) as usize };
         match step {
             DiskStep::CreateZeroed { file, length } => {
                 let length = part(usize::try_from(*length).unwrap_or(0), rng) as u64;

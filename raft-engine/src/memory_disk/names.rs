@@ -94,7 +94,7 @@ impl Names {
 
     /// A sync of the directory that a crash interrupts.
     pub(super) fn sync_some(&mut self, rng: &mut Rng) {
-        let count = rng.usize(..=self.unsynced.len());
+        let count = rng.u64(..=self.unsynced.len() as u64) as usize;
         for change in self.unsynced.drain(..count) {
             apply(&mut self.synced, &change);
         }
@@ -103,7 +103,7 @@ impl Names {
     /// The power goes. Any of the changes that are not durable can be lost.
     pub(super) fn cut_power(&mut self, kept: Kept, rng: &mut Rng) {
         let changes = std::mem::take(&mut self.unsynced);
-        let prefix = rng.usize(..=changes.len());
+        let prefix = rng.u64(..=changes.len() as u64) as usize;
         for (number, change) in changes.iter().enumerate() {
             if kept.keeps(number, prefix, rng) {
                 apply(&mut self.synced, change);

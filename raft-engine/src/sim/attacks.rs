@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use fastrand::Rng;
-
 use super::network::{MAX_SERVERS, Masks};
+use super::random::Rng;
 
 /// The length of the commands that are proposed over slow links, in bytes.
 pub(super) const LONG_COMMAND_BYTES: usize = 1 << 20;

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use fastrand::Rng;
-
 use super::network::{MAX_SERVERS, Masks};
 use super::profile::{Profile, Weights};
+use super::random::Rng;
 
 /// One fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

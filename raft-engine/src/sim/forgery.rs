@@ -5,14 +5,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use fastrand::Rng;
-
+use super::random::Rng;
 use crate::driver::Observed;
 use crate::types::{
     AppendOutcome, Entry, EntryKind, LogTime, MAX_INDEX, MAX_TERM, Message, NewEntry, Position, ServerId,
     TERMS_PER_AGE, Term, WallTime,
 };
+use bytes::Bytes;
 
 /// A message that server `from` sends to a server in the state `to`, whose last committed entry has the term
 /// `committed`.

@@ -6,13 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use bytes::Bytes;
-use fastrand::Rng;
-
 use super::operations::Command;
+use super::random::Rng;
 use crate::apply::{Applier, CommandEnd, Completion, FrozenSessions, Outcome, Results};
 use crate::driver::{Extent, ListedFile, Listing, NotApplied, Packer, Ticket};
 use crate::types::{Entry, FileName, Index, Reached, ReadPoint, Revision, ServerId, SnapshotMeta, SnapshotSection};
+use bytes::Bytes;
 
 /// A key that no command touches.
 const UNTOUCHED: u16 = u16::MAX;

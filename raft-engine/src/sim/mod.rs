@@ -7,7 +7,7 @@
 //!
 //! | files | what they do |
 //! |---|---|
-//! | `queue`, `network`, [`crate::memory_disk`] | time, links and disks |
+//! | `random`, `queue`, `network`, [`crate::memory_disk`] | chance, time, links and disks |
 //! | `host`, `operations` | the program that embeds the servers, and what its clients do to keys |
 //! | `profile`, `faults`, `attacks`, `forgery` | decide what a seed does |
 //! | `history`, `invariants`, `linearizability` | check it |
@@ -32,6 +32,7 @@ mod options;
 mod panics;
 mod profile;
 mod queue;
+mod random;
 mod report;
 mod shrink;
 mod tickets;

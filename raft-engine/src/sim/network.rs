@@ -10,12 +10,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use fastrand::Rng;
-
 use super::queue::Queue;
+use super::random::Rng;
 use crate::driver::ConnectionId;
 use crate::types::Time;
+use bytes::{Bytes, BytesMut};
 
 /// The most servers of a run.
 pub(super) const MAX_SERVERS: usize = 8;

@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
-use fastrand::Rng;
-
 use super::attacks::{Attacks, Clocks, LONG_COMMAND_BYTES};
 use super::network::{MAX_SERVERS, NetworkProfile};
+use super::random::Rng;
 use crate::driver::Settings;
 use crate::types::GroupSettings;
 

@@ -329,8 +329,8 @@ mod tests {
 
     #[test]
     fn a_run_without_every_fault_has_none() {
-        let mut profile = Profile::new(&mut fastrand::Rng::with_seed(3));
+        let mut profile = Profile::new(&mut crate::sim::random::Rng::with_seed(3));
         (0..FAULTS.len()).for_each(|kind| Reduction::Fault(kind).apply(&mut profile));
-        assert!(super::super::faults::draw(&profile, &mut fastrand::Rng::with_seed(4)).is_none());
+        assert!(super::super::faults::draw(&profile, &mut crate::sim::random::Rng::with_seed(4)).is_none());
     }
 }

@@ -40,8 +40,6 @@ use self::wall_clocks::WallClocks;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fastrand::Rng;
-
 use super::calls::{Call, Calls};
 use super::coverage::Coverage;
 use super::history::History;
@@ -52,6 +50,7 @@ use super::operations::Operations;
 use super::options::Options;
 use super::profile::Profile;
 use super::queue::Queue;
+use super::random::Rng;
 use super::trace::{Kind, Trace};
 use super::violation::Violation;
 use crate::driver::{ConnectionId, Driver, Event, ForwardCounts, RareCounts};

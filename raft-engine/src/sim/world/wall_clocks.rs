@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fastrand::Rng;
-
 use super::super::profile::Profile;
+use super::super::random::Rng;
 use super::super::violation::Violation;
 use super::{Checked, World, group_id, server_id};
 use crate::apply::Batch;
