@@ -133,7 +133,7 @@ class Queue:
     def told(self, at, line):
         with self.changed:
             self.printed[at] += 1
-            found = re.fullmatch(r"leader in group 1 and term (\d+)", line or "")
+            found = re.fullmatch(r"leader in group 1 and term (\d+), because .+", line or "")
             if found and int(found[1]) > self.term:
                 self.term, self.leader = int(found[1]), at
             self.changed.notify_all()

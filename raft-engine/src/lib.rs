@@ -181,6 +181,8 @@ pub use server::{
     SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StartError, StartHow, StateMachine, WorkHandler,
     WorkItem,
 };
+#[doc(inline)]
+pub use types::ElectionReason;
 
 // Requests to a group, and how they end.
 #[cfg(feature = "server")]
@@ -222,7 +224,7 @@ pub mod operator {
     #[doc(inline)]
     pub use crate::server::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
     #[doc(inline)]
-    pub use crate::types::{EventKind, EventReport, GroupSummary, ServerHealth};
+    pub use crate::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
 }
 
 /// Data directories of servers that do not run: what they hold, how to recover a group that lost its majority, and how to

@@ -57,6 +57,12 @@ impl SentRounds {
         let after = self.rounds.partition_point(|&(kept, _)| kept <= round);
         Some(self.rounds[after.checked_sub(1)?].1)
     }
+
+    /// When `round` was sent, if it was the first in its part of the time.
+    pub(super) fn sent_exactly_at(&self, round: u64) -> Option<Time> {
+        let place = self.rounds.binary_search_by_key(&round, |&(kept, _)| kept).ok()?;
+        Some(self.rounds[place].1)
+    }
 }
 
 impl Promise {

@@ -43,6 +43,11 @@ impl Raft {
         matches!(self.role, Role::Leader(_))
     }
 
+    /// Whether it is a candidate because its leader transfers leadership to it.
+    pub fn is_transfer_candidate(&self) -> bool {
+        matches!(self.role, Role::Candidate { is_transfer: true, .. })
+    }
+
     /// Whether it could lead: it is a voter with a priority above 0, and its disk has room and is not stuck.
     pub fn is_fit_to_lead(&self) -> bool {
         let replica = &self.replica;
@@ -147,6 +152,11 @@ impl Raft {
     /// this server does not lead.
     pub fn last_sent(&self) -> Option<(u64, u64)> {
         self.leadership().map(|leader| (leader.last_request, leader.last_round))
+    }
+
+    /// When this leader sent a round of heartbeats. It remembers the times of some of its latest rounds.
+    pub fn round_sent_at(&self, term: Term, round: u64) -> Option<Time> {
+        self.leadership().filter(|_| term == self.replica.hard_state.term)?.sent_rounds.sent_exactly_at(round)
     }
 
     /// The revision of the last command before `index`, if it is in memory.

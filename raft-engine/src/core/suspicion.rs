@@ -63,6 +63,11 @@ impl Raft {
         self.election_at = self.election_at.min(now + wait);
     }
 
+    /// The last leader that was reported dead, and its term.
+    pub fn dead_leader(&self) -> Option<(Term, ServerId)> {
+        self.suspicion.map(|suspicion| (suspicion.term, suspicion.leader))
+    }
+
     /// A leader was heard from: the next campaign waits its usual time.
     pub(super) fn end_suspicion(&mut self, now: Time) {
         if let Some(suspicion) = &mut self.suspicion {

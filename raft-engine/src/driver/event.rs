@@ -14,9 +14,9 @@ use super::outcome::{NotApplied, Outcome, Ticket};
 use crate::apply::Stop;
 use crate::transport::{Frame, OperatorAnswer};
 use crate::types::{
-    Configuration, DigestCheck, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, FileName, GroupId, GroupSettings,
-    Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Reached, ReadPoint, Revision, Role,
-    ServerId, SnapshotMeta, SnapshotSection, StateDigest, Subject, Term, Time, is_plain,
+    Configuration, DigestCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, Entry, FileName, GroupId,
+    GroupSettings, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Reached, ReadPoint, Revision,
+    Role, ServerId, SnapshotMeta, SnapshotSection, StateDigest, Subject, Term, Time, is_plain,
 };
 
 /// One connection to or from a peer. The driver gives even numbers to connections that it dials; the I/O layer gives
@@ -237,8 +237,8 @@ pub enum Effect {
 pub enum Notice {
     /// The group has its entry 1.
     Formed { group: GroupId },
-    /// The role, the term or the leader changed.
-    Role { group: GroupId, role: Role, term: Term, leader: Option<ServerId> },
+    /// The role, the term or the leader changed. A candidate and a leader also give the `reason` of their election.
+    Role { group: GroupId, role: Role, term: Term, leader: Option<ServerId>, reason: Option<ElectionReason> },
     /// Members or settings changed: the entry with this configuration is in the log. A change of the voters has further steps,
     /// which are not reported.
     Configuration { group: GroupId, configuration: Arc<Configuration> },
@@ -283,10 +283,11 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Formed { group } => write!(f, "group {group} is formed"),
-            Self::Role { group, role, term, leader } => {
+            Self::Role { group, role, term, leader, reason } => {
                 write!(f, "{role} in group {group} and term {term}")?;
-                match leader {
-                    Some(leader) if *role != Role::Leader => write!(f, ", led by server {leader}"),
+                match (reason, leader) {
+                    (Some(reason), _) => write!(f, ", because {reason}"),
+                    (None, Some(leader)) if *role != Role::Leader => write!(f, ", led by server {leader}"),
                     _ => Ok(()),
                 }
             }

@@ -267,6 +267,12 @@ impl Driver {
                 return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
             }
             PeerMessage::HeartbeatReplies(rows) => {
+                let sent_at = rows
+                    .first()
+                    .and_then(|row| self.groups.get(row.group)?.core.raft()?.round_sent_at(row.term, row.round));
+                if let Some(sent_at) = sent_at {
+                    self.shared.peers.note_round_trip(peer.id, now.since(sent_at));
+                }
                 return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
             }
             PeerMessage::Raft(message @ Message::AppendReply { .. }) => {

@@ -84,6 +84,7 @@ impl Driver {
             is_directory_refused: log.storage.is_directory_refused(),
             // A server without a leader asks for votes at least once in two election timeouts.
             heard_peers: peers.heard_within(*now, 3 * settings.election_timeout),
+            links: peers.describe_links(),
         }
     }
 

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 
 use super::Notice;
 use super::sync::{Mutex, lock};
-use crate::types::{EventKind, EventReport, GroupId, LogLevel};
+use crate::types::{Election, EventKind, EventReport, GroupId, LogLevel};
 
 /// How many events are kept.
 const MAX_EVENTS: usize = 1_000;
@@ -48,8 +48,20 @@ impl PastEvent {
             Notice::Warning { .. } => (EventKind::Warning, None),
             Notice::Room => (EventKind::Room, None),
         };
+        let election = match *notice {
+            Notice::Role { term, leader: Some(leader), reason, .. } => Some(Election { term, leader, reason }),
+            _ => None,
+        };
         let at_ms = at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-        EventReport { at_ms, level: notice.into(), kind, group: notice.group(), peer, text: notice.to_string() }
+        EventReport {
+            at_ms,
+            level: notice.into(),
+            kind,
+            group: notice.group(),
+            peer,
+            election,
+            text: notice.to_string(),
+        }
     }
 }
 

@@ -49,7 +49,7 @@ const MAX_ANSWER_BYTES: usize = 1 << 20;
 const MAX_LIST_BYTES: usize = 256 << 10;
 
 /// An upper bound of what an item of such a list takes on the wire, besides its texts.
-const ITEM_BYTES: usize = 48;
+const ITEM_BYTES: usize = 72;
 
 /// The longest hello, in bytes.
 const MAX_HELLO_BYTES: usize = 2 << 10;

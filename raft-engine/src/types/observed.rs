@@ -1,9 +1,11 @@
 //! What only operators get of a server: its health, and its events as texts. The fields are on the wire in this order
 //! (docs/wire-format.md).
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
-use super::{GroupId, ServerId};
+use super::{GroupId, ServerId, Term};
 
 /// What keeps a server from its work, and which peers it hears.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -17,6 +19,59 @@ pub struct ServerHealth {
     /// The peers that sent something within the last three election timeouts, in order of id. A suspended peer is not among
     /// them, although it is still connected. Two followers send each other nothing.
     pub heard_peers: Vec<ServerId>,
+    /// The connections on which it sends messages, in order of the peers' ids.
+    pub links: Vec<PeerLink>,
+}
+
+/// The connection on which a server sends messages to one peer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PeerLink {
+    /// The peer.
+    pub peer: ServerId,
+    /// Microseconds from the latest heartbeat that the peer answered to its answer. Only a leader sends heartbeats: `None` if
+    /// this server has led no group since the connection began.
+    pub round_trip_us: Option<u64>,
+    /// The length of the messages that wait to be sent.
+    pub queued_bytes: u64,
+}
+
+/// Why a server asked for votes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ElectionReason {
+    /// It has known no leader since it started.
+    Start,
+    /// The process of this leader ended.
+    LeaderDied(ServerId),
+    /// It did not hear from this leader for an election timeout.
+    LeaderSilent(ServerId),
+    /// It was the last leader itself, and stepped down: it heard no quorum, or learned of a later term.
+    SteppedDown,
+    /// The leader transferred its leadership.
+    Transfer,
+}
+
+impl fmt::Display for ElectionReason {
+    /// A clause that can follow "because".
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Start => f.write_str("it had started, and found no leader"),
+            Self::LeaderDied(leader) => write!(f, "the process of server {leader} ended"),
+            Self::LeaderSilent(leader) => write!(f, "server {leader} was silent for an election timeout"),
+            Self::SteppedDown => f.write_str("it had stepped down, and found no other leader"),
+            Self::Transfer => f.write_str("the leader transferred its leadership"),
+        }
+    }
+}
+
+/// An election that was won, as one server knows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Election {
+    /// The new term.
+    pub term: Term,
+    /// The winner.
+    pub leader: ServerId,
+    /// Only the winner knows it.
+    pub reason: Option<ElectionReason>,
 }
 
 /// How much an event matters.
@@ -60,6 +115,8 @@ pub struct EventReport {
     pub group: Option<GroupId>,
     /// The peer of a refusal, if it is known.
     pub peer: Option<ServerId>,
+    /// The election, if the server learned of a new leader.
+    pub election: Option<Election>,
     /// What happened, for people: one line of at most 1 KiB. It may repeat an error message of the state machine.
     pub text: String,
 }

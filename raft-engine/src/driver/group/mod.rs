@@ -13,6 +13,7 @@
 //! | `apply` | hands committed entries to the state machine |
 //! | `membership` | changes members, transfers leadership |
 //! | `digests` | compares replicas |
+//! | `elections` | remembers why this server campaigns |
 //! | `rest` | stops the timers of an idle group |
 //! | `snapshots` | takes, sends and receives snapshots, and truncates the log |
 //!
@@ -23,6 +24,7 @@
 mod apply;
 pub(super) mod bootstrap;
 mod digests;
+mod elections;
 mod forwarding;
 mod membership;
 mod proposals;
@@ -36,6 +38,7 @@ use std::time::Duration;
 use self::apply::Apply;
 use self::bootstrap::{Bootstrap, Introduction};
 use self::digests::Digests;
+use self::elections::Elections;
 use self::forwarding::{Forwarding, Taken};
 use self::membership::Membership;
 use self::proposals::Proposals;
@@ -98,6 +101,7 @@ pub(super) struct Group {
     pub(super) snapshots: Snapshots,
     pub(super) rest: Rest,
     pub(super) campaign: Campaign,
+    elections: Elections,
     notified: Notified,
     /// The configuration at that index. Another leader may have put another one there.
     configuration: Option<Arc<Configuration>>,
@@ -126,6 +130,7 @@ impl Group {
             snapshots: Snapshots::default(),
             rest: Rest::default(),
             campaign: Campaign::default(),
+            elections: Elections::default(),
             notified: Notified {
                 role: Role::Forming,
                 term: 0,
@@ -462,7 +467,8 @@ impl Group {
         let configuration = has_changed.then(|| raft.configuration().clone());
         let Notified { role, term, leader, .. } = present;
         if (before.role, before.term, before.leader) != (role, term, leader) {
-            cx.notice(Notice::Role { group, role, term, leader });
+            let reason = self.elections.note(raft);
+            cx.notice(Notice::Role { group, role, term, leader, reason });
         }
         if before.leader.is_some() != leader.is_some() {
             self.warn_at = if leader.is_some() { Time::NEVER } else { cx.now + WARN_AFTER };

@@ -15,7 +15,7 @@ use super::{Peers, Stream};
 use crate::driver::event::ConnectionId;
 use crate::driver::settings::Settings;
 use crate::transport::{Load, OF_ALL_GROUPS, PeerMessage, Purpose, ServerHeartbeat};
-use crate::types::{GroupId, Identity, LeaderContact, Lineage, Position, ServerId, Time};
+use crate::types::{GroupId, Identity, LeaderContact, Lineage, PeerLink, Position, ServerId, Time};
 
 /// Which peers are present.
 #[derive(Debug, Default)]
@@ -72,6 +72,23 @@ impl Peers {
         let heard = self.streams.values().filter(|stream| now.since(stream.statements.heard.get()) <= time);
         let ids: BTreeSet<_> = heard.filter_map(Stream::peer).map(|peer| peer.id).collect();
         ids.into_iter().collect()
+    }
+
+    /// A peer answered a heartbeat after this time.
+    pub(in crate::driver) fn note_round_trip(&mut self, id: ServerId, round_trip: Duration) {
+        if let Some(stream) = self.dialled_to_mut(id) {
+            stream.round_trip = Some(round_trip);
+        }
+    }
+
+    /// What operators see of the connections for messages.
+    pub(in crate::driver) fn describe_links(&self) -> Vec<PeerLink> {
+        let link = |peer| {
+            let stream = self.dialled_to(peer)?;
+            let round_trip_us = stream.round_trip.map(|time| time.as_micros() as u64);
+            Some(PeerLink { peer, round_trip_us, queued_bytes: stream.connection.as_ref()?.pending_bytes() as u64 })
+        };
+        self.connected().filter_map(link).collect()
     }
 
     /// A connection has begun or ended.

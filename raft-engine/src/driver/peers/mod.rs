@@ -105,6 +105,8 @@ struct Stream {
     /// When a part of a long message last counted as a sign of life.
     part_at: Time,
     statements: Statements,
+    /// From the latest heartbeat on it that was answered, to the answer.
+    round_trip: Option<Duration>,
 }
 
 impl Stream {
@@ -634,6 +636,7 @@ impl Stream {
             is_heard: false,
             part_at: Time(0),
             statements: Statements::default(),
+            round_trip: None,
         }
     }
 

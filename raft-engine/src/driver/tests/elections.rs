@@ -1,6 +1,9 @@
-//! Elections while connections come and go.
+//! Elections while connections come and go, and their reasons.
 
-use super::{Cluster, GROUP, Role};
+use std::time::Duration;
+
+use super::{Cluster, Event, GROUP, Notice, Request, Role, Ticket};
+use crate::types::{ElectionReason, ServerId};
 
 #[test]
 fn a_candidate_asks_again_when_a_voter_can_answer() {
@@ -28,4 +31,46 @@ fn a_candidate_asks_again_when_a_voter_can_answer() {
         assert!(cluster.leader().is_some(), "server 2 is connected again, and no timer had to run out");
     }
     assert!(lost_answers > 0);
+}
+
+/// Lets time pass until another leader is elected for sure. Returns the leader, and the reason that it gave.
+fn next_leader(cluster: &mut Cluster) -> (u64, Option<ElectionReason>) {
+    cluster.pass(3_000);
+    let leader = cluster.until_led();
+    let last_role = cluster.servers[&leader].notices.iter().rfind(|notice| matches!(notice, Notice::Role { .. }));
+    let Some(&Notice::Role { role: Role::Leader, reason, .. }) = last_role else { panic!("{last_role:?}") };
+    (leader, reason)
+}
+
+#[test]
+fn a_leader_says_why_it_was_elected() {
+    let mut cluster = Cluster::new(3);
+    let (first, reason) = next_leader(&mut cluster);
+    assert_eq!(reason, Some(ElectionReason::Start));
+
+    let request = Request::TransferLeadership { to: None, give_up_after: Duration::from_secs(1) };
+    cluster.handle(first, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    let (second, reason) = next_leader(&mut cluster);
+    assert_eq!(reason, Some(ElectionReason::Transfer));
+
+    cluster.kill(second);
+    let (third, reason) = next_leader(&mut cluster);
+    assert_eq!(reason, Some(ElectionReason::LeaderDied(ServerId(second))));
+
+    cluster.start(second);
+    cluster.pass(3_000);
+    cluster.held.extend((1..=3).map(|to| (third, to)));
+    assert_eq!(next_leader(&mut cluster).1, Some(ElectionReason::LeaderSilent(ServerId(third))));
+}
+
+#[test]
+fn a_leader_that_lost_its_quorum_says_so_when_it_leads_again() {
+    let mut cluster = Cluster::new(3);
+    let (leader, first, second) = cluster.roles();
+    [first, second].into_iter().for_each(|id| cluster.kill(id));
+    // Only the old leader has this entry, so no other server wins.
+    cluster.propose_one(leader, b"late");
+    cluster.pass(3_000);
+    cluster.start(first);
+    assert_eq!(next_leader(&mut cluster), (leader, Some(ElectionReason::SteppedDown)));
 }

@@ -254,3 +254,24 @@ fn a_peer_is_heard_only_while_it_sends() {
     assert_eq!(cluster.driver(followers[0]).server_status().connected_peers.len(), 2);
     assert_eq!(cluster.driver(followers[0]).health().heard_peers, [ServerId(leader)]);
 }
+
+#[test]
+fn a_leader_measures_the_round_trip_to_each_follower() {
+    let mut cluster = Cluster::new(3);
+    let (leader, far, near) = cluster.roles();
+    cluster.held.insert((far, leader));
+    while cluster.wire.is_empty() {
+        cluster.pass(5);
+    }
+    cluster.now = cluster.now + Duration::from_millis(20);
+    cluster.held.clear();
+    cluster.settle();
+    let mut round_trip = |from, to| {
+        let links = cluster.driver(from).health().links;
+        links.iter().find(|link| link.peer == ServerId(to)).unwrap().round_trip_us
+    };
+    assert_eq!(
+        [round_trip(leader, far), round_trip(leader, near), round_trip(near, far)],
+        [Some(20_000), Some(0), None]
+    );
+}

@@ -382,7 +382,7 @@ impl World {
     fn notice(&mut self, server: usize, notice: Notice) -> Checked {
         let now = self.queue.now();
         match &notice {
-            Notice::Role { group, role, term, leader } => {
+            Notice::Role { group, role, term, leader, .. } => {
                 let numbers = [group.0, *role as u64, *term, leader.map_or(0, |leader| leader.0)];
                 self.note(server, Kind::Role, numbers);
                 if *role == Role::Leader {

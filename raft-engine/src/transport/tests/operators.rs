@@ -16,10 +16,10 @@ use super::super::{
 use super::golden::hex;
 use super::{Book, CHALLENGE, ConnectionEvent, GROUP, NOW, Purpose, Side, limits};
 use crate::types::{
-    Change, ClusterId, Configuration, DigestAnswer, DigestCheck, Divergence, EventKind, EventReport, GroupId,
-    GroupSettings, GroupStatus, GroupSummary, HostDigest, Identity, Incarnation, LogLevel, LogTime, Member,
-    MemberChange, MemberRole, NotApplied, Outcome, Role, ServerHealth, ServerId, ServerStatus, StateDigest, Subject,
-    Unknown,
+    Change, ClusterId, Configuration, DigestAnswer, DigestCheck, Divergence, Election, ElectionReason, EventKind,
+    EventReport, GroupId, GroupSettings, GroupStatus, GroupSummary, HostDigest, Identity, Incarnation, LogLevel,
+    LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome, PeerLink, Role, ServerHealth, ServerId,
+    ServerStatus, StateDigest, Subject, Unknown,
 };
 
 /// A name, and the frame.
@@ -122,13 +122,14 @@ pub(super) const FRAMES: &[(&str, &str)] = &[
     ("request: settings", "726674 01 70 000000 0700000000000000 04000000 00000000 285167a7 0b000000"),
     (
         "answer: health",
-        "726674 01 71 000000 0700000000000000 17000000 00000000 321a4e70 0400000001000101 0000000000000002 \
-         00000000000000",
+        "726674 01 71 000000 0700000000000000 38000000 00000000 fd1f1240 0400000001000101 0000000000000002 \
+         0000000000000001 0000000000000002 0000000000000001 fa00000000000000 2800000000000000",
     ),
     (
         "answer: events",
-        "726674 01 71 000000 0700000000000000 38000000 00000000 7c20c54d 0500000001000000 0000000063000000 \
-         0000000001000000 0800000001070000 0000000000010200 0000000000000200 0000000000006e6f",
+        "726674 01 71 000000 0700000000000000 56000000 00000000 c4c05147 0500000001000000 0000000063000000 \
+         0000000001000000 0800000001070000 0000000000010200 0000000000000103 0000000000000001 0000000000000001 \
+         0100000002000000 0000000002000000 000000006e6f",
     ),
     (
         "answer: metrics",
@@ -243,7 +244,9 @@ fn answers() -> Vec<(&'static str, OperatorAnswer)> {
     let (role, leader) = (Role::Follower, Some(ServerId(2)));
     let summary = GroupSummary { id: GROUP, role, term: 5, leader, commit: 20, applied: 18, is_stopped: false };
     let heard_peers = vec![ServerId(2)];
-    let health = ServerHealth { is_disk_full: true, is_disk_stalled: false, is_directory_refused: true, heard_peers };
+    let links = vec![PeerLink { peer: ServerId(2), round_trip_us: Some(250), queued_bytes: 40 }];
+    let health =
+        ServerHealth { is_disk_full: true, is_disk_stalled: false, is_directory_refused: true, heard_peers, links };
     let (ended, index, to) = (OperatorAnswer::Ended, 18, ServerId(2));
     vec![
         ("answer: server status", {
@@ -268,7 +271,10 @@ fn answers() -> Vec<(&'static str, OperatorAnswer)> {
 
 fn event(at_ms: u64, text: &str) -> EventReport {
     let (level, kind) = (LogLevel::Warning, EventKind::Refused);
-    EventReport { at_ms, level, kind, group: Some(GROUP), peer: Some(ServerId(2)), text: text.into() }
+    // No real event has all of these.
+    let election =
+        Some(Election { term: 3, leader: ServerId(1), reason: Some(ElectionReason::LeaderDied(ServerId(2))) });
+    EventReport { at_ms, level, kind, group: Some(GROUP), peer: Some(ServerId(2)), election, text: text.into() }
 }
 
 /// The group in the header of a frame about it.
