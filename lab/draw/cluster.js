@@ -70,6 +70,9 @@ function between(from, to, part, aside = 0) {
 const moved = ({ x, y }) => `translate(${x.toFixed(1)} ${y.toFixed(1)})`;
 const shortened = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
 
+/** Long ids and addresses differ at their ends. */
+const nameOf = (id) => (`${id}`.length > 3 ? `…${`${id}`.slice(-3)}` : `S${id}`);
+
 /** What a server is, in a word or two. */
 export function caption({ role = "forming", state = "up", membership = "voter" }) {
   if (state !== "up") return state;
@@ -79,7 +82,7 @@ export function caption({ role = "forming", state = "up", membership = "voter" }
 
 function makeServer({ id }, onServer) {
   const timer = svg("circle", { class: "timer", r: TIMER, pathLength: 1, transform: "rotate(-90)" });
-  const name = svg("text", { class: "name", y: 1 }, shortened(`S${id}`, 5));
+  const name = svg("text", { class: "name", y: 1 }, nameOf(id));
   const [term, role, note] = ["term", "role", "note"].map((part) => svg("text", { class: part }));
   const title = svg("title");
   const element = svg("g", { "data-server": id }, title,

@@ -74,7 +74,10 @@ export function layoutFaults(page) {
     /** The part of a box that the ancestors of an element do not cut off. */
     function visiblePart({ left, top, right, bottom }, element) {
       for (; element !== document.body; element = element.parentElement) {
-        if (getComputedStyle(element).overflow === 'visible') continue;
+        const { display, overflow } = getComputedStyle(element);
+        // The texts in a hidden group of an SVG still have boxes.
+        if (display === 'none') return { left, top, right: left, bottom: top };
+        if (overflow === 'visible') continue;
         const frame = element.getBoundingClientRect();
         [left, top] = [Math.max(left, frame.left), Math.max(top, frame.top)];
         [right, bottom] = [Math.min(right, frame.right), Math.min(bottom, frame.bottom)];
