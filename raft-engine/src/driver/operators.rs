@@ -7,8 +7,8 @@
 //! Operators never take the place of members: their connections, requests and bytes have limits of their own. Each
 //! connection has at most one request at a time.
 //!
-//! A server that has stopped, or that cannot recover for lack of room, talks to no peer. It still answers operators: they
-//! need it most then.
+//! A server that has stopped, or whose recovery waits for its disk, talks to no peer. It still answers operators: they need it
+//! most then.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,6 +32,8 @@ const MAX_REQUESTS: usize = 16;
 const IDLE_TIME: Duration = Duration::from_secs(60);
 /// How long a server that talks to no peer waits for the hello of an operator.
 const HELLO_TIME: Duration = Duration::from_secs(2);
+/// A recovery that takes longer may never end. Until then, an operator connects again, and so gets a server that is ready.
+const LONG_RECOVERY: Duration = Duration::from_secs(1);
 /// The most groups in one answer.
 const GROUPS_PER_ANSWER: usize = 256;
 
@@ -58,6 +60,8 @@ pub(super) struct Operators {
     open: BTreeMap<Ticket, ConnectionId>,
     /// How many requests groups were given.
     requests: u64,
+    /// When the server began to make its recovered log durable.
+    first_turn_at: Option<Time>,
 }
 
 impl Operators {
@@ -175,7 +179,8 @@ impl Driver {
     /// whether the dialler is an operator. Every other connection is closed.
     pub(super) fn on_accepted_while_out(&mut self, now: Time, id: ConnectionId, authenticated: Option<Subject>) {
         let (server, effects) = (&self.shared.server, &mut self.shared.effects);
-        let will_last = server.stopped.is_some() || !self.shared.log.storage.has_room();
+        let has_lasted = self.operators.first_turn_at.is_some_and(|at| now.since(at) >= LONG_RECOVERY);
+        let will_last = server.stopped.is_some() || !self.shared.log.storage.has_room() || has_lasted;
         if server.is_closed || !will_last || matches!(authenticated, Some(Subject::Server(_))) {
             return effects.push(Effect::Close { connection: id });
         }
@@ -276,6 +281,7 @@ impl Driver {
     /// At the end of a turn: answers the requests that groups have ended, and ends connections that are idle. All end
     /// when the server is closed.
     pub(super) fn serve_operators(&mut self, now: Time) {
+        self.operators.first_turn_at.get_or_insert(now);
         for (id, group, outcome) in self.operators.take_ended(&mut self.shared.effects) {
             let answer = self.with_address(outcome);
             self.operators.answer(now, id, group, answer, &mut self.shared.effects);
