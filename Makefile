@@ -20,6 +20,7 @@ endif
 PROFILE ?= release
 CHECKED := --workspace --all-features --profile checked
 BUILD_LIBRARY := $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-ffi -p raftctl)
+BUILD_DRIVER := $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-tests --bin bindings-driver)
 BUILT := $(TARGET)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 SEEDS ?= 10000
 KILLS ?= 200
@@ -149,6 +150,7 @@ bindings: drivers ## Builds and tests the bindings for Go, Java and Node.js, as 
 	PROFILE=$(notdir $(BUILT)) $(VENV_PYTHON) -W error -m unittest discover -s tests/bindings
 
 browser: library ## Tests the pages in headless Chromium; PICTURES=folder keeps pictures of them
+	@$(CARGO) build --quiet $(BUILD_DRIVER)
 	@BUILT="$(BUILT)" lab/tests/run.sh
 
 runtimes: drivers ## Runs a server in each language and runtime that is on this machine
@@ -157,7 +159,7 @@ runtimes: drivers ## Runs a server in each language and runtime that is on this 
 .PHONY: drivers
 drivers: library python
 	@echo "--- the same program in each language, in build/bindings/"
-	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-tests --bin bindings-driver)
+	@$(CARGO) build --quiet $(BUILD_DRIVER)
 	@$(MAKE) --no-print-directory -C bindings drivers BUILT="$(BUILT)"
 
 $(VENV)/ready: tests/requirements.txt

@@ -32,7 +32,7 @@ pub(crate) struct Arguments {
 }
 
 // Which servers are asked, and what proves to them that the user is an operator.
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[command(next_help_heading = "Options for running servers")]
 pub(crate) struct Target {
     /// Where a server listens for its peers. Give several, with commas, in case some are down
@@ -83,6 +83,10 @@ pub(crate) enum Command {
         #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "1")]
         interval: Duration,
     },
+    /// Serve a web page that shows the group, what is wrong, and what to do. Prints its address
+    ///
+    /// The page is on loopback, and its address has a random token: other users of the machine cannot open it.
+    View(ViewOptions),
     /// List the members of a group
     Members,
     /// Show what happened on all members: elections, snapshots, refusals, warnings
@@ -210,6 +214,16 @@ pub(crate) enum Change {
         #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
         give_up_after: Duration,
     },
+}
+
+#[derive(Args)]
+pub(crate) struct ViewOptions {
+    /// The port on 127.0.0.1; 0 is any free one
+    #[arg(long, default_value_t = 0)]
+    pub(crate) port: u16,
+    /// Let the page transfer leadership, and cancel a membership change. Without this, it only reads
+    #[arg(long)]
+    pub(crate) allow_changes: bool,
 }
 
 #[derive(Args)]

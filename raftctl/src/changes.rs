@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_engine::operator::{Operator, OperatorError};
 use raft_engine::{DigestVerdict, GroupId, Member, MemberChange, MemberRole, NotApplied, ServerId};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::arguments::{Change, Limit, Target};
 use crate::output::{Exit, Failure, Output, list};
@@ -19,6 +19,7 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
         let changed = connect_to_leader(target)?.change_members(group, changes, give_up_after, wait(give_up_after));
         output.finish(&json!({ "index": changed.map_err(explained)? }), &text)
     };
+    let finish = |(json, text): (Value, String)| output.finish(&json, &text);
     match change {
         Change::Add { id, member_address: address, replace, learner, context, limit } => {
             let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
@@ -36,16 +37,8 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let text = format!("server {id} has the address {address} now");
             change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], limit, text)
         }
-        Change::Cancel { limit } => {
-            let index = connect_to_leader(target)?.cancel_change(group, limit.give_up_after).map_err(explained)?;
-            output.finish(&json!({ "index": index }), "the change is cancelled")
-        }
-        Change::Transfer { to, limit: Limit { give_up_after } } => {
-            let mut operator = connect_to_leader(target)?;
-            let leader = operator.transfer_leadership(group, to.map(ServerId), give_up_after, wait(give_up_after));
-            let leader = leader.map_err(explained)?;
-            output.finish(&json!({ "leader": leader.0 }), &format!("server {leader} leads now"))
-        }
+        Change::Cancel { limit } => finish(cancel(target, limit.give_up_after)?),
+        Change::Transfer { to, limit } => finish(transfer(target, to, limit.give_up_after)?),
         Change::Snapshot { limit } => {
             let mut operator = connect_to_named(target)?;
             let (revision, id) = (operator.snapshot(group, limit.give_up_after).map_err(explained)?, operator.server());
@@ -54,6 +47,20 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
         }
         Change::Compare { give_up_after } => compare(target, give_up_after, output),
     }
+}
+
+/// Returns the result as JSON and as text.
+pub(crate) fn cancel(target: &Target, give_up_after: Duration) -> Result<(Value, String), Failure> {
+    let index = connect_to_leader(target)?.cancel_change(GroupId(target.group), give_up_after).map_err(explained)?;
+    Ok((json!({ "index": index }), "the change is cancelled".into()))
+}
+
+/// Returns the result as JSON and as text.
+pub(crate) fn transfer(target: &Target, to: Option<u64>, give_up_after: Duration) -> Result<(Value, String), Failure> {
+    let (group, wait) = (GroupId(target.group), give_up_after + timeout(target));
+    let leader = connect_to_leader(target)?.transfer_leadership(group, to.map(ServerId), give_up_after, wait);
+    let leader = leader.map_err(explained)?;
+    Ok((json!({ "leader": leader.0 }), format!("server {leader} leads now")))
 }
 
 fn compare(target: &Target, give_up_after: Duration, output: Output) -> Result<Exit, Failure> {

@@ -9,6 +9,7 @@
 //! | `survey` | asks all members of a group at once |
 //! | `diagnosis/` | turns their answers into causes and remedies; touches no network |
 //! | `status`, `reports`, `bundle` | the commands that show a survey |
+//! | `view/` | the web page that shows surveys |
 //! | `changes` | the commands that change a group |
 //! | `directories`, `secret` | the commands that need no server |
 //! | `output` | text or JSON, and exit codes |
@@ -27,6 +28,7 @@ mod reports;
 mod secret;
 mod status;
 mod survey;
+mod view;
 
 use std::ffi::OsString;
 
@@ -36,7 +38,7 @@ use self::arguments::{Arguments, Command};
 use self::output::{Exit, Failure, Output};
 
 /// Runs the program with these arguments, which do not include its name, and returns its exit code. Prints to the standard
-/// output and the standard error of the process. Blocks until the command is done; `watch` never is.
+/// output and the standard error of the process. Blocks until the command is done; `watch` and `view` never are.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     let arguments = match Arguments::try_parse_from([OsString::from("raftctl")].into_iter().chain(arguments)) {
         Ok(arguments) => arguments,
@@ -54,6 +56,7 @@ fn carry_out(Arguments { command, target, .. }: Arguments, output: Output) -> Re
         Command::Status => status::status(&target, output),
         Command::Health { local } => status::health(&target, local, output),
         Command::Watch { interval } => status::watch(&target, interval, output),
+        Command::View(options) => view::view(target, options, output),
         Command::Members => reports::members(&target, output),
         Command::Events { warnings, last } => reports::events(&target, warnings, last, output),
         Command::Metrics => reports::metrics(&target, output),

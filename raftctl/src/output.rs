@@ -3,7 +3,7 @@
 //! The engine's client has made every text from the network one line without control characters. Other bytes that others
 //! choose, such as contexts and names of files, pass through [`plain`].
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -37,6 +37,12 @@ impl Failure {
     /// The arguments are wrong.
     pub(crate) fn usage(message: impl Display) -> Self {
         Self { exit: Exit::Usage, message: message.to_string() }
+    }
+}
+
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
     }
 }
 

@@ -46,16 +46,10 @@ pub(crate) fn answered(target: &Target, scope: Scope) -> Result<Survey, Failure>
 /// The whole status: as JSON, as text, and in a word.
 pub(crate) fn described(survey: &Survey) -> (Value, String, Verdict) {
     let findings = diagnose(survey);
-    let mut json = summary(survey, &findings);
-    json["servers"] = survey.servers.iter().map(server_json).collect();
-    let change = survey.configuration.as_ref().and_then(|configuration| configuration.change.as_ref());
-    let target = change.map(|change| change.target.iter().map(|member| member.id.0).collect::<Vec<_>>());
-    json["changing_to"] = json!(target);
-
     let mut rows = vec![heading("SERVER ADDRESS MEMBER STATE TERM COMMIT DURABLE APPLIED SNAPSHOT PEERS")];
     rows.extend(survey.servers.iter().map(row));
     let mut text = format!("{}\n{}", headline(survey, &findings), table(&rows));
-    if let Some(target) = target {
+    if let Some(target) = changing_to(survey) {
         text += &format!("\nThe members are changing to {}. `raftctl cancel` ends that.\n", list(target));
     }
     text += &problems(&findings);
@@ -68,7 +62,20 @@ pub(crate) fn described(survey: &Survey) -> (Value, String, Verdict) {
             survey.servers.iter().filter_map(|asked| latest_event(asked, |it| it.kind == EventKind::Warning));
         text.extend(warnings.map(|warning| format!("A recent warning, which may be over: {warning}\n")));
     }
-    (json, text, Verdict::of(&findings))
+    (status_json(survey, &findings), text, Verdict::of(&findings))
+}
+
+pub(crate) fn status_json(survey: &Survey, findings: &[Finding]) -> Value {
+    let mut json = summary(survey, findings);
+    json["servers"] = survey.servers.iter().map(server_json).collect();
+    json["changing_to"] = json!(changing_to(survey));
+    json
+}
+
+/// The members after the change that is in progress.
+fn changing_to(survey: &Survey) -> Option<Vec<u64>> {
+    let change = survey.configuration.as_ref()?.change.as_ref()?;
+    Some(change.target.iter().map(|member| member.id.0).collect())
 }
 
 fn headline(survey: &Survey, findings: &[Finding]) -> String {

@@ -49,13 +49,25 @@ pub(crate) struct Answer {
     pub(crate) settings: Vec<(String, String)>,
     /// Oldest first. Only warnings and errors, except with [`Scope::Everything`].
     pub(crate) events: Vec<EventReport>,
-    /// Empty, except with [`Scope::Everything`].
+    /// Empty, except at the leader and with [`Scope::Everything`].
     pub(crate) metrics: Vec<String>,
 }
 
 impl Answer {
     pub(crate) fn setting(&self, name: &str) -> Option<&str> {
         self.settings.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The first value of a metric whose labels contain `label`.
+    pub(crate) fn metric(&self, name: &str, label: &str) -> Option<f64> {
+        let mut samples =
+            self.metrics.iter().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.split_once("} "));
+        samples.find(|(labels, _)| labels.contains(label))?.1.parse().ok()
+    }
+
+    /// At the leader: the age of the first entry that a member has not acknowledged.
+    pub(crate) fn lag_seconds(&self, member: ServerId) -> Option<f64> {
+        self.metric("raft_follower_lag_seconds", &format!("member=\"{member}\""))
     }
 
     /// The status of the group, if the server takes part in it.
@@ -262,6 +274,7 @@ impl Inquiry {
             status => Some(status?),
         };
         let wants_all = self.scope == Scope::Everything;
+        let leads = group.as_ref().is_some_and(|status| status.role == Role::Leader);
         let mut answer = Answer {
             server: report.server,
             groups: report.groups,
@@ -269,7 +282,7 @@ impl Inquiry {
             health: operator.health(left())?,
             settings: operator.settings(left())?,
             events: operator.events(self.group, if wants_all { LogLevel::Info } else { LogLevel::Warning }, left())?,
-            metrics: if wants_all { operator.metrics(self.group, left())? } else { Vec::new() },
+            metrics: if wants_all || leads { operator.metrics(self.group, left())? } else { Vec::new() },
             is_stuck: false,
         };
         if let Some(status) = answer.active().filter(|status| status.applied < status.delivered) {

@@ -31,8 +31,9 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
             .step(if_lost),
         ConnectFailure::Untrusted => untrusted(survey, asked, &place).seen([message.clone()]),
         ConnectFailure::Closed => Finding::degraded("connection-closed", format!("{place} closes every connection"))
-            .step("If it has just started, ask again: it answers when it has recovered its log.")
-            .step(format!("Otherwise only one side uses encryption. Give {name} and this command the same secret."))
+            .step(format!(
+                "If this lasts, only one side uses encryption. Give {name} and this command the same secret."
+            ))
             .step(OTHER_PROGRAM),
         ConnectFailure::Foreign => Finding::degraded("other-program", format!("another program answers for {place}"))
             .seen([message.clone()])

@@ -46,11 +46,11 @@ pub(crate) struct Finding {
     /// The kind of cause, for scripts. docs/operations.md lists them.
     code: &'static str,
     pub(super) server: Option<ServerId>,
-    cause: String,
+    pub(super) cause: String,
     /// What servers said.
     evidence: Vec<String>,
-    /// The steps, in order.
-    remedy: Vec<String>,
+    /// The steps, in order. The first one also stands alone, on top of the page of `raftctl view`.
+    pub(super) remedy: Vec<String>,
 }
 
 impl Finding {

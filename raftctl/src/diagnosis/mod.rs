@@ -34,6 +34,21 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
     findings
 }
 
+/// One cause, and the first thing to do about it; `None` if all is well. If the group cannot serve, a voter is mended first.
+pub(crate) fn advice(survey: &Survey, findings: &[Finding]) -> Option<(String, String)> {
+    let worst = findings.first()?;
+    let is_of_voter = |finding: &&Finding| {
+        finding.server.is_some_and(|id| survey.configuration.as_ref().is_none_or(|it| it.is_voter(id)))
+    };
+    let (cause, finding) = match findings.iter().find(is_of_voter) {
+        Some(of_voter) if worst.verdict == Verdict::Unavailable => {
+            (format!("group {} is unavailable: {}", survey.group, of_voter.cause), of_voter)
+        }
+        _ => (worst.cause.clone(), worst),
+    };
+    Some((cause, finding.remedy.first().cloned().unwrap_or_default()))
+}
+
 /// The latest recent event of a server that `is_wanted`, as a sentence.
 pub(crate) fn latest_event(asked: &Asked, is_wanted: impl Fn(&EventReport) -> bool) -> Option<String> {
     let event = asked.answer()?.events.iter().rfind(|event| is_wanted(event))?;

@@ -7,8 +7,10 @@ use super::{Finding, command, diverged, latest_event, refusals_of, replacement};
 use crate::output::{list, quoted};
 use crate::survey::{Answer, Asked, STUCK_AFTER, Survey};
 
-/// A server that lacks more entries is behind. Under load, servers differ by less in the moment that a survey takes.
-const BEHIND_ENTRIES: u64 = 10_000;
+/// A state machine for which more entries wait is too slow.
+const BACKLOG_ENTRIES: u64 = 10_000;
+/// A server that lacks an older entry is behind. A count would not tell: in a quiet group, a few entries are hours of work.
+const BEHIND_SECONDS: f64 = 3.0;
 
 pub(super) fn finding(survey: &Survey, asked: &Asked, answer: &Answer) -> Option<Finding> {
     let server = Present { survey, asked, answer, name: asked.name() };
@@ -74,9 +76,8 @@ impl Present<'_> {
             return Some(
                 Finding::degraded("disk-full", format!("the disk of {name} is full, so it takes no more entries"))
                     .seen(error)
-                    .step(format!("Free space on the disk of {directory}, or make it larger."))
-                    .step("Do not delete files in that directory. The server continues by itself when there is room.")
-                    .step("Until then, let its clients use another server."),
+                    .step(format!("Free space on the disk of {directory}, or make it larger. Delete no file in that directory."))
+                    .step("The server continues by itself when there is room. Until then, let its clients use another one."),
             );
         } else if health.is_disk_stalled {
             Finding::degraded("disk-stalled", format!("the disk of {name} does not answer, so it refuses requests"))
@@ -84,7 +85,7 @@ impl Present<'_> {
                 .step(format!("If the disk is broken, {}.", self.replacement()))
         } else if !self.answer.server.ready {
             Finding::degraded("not-ready", format!("{name} has not recovered its log yet"))
-                .step(format!("Ask again. If this lasts, look at the disk of {directory}."))
+                .step(format!("If this lasts, look at the disk of {directory}."))
         } else {
             return None;
         };
@@ -113,7 +114,9 @@ impl Present<'_> {
                 finding.step(format!("If the reason names a defect, report it, with {}.", self.run("bundle"))),
             );
         }
-        if let Some(reason) = &status.not_formed {
+        // A member that a leader has just added is forming until the log arrives.
+        let is_added = self.asked.member.is_some() && self.survey.leader().is_some();
+        if let Some(reason) = status.not_formed.as_ref().filter(|_| !is_added) {
             let finding = Finding::degraded("not-formed", format!("group {group} is not formed on {name}: {reason}"))
                 .seen(self.latest(EventKind::Refused))
                 .step("A new group needs all its members once. Start them with the same list of members and secret.")
@@ -137,7 +140,7 @@ impl Present<'_> {
         };
         let others = survey.answers().filter(works).map(|(_, answer)| answer.server.id).filter(|id| *id != own.id);
         let is_cut_off = |id: &ServerId| {
-            let is_lost_leader = survey.leader() == Some(*id) && status.leader.is_none();
+            let is_lost_leader = survey.leader() == Some(*id) && status.leader.is_none() && status.not_formed.is_none();
             !own.connected_peers.contains(id) || is_lost_leader
         };
         let missing: Vec<_> = others.filter(is_cut_off).collect();
@@ -147,8 +150,8 @@ impl Present<'_> {
         Some(
             Finding::degraded("cut-off", format!("{name} runs, and does not reach {missing}"))
                 .seen(refusals)
-                .step("If one of them has just started, ask again. If a refusal is shown, do what it says.")
-                .step("Check the network and the firewalls between them, in both directions.")
+                .step("If this lasts, check the network and the firewalls between them, in both directions.")
+                .step("If a refusal is shown, do what it says.")
                 .step(format!(
                     "Check their addresses in {}, and peer.ID in {}.",
                     self.run("members"),
@@ -159,23 +162,27 @@ impl Present<'_> {
 
     fn of_progress(&self, status: &GroupStatus) -> Option<Finding> {
         let (name, unapplied) = (&self.name, status.commit.min(status.durable).saturating_sub(status.applied));
-        if self.answer.is_stuck || unapplied > BEHIND_ENTRIES {
+        if self.answer.is_stuck || unapplied > BACKLOG_ENTRIES {
             let how = match self.answer.is_stuck {
                 true => format!("applied nothing while this command watched it for {} ms", STUCK_AFTER.as_millis()),
                 false => "is too slow".to_owned(),
             };
             let cause = format!("the state machine of {name} {how}; committed entries that wait: {unapplied}");
             let finding = Finding::degraded("state-machine-slow", cause)
-                .step("Ask again. If it stays so, the program hangs or is busy: find out what it waits for.")
+                .step("If this lasts, the program hangs or is busy: find out what it waits for.")
                 .step(format!("If it leads, let another server lead: {}.", self.run("transfer")));
             return Some(finding.step(format!("Restart {name} with the same arguments. Nothing is lost by that.")));
         }
-        let lacking = self.survey.best_informed()?.1.commit.saturating_sub(status.durable);
-        (lacking > BEHIND_ENTRIES).then(|| {
-            Finding::degraded("behind", format!("{name} lacks {lacking} committed entries"))
+        let (leader, at_leader) = self.survey.best_informed()?;
+        let lacking = at_leader.commit.saturating_sub(status.durable);
+        let seconds = leader.answer()?.lag_seconds(self.answer.server.id)?;
+        (lacking > 0 && seconds > BEHIND_SECONDS).then(|| {
+            let cause =
+                format!("{name} is behind by {seconds:.0} s or more; committed entries that it lacks: {lacking}");
+            Finding::degraded("behind", cause)
                 .seen(self.latest(EventKind::Warning))
-                .step("Ask again. If the number falls, it catches up by itself.")
-                .step(format!("Otherwise check its disk and its link, and read {}.", self.run("events --warnings")))
+                .step("If the number does not fall, check its disk and its link. Otherwise it catches up by itself.")
+                .step(format!("Read {}.", self.run("events --warnings")))
         })
     }
 

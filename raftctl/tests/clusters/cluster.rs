@@ -201,6 +201,11 @@ impl Cluster {
         });
     }
 
+    /// Proposes a command that the group cannot commit.
+    pub(crate) fn propose_in_vain(&self, id: u64) {
+        self.running[&id].1.propose(PRIVATE, Duration::from_millis(500)).unwrap_err();
+    }
+
     /// The program, with the address of this server and the credentials in its environment.
     pub(crate) fn command(&self, id: u64, words: &str) -> Command {
         let mut command = raftctl(words);
@@ -230,6 +235,14 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn until_healthy(&self, id: u64) {
         self.until_problems(id, &[]).says(0, &["is healthy"]);
+    }
+
+    /// Makes a server the leader, unless it leads.
+    pub(crate) fn make_leader(&self, id: u64) {
+        let leads = |ran: &Ran| ran.code == 0 || ran.text.contains(&format!("server {id} leads already"));
+        until(|| {
+            Some(self.ask(id, &format!("transfer {id}"))).filter(leads).ok_or_else(|| self.ask(id, "status").text)
+        });
     }
 
     /// Runs a command until the group takes it: on a busy machine, the leader may change meanwhile.

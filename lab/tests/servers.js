@@ -1,0 +1,92 @@
+// Real clusters for the tests of `raftctl view`. Each server is a process of tests/bindings/rust/driver.rs.
+
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { createInterface } from 'node:readline';
+
+import { BOUND_MS, BUILT } from './browser.js';
+
+/** Each cluster has loopback addresses of its own, so that nothing else takes the port of a dead server. */
+let networks = 0;
+
+export class Cluster {
+  #network = ++networks;
+  #running = new Map();
+  #children = [];
+  #folder;
+
+  /** Servers 1 to `size` are the first members, and do not run yet. All processes end with the test `t`. */
+  constructor(t, { size = 3, name = 'data' } = {}) {
+    this.#folder = mkdtempSync(path.join(tmpdir(), 'view-'));
+    this.ids = Array.from({ length: size }, (_, place) => place + 1);
+    this.directory = (id) => path.join(this.disk(id), name);
+    t.after(async () => {
+      await Promise.all(this.#children.map(end));
+      rmSync(this.#folder, { recursive: true });
+    });
+  }
+
+  address(id) {
+    return `127.35.${this.#network}.${id}:${10_000 + (process.pid % 20_000)}`;
+  }
+
+  disk(id) {
+    return path.join(this.#folder, `disk-${id}`);
+  }
+
+  /** Starts the first members, and waits until they have a command. `wrappers` are by id: see `start`. */
+  async started(wrappers = {}) {
+    await Promise.all(this.ids.map((id) => this.start(id, wrappers[id])));
+    await Promise.all(this.ids.map((id) => this.propose(id)));
+    return this;
+  }
+
+  /** Starts a server. `wrapper` is the beginning of a command that runs it. */
+  async start(id, wrapper = []) {
+    mkdirSync(this.disk(id), { recursive: true });
+    const members = this.ids.map((id) => `${id}=${this.address(id)}`).join(',');
+    const words = [id, this.directory(id), this.address(id), this.ids.includes(id) ? 'form' : 'join', members];
+    const server = this.#spawn([...wrapper, path.join(BUILT, 'bindings-driver'), ...words]);
+    this.#running.set(id, server);
+    assert.equal(await server.nextLine(), 'ready');
+  }
+
+  process(id) {
+    return this.#running.get(id).child;
+  }
+
+  kill(id) {
+    return end(this.process(id));
+  }
+
+  /** Proposes a command of this length until it is applied. */
+  async propose(id, bytes = 1) {
+    const [server, until] = [this.#running.get(id), Date.now() + BOUND_MS];
+    for (let answer; !answer?.startsWith('1 ok'); answer = await server.nextLine()) {
+      assert.ok(Date.now() < until, answer);
+      server.child.stdin.write(`1 propose load ${'x'.repeat(bytes)}\n`);
+    }
+  }
+
+  /** Starts `raftctl` with the address of one server. */
+  raftctl(id, ...words) {
+    return this.#spawn([path.join(BUILT, 'raftctl'), ...words, '--cluster', 'bindings', '--address', this.address(id)]);
+  }
+
+  #spawn([program, ...words]) {
+    const child = spawn(program, words.map(String), { stdio: ['pipe', 'pipe', 'ignore'] });
+    this.#children.push(child);
+    const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+    const nextLine = async () => (await lines.next()).value ?? assert.fail(`${program} ${words.join(' ')} has ended`);
+    return { child, nextLine };
+  }
+}
+
+/** Kills a process, and waits for its end. */
+export async function end(child) {
+  if (child.exitCode === null && child.signalCode === null && child.kill('SIGKILL')) await once(child, 'exit');
+}

@@ -1,0 +1,87 @@
+//! Who led when, and why. Each server tells only what it has seen since it started, and only the winner of an election knows
+//! the reason. So the events of all members are put together, and kept when a member dies.
+//!
+//! Times are milliseconds since 1970, by the clocks of the servers. Terms give the order, so wrong clocks do not change it.
+
+use std::collections::BTreeMap;
+
+use raft_engine::Term;
+use raft_engine::operator::{Election, EventKind};
+
+use crate::survey::Survey;
+
+const MAX_ELECTIONS: usize = 50;
+
+/// A term with a leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Leadership {
+    pub(super) election: Election,
+    /// When the first server knew this leader.
+    pub(super) from_ms: u64,
+    /// When the last server lost it; the time of the survey while one follows it.
+    pub(super) until_ms: u64,
+}
+
+/// The latest elections.
+#[derive(Default)]
+pub(super) struct Elections(BTreeMap<Term, Leadership>);
+
+impl Elections {
+    pub(super) fn learn(&mut self, survey: &Survey, now_ms: u64) {
+        for (_, answer) in survey.answers() {
+            let mut roles = answer.events.iter().filter(|event| event.kind == EventKind::Role).peekable();
+            while let Some(event) = roles.next() {
+                let Some(election) = event.election else { continue };
+                let open_end = if answer.active().is_some() { now_ms } else { event.at_ms };
+                let until_ms = roles.peek().map_or(open_end, |next| next.at_ms);
+                self.add(Leadership { election, from_ms: event.at_ms, until_ms });
+            }
+        }
+    }
+
+    fn add(&mut self, seen: Leadership) {
+        let known = self.0.entry(seen.election.term).or_insert(seen);
+        // A term has one leader, unless the group was formed anew.
+        if known.election.leader != seen.election.leader {
+            *known = seen;
+        }
+        known.election.reason = known.election.reason.or(seen.election.reason);
+        (known.from_ms, known.until_ms) = (known.from_ms.min(seen.from_ms), known.until_ms.max(seen.until_ms));
+        if self.0.len() > MAX_ELECTIONS {
+            self.0.pop_first();
+        }
+    }
+
+    /// In order of term. A leadership ends at the latest when the next one begins, also if its leader has not noticed that.
+    pub(super) fn list(&self) -> impl Iterator<Item = Leadership> {
+        let ends = self.0.values().skip(1).map(|next| next.from_ms).chain([u64::MAX]);
+        self.0.values().zip(ends).map(|(it, end)| Leadership { until_ms: it.until_ms.min(end).max(it.from_ms), ..*it })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_engine::{ElectionReason, ServerId};
+
+    use super::*;
+
+    fn seen(term: Term, reason: Option<ElectionReason>, from_ms: u64, until_ms: u64) -> Leadership {
+        Leadership { election: Election { term, leader: ServerId(1), reason }, from_ms, until_ms }
+    }
+
+    #[test]
+    fn what_servers_saw_of_a_term_is_put_together() {
+        let (mut elections, reason) = (Elections::default(), Some(ElectionReason::Start));
+        // The leader of term 1 is suspended, and notices its successor late. Term 2 ends long before term 4 begins.
+        let all = [seen(2, None, 50, 60), seen(1, reason, 10, 80), seen(1, None, 11, 49), seen(4, None, 90, 99)];
+        all.into_iter().for_each(|it| elections.add(it));
+        assert_eq!(Vec::from_iter(elections.list()), [seen(1, reason, 10, 50), all[0], all[3]]);
+    }
+
+    #[test]
+    fn only_the_latest_elections_are_kept() {
+        let mut elections = Elections::default();
+        (1..=70).chain([3]).for_each(|term| elections.add(seen(term, None, term, term)));
+        assert!(elections.list().map(|it| it.election.term).eq(21..=70));
+    }
+}

@@ -1,0 +1,116 @@
+//! `raftctl view`: a web page that shows a running group, and says what to do.
+//!
+//! The page is in this program (`lab/view`, and the pictures in `lab/draw`). It asks for `state.json` once a second, and each
+//! answer is a survey with its diagnosis. While no page is open, no server is asked.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `http` | connections on loopback, with limits; one request each |
+//! | `access` | which requests come from the user |
+//! | `observer` | takes surveys, and remembers what dead servers cannot tell any more |
+//! | `elections` | who led when, from the events of all members |
+//! | `state` | what the page gets of a survey |
+
+mod access;
+mod elections;
+mod http;
+mod observer;
+mod state;
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use serde_json::json;
+
+use self::access::Access;
+use self::http::{Request, Response, Status};
+use self::observer::Observer;
+use crate::arguments::{Target, ViewOptions};
+use crate::changes;
+use crate::output::{Exit, Failure, Output};
+
+/// How long a change may take that the page asks for.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+const STYLE: &str = "text/css; charset=utf-8";
+
+/// The files of the page: path, type and content.
+const FILES: &[(&str, &str, &str)] = &[
+    ("", "text/html; charset=utf-8", include_str!("../../../lab/view/index.html")),
+    ("view/icon.svg", "image/svg+xml", include_str!("../../../lab/view/icon.svg")),
+    ("view/view.css", STYLE, include_str!("../../../lab/view/view.css")),
+    ("view/view.js", SCRIPT, include_str!("../../../lab/view/view.js")),
+    ("view/history.js", SCRIPT, include_str!("../../../lab/view/history.js")),
+    ("view/members.js", SCRIPT, include_str!("../../../lab/view/members.js")),
+    ("view/words.js", SCRIPT, include_str!("../../../lab/view/words.js")),
+    ("draw/style.css", STYLE, include_str!("../../../lab/draw/style.css")),
+    ("draw/cluster.js", SCRIPT, include_str!("../../../lab/draw/cluster.js")),
+    ("draw/dom.js", SCRIPT, include_str!("../../../lab/draw/dom.js")),
+    ("draw/timeline.js", SCRIPT, include_str!("../../../lab/draw/timeline.js")),
+];
+
+/// Prints the address of the page, and serves it until the process ends.
+pub(crate) fn view(target: Target, options: ViewOptions, output: Output) -> Result<Exit, Failure> {
+    let ViewOptions { port, allow_changes } = options;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| {
+        Failure::new(format_args!("port {port} cannot be used: {error}. Without --port, a free one is chosen"))
+    })?;
+    let mut observer = Observer::new(target, allow_changes);
+    // Wrong arguments and credentials are explained here, and not on the page.
+    observer.state()?;
+    let site = Site { access: Access::new()?, observer: Mutex::new(observer), allow_changes };
+
+    let address = listener.local_addr()?;
+    let (url, port) = (format!("http://{address}{}", site.access.prefix()), address.port());
+    let may = if allow_changes { "see the cluster, and change its leader" } else { "see the cluster" };
+    output.show(&json!({ "url": url }), &url)?;
+    output.note(format_args!(
+        "open this address in a browser. Every user of this machine who knows it can {may}. Ctrl-C ends the page.\n\
+         If the browser is on another machine, run there: ssh -N -L {port}:{address} THIS_MACHINE"
+    ));
+    http::serve(&listener, |request| site.respond(request))
+}
+
+struct Site {
+    access: Access,
+    observer: Mutex<Observer>,
+    allow_changes: bool,
+}
+
+impl Site {
+    fn respond(&self, request: &Request<'_>) -> Response {
+        let path = match self.access.admit(request) {
+            Ok(path) => path,
+            Err(reason) => return Response::text(Status::Forbidden, reason),
+        };
+        match (request.method, path) {
+            ("GET", "state.json") => match self.observer.lock().unwrap_or_else(PoisonError::into_inner).state() {
+                Ok(state) => Response::ok("application/json", state),
+                Err(failure) => Response::text(Status::Failed, failure),
+            },
+            ("GET", _) => match FILES.iter().find(|(name, ..)| *name == path) {
+                Some((_, kind, content)) => Response::ok(kind, *content),
+                None => Response::text(Status::NotFound, "there is no such file"),
+            },
+            ("POST", _) if self.allow_changes => self.change(path),
+            ("POST", _) => Response::text(Status::Forbidden, "this page only reads: start it with --allow-changes"),
+            _ => Response::text(Status::Unsupported, "only GET and POST are served"),
+        }
+    }
+
+    /// The page makes only changes that lose nothing. Members are added and removed on the command line.
+    fn change(&self, path: &str) -> Response {
+        let target = self.observer.lock().unwrap_or_else(PoisonError::into_inner).target();
+        let done = match path.strip_prefix("transfer/").map(str::parse) {
+            Some(Ok(to)) => changes::transfer(&target, Some(to), GIVE_UP_AFTER),
+            None if path == "cancel" => changes::cancel(&target, GIVE_UP_AFTER),
+            _ => return Response::text(Status::NotFound, "there is no such change"),
+        };
+        done.map_or_else(
+            |failure| Response::text(Status::Failed, failure),
+            |(_, text)| Response::text(Status::Ok, text),
+        )
+    }
+}

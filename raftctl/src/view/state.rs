@@ -1,0 +1,119 @@
+//! What the page gets: the JSON of `raftctl status`, and the advice, the numbers and the history that only the page shows.
+
+use raft_engine::operator::{EventKind, EventReport};
+use raft_engine::{Configuration, LogLevel, Member, Role, ServerId};
+use serde_json::{Value, json};
+
+use super::elections::Elections;
+use crate::diagnosis::{advice, diagnose};
+use crate::reports::event_json;
+use crate::status::{role_of, status_json};
+use crate::survey::{Answer, Asked, Survey};
+
+const MAX_EVENTS: usize = 30;
+/// JavaScript rounds greater integers.
+const MAX_EXACT: u64 = (1 << 53) - 1;
+
+pub(super) fn state(survey: &Survey, elections: &Elections, now_ms: u64, allows_changes: bool) -> Value {
+    let findings = diagnose(survey);
+    let mut state = status_json(survey, &findings);
+    state["now_ms"] = now_ms.into();
+    state["allows_changes"] = allows_changes.into();
+    state["advice"] = json!(advice(survey, &findings).map(|(cause, step)| json!({ "cause": cause, "step": step })));
+    state["change"] = json!(survey.configuration.as_deref().and_then(change));
+    state["events"] = events(survey);
+    state["elections"] = Value::from_iter(elections.list().map(|it| {
+        let (term, leader, reason) = (it.election.term, it.election.leader.0, it.election.reason);
+        let reason = reason.map(|reason| reason.to_string());
+        json!({ "term": term, "leader": leader, "reason": reason, "from_ms": it.from_ms, "until_ms": it.until_ms })
+    }));
+    let leader = survey.best_informed().filter(|(_, status)| status.role == Role::Leader);
+    for (place, asked) in survey.servers.iter().enumerate() {
+        let server = &mut state["servers"][place];
+        server["numbers"] = json!(asked.answer().map(numbers));
+        server["from_leader"] = json!(leader.and_then(|(leader, _)| from_leader(leader.answer()?, asked)));
+    }
+    make_exact(&mut state);
+    state
+}
+
+/// Totals count from the start of the server. The page makes rates of them.
+fn numbers(answer: &Answer) -> Value {
+    json!({
+        "queued_bytes": answer.metric("raft_queued_bytes", ""),
+        "syncs": answer.metric("raft_log_sync_seconds_count", ""),
+        "sync_seconds": answer.metric("raft_log_sync_seconds_sum", ""),
+        "commands": answer.metric("raft_applied_total", ""),
+    })
+}
+
+/// What the leader knows of another member.
+fn from_leader(leader: &Answer, asked: &Asked) -> Option<Value> {
+    let (id, status) = (asked.id()?, leader.group.as_ref()?);
+    let &(_, durable) = status.followers.iter().find(|(follower, _)| *follower == id)?;
+    // A leader counts 0 for a member that has acknowledged nothing to it yet.
+    let durable =
+        Some(durable).filter(|durable| *durable > 0).or_else(|| Some(asked.answer()?.group.as_ref()?.durable));
+    let entries = durable.map(|durable| status.last.saturating_sub(durable));
+    let seconds = leader.lag_seconds(id);
+    let link = leader.health.links.iter().find(|link| link.peer == id);
+    Some(json!({
+        "lag_entries": entries,
+        "lag_seconds": seconds.filter(|_| entries > Some(0)),
+        "round_trip_us": link.and_then(|link| link.round_trip_us).filter(|_| leader.health.heard_peers.contains(&id)),
+        "queued_bytes": link.map(|link| link.queued_bytes),
+    }))
+}
+
+/// The membership change in progress.
+fn change(configuration: &Configuration) -> Option<Value> {
+    let change = configuration.change.as_ref()?;
+    let stays = |id: ServerId| change.target.iter().any(|member| member.id == id);
+    let removed = configuration.members.iter().map(|member| member.id).filter(|id| !stays(*id));
+    let member = |member: &Member| json!({ "id": member.id.0, "member": role_of(member) });
+    Some(json!({
+        "target": Value::from_iter(change.target.iter().map(member)),
+        "added": Value::from_iter(change.added.iter().map(|id| id.0)),
+        "removed": Value::from_iter(removed.map(|id| id.0)),
+        "is_joint": configuration.is_joint(),
+    }))
+}
+
+/// The latest warnings and errors of all members, and changes of the members. Oldest first.
+fn events(survey: &Survey) -> Value {
+    let best = survey.best_informed().and_then(|(asked, _)| asked.id());
+    // Every member reports the same change.
+    let is_shown = |(server, event): &(ServerId, &EventReport)| {
+        event.level <= LogLevel::Warning || (event.kind == EventKind::Configuration && Some(*server) == best)
+    };
+    let all = survey.answers().flat_map(|(_, answer)| answer.events.iter().map(|event| (answer.server.id, event)));
+    let mut events: Vec<_> = all.filter(is_shown).collect();
+    events.sort_by_key(|(_, event)| event.at_ms);
+    Value::from_iter(events[events.len().saturating_sub(MAX_EVENTS)..].iter().map(|(server, event)| {
+        let mut json = event_json(event);
+        (json["server"], json["at_ms"]) = (server.0.into(), event.at_ms.into());
+        json
+    }))
+}
+
+/// Turns integers that JavaScript would round into texts. A rounded id would name another server.
+fn make_exact(value: &mut Value) {
+    match value {
+        Value::Number(number) if number.as_u64() > Some(MAX_EXACT) => *value = number.to_string().into(),
+        Value::Array(items) => items.iter_mut().for_each(make_exact),
+        Value::Object(fields) => fields.values_mut().for_each(make_exact),
+        _ => (),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_id_is_rounded() {
+        let mut value = json!({ "ids": [MAX_EXACT, MAX_EXACT + 2], "seconds": 0.5 });
+        make_exact(&mut value);
+        assert_eq!(value, json!({ "ids": [MAX_EXACT, "9007199254740993"], "seconds": 0.5 }));
+    }
+}

@@ -1,0 +1,117 @@
+//! Disks that do not answer. Each test runs again in a process that has loaded `stall.c`.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use crate::cluster::{Cluster, Ran};
+
+/// Runs the test in a process whose disks can stall.
+fn with_disks_that_stall(test: impl FnOnce()) {
+    const INSIDE: &str = "RAFT_TEST_MAY_STALL";
+    if std::env::var_os(INSIDE).is_some() {
+        return test();
+    }
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let (source, library) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clusters/stall.c"), folder.path().join("stall.so"));
+    let compiler = std::env::var("CC").unwrap_or("cc".into());
+    Ran::of(Command::new(compiler).args(["-shared", "-fPIC", source, "-o"]).arg(&library)).says(0, &[]);
+    // The test runner names a thread after its test.
+    let name = std::thread::current().name().unwrap().to_owned();
+    let mut inside = Command::new(std::env::current_exe().unwrap());
+    Ran::of(inside.args(["--exact", &name]).env(INSIDE, "1").env("LD_PRELOAD", library)).says(0, &["1 passed"]);
+}
+
+/// The disk of a server does not answer until this is dropped.
+struct Stall(PathBuf);
+
+impl Stall {
+    fn of(cluster: &Cluster, id: u64) -> Self {
+        let file = cluster.path(format!("disk-{id}/stall"));
+        fs::write(&file, "").unwrap();
+        Self(file)
+    }
+}
+
+impl Drop for Stall {
+    fn drop(&mut self) {
+        fs::remove_file(&self.0).unwrap();
+    }
+}
+
+/// Starts server 3 again. It waits for its disk for an hour before it calls it stalled.
+fn restart_with_long_timeout(cluster: &mut Cluster) {
+    let mut config = cluster.config(3);
+    config.set("disk_stall_timeout_ms", "3600000").unwrap();
+    cluster.start_with(config);
+}
+
+#[test]
+fn a_stalled_disk_is_named_until_it_answers() {
+    with_disks_that_stall(|| {
+        let cluster = Cluster::new();
+        cluster.make_leader(3);
+        let stall = Stall::of(&cluster, 3);
+        cluster.propose(1, 1);
+        let remedy = format!("Look at the disk of {}", cluster.directory(3));
+        let says = ["the disk of server 3 does not answer", "has made no progress", &remedy];
+        cluster.until_problems(1, &[("disk-stalled", Some(3))]).says(1, &says);
+        cluster.ask(3, "health --local").says(1, &says);
+        drop(stall);
+        cluster.until_healthy(3);
+    });
+}
+
+#[test]
+fn a_majority_of_stalled_disks_makes_a_group_unavailable() {
+    with_disks_that_stall(|| {
+        let cluster = Cluster::new();
+        cluster.make_leader(1);
+        let (second, third) = (Stall::of(&cluster, 2), Stall::of(&cluster, 3));
+        cluster.propose_in_vain(1);
+        let status =
+            cluster.until_problems(1, &[("no-disks", None), ("disk-stalled", Some(2)), ("disk-stalled", Some(3))]);
+        status.says(3, &["too few of its voters can write to their disks"]);
+        assert!(!status.text.contains("recover"), "{}", status.text);
+        drop(second);
+        cluster.until_problems(1, &[("disk-stalled", Some(3))]).says(1, &["is degraded"]);
+        drop(third);
+        cluster.until_healthy(1);
+    });
+}
+
+#[test]
+fn a_server_whose_disk_hangs_at_its_start_says_so() {
+    with_disks_that_stall(|| {
+        let mut cluster = Cluster::new();
+        cluster.stop(3);
+        let stall = Stall::of(&cluster, 3);
+        restart_with_long_timeout(&mut cluster);
+        let says = ["server 3 has not recovered its log yet", &cluster.directory(3)];
+        cluster.until_problems(1, &[("not-ready", Some(3))]).says(1, &says);
+        // Its data is there, so nothing must be recovered.
+        cluster.stop(2);
+        let status =
+            cluster.until_problems(1, &[("no-quorum", None), ("server-down", Some(2)), ("not-ready", Some(3))]);
+        assert!(!status.text.contains("raftctl recover"), "{}", status.text);
+        drop(stall);
+        cluster.until_problems(3, &[("server-down", Some(2))]);
+    });
+}
+
+#[test]
+fn a_server_that_lacks_few_entries_for_long_is_behind() {
+    with_disks_that_stall(|| {
+        let mut cluster = Cluster::new();
+        cluster.stop(3);
+        restart_with_long_timeout(&mut cluster);
+        cluster.until_healthy(3);
+        cluster.make_leader(1);
+        let stall = Stall::of(&cluster, 3);
+        (0..3).for_each(|_| cluster.propose(1, 1));
+        cluster.until_problems(2, &[("behind", Some(3))]).says(1, &["server 3 is behind", "its disk and its link"]);
+        drop(stall);
+        cluster.until_healthy(2);
+    });
+}

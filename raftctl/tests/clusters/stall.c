@@ -1,0 +1,22 @@
+/* Loaded with LD_PRELOAD, this makes a disk hang. A write to a segment of the log waits while there is a file "stall" beside
+ * the data directory. */
+
+#define _GNU_SOURCE
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
+    char link[32], path[PATH_MAX] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    char *name = readlink(link, path, sizeof path - 1) > 0 ? strstr(path, "/segment-") : NULL;
+    if (name != NULL) {
+        strcpy(name, "/../stall");
+        while (access(path, F_OK) == 0) {
+            usleep(10000);
+        }
+    }
+    return syscall(SYS_pwrite64, fd, bytes, length, offset);
+}
