@@ -179,8 +179,8 @@ pub fn check<A: Action>(operations: &[Operation<A>], initial: A::State, most_ste
 #[cfg(test)]
 mod tests {
     use super::super::operations::{Cell, Change};
-    use super::random::Rng;
     use super::*;
+    use crate::sim::random::Rng;
     const WRITE: fn(u64) -> Cell = |value| Cell::Changed(Change::Write(value), None);
     const READ: fn(Option<u64>) -> Cell = Cell::Read;
 
