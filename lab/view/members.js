@@ -4,6 +4,9 @@ import { clusterPicture } from "../draw/cluster.js";
 import { html, keyed, set } from "../draw/dom.js";
 import { UNKNOWN, bytes, count, duration, entries, show } from "./words.js";
 
+/** With more servers, the picture has no room for round trips. */
+const MAX_LABELLED = 5;
+
 /** A server that the user named, and that did not answer, has only an address. */
 const keyOf = (server) => server.id ?? server.address;
 const problemOf = (state, server) => state.problems.find((problem) => server.id !== null && problem.server === server.id);
@@ -34,7 +37,7 @@ function link(state, first, second) {
   const [there, back] = [sends(first, second), sends(second, first)];
   if (there !== back) return { ...(there ? ends : { from: ends.to, to: ends.from }), state: "one-way" };
   const follower = first.id === state.leader ? second : second.id === state.leader ? first : {};
-  const hasLabel = there && roundTrip(follower) !== null && state.servers.length <= 7;
+  const hasLabel = there && roundTrip(follower) !== null && state.servers.length <= MAX_LABELLED;
   return { ...ends, state: there ? "up" : "cut", label: hasLabel ? duration(roundTrip(follower)) : "" };
 }
 
