@@ -113,6 +113,7 @@
 //! | watch a server | [`Config::log`], [`Group::events`], [`Server::metrics`] |
 //! | test a state machine in simulated clusters | [`simulate()`] |
 //! | ask a running server, and change its groups, from another program | [`operator`] |
+//! | give programs that are no members a port of their own | [`service`] |
 //! | recover from the loss of a majority | [`offline`] |
 //!
 //! The repository's `docs/` has more: `operations.md` for operators, `architecture.md` for those who read the source.
@@ -169,8 +170,8 @@ pub use bytes::Bytes;
 #[cfg(feature = "server")]
 #[doc(inline)]
 pub use server::{
-    CloseError, Config, ConfigError, Dispatch, DispatchError, EngineStatus, OpenError, Plaintext, ReloadError, Server,
-    ServerStatus, Settings, Share, WorkSignal, generate_secret,
+    CloseError, Config, ConfigError, Dispatch, DispatchError, EngineStatus, OpenError, PeerStatus, Plaintext,
+    ReloadError, Server, ServerStatus, Settings, Share, WorkSignal, generate_secret,
 };
 
 // A group on it, and its state machine.
@@ -225,6 +226,21 @@ pub mod operator {
     pub use crate::server::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
     #[doc(inline)]
     pub use crate::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
+}
+
+/// Parts for a *service*: a state machine that also serves programs which are no members, on a port of its own.
+///
+/// A [`Listener`](service::Listener) and a [`Dialler`](service::Dialler) make streams of bytes, encrypted as those between servers, and with credentials of
+/// their own. The certificate of a client has the word `client` in the place of a server's id, for example
+/// `raft://shop/client`. The port of the servers refuses such a certificate. What the bytes mean is up to the service.
+///
+/// The parts keep the engine's promises to its host: they raise no signal, and a forked child keeps none of their sockets.
+#[cfg(feature = "server")]
+pub mod service {
+    #[doc(inline)]
+    pub use crate::codec::{CodecError, decode_own as decode, encode, encode_into};
+    #[doc(inline)]
+    pub use crate::server::service::*;
 }
 
 /// Data directories of servers that do not run: what they hold, how to recover a group that lost its majority, and how to

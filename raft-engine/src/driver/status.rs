@@ -2,7 +2,7 @@
 
 use super::Driver;
 use super::context::Shared;
-use crate::types::{GroupId, GroupStatus, Role, ServerHealth, ServerId, ServerStatus};
+use crate::types::{GroupId, GroupStatus, Role, ServerHealth, ServerId, ServerStatus, Time};
 
 impl Driver {
     /// The status of a group, if it is started.
@@ -77,15 +77,25 @@ impl Driver {
 
     /// What keeps the server from its work, and which peers it hears.
     pub(super) fn health(&self) -> ServerHealth {
-        let Shared { now, log, peers, settings, .. } = &self.shared;
+        let Shared { now, log, peers, .. } = &self.shared;
         ServerHealth {
             is_disk_full: !log.storage.has_room(),
             is_disk_stalled: log.stall_reason().is_some(),
             is_directory_refused: log.storage.is_directory_refused(),
-            // A server without a leader asks for votes at least once in two election timeouts.
-            heard_peers: peers.heard_within(*now, 3 * settings.election_timeout),
+            heard_peers: self.heard_peers(*now),
             links: peers.describe_links(),
         }
+    }
+
+    /// See [`ServerHealth::heard_peers`].
+    pub fn heard_peers(&self, now: Time) -> Vec<ServerId> {
+        // A server without a leader asks for votes at least once in two election timeouts.
+        self.shared.peers.heard_within(now, 3 * self.shared.settings.election_timeout)
+    }
+
+    /// The peers whose processes seem dead, in order of id.
+    pub fn dead_peers(&self) -> impl Iterator<Item = ServerId> + '_ {
+        self.shared.peers.dead()
     }
 
     /// The status of the server.

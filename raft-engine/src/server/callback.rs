@@ -11,7 +11,7 @@ thread_local! {
 }
 
 /// Whether this thread is in a callback, of any server.
-pub(super) fn is_in_callback() -> bool {
+pub fn is_in_callback() -> bool {
     DEPTH.get() > 0
 }
 

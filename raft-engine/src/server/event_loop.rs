@@ -277,6 +277,7 @@ impl EventLoop {
         self.timed_out.drain(..).for_each(|waiter| waiter.give_up());
         self.announce_room();
         self.publish();
+        lock(&self.shared.peers).update(&self.driver, &self.clock);
         Ok(())
     }
 

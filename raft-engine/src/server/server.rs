@@ -126,7 +126,7 @@ impl Server {
         Ok(server)
     }
 
-    fn shared(&self) -> &Arc<Shared> {
+    pub(super) fn shared(&self) -> &Arc<Shared> {
         &self.handle.open.shared
     }
 

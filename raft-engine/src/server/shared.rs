@@ -11,6 +11,7 @@ use super::forks;
 use super::history::{History, Log, PastEvent};
 use super::input::Input;
 use super::metrics::Histogram;
+use super::peers::PeerWatch;
 use super::signal::{Reason, Signal};
 use super::submission::{Inbox, Rejection, Wake};
 use super::sync::{Mutex, lock};
@@ -37,6 +38,8 @@ pub(super) struct Shared {
     pub(super) forwarding: bool,
     pub(super) groups: Mutex<BTreeMap<GroupId, Arc<GroupCell>>>,
     pub(super) status: Mutex<Arc<ServerStatus>>,
+    pub(super) cluster: String,
+    pub(super) peers: Mutex<PeerWatch>,
     /// What reads, queries and operations hold until they are answered.
     open_requests: Arc<Budget>,
     /// Completions that the loop made, and that wait for a busy host to be called.
@@ -89,6 +92,8 @@ impl Shared {
             forwarding: config.settings.forwarding,
             groups: Mutex::default(),
             status: Mutex::new(Arc::new(status)),
+            cluster: config.cluster.clone(),
+            peers: Mutex::default(),
             open_requests: Budget::new(config.settings.queue_bytes),
             undelivered: AtomicUsize::new(0),
             forks: forks::count(),

@@ -15,8 +15,11 @@ use bytes::BytesMut;
 use rustix::net::RecvFlags;
 
 /// Starts a thread of the library. It has a name, and blocks all signals, so that the host's signal handlers run only
-/// on the host's threads.
-pub(super) fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+/// on the host's threads. The name has at most 15 bytes.
+///
+/// # Errors
+/// The system cannot start a thread.
+pub fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     debug_assert!(name.len() <= 15, "the kernel truncates longer names");
     // SAFETY: both sets are local, and sigfillset and pthread_sigmask initialise them before they are read. The mask of
     // this thread is restored below, even if the spawn fails.
@@ -32,6 +35,15 @@ pub(super) fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) ->
         libc::pthread_sigmask(libc::SIG_SETMASK, before.as_ptr(), std::ptr::null_mut());
         thread
     }
+}
+
+/// The time since the machine started (`CLOCK_BOOTTIME`). Unlike `Instant`, it also counts while the machine is suspended.
+pub fn boot_time() -> std::time::Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes only to `time`. It goes through libc, so that valgrind and tools that fake clocks see it.
+    let status = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
+    assert_eq!(status, 0, "every Linux since 2.6.39 has this clock");
+    std::time::Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }
 
 /// While this exists, a write of this thread beyond the process's limit of file length (RLIMIT_FSIZE) fails, but does not end

@@ -22,6 +22,8 @@ pub enum Subject {
     Server(ServerId),
     /// An operator. It may send the requests of operators, and is never a member.
     Operator,
+    /// A client of a service. The port of the servers refuses it.
+    Client,
 }
 
 /// The name of a cluster, which the operator chooses: [`ClusterId::FORM`].
@@ -83,6 +85,7 @@ impl fmt::Display for Subject {
         match self {
             Self::Server(id) => write!(f, "server {id}"),
             Self::Operator => f.write_str("an operator"),
+            Self::Client => f.write_str("a client"),
         }
     }
 }

@@ -41,6 +41,13 @@ impl Peers {
         }
     }
 
+    /// The peers whose processes seem dead, in order of id: no connection with them is left, and they refuse a new one. A
+    /// firewall can make a living process look the same.
+    pub(in crate::driver) fn dead(&self) -> impl Iterator<Item = ServerId> + '_ {
+        let is_connected = |id| self.streams.values().any(|stream| stream.peer().is_some_and(|peer| peer.id == id));
+        self.links.iter().filter(move |(id, link)| link.is_refusing && !is_connected(**id)).map(|(id, _)| *id)
+    }
+
     /// The time over which followers spread their campaigns when their leader died. `sync_time` is how long a log write
     /// takes, and `groups` is how many groups have lost their leader.
     pub(in crate::driver) fn campaign_spread(&self, sync_time: Duration, groups: usize) -> Duration {

@@ -43,6 +43,7 @@ impl Peers {
         if !self.identify(id, peer, is_member, seed, effects) {
             return Established::Redundant;
         }
+        self.links.entry(peer.id).and_modify(|link| link.is_refusing = false);
         match (dialled.is_some(), peer.purpose) {
             (true, Purpose::Snapshot) => Established::ForSnapshot,
             (true, Purpose::Messages) => {

@@ -47,6 +47,8 @@ struct Link {
     is_wanted: bool,
     /// A new connection that tells whether the peer's process died, and the incarnation that the peer had.
     check: Option<(ConnectionId, Incarnation)>,
+    /// Its system refused the last dial that has ended, and no handshake was done since.
+    is_refusing: bool,
 }
 
 impl Link {
@@ -57,6 +59,7 @@ impl Link {
             dialled: None,
             is_wanted: true,
             check: None,
+            is_refusing: false,
         }
     }
 
@@ -567,6 +570,7 @@ impl Peers {
                 link.dialled = None;
                 link.backoff.failed(now);
             }
+            link.is_refusing = refused && peer.is_none();
             let was_check = link.check.take_if(|(check, _)| *check == id).is_some();
             ended.dead = (was_check && refused && peer.is_none()).then_some(to);
         }

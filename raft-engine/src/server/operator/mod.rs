@@ -11,9 +11,10 @@ mod error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::connection::{Connection, Deadline, START_TIME, Way};
+use self::connection::{Connection, START_TIME, Way};
 pub use self::credentials::Credentials;
 pub use self::error::{ConnectFailure, OperatorError};
+use super::line::Deadline;
 use super::{DigestCheck, EngineStatus, GroupStatus, MemberChange, NotApplied};
 use crate::driver::{OperatorAnswer, OperatorRequest, Outcome};
 use crate::types::{EventReport, GroupId, GroupSummary, Index, LogLevel, Revision, ServerHealth, ServerId};

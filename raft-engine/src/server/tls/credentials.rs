@@ -99,8 +99,8 @@ impl Credentials {
     fn check_own(&self, owner: &Owner) -> Result<(), String> {
         let sides: &[Side] = match owner.subject {
             Subject::Server(_) => &[Side::Acceptor, Side::Dialler],
-            // No program dials an operator.
-            Subject::Operator => &[Side::Dialler],
+            // No program dials an operator or a client.
+            Subject::Operator | Subject::Client => &[Side::Dialler],
         };
         for &side in sides {
             match self.trust.check(&self.shown, side, UnixTime::now()) {

@@ -1,5 +1,5 @@
 //! The URI that names a server in its certificate, such as `raft://CLUSTER/ID`. An operator has the word `operator` in
-//! the place of the id.
+//! the place of the id, and a client of a service the word `client`.
 
 use std::fmt::Write;
 
@@ -7,6 +7,8 @@ use crate::types::{ServerId, Subject};
 
 /// What operators have in the place of an id.
 const OPERATOR: &str = "operator";
+/// What clients of a service have in the place of an id.
+const CLIENT: &str = "client";
 /// The place of the server's id in a template.
 const ID: &str = "{id}";
 /// The place of the cluster's name in a template.
@@ -60,6 +62,7 @@ impl Uris {
     pub(super) fn uri(&self, subject: Subject) -> String {
         match subject {
             Subject::Server(id) => format!("{}{id}{}", self.before, self.after),
+            Subject::Client => format!("{}{CLIENT}{}", self.before, self.after),
             Subject::Operator => format!("{}{OPERATOR}{}", self.before, self.after),
         }
     }
@@ -68,6 +71,7 @@ impl Uris {
     pub(super) fn subject(&self, uri: &str) -> Option<Subject> {
         let subject = match uri.strip_prefix(&*self.before)?.strip_suffix(&*self.after)? {
             OPERATOR => Subject::Operator,
+            CLIENT => Subject::Client,
             id => Subject::Server(ServerId(id.parse().ok().filter(|id| *id != 0)?)),
         };
         (self.uri(subject) == uri).then_some(subject)
