@@ -22,7 +22,7 @@ fn the_engines_imports_run_one_way() {
 #[test]
 fn no_files_import_each_other_in_a_circle() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    for folder in ["raft-engine/src", "raft-ffi/src", "raftctl/src", "python/src"] {
+    for folder in ["raft-engine/src", "raft-coordination/src", "raft-ffi/src", "raftctl/src", "python/src"] {
         let found = find_circles(&read_sources(&root.join(folder)).expect("readable sources"));
         let list: Vec<String> = found.iter().map(ToString::to_string).collect();
         assert!(list.is_empty(), "{} imports in {folder} close a circle:\n{}", list.len(), list.join("\n"));

@@ -1,0 +1,42 @@
+//! The clock, and waiting.
+
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+pub(crate) use raft_engine::service::boot_time as now;
+
+/// When a call ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deadline(Duration);
+
+impl Deadline {
+    /// A longer timeout would overflow in the system.
+    const FOREVER: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
+
+    pub(crate) fn after(timeout: Duration) -> Self {
+        Self(now() + timeout.min(Self::FOREVER))
+    }
+
+    pub(crate) fn left(self) -> Duration {
+        self.0.saturating_sub(now())
+    }
+
+    pub(crate) fn is_over(self) -> bool {
+        self.left().is_zero()
+    }
+}
+
+/// Locks a mutex. A panic of another thread is reported where it happened.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Waits for a notification, and at most for `timeout`. It may return earlier.
+pub(crate) fn wait<'a, T>(condvar: &Condvar, guard: MutexGuard<'a, T>, timeout: Option<Duration>) -> MutexGuard<'a, T> {
+    // The timeout of the system stands still while the machine is suspended. So look at the clock again soon.
+    const LONGEST: Duration = Duration::from_secs(1);
+    match timeout {
+        Some(timeout) => condvar.wait_timeout(guard, timeout.min(LONGEST)).unwrap_or_else(PoisonError::into_inner).0,
+        None => condvar.wait(guard).unwrap_or_else(PoisonError::into_inner),
+    }
+}

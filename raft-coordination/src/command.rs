@@ -1,0 +1,85 @@
+//! The commands in the log, and their results. Variants and fields are in the log in this order (docs/coordination.md).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::keys::{Answer, Step, check_key, check_length};
+use crate::terms::check_ttl;
+
+/// The most leases that one command renews or ends.
+pub(crate) const MAX_LEASES: usize = 4096;
+
+/// A change of the state. A command that adds to the state carries the `state_bytes` of the member that proposed it. So all
+/// replicas decide alike, even if their settings differ.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Command {
+    Transact {
+        steps: Vec<Step>,
+        state_bytes: u64,
+    },
+    /// With `process`, the lease may end early.
+    Grant {
+        grant: Grant,
+        process: Option<Process>,
+        state_bytes: u64,
+    },
+    Renew(Vec<u64>),
+    Release {
+        lease: u64,
+        owner: u64,
+    },
+    /// The time of these leases is over. Each comes with the revision of its last renewal, as the proposer knew it.
+    Expire(Vec<(u64, u64)>),
+    /// The processes of these leases seem dead.
+    EndEarly(Vec<u64>),
+    /// The leader hears all members but these.
+    Silent(Vec<u64>),
+}
+
+/// A request for a lease.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Grant {
+    /// The random number of the client.
+    pub(crate) owner: u64,
+    /// Which call of that client this is. A call that is repeated finds the office that it has got already.
+    pub(crate) call: u64,
+    pub(crate) ttl: Duration,
+    /// The key and the value of an office.
+    pub(crate) office: Option<(String, Bytes)>,
+}
+
+impl Grant {
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        check_ttl(self.ttl)?;
+        let Some((name, value)) = &self.office else { return Ok(()) };
+        check_key(name)?;
+        check_length(name.len() + value.len())
+    }
+}
+
+/// One run of a member's program.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct Process {
+    pub(crate) server: u64,
+    pub(crate) incarnation: u64,
+}
+
+/// What a command did.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    Answer(Answer),
+    Granted(u64),
+    /// The lease with this token held the office at this revision.
+    Held {
+        token: u64,
+        revision: u64,
+    },
+    /// All leases are renewed, except these.
+    Renewed {
+        ended: Vec<u64>,
+    },
+    Done,
+}

@@ -1,0 +1,68 @@
+//! Why a call failed.
+
+use serde::{Deserialize, Serialize};
+
+/// Why a call failed. Nothing was changed, except perhaps after [`Error::Unknown`].
+///
+/// The variants are on the wire in this order.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
+pub enum Error {
+    /// An argument is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// A request or its answer is longer than its limit.
+    #[error("{0}")]
+    TooLarge(String),
+    /// A condition of a transaction does not hold.
+    #[error("{message}")]
+    Condition {
+        /// The position of the first such step, from 0.
+        step: u32,
+        /// What the state is instead.
+        message: String,
+    },
+    /// Another lease holds the office. Nothing but the end of that lease changes its key.
+    #[error("{0}")]
+    Held(String),
+    /// The lease has ended, or is not one of this client.
+    #[error("lease {0} has ended, or was never granted to this client: ask for a new one")]
+    LeaseEnded(u64),
+    /// The changes that a watch needs are forgotten.
+    #[error(
+        "the changes up to revision {oldest} are forgotten: list the keys, and watch from the revision of that list"
+    )]
+    Behind {
+        /// The lowest revision after which all changes are known.
+        oldest: u64,
+    },
+    /// Keys and leases take all of `state_bytes`.
+    #[error("{0}")]
+    Full(String),
+    /// No member could serve the request in time. It was not applied, and may be repeated.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The request may be applied, now or later, or not at all.
+    #[error("{0}")]
+    Unknown(String),
+    /// The members and this client do not accept each other: the credentials, the cluster or the port are wrong.
+    #[error("{0}")]
+    Refused(String),
+    /// There is no such setting, its value is invalid, or settings contradict each other.
+    #[error("{0}")]
+    Setting(String),
+    /// The member cannot listen on `client_listen`.
+    #[error("{0}")]
+    Listen(String),
+    /// The group or a thread cannot be started.
+    #[error("{0}")]
+    Start(String),
+    /// The call was made in a callback of a state machine, and would wait for it.
+    #[error("this call waits, and cannot be made in a callback")]
+    InCallback,
+    /// The process was forked after the client was made.
+    #[error("the client was made before a fork: it lives in the parent process only")]
+    Forked,
+    /// The client or its server is closed.
+    #[error("the client or its server is closed")]
+    Closed,
+}

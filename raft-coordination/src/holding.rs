@@ -1,0 +1,74 @@
+//! The leases of a client, for several threads: those that check them, wait for their loss, or renew them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Condvar, Mutex};
+use std::time::Duration;
+
+use crate::clock::{Deadline, lock, now, wait};
+use crate::holder::{Holder, Renewal};
+
+#[derive(Default)]
+pub(crate) struct Holding {
+    holder: Mutex<Holder>,
+    changed: Condvar,
+    is_closed: AtomicBool,
+}
+
+impl Holding {
+    /// Changes the leases. The clock is read under the lock, so no thread sees a lease return that another one saw lost.
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Holder, Duration) -> T) -> T {
+        let mut holder = lock(&self.holder);
+        let result = change(&mut holder, now());
+        self.changed.notify_all();
+        result
+    }
+
+    pub(crate) fn remaining(&self, lease: u64) -> Duration {
+        let holder = lock(&self.holder);
+        if self.is_closed() { Duration::ZERO } else { holder.remaining(lease, now()) }
+    }
+
+    /// Returns whether the lease is lost.
+    pub(crate) fn wait_lost(&self, lease: u64, deadline: Deadline) -> bool {
+        let mut holder = lock(&self.holder);
+        loop {
+            let remaining = holder.remaining(lease, now());
+            if remaining.is_zero() || self.is_closed() {
+                return true;
+            }
+            if deadline.is_over() {
+                return false;
+            }
+            holder = wait(&self.changed, holder, Some(remaining.min(deadline.left())));
+        }
+    }
+
+    /// Waits until leases are to be renewed. `None` when the client is closed.
+    pub(crate) fn next_renewal(&self) -> Option<Renewal> {
+        let mut holder = lock(&self.holder);
+        while !self.is_closed() {
+            if let Some(renewal) = holder.due(now()) {
+                return Some(renewal);
+            }
+            let timeout = holder.next().map(|at| at.saturating_sub(now()));
+            holder = wait(&self.changed, holder, timeout);
+        }
+        None
+    }
+
+    /// Waits for this time, unless the client is closed.
+    pub(crate) fn pause(&self, time: Duration) {
+        let (deadline, mut holder) = (Deadline::after(time), lock(&self.holder));
+        while !deadline.is_over() && !self.is_closed() {
+            holder = wait(&self.changed, holder, Some(deadline.left()));
+        }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn close(&self) {
+        self.change(|_, _| self.is_closed.store(true, Ordering::Release));
+    }
+}

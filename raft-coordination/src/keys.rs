@@ -1,0 +1,145 @@
+//! Keys, the steps of a transaction, and their limits. Variants and fields are in the log and on the wire in this order.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+
+/// One step of a transaction: a read, a write or a condition. A key is a text of 1 to [`Step::MAX_KEY_BYTES`] bytes without
+/// a NUL. A prefix may also be empty.
+#[allow(missing_docs, reason = "the text of each variant describes its fields")]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Step {
+    /// Reads a key. If it does not exist, the answer has no item for it.
+    Get { key: String },
+    /// Reads all keys that begin with the prefix, in the order of their bytes.
+    List { prefix: String },
+    /// Sets a key. From now on it belongs to `lease`, and ends with it; with 0, to no lease.
+    Put { key: String, value: Bytes, lease: u64 },
+    /// Deletes a key, if it exists.
+    Delete { key: String },
+    /// Deletes all keys that begin with the prefix.
+    DeletePrefix { prefix: String },
+    /// The last change of the key must have this revision. With 0, the key must not exist.
+    IfRevision { key: String, revision: u64 },
+    /// The key must exist.
+    IfExists { key: String },
+    /// The key must have this value.
+    IfValue { key: String, value: Bytes },
+    /// The lease must not have ended. With the token of an office, this fences the transaction.
+    IfLease { lease: u64 },
+}
+
+impl Step {
+    /// The longest key, in bytes.
+    pub const MAX_KEY_BYTES: usize = 1024;
+    /// The most steps of a transaction.
+    pub const MAX_STEPS: usize = 128;
+    /// The most bytes of keys and values in the steps of a transaction. One that writes may also read only so many.
+    pub const MAX_TRANSACTION_BYTES: usize = 1 << 20;
+
+    pub(crate) fn writes(&self) -> bool {
+        matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::DeletePrefix { .. })
+    }
+
+    /// Checks the key or the prefix. Returns its length together with that of the value.
+    fn check(&self) -> Result<usize, Error> {
+        match self {
+            Self::Get { key } | Self::Delete { key } | Self::IfRevision { key, .. } | Self::IfExists { key } => {
+                check_key(key).map(|()| key.len())
+            }
+            Self::Put { key, value, .. } | Self::IfValue { key, value } => {
+                check_key(key).map(|()| key.len() + value.len())
+            }
+            Self::List { prefix } | Self::DeletePrefix { prefix } => check_prefix(prefix).map(|()| prefix.len()),
+            Self::IfLease { .. } => Ok(0),
+        }
+    }
+}
+
+/// A key with its value, or a change of it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Item {
+    /// The key.
+    pub key: String,
+    /// Its value; empty if it was deleted.
+    pub value: Bytes,
+    /// The revision of its last change.
+    pub revision: u64,
+    /// The revision at which it began to exist.
+    pub created: u64,
+    /// The lease that it belongs to, or 0. For an office, this is the fencing token.
+    pub lease: u64,
+    /// Whether it is the key of an office.
+    pub is_office: bool,
+    /// Whether this change deleted it. Only watches get such items.
+    pub is_deleted: bool,
+}
+
+impl Item {
+    /// What an item takes in memory besides its key and its value, at most.
+    const OVERHEAD_BYTES: usize = 192;
+
+    /// What an item with this key and this value counts against limits.
+    pub(crate) fn cost_of(key: &str, value: &[u8]) -> usize {
+        Self::OVERHEAD_BYTES + key.len() + value.len()
+    }
+
+    pub(crate) fn cost_bytes(&self) -> usize {
+        Self::cost_of(&self.key, &self.value)
+    }
+}
+
+/// The answer to a transaction, or some changes.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Answer {
+    /// For a transaction that writes, the revision of its changes. For one that only reads, the revision of the state. For
+    /// changes, the revision up to which they are complete. In each case, a watch can continue after it.
+    pub revision: u64,
+    /// What the steps read, in their order; or the changes, in the order in which they happened.
+    pub items: Vec<Item>,
+}
+
+pub(crate) fn check_prefix(prefix: &str) -> Result<(), Error> {
+    if prefix.len() > Step::MAX_KEY_BYTES {
+        let (bytes, limit) = (prefix.len(), Step::MAX_KEY_BYTES);
+        return Err(Error::TooLarge(format!("a key has {bytes} bytes, more than the limit of {limit}")));
+    }
+    if prefix.contains('\0') {
+        return Err(Error::Invalid(format!("the key {prefix:?} has a NUL: programs in C could not read it")));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_key(key: &str) -> Result<(), Error> {
+    if key.is_empty() { Err(Error::Invalid("a key must not be empty".into())) } else { check_prefix(key) }
+}
+
+/// Checks the length of all keys and values of a request.
+pub(crate) fn check_length(bytes: usize) -> Result<(), Error> {
+    let limit = Step::MAX_TRANSACTION_BYTES;
+    if bytes > limit {
+        return Err(Error::TooLarge(format!("the keys and values have {bytes} bytes, more than the limit of {limit}")));
+    }
+    Ok(())
+}
+
+/// Checks everything about a transaction that does not depend on the state.
+pub(crate) fn check_steps(steps: &[Step]) -> Result<(), Error> {
+    if steps.len() > Step::MAX_STEPS {
+        let (count, limit) = (steps.len(), Step::MAX_STEPS);
+        return Err(Error::TooLarge(format!("a transaction has {count} steps, more than the limit of {limit}")));
+    }
+    check_length(steps.iter().map(Step::check).sum::<Result<_, _>>()?)?;
+    let mut put = BTreeSet::new();
+    for step in steps {
+        if let Step::Put { key, .. } = step
+            && !put.insert(key)
+        {
+            return Err(Error::Invalid(format!("a transaction puts {key:?} twice: leave out the first put")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,133 @@
+//! A member serves requests: those of its own client, and those that come over the channel. Writes go through the log. Reads
+//! wait until the replica is fresh, and then look at it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_engine::service::{decode, encode};
+use raft_engine::{CallError, Consistency, Group, MemberRole, NotApplied, Refused};
+
+use crate::clock::{Deadline, lock, wait};
+use crate::command::{Command, Outcome, Process};
+use crate::error::Error;
+use crate::machine::Shared;
+use crate::metrics::{self, ChannelCounts};
+use crate::request::{MemberState, Reply, Request};
+
+/// A member without a leader gives a request back after this time, so that the client can try another member.
+const LEADER_WAIT: Duration = Duration::from_millis(200);
+
+/// The most bytes that a transaction reads if it does not write: more than the largest state has.
+pub(crate) const MAX_READ_BYTES: usize = 320 << 20;
+
+/// Which client asks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    /// The one in the member's process.
+    Own,
+    Remote,
+}
+
+pub(crate) struct Member {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) group: Group,
+    pub(crate) process: Process,
+    pub(crate) state_bytes: u64,
+    pub(crate) counts: ChannelCounts,
+}
+
+impl Member {
+    /// Makes one attempt.
+    pub(crate) fn serve(&self, request: Request, caller: Caller, deadline: Deadline) -> Result<Reply, Error> {
+        request.check()?;
+        let (state_bytes, writes) = (self.state_bytes, request.writes());
+        let command = match request {
+            Request::Transact(steps) if writes => Command::Transact { steps, state_bytes },
+            Request::Grant { grant, may_end_early } => {
+                // The death of this process says nothing about a remote client.
+                let process = (may_end_early && caller == Caller::Own).then_some(self.process);
+                Command::Grant { grant, process, state_bytes }
+            }
+            Request::Renew(leases) => Command::Renew(leases),
+            Request::Release { lease, owner } => Command::Release { lease, owner },
+            Request::Transact(steps) => {
+                self.catch_up(deadline)?;
+                let answer = lock(&self.shared.replica).state.read(&steps, MAX_READ_BYTES)?;
+                return Ok(Reply::Outcome(Outcome::Answer(answer)));
+            }
+            Request::Changes { prefix, after } => return self.changes(&prefix, after, caller, deadline),
+            Request::Members => return self.members(deadline),
+            Request::Metrics => {
+                let state = &lock(&self.shared.replica).state;
+                return Ok(Reply::Metrics(metrics::text(self.group.id(), state, state_bytes, &self.counts)));
+            }
+        };
+        self.find_leader(deadline)?;
+        let applied = self.group.propose(encode(&command), deadline.left())?;
+        let outcome: Result<Outcome, Error> = decode(&applied.result)
+            .map_err(|error| Error::Unknown(format!("the result of the command cannot be read: {error}")))?;
+        outcome.map(Reply::Outcome)
+    }
+
+    fn find_leader(&self, deadline: Deadline) -> Result<(), Error> {
+        Ok(self.group.wait_leader(deadline.left().min(LEADER_WAIT)).map(drop)?)
+    }
+
+    /// Returns when the replica has every write that had ended before the call.
+    fn catch_up(&self, deadline: Deadline) -> Result<(), Error> {
+        self.find_leader(deadline)?;
+        Ok(self.group.read(Consistency::Linearizable, deadline.left()).map(drop)?)
+    }
+
+    fn changes(&self, prefix: &str, mut after: u64, caller: Caller, deadline: Deadline) -> Result<Reply, Error> {
+        if caller == Caller::Remote {
+            // A member that is cut off would show no change for ever, and another member would.
+            self.find_leader(Deadline::after(LEADER_WAIT))?;
+        }
+        let mut replica = lock(&self.shared.replica);
+        loop {
+            if self.shared.is_closed() || (caller == Caller::Own && self.shared.holding.is_closed()) {
+                return Err(Error::Closed);
+            }
+            let answer = replica.state.changes(prefix, after)?;
+            if !answer.items.is_empty() || deadline.is_over() {
+                return Ok(Reply::Outcome(Outcome::Answer(answer)));
+            }
+            // Changes of other keys must not leave this watch behind.
+            after = answer.revision;
+            replica = wait(&self.shared.changed, replica, Some(deadline.left()));
+        }
+    }
+
+    fn members(&self, deadline: Deadline) -> Result<Reply, Error> {
+        self.catch_up(deadline)?;
+        let configuration = self.group.status().and_then(|status| status.configuration);
+        let silent = lock(&self.shared.replica).state.silent.clone();
+        let members = configuration.iter().flat_map(|configuration| &configuration.members).map(|member| MemberState {
+            id: member.id.0,
+            address: member.address.clone(),
+            is_voter: member.role == MemberRole::Voter,
+            is_alive: !silent.contains(&member.id.0),
+        });
+        Ok(Reply::Members(members.collect()))
+    }
+}
+
+impl From<CallError> for Error {
+    fn from(error: CallError) -> Self {
+        let message = error.to_string();
+        match error {
+            CallError::Refused(Refused::Closed) | CallError::NotApplied(NotApplied::Closed) => Self::Closed,
+            CallError::Refused(Refused::InCallback) => Self::InCallback,
+            CallError::Refused(Refused::Forked) => Self::Forked,
+            CallError::Refused(Refused::TooLarge { .. }) | CallError::NotApplied(NotApplied::TooLarge) => {
+                Self::TooLarge(message)
+            }
+            CallError::Refused(_) | CallError::NotApplied(_) => Self::Unavailable(message),
+            CallError::Unknown(_)
+            | CallError::Rejected { .. }
+            | CallError::ResultTooLarge
+            | CallError::ReplyForgotten => Self::Unknown(message),
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Numbers for monitoring, in the text format of Prometheus.
+
+use std::fmt::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use raft_engine::GroupId;
+
+use crate::state::State;
+
+/// What the channel of one member counts.
+#[derive(Default)]
+pub(crate) struct ChannelCounts {
+    pub(crate) connections: AtomicU64,
+    pub(crate) requests: AtomicU64,
+    pub(crate) refusals: AtomicU64,
+}
+
+pub(crate) fn text(group: GroupId, state: &State, state_bytes: u64, channel: &ChannelCounts) -> String {
+    let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
+    let numbers = [
+        ("revision", "The revision of the last command that this member applied.", state.revision),
+        ("keys", "Keys, with those of offices.", state.key_count() as u64),
+        ("leases", "Leases, with those of offices.", state.leases.len() as u64),
+        ("state_bytes", "What keys and leases count against their limit.", state.bytes as u64),
+        ("state_limit_bytes", "The setting state_bytes of this member.", state_bytes),
+        ("history_bytes", "The changes that are kept for watches.", state.history.bytes as u64),
+        ("forgotten_revision", "A watch from an earlier revision is too far behind.", state.history.forgotten),
+        ("silent_members", "Members that the leader does not hear.", state.silent.len() as u64),
+        ("expired_leases_total", "Leases that ended because they were not renewed.", state.expired_leases),
+        ("early_ends_total", "Leases that ended because their process seemed dead.", state.early_ends),
+        ("client_connections", "Connections of clients that are no members.", read(&channel.connections)),
+        ("client_requests_total", "Requests of such clients.", read(&channel.requests)),
+        (
+            "client_refusals_total",
+            "Connections and requests refused for credentials or limits.",
+            read(&channel.refusals),
+        ),
+    ];
+    let mut text = String::new();
+    for (name, help, value) in numbers {
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        let name = format!("raft_coordination_{name}");
+        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name}{{group=\"{group}\"}} {value}");
+    }
+    text
+}

@@ -1,0 +1,154 @@
+//! One member's copy of the state, and the commands that the member owes to the group: expiries, early ends, and which
+//! members are silent.
+//!
+//! Log time moves only with commands, so the leader must propose each expiry. It does so when the whole lease has passed *on
+//! its own clock since it applied the last renewal*. That moment is after the holder began to count. So no jump of the log
+//! time can end a lease too soon.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_engine::LogTime;
+use raft_engine::service::{decode, encode};
+
+use crate::command::{Command, MAX_LEASES, Outcome, Process};
+use crate::error::Error;
+use crate::state::State;
+
+/// A command that has had no effect is proposed again after this time.
+const RETRY: Duration = Duration::from_millis(100);
+/// How often the leader looks which members it hears. A member is silent if two looks in a row miss it.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The first field of a snapshot: "coo", and the version of the format.
+const FORMAT: [u8; 4] = *b"coo1";
+
+/// What the engine knows about the group.
+#[derive(Debug, Default)]
+pub(crate) struct View {
+    pub(crate) is_leader: bool,
+    /// The other members that this server does not hear, in order of id.
+    pub(crate) unheard: Vec<u64>,
+    /// The members whose processes seem dead.
+    pub(crate) dead: Vec<u64>,
+}
+
+/// What a member must do now.
+#[derive(Debug, Default)]
+pub(crate) struct Duties {
+    pub(crate) commands: Vec<Command>,
+    /// When to ask again at the latest. Also ask after a grant, and when the view changes.
+    pub(crate) next: Option<Duration>,
+}
+
+/// All times are readings of this server's clock.
+#[derive(Debug)]
+pub(crate) struct Replica {
+    pub(crate) state: State,
+    process: Process,
+    /// When each lease is to expire, and its process if it may end early.
+    timers: BTreeMap<u64, (Duration, Option<Process>)>,
+    by_time: BTreeSet<(Duration, u64)>,
+    by_process: BTreeSet<(Process, u64)>,
+    /// The leases that have ended since the host last took this list.
+    pub(crate) ended: Vec<u64>,
+    /// While it leads: when it last looked, and which members it missed then.
+    look: Option<(Duration, Vec<u64>)>,
+}
+
+impl Replica {
+    pub(crate) fn new(process: Process) -> Self {
+        let (timers, by_time, by_process) = Default::default();
+        Self { state: State::default(), process, timers, by_time, by_process, ended: Vec::new(), look: None }
+    }
+
+    /// Applies a committed command. `now` must have been read after the command was committed.
+    pub(crate) fn apply(&mut self, data: &[u8], revision: u64, time: LogTime, now: Duration) -> Result<Outcome, Error> {
+        let command =
+            decode(data).map_err(|error| Error::Invalid(format!("this is no command of coordination: {error}")));
+        let outcome = self.state.apply(command?, revision, time);
+        while let Some(lease) = self.state.touched.pop() {
+            self.set_timer(lease, now);
+        }
+        outcome
+    }
+
+    pub(crate) fn snapshot(&self) -> Vec<u8> {
+        encode(&(FORMAT, &self.state))
+    }
+
+    /// Replaces the state. The server does not know how old the renewals in it are, so it counts each lease anew.
+    pub(crate) fn restore(&mut self, snapshot: &[u8], now: Duration) -> Result<(), String> {
+        let state = snapshot.strip_prefix(&FORMAT).ok_or("the snapshot is not one of this version of coordination")?;
+        self.state = decode(state).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+        let leases: BTreeSet<u64> = self.timers.keys().chain(self.state.leases.keys()).copied().collect();
+        leases.into_iter().for_each(|lease| self.set_timer(lease, now));
+        Ok(())
+    }
+
+    /// A lease was granted, renewed or ended.
+    fn set_timer(&mut self, id: u64, now: Duration) {
+        if let Some((at, process)) = self.timers.remove(&id) {
+            self.by_time.remove(&(at, id));
+            process.inspect(|process| _ = self.by_process.remove(&(*process, id)));
+        }
+        let Some(lease) = self.state.leases.get(&id) else { return self.ended.push(id) };
+        let at = now + lease.ttl;
+        self.timers.insert(id, (at, lease.process));
+        self.by_time.insert((at, id));
+        self.by_process.extend(lease.process.map(|process| (process, id)));
+    }
+
+    pub(crate) fn duties(&mut self, view: &View, now: Duration) -> Duties {
+        let mut commands = Vec::new();
+        let orphans = self.orphans(view);
+        if !orphans.is_empty() {
+            commands.push(Command::EndEarly(orphans));
+        }
+        let retry = (!commands.is_empty()).then_some(now + RETRY);
+        if !view.is_leader {
+            self.look = None;
+            return Duties { commands, next: retry };
+        }
+        let expired = self.expired(now);
+        if !expired.is_empty() {
+            commands.push(Command::Expire(expired));
+        }
+        commands.extend(self.silent(view, now).filter(|silent| *silent != self.state.silent).map(Command::Silent));
+        let times =
+            [retry, self.by_time.first().map(|(at, _)| *at), self.look.as_ref().map(|(at, _)| *at + LOOK_EVERY)];
+        Duties { commands, next: times.into_iter().flatten().min() }
+    }
+
+    /// The leases that may end early, of earlier runs of this server and of members that seem dead to the leader.
+    fn orphans(&self, view: &View) -> Vec<u64> {
+        let first = |server| (Process { server, incarnation: 0 }, 0);
+        let all_of = |&server: &u64| first(server)..(Process { server, incarnation: u64::MAX }, 0);
+        let dead = view.dead.iter().filter(|_| view.is_leader).map(all_of);
+        let ranges = dead.chain([first(self.process.server)..(self.process, 0)]);
+        ranges.flat_map(|range| self.by_process.range(range)).map(|(_, lease)| *lease).take(MAX_LEASES).collect()
+    }
+
+    /// The leases whose time is over, with their last renewals. Their timers go off again if they do not end.
+    fn expired(&mut self, now: Duration) -> Vec<(u64, u64)> {
+        let due: Vec<_> = self.by_time.range(..=(now, u64::MAX)).take(MAX_LEASES).copied().collect();
+        for &(at, id) in &due {
+            self.by_time.remove(&(at, id));
+            self.by_time.insert((now + RETRY, id));
+            self.timers.entry(id).and_modify(|(at, _)| *at = now + RETRY);
+        }
+        due.into_iter().map(|(_, id)| (id, self.state.leases[&id].renewed)).collect()
+    }
+
+    /// The silent members, if it is time to say so.
+    fn silent(&mut self, view: &View, now: Duration) -> Option<Vec<u64>> {
+        // A new leader has not heard its followers yet. It believes its predecessor.
+        let missed = match &self.look {
+            Some((at, _)) if now < *at + LOOK_EVERY => return None,
+            Some((_, missed)) => missed,
+            None => &self.state.silent,
+        };
+        let silent = view.unheard.iter().filter(|id| missed.contains(id) || view.dead.contains(id)).copied().collect();
+        self.look = Some((now, view.unheard.clone()));
+        Some(silent)
+    }
+}

@@ -1,0 +1,116 @@
+//! Leases and offices, as the group sees them. A lease ends only by a command: a release, an expiry or an early end.
+
+use std::time::Duration;
+
+use raft_engine::LogTime;
+use serde::{Deserialize, Serialize};
+
+use super::{State, cost_bytes};
+use crate::command::{Grant, Outcome, Process};
+use crate::error::Error;
+
+/// What a lease takes in memory, with its timer.
+const LEASE_BYTES: usize = 384;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Lease {
+    /// As in the [`Grant`].
+    owner: u64,
+    call: u64,
+    pub(crate) ttl: Duration,
+    /// The revision of the grant or of the last renewal.
+    pub(crate) renewed: u64,
+    /// The log time of that command.
+    renewed_at: LogTime,
+    /// The lease may end early, when this process seems dead.
+    pub(crate) process: Option<Process>,
+}
+
+impl Lease {
+    fn is_over(&self, time: LogTime) -> bool {
+        time.since(self.renewed_at) >= self.ttl
+    }
+}
+
+impl State {
+    pub(super) fn grant(
+        &mut self,
+        grant: Grant,
+        process: Option<Process>,
+        state_bytes: u64,
+        time: LogTime,
+    ) -> Result<Outcome, Error> {
+        grant.check()?;
+        let Grant { owner, call, ttl, office } = grant;
+        if let Some((name, stored)) = office.as_ref().and_then(|(name, _)| self.keys.get_key_value(name)) {
+            if !stored.is_office {
+                return Err(Error::Invalid(format!(
+                    "{name:?} is a key and no office: delete it, or take another name"
+                )));
+            }
+            let token = stored.lease;
+            let is_repeated = self.leases.get(&token).is_some_and(|lease| (lease.owner, lease.call) == (owner, call));
+            // The client counts from its last try, so the group must, too.
+            let is_granted = is_repeated && self.renew(token, time);
+            return Ok(if is_granted {
+                Outcome::Granted(token)
+            } else {
+                Outcome::Held { token, revision: self.revision }
+            });
+        }
+        let id = self.revision;
+        let office_bytes = office.as_ref().map_or(0, |(name, value)| cost_bytes(name, value, id));
+        // Keys that fill the state must not prevent a failover.
+        self.check_room(LEASE_BYTES + office_bytes, state_bytes.saturating_add(state_bytes / 8))?;
+        self.bytes += LEASE_BYTES;
+        self.leases.insert(id, Lease { owner, call, ttl, renewed: id, renewed_at: time, process });
+        self.touched.push(id);
+        if let Some((name, value)) = office {
+            self.put(name, value, id, true);
+        }
+        Ok(Outcome::Granted(id))
+    }
+
+    /// Returns false if it is too late.
+    pub(super) fn renew(&mut self, id: u64, time: LogTime) -> bool {
+        let Some(lease) = self.leases.get_mut(&id).filter(|lease| !lease.is_over(time)) else { return false };
+        (lease.renewed, lease.renewed_at) = (self.revision, time);
+        self.touched.push(id);
+        true
+    }
+
+    pub(super) fn release(&mut self, id: u64, owner: u64) -> Result<(), Error> {
+        if self.leases.get(&id).is_some_and(|lease| lease.owner != owner) {
+            return Err(Error::Invalid(format!(
+                "lease {id} belongs to another client, which relies on it until its end"
+            )));
+        }
+        self.end(id);
+        Ok(())
+    }
+
+    /// A renewal that has overtaken the expiry wins, whatever the log time says.
+    pub(super) fn expire(&mut self, id: u64, renewed: u64, time: LogTime) {
+        if self.leases.get(&id).is_some_and(|lease| lease.renewed == renewed && lease.is_over(time)) {
+            self.expired_leases += 1;
+            self.end(id);
+        }
+    }
+
+    pub(super) fn end_early(&mut self, id: u64) {
+        if self.leases.get(&id).is_some_and(|lease| lease.process.is_some()) {
+            self.early_ends += 1;
+            self.end(id);
+        }
+    }
+
+    fn end(&mut self, id: u64) {
+        if self.leases.remove(&id).is_some() {
+            self.bytes -= LEASE_BYTES;
+            self.touched.push(id);
+            let owned = self.owned.range((id, String::new())..(id + 1, String::new()));
+            let keys: Vec<_> = owned.map(|(_, key)| key.clone()).collect();
+            keys.iter().for_each(|key| self.delete(key));
+        }
+    }
+}

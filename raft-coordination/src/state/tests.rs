@@ -1,0 +1,200 @@
+use std::time::Duration;
+
+use raft_engine::service::encode;
+
+use super::history::HISTORY_BYTES;
+use super::*;
+use crate::command::{Grant, Process};
+use crate::keys::Step;
+
+const TTL: Duration = Duration::from_secs(10);
+const LIMIT: u64 = 8_000;
+
+impl State {
+    fn at(&mut self, seconds: u64, command: Command) -> Result<Outcome, Error> {
+        self.apply(command, self.revision + 1, LogTime(seconds * 1_000_000_000))
+    }
+
+    fn does(&mut self, steps: &[Step]) -> Result<Answer, Error> {
+        let before = self.clone();
+        match self.at(0, Command::Transact { steps: steps.to_vec(), state_bytes: LIMIT }) {
+            Ok(Outcome::Answer(answer)) => Ok(answer),
+            other => {
+                assert_eq!(State { revision: self.revision, ..before }, *self, "a failure has changed the state");
+                Err(other.unwrap_err())
+            }
+        }
+    }
+
+    fn grants(&mut self, seconds: u64, owner: u64, office: Option<&str>) -> u64 {
+        match self.at(seconds, grant(owner, office, None)) {
+            Ok(Outcome::Granted(lease)) => lease,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn names(&self) -> Vec<&str> {
+        self.keys.keys().map(String::as_str).collect()
+    }
+}
+
+fn grant(owner: u64, office: Option<&str>, process: Option<Process>) -> Command {
+    let grant = Grant { owner, call: 0, ttl: TTL, office: office.map(|name| (name.into(), Bytes::new())) };
+    Command::Grant { grant, process, state_bytes: LIMIT }
+}
+
+fn put(key: &str, value: impl Into<Bytes>, lease: u64) -> Step {
+    Step::Put { key: key.into(), value: value.into(), lease }
+}
+
+#[test]
+fn a_transaction_is_applied_whole_or_not_at_all() {
+    let mut state = State::default();
+    let revision = state.does(&[put("a", "1", 0)]).unwrap().revision;
+    let key = || "a".to_owned();
+    let wrong = [
+        Step::IfRevision { key: key(), revision: 0 },
+        Step::IfRevision { key: key(), revision: revision + 1 },
+        Step::IfRevision { key: "b".into(), revision },
+        Step::IfExists { key: "b".into() },
+        Step::IfValue { key: key(), value: "2".into() },
+        Step::IfValue { key: "b".into(), value: "".into() },
+        Step::IfLease { lease: 1 },
+    ];
+    for condition in wrong {
+        assert!(matches!(state.does(&[put("b", "", 0), condition]), Err(Error::Condition { step: 1, .. })));
+    }
+    assert_eq!(state.does(&[put("b", "", 0), put("c", "", 7)]), Err(Error::LeaseEnded(7)));
+    let steps = [Step::IfRevision { key: key(), revision }, put("a", "2", 0), Step::Get { key: key() }];
+    assert_eq!(state.does(&steps).unwrap().items[0].value, "1", "reads see the state before");
+    assert_eq!((state.keys["a"].created, state.keys["a"].revision), (revision, state.revision));
+}
+
+#[test]
+fn a_transaction_beyond_its_limits_is_refused() {
+    let mut state = State::default();
+    for steps in [vec![put("", "", 0)], vec![put("a\0", "", 0)], vec![put("a", "", 0), put("a", "", 0)]] {
+        assert!(matches!(state.does(&steps), Err(Error::Invalid(_))));
+    }
+    let many = vec![Step::IfLease { lease: 1 }; Step::MAX_STEPS + 1];
+    for steps in [vec![put(&"k".repeat(1025), "", 0)], vec![put("k", vec![0; 1 << 20], 0)], many] {
+        assert!(matches!(state.does(&steps), Err(Error::TooLarge(_))));
+    }
+}
+
+#[test]
+fn a_full_state_still_shrinks_and_elects() {
+    let mut state = State::default();
+    state.does(&[put("a", vec![0; LIMIT as usize - 193], 0)]).unwrap();
+    assert!(matches!(state.does(&[put("b", "", 0)]), Err(Error::Full(_))));
+    let token = state.grants(0, 1, Some("boss"));
+    state.does(&[put("a", vec![0; LIMIT as usize - 194], 0)]).unwrap();
+    assert!(matches!(state.at(0, grant(2, None, None)), Err(Error::Full(_))));
+    state.at(0, Command::Release { lease: token, owner: 1 }).unwrap();
+    state.does(&[Step::DeletePrefix { prefix: String::new() }]).unwrap();
+    assert_eq!((state.bytes, state.owned.len()), (0, 0));
+}
+
+#[test]
+fn keys_end_with_the_lease_that_they_were_put_with_last() {
+    let mut state = State::default();
+    let (first, second) = (state.grants(0, 1, None), state.grants(0, 1, None));
+    state.does(&[put("a", "", first), put("b", "", first), put("c", "", first)]).unwrap();
+    state.does(&[put("b", "", second), put("c", "", 0)]).unwrap();
+    state.at(10, Command::Expire(vec![(first, first)])).unwrap();
+    assert_eq!(state.names(), ["b", "c"]);
+}
+
+#[test]
+fn a_lease_lasts_its_whole_time_from_the_last_renewal() {
+    let mut state = State::default();
+    let lease = state.grants(0, 1, Some("boss"));
+    assert_eq!(state.at(9, Command::Renew(vec![lease, 99])), Ok(Outcome::Renewed { ended: vec![99] }));
+    let renewed = state.revision;
+    state.at(18, Command::Expire(vec![(lease, renewed)])).unwrap();
+    assert_eq!(state.at(19, Command::Renew(vec![lease])), Ok(Outcome::Renewed { ended: vec![lease] }));
+    state.at(19, Command::Expire(vec![(lease, lease)])).unwrap();
+    assert_eq!(state.names(), ["boss"], "one expiry was too early, and the other did not know of the renewal");
+    state.at(19, Command::Expire(vec![(lease, renewed)])).unwrap();
+    assert!(state.names().is_empty());
+}
+
+#[test]
+fn only_its_holder_ends_an_office_before_the_deadline() {
+    let mut state = State::default();
+    let token = state.grants(0, 1, Some("boss"));
+    for step in [put("boss", "", 0), Step::Delete { key: "boss".into() }, Step::DeletePrefix { prefix: "b".into() }] {
+        assert!(matches!(state.does(&[step]), Err(Error::Held(_))));
+    }
+    assert!(state.at(0, Command::Release { lease: token, owner: 2 }).is_err());
+    state.at(0, Command::EndEarly(vec![token])).unwrap();
+    assert!(
+        matches!(state.at(99, grant(2, Some("boss"), None)), Ok(Outcome::Held { token: held, .. }) if held == token)
+    );
+    state.at(99, Command::Release { lease: token, owner: 1 }).unwrap();
+    state.at(99, grant(2, Some("boss"), Some(Process { server: 1, incarnation: 1 }))).unwrap();
+    let later = state.revision;
+    state.at(99, Command::EndEarly(vec![later])).unwrap();
+    assert!(state.grants(99, 3, Some("boss")) > later);
+}
+
+#[test]
+fn a_repeated_request_finds_its_office_and_renews_it() {
+    let mut state = State::default();
+    let token = state.grants(0, 1, Some("boss"));
+    assert_eq!(state.grants(9, 1, Some("boss")), token);
+    assert_eq!(state.leases[&token].renewed, state.revision);
+}
+
+#[test]
+fn a_watch_gets_whole_revisions_or_is_told_that_it_is_behind() {
+    let mut state = State::default();
+    let triple = [put("a/1", vec![0; 200], 0), put("a/2", vec![0; 200], 0), put("b", "", 0)];
+    for _ in 0..5 {
+        state.does(&triple).unwrap();
+    }
+    let first = state.changes("a/", 0).unwrap();
+    assert_eq!((first.revision, first.items.len()), (2, 4));
+    assert_eq!(state.changes("a/", 4).unwrap().items.len(), 2);
+    assert_eq!(state.changes("c", 0), Ok(Answer { revision: 5, items: vec![] }));
+    assert_eq!(state.changes("a/", 9).unwrap().revision, 9, "a replica that lags does not set a watch back");
+    while state.history.forgotten == 0 {
+        state.does(&triple).unwrap();
+    }
+    assert!(state.history.bytes <= HISTORY_BYTES);
+    let oldest = state.history.forgotten;
+    assert_eq!(state.changes("a/", oldest - 1), Err(Error::Behind { oldest }));
+    assert_eq!(state.changes("a/", oldest).unwrap().items[0].key, "a/1");
+}
+
+/// Logs and snapshots outlive programs. A change here needs a new format (docs/coordination.md).
+#[test]
+fn commands_and_snapshots_keep_their_bytes() {
+    use sha2::{Digest, Sha256};
+    let key = || "k".to_owned();
+    let steps = vec![
+        Step::Get { key: key() },
+        Step::List { prefix: key() },
+        put("k", "v", 1),
+        Step::Delete { key: key() },
+        Step::DeletePrefix { prefix: key() },
+        Step::IfRevision { key: key(), revision: 2 },
+        Step::IfExists { key: key() },
+        Step::IfValue { key: key(), value: "v".into() },
+        Step::IfLease { lease: 3 },
+    ];
+    let commands = [
+        grant(4, Some("boss"), Some(Process { server: 5, incarnation: 6 })),
+        Command::Transact { steps, state_bytes: 7 },
+        Command::Renew(vec![1]),
+        Command::Release { lease: 8, owner: 9 },
+        Command::Expire(vec![(10, 11)]),
+        Command::EndEarly(vec![12]),
+        Command::Silent(vec![13]),
+    ];
+    let mut state = State::default();
+    let results = commands.clone().map(|command| state.at(1, command));
+    assert!(results[0].is_ok());
+    let hash = |bytes: Vec<u8>| u64::from_be_bytes(Sha256::digest(bytes)[..8].try_into().unwrap());
+    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [18353409738693628268, 11582449599061001725]);
+}

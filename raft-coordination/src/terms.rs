@@ -1,0 +1,39 @@
+//! The terms of a lease.
+
+use std::time::Duration;
+
+use crate::error::Error;
+
+/// How long a lease lasts, and who renews it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Terms {
+    /// The group ends the lease when it was not renewed for so long: [`Terms::MIN_TTL`] to [`Terms::MAX_TTL`]. The holder
+    /// relies on nine tenths of it. To survive the loss of the leader's machine, choose ten election timeouts or more.
+    pub ttl: Duration,
+    /// Only [`Client::renew`](crate::Client::renew) renews the lease, so it ends if your program hangs. Otherwise a thread
+    /// of the client renews it after each third of `ttl`.
+    pub is_manual: bool,
+    /// The group may end the lease before its deadline, when the process of this member seems dead. A failover then takes
+    /// milliseconds. But the process may be alive, and believe that it holds the lease. **Choose this only if everything
+    /// that the lease protects refuses older fencing tokens.** It has no effect for a client that is no member.
+    pub may_end_early: bool,
+}
+
+impl Terms {
+    /// The shortest `ttl`.
+    pub const MIN_TTL: Duration = Duration::from_millis(100);
+    /// The longest `ttl`.
+    pub const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
+
+    /// A lease that the client renews, and that never ends early.
+    pub fn new(ttl: Duration) -> Self {
+        Self { ttl, is_manual: false, may_end_early: false }
+    }
+}
+
+pub(crate) fn check_ttl(ttl: Duration) -> Result<(), Error> {
+    if (Terms::MIN_TTL..=Terms::MAX_TTL).contains(&ttl) {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!("a lease lasts from 100 ms to a day, and not {} ms", ttl.as_millis())))
+}

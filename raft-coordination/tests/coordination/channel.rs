@@ -1,0 +1,128 @@
+//! The credentials and the limits of the client channel.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use raft_coordination::{Client, Error, Settings, Step};
+use raft_engine::operator::{Credentials, Operator};
+use raft_engine::{GroupId, Server, StartHow, generate_secret};
+
+use crate::cluster::{BOUND, Cluster, put, settings, until};
+
+fn first_call(cluster: &str, address: String, pairs: &[(&str, &str)]) -> Result<(), Error> {
+    Client::connect(cluster, &[address], &settings(pairs))?.metrics(BOUND).map(drop)
+}
+
+#[test]
+fn only_the_credentials_of_the_channel_open_it() {
+    let [secret, other] = [0, 1].map(|_| generate_secret().unwrap());
+    let (secured, plain) = (Cluster::start(1, &[("client_secret", &secret)]), Cluster::start(1, &[]));
+    first_call("test", secured.channel(1), &[("client_secret", &secret)]).unwrap();
+    let wrong = [
+        first_call("test", secured.channel(1), &[]),
+        first_call("test", secured.channel(1), &[("client_secret", &other)]),
+        first_call("other", secured.channel(1), &[("client_secret", &secret)]),
+        first_call("test", plain.channel(1), &[("client_secret", &secret)]),
+        first_call("other", plain.channel(1), &[]),
+    ];
+    assert!(wrong.iter().all(|result| matches!(result, Err(Error::Refused(_)))), "{wrong:#?}");
+    assert_eq!(secured.metric(1, "client_requests_total"), 1);
+}
+
+#[test]
+fn a_certificate_opens_only_the_port_of_its_role() {
+    // One secret stands for one authority that issues the certificates of servers, operators and clients.
+    let (secret, mut cluster) = (generate_secret().unwrap(), Cluster::start(1, &[]));
+    cluster.stop(1);
+    let mut config = cluster.config(1);
+    config.set("secret", &secret).unwrap();
+    let server = Server::open(config).unwrap();
+    let own = settings(&[("client_secret", &secret), ("client_listen", "127.0.0.1:0")]);
+    let channel = Client::start(&server, GroupId(1), StartHow::Restart, &own).unwrap().listen_address().unwrap();
+    let mut credentials = Credentials::new("test");
+    credentials.set("secret", &secret).unwrap();
+    assert!(Operator::connect(cluster.address(1), &credentials, BOUND).is_ok());
+    first_call("test", channel.to_string(), &[("client_secret", &secret)]).unwrap();
+    let mut raw = raft_engine::service::Credentials::default();
+    raw.set("secret", &secret).unwrap();
+    let listener = raft_engine::service::Listener::bind(&server, "127.0.0.1:0", &raw).unwrap();
+    std::thread::scope(|scope| {
+        scope
+            .spawn(|| Operator::connect(listener.address().to_string(), &credentials, Duration::from_secs(10)).is_ok());
+        let error = listener.accept().unwrap().receive(BOUND).unwrap_err();
+        listener.close();
+        assert_eq!(error.to_string(), "it shows the certificate of an operator");
+    });
+    let client = Client::connect("test", &[cluster.address(1)], &own).unwrap();
+    assert!(client.metrics(Duration::from_millis(300)).is_err());
+}
+
+#[test]
+fn a_secret_that_is_removed_ends_its_connections() {
+    let (file, secret) = (tempfile::NamedTempFile::new().unwrap(), generate_secret().unwrap());
+    std::fs::write(&file, &secret).unwrap();
+    let cluster = Cluster::start(1, &[("client_secret_file", file.path().to_str().unwrap())]);
+    let old = Client::connect("test", &[cluster.channel(1)], &settings(&[("client_secret", &secret)])).unwrap();
+    let current = cluster.remote();
+    put(&old, "k", b"");
+    std::fs::write(&file, generate_secret().unwrap()).unwrap();
+    assert!(matches!(until(|| old.get("k", BOUND).err()), Error::Refused(_)));
+    until(|| current.get("k", BOUND).ok());
+}
+
+#[test]
+fn the_channel_is_not_opened_to_other_machines_unencrypted() {
+    let mut cluster = Cluster::start(1, &[]);
+    cluster.stop(1);
+    let server = Server::open(cluster.config(1)).unwrap();
+    let started = Client::start(&server, GroupId(1), StartHow::Restart, &settings(&[("client_listen", "0.0.0.0:0")]));
+    assert!(matches!(started, Err(Error::Setting(message)) if message.contains("client_secret_file")));
+}
+
+#[test]
+fn a_wrong_setting_is_refused_and_not_repeated() {
+    let secret = generate_secret().unwrap();
+    for name in ["state_bytes", "client_listen", "client_secret_file", "client_plaintext", "secret", "client_", &secret]
+    {
+        let message = Settings::default().set(name, &secret).unwrap_err().to_string();
+        assert!(!message.contains(&secret[20..40]), "{message}");
+    }
+}
+
+#[test]
+fn strangers_take_no_place_of_a_client() {
+    let cluster = Cluster::start(1, &[("client_connections", "1")]);
+    let client = cluster.remote();
+    put(&client, "k", b"");
+    let strangers: Vec<_> = (0..100).map(|_| TcpStream::connect(cluster.channel(1)).unwrap()).collect();
+    let mut liar = TcpStream::connect(cluster.channel(1)).unwrap();
+    liar.write_all(&[0xff; 8]).unwrap();
+    put(&client, "k", b"");
+    let is_full = |result| matches!(result, Err(Error::Unavailable(message)) if message.contains("client_connections"));
+    until(|| is_full(cluster.remote().get("k", Duration::from_millis(200))).then_some(()));
+    for mut stranger in strangers.into_iter().chain([liar]) {
+        stranger.set_read_timeout(Some(BOUND)).unwrap();
+        let end = stranger.read_to_end(&mut Vec::new());
+        assert!(!end.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock));
+    }
+    client.close();
+    assert!(cluster.remote().get("k", BOUND).unwrap().is_some());
+}
+
+#[test]
+fn long_values_meet_their_limits() {
+    let secret = generate_secret().unwrap();
+    let cluster =
+        Cluster::start(1, &[("client_bytes", "8388608"), ("state_bytes", "6000000"), ("client_secret", &secret)]);
+    let (client, value) = (cluster.remote(), vec![7; Step::MAX_TRANSACTION_BYTES - 1]);
+    for key in ["1", "2", "3", "4", "5"] {
+        put(&client, key, &value);
+    }
+    assert!(matches!(client.put("6", &value, BOUND), Err(Error::Full(_))));
+    assert!(matches!(client.list("", BOUND), Err(Error::TooLarge(message)) if message.contains("client_bytes")));
+    assert_eq!(cluster.own(1).list("", BOUND).unwrap().items.len(), 5);
+    assert!(matches!(client.changes("", 0, BOUND), Err(Error::Behind { .. })));
+    let taken = client.transact(&[Step::Get { key: "1".into() }, Step::Delete { key: "1".into() }], BOUND).unwrap();
+    assert_eq!(taken.items[0].value, value);
+}
