@@ -10,7 +10,7 @@ PYTHON ?= python3
 CFLAGS ?= -O2 -g
 STRICT := -std=c11 -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
 HAS_SQLITE := $(shell $(CC) -E -include sqlite3.h -x c /dev/null >/dev/null 2>&1 && echo yes)
-PROGRAMS := counter jobs $(if $(HAS_SQLITE),sqlite)
+PROGRAMS := counter jobs standby $(if $(HAS_SQLITE),sqlite)
 TESTS := jobs $(if $(HAS_SQLITE),sqlite sqlite_files)
 
 .PHONY: all test large-state

@@ -25,7 +25,7 @@ done
 for standard in c++11 c++14 c++17 c++20; do
     compile "${CXX:-c++}" "$standard" "$folder/alone.cpp"
 done
-sed 's/raft\.h"/raft.hpp"/' "$folder/alone.cpp" >"$folder/alone-hpp.cpp"
+sed 's/raft\.h"/coordination.hpp"/' "$folder/alone.cpp" >"$folder/alone-hpp.cpp"
 for standard in c++17 c++20 c++2b; do
     compile "${CXX:-c++}" "$standard" "$folder/alone-hpp.cpp"
     compile "${CXX:-c++} -fno-exceptions -fno-rtti" "$standard" "$folder/alone-hpp.cpp"
@@ -34,4 +34,4 @@ done
 awk '/\* ```/ { code = !code } /\/\*\*/, /\*\// { if (!code && /^ *\*     [^ ]/) { print FILENAME ":" NR ": " $0; bad = 1 } } END { exit bad }' \
     include/raft/raft.h || { echo "header.sh: put examples in comments between lines with \`\`\`" >&2; exit 1; }
 checked=$((checked + 1))
-echo "include/raft/raft.h and raft.hpp alone: $checked passed, 0 failed"
+echo "include/raft/raft.h and the headers for C++ alone: $checked passed, 0 failed"

@@ -126,7 +126,23 @@ export type Status =
    * The disk of this server has made no progress for `disk_stall_timeout_ms`, so it takes no requests until the disk
    * answers. Ask another server, or try again later.
    */
-  | 'disk-stalled';
+  | 'disk-stalled'
+  /**
+   * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
+   */
+  | 'condition'
+  /** Another lease holds the office. Nothing but the end of that lease changes its key. */
+  | 'held'
+  /** The lease has ended, or was never granted to this client. Ask for a new one. */
+  | 'lease-ended'
+  /** The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list. */
+  | 'behind'
+  /** Keys and leases take all of `state_bytes`. Delete keys, or raise the limit. */
+  | 'full'
+  /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
+  | 'unavailable'
+  /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
+  | 'refused';
 
 /** What became of a request. */
 export type Outcome =

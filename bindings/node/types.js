@@ -55,6 +55,13 @@ const ERR = Object.freeze({
   REMOVED: -37,
   RESULT_TOO_LARGE: -38,
   DISK_STALLED: -39,
+  CONDITION: -40,
+  HELD: -41,
+  LEASE_ENDED: -42,
+  BEHIND: -43,
+  FULL: -44,
+  UNAVAILABLE: -45,
+  REFUSED: -46,
 });
 exports.ERR = ERR;
 

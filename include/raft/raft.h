@@ -21,6 +21,9 @@
  *   raft_group_propose         proposes a command, and returns what your state machine answers
  *   raft_server_free           ends every open request and closes the server
  *
+ *   A program that needs only a leader, locks or a small configuration writes no state machine: it calls
+ *   raft_server_start_coordination.
+ *
  * REQUESTS: WAITING AND SUBMITTING
  *
  *   Every request to a group has two functions. The plain verb waits for the end; the same verb with _submit returns
@@ -322,6 +325,22 @@ enum {
      * answers. Ask another server, or try again later.
      */
     RAFT_ERR_DISK_STALLED = -39,
+    /**
+     * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
+     */
+    RAFT_ERR_CONDITION = -40,
+    /** Another lease holds the office. Nothing but the end of that lease changes its key. */
+    RAFT_ERR_HELD = -41,
+    /** The lease has ended, or was never granted to this client. Ask for a new one. */
+    RAFT_ERR_LEASE_ENDED = -42,
+    /** The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list. */
+    RAFT_ERR_BEHIND = -43,
+    /** Keys and leases take all of `state_bytes`. Delete keys, or raise the limit. */
+    RAFT_ERR_FULL = -44,
+    /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
+    RAFT_ERR_UNAVAILABLE = -45,
+    /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
+    RAFT_ERR_REFUSED = -46,
 };
 
 enum {
@@ -369,7 +388,7 @@ uint32_t raft_error_outcome(const raft_error *error);
 /** With RAFT_ERR_NOT_LEADER, the leader if it is known; else 0. */
 uint64_t raft_error_leader(const raft_error *error);
 
-/** With RAFT_ERR_REJECTED, the code that the state machine gave; else 0. */
+/** With RAFT_ERR_REJECTED, the code that the state machine gave; with RAFT_ERR_CONDITION, the step; else 0. */
 int32_t raft_error_rejection_code(const raft_error *error);
 
 /** Releases an error. NULL is allowed. */
@@ -2121,6 +2140,333 @@ int32_t raft_group_metrics(raft_group *group,
 int32_t raft_server_metrics(raft_server *server,
                             raft_result **out,
                             raft_error **error);
+
+/* ---- Coordination: clients --------------------------------------------------------------------------------------- */
+
+/** What a call of a client returns: a revision, and items or members. Release it with raft_answer_free. */
+typedef struct raft_answer raft_answer;
+
+/**
+ * Keys, watches, leases, elections and locks of one group. It is the same for a member and for a program that is none.
+ * Several threads may use it.
+ *
+ * Its waiting functions try again, also at other members, as long as that is safe. In place of the errors of other
+ * requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_REFUSED or RAFT_ERR_CLOSED, and those that write with
+ * RAFT_ERR_UNKNOWN, also if their time is over. None of them has a submitting form.
+ *
+ * The handle ends with raft_client_free. Like a server's, it is a number, not an address.
+ */
+typedef struct raft_client raft_client;
+
+/** A key with its value, or a change of it. */
+typedef struct raft_item {
+    /** The key. */
+    const char *key;
+    /** Its value; empty if it was deleted. */
+    const uint8_t *value;
+    /** The length of the value in bytes. */
+    size_t value_length;
+    /** The revision of its last change. */
+    uint64_t revision;
+    /** The revision at which it began to exist. */
+    uint64_t created;
+    /** The lease that it belongs to, or 0. For an office, this is the fencing token. */
+    uint64_t lease;
+    /** 1 if it is the key of an office; else 0. */
+    uint32_t is_office;
+    /** 1 if this change deleted it; else 0. */
+    uint32_t is_deleted;
+} raft_item;
+
+/** A member of a group for coordination, and whether it is alive. */
+typedef struct raft_member_state {
+    /** Its server id. */
+    uint64_t id;
+    /** The address at which other servers reach it. */
+    const char *address;
+    /** 1 if it votes; else 0. */
+    uint32_t is_voter;
+    /** 1 if the leader hears it; else 0. */
+    uint32_t is_alive;
+} raft_member_state;
+
+/**
+ * Starts a group for coordination on a server: keys, watches, leases, elections and locks, with the library's own state
+ * machine. docs/coordination.md has a guide.
+ *
+ * - `start`: as for raft_server_start_group, with `applied` 0.
+ * - `settings`: texts of the form "name=value", from the table below. NULL if there are none.
+ * - `out`: receives the member's own client. Release it with raft_client_free.
+ *
+ * | name               | default  | meaning                                                                     |
+ * |--------------------|----------|-----------------------------------------------------------------------------|
+ * | state_bytes        | 16777216 | keys and leases may take so much memory; 64 KiB to 256 MiB                  |
+ * | client_listen      |          | "host:port": opens the channel for clients that are no members              |
+ * | client_connections | 256      | the most connections of the channel; up to 2048                             |
+ * | client_bytes       | 67108864 | long requests and answers that the channel holds at a time; at least 8 MiB  |
+ * | client_secret      |          | the secret of the channel. Never give it the secret of the servers          |
+ * | client_secret_file |          | a file with such secrets                                                    |
+ * | client_tls_...     |          | or certificates: as tls_ca, tls_certificate, tls_key and tls_identity       |
+ * | client_plaintext   | loopback | without a secret or certificates: "anywhere" allows other machines, too     |
+ *
+ * The member serves until its server is closed, which also closes the client. Blocks for some milliseconds. Not in a
+ * callback.
+ * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_ADDRESS, RAFT_ERR_GROUP_START.
+ */
+int32_t raft_server_start_coordination(raft_server *server,
+                                       const raft_start *start,
+                                       const char *const *settings,
+                                       size_t setting_count,
+                                       raft_client **out,
+                                       raft_error **error);
+
+/**
+ * Makes a client that is no member. It connects when it is used, and goes on to the next address when a member fails.
+ *
+ * - `cluster`: the name of the members' cluster.
+ * - `addresses`: the `client_listen` of some members of one group, as "host:port", separated by commas.
+ * - `settings`: the credentials of the channel, as for raft_server_start_coordination.
+ * - `out`: receives the client. Release it with raft_client_free.
+ *
+ * For fork(2), such a client counts as an open server. Blocks while it reads the files of the credentials.
+ * Errors: RAFT_ERR_SETTING.
+ */
+int32_t raft_client_connect(const char *cluster,
+                            const char *addresses,
+                            const char *const *settings,
+                            size_t setting_count,
+                            raft_client **out,
+                            raft_error **error);
+
+/**
+ * The group of a member's own client: for its status, its snapshots and its membership changes. Use only waiting
+ * functions with it, and propose nothing.
+ *
+ * - `out`: receives the group, which belongs to the server.
+ *
+ * Errors: RAFT_ERR_MODE (the client is no member).
+ */
+int32_t raft_client_group(raft_client *client,
+                          raft_group **out,
+                          raft_error **error);
+
+/**
+ * Waiting. Tells the members in order of id, and whether they are alive: raft_answer_members has them. The group
+ * notices a death within a second, and silence within three election timeouts and a second.
+ */
+int32_t raft_client_members(raft_client *client,
+                            int64_t timeout_ms,
+                            raft_answer **out,
+                            raft_error **error);
+
+/**
+ * Waiting. Tells numbers for monitoring, of the member that the client uses. The answer has one item, whose value is
+ * a text in the format of Prometheus.
+ */
+int32_t raft_client_metrics(raft_client *client,
+                            int64_t timeout_ms,
+                            raft_answer **out,
+                            raft_error **error);
+
+/**
+ * Closes and releases a client. NULL is allowed. Calls in progress on other threads end with RAFT_ERR_CLOSED, or with
+ * the outcome of a command that is on its way. The client's leases count as lost, and the group keeps them until
+ * their time is over: release them before, if you may.
+ *
+ * Blocks while a renewal is on its way.
+ */
+void raft_client_free(raft_client *client);
+
+/**
+ * For a transaction that writes, the revision of its changes. For one that only reads, the revision of the state.
+ * For changes, the revision up to which they are complete. In each case, a watch can continue after it.
+ */
+uint64_t raft_answer_revision(const raft_answer *answer);
+
+/**
+ * The items of an answer; NULL if there are none. They live as long as the answer.
+ *
+ * - `count`: receives how many there are. May be NULL.
+ */
+const raft_item *raft_answer_items(const raft_answer *answer, size_t *count);
+
+/**
+ * The members in an answer of raft_client_members; else NULL. They live as long as the answer.
+ *
+ * - `count`: receives how many there are. May be NULL.
+ */
+const raft_member_state *raft_answer_members(const raft_answer *answer,
+                                             size_t *count);
+
+/** Releases an answer. NULL is allowed. */
+void raft_answer_free(raft_answer *answer);
+
+/* ---- Coordination: keys ------------------------------------------------------------------------------------------ */
+
+enum {
+    /** Reads `key`. If it does not exist, the answer has no item for it. */
+    RAFT_STEP_GET = 1,
+    /** Reads all keys that begin with `key`, in the order of their bytes. */
+    RAFT_STEP_LIST = 2,
+    /** Sets `key` to `value`. From now on it belongs to `lease`, and ends with it; with 0, to no lease. */
+    RAFT_STEP_PUT = 3,
+    /** Deletes `key`, if it exists. */
+    RAFT_STEP_DELETE = 4,
+    /** Deletes all keys that begin with `key`. */
+    RAFT_STEP_DELETE_PREFIX = 5,
+    /** A condition: the last change of `key` has `revision`. With 0: the key does not exist. */
+    RAFT_STEP_IF_REVISION = 6,
+    /** A condition: `key` exists. */
+    RAFT_STEP_IF_EXISTS = 7,
+    /** A condition: `key` has `value`. */
+    RAFT_STEP_IF_VALUE = 8,
+    /** A condition: `lease` has not ended. With the token of an office, this fences the transaction. */
+    RAFT_STEP_IF_LEASE = 9,
+};
+
+/** One step of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0. */
+typedef struct raft_step {
+    /** RAFT_STEP_... */
+    uint32_t kind;
+    /** Zero. */
+    uint32_t reserved0;
+    /** A key has 1 to 1024 bytes. A prefix may also be empty. */
+    const char *key;
+    /** The value. */
+    const uint8_t *value;
+    /** The length of the value in bytes. */
+    size_t value_length;
+    /** The revision. */
+    uint64_t revision;
+    /** The lease. */
+    uint64_t lease;
+} raft_step;
+
+/**
+ * Waiting. Does all steps as one, or none of them. Conditions and reads see the state before the writes. It is
+ * linearizable. If no step writes, nothing is written to the log.
+ *
+ * - `steps`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read only 1 MiB.
+ * - `out`: receives the revision, and what the steps read, in their order. May be NULL.
+ *
+ * After RAFT_ERR_UNKNOWN, repeat a transaction only if a condition keeps it from being applied twice.
+ * Errors: RAFT_ERR_CONDITION, RAFT_ERR_LEASE_ENDED, RAFT_ERR_HELD, RAFT_ERR_FULL, RAFT_ERR_TOO_LARGE.
+ */
+int32_t raft_client_transact(raft_client *client,
+                             const raft_step *steps,
+                             size_t count,
+                             int64_t timeout_ms,
+                             raft_answer **out,
+                             raft_error **error);
+
+/**
+ * Waiting. Watches the keys that begin with `prefix`: waits for changes with a higher revision than `after`.
+ *
+ * - `out`: receives the changes in order. If none came in time, the call succeeds, and the answer has no items.
+ *
+ * Ask next for those after raft_answer_revision: then no change is missed, and none comes twice. To begin, list the
+ * keys, and take the revision of that answer. A member that is cut off sees no changes, so silence does not prove that
+ * nothing has changed. For a client that is no member, the call may take a second longer than `timeout_ms`.
+ * Errors: RAFT_ERR_BEHIND.
+ */
+int32_t raft_client_changes(raft_client *client,
+                            const char *prefix,
+                            uint64_t after,
+                            int64_t timeout_ms,
+                            raft_answer **out,
+                            raft_error **error);
+
+/* ---- Coordination: leases, elections and locks ------------------------------------------------------------------- */
+
+enum {
+    /**
+     * Only raft_client_renew renews the lease, so it ends if your program hangs. Without this flag, a thread of the
+     * library renews it after each third of its time.
+     */
+    RAFT_LEASE_MANUAL = 1,
+    /**
+     * The group may end the lease before its deadline, when the process of this member seems dead. A failover then
+     * takes milliseconds. But the process may be alive, and believe that it holds the lease. Choose this only if
+     * everything that the lease protects refuses older fencing tokens. It has no effect for a client that is no member.
+     */
+    RAFT_LEASE_MAY_END_EARLY = 2,
+    /** raft_client_acquire does not wait for another holder. */
+    RAFT_LEASE_NO_WAIT = 4,
+};
+
+/**
+ * Waiting. Asks for a lease. Keys that are put with it are deleted when it ends.
+ *
+ * - `ttl_ms`: the group ends the lease when it was not renewed for so long; 100 to 86400000. The holder relies on
+ *   nine tenths of it. To survive the loss of the leader's machine, choose ten election timeouts or more.
+ * - `flags`: 0, or some of RAFT_LEASE_...
+ * - `lease`: receives its id.
+ *
+ * Errors: RAFT_ERR_FULL.
+ */
+int32_t raft_client_grant(raft_client *client,
+                          int64_t ttl_ms,
+                          uint32_t flags,
+                          int64_t timeout_ms,
+                          uint64_t *lease,
+                          raft_error **error);
+
+/**
+ * Waiting. Returns when this client holds an office, which serves as an election and as a lock.
+ *
+ * - `name`, `value`: the office is a key with this name and value. Everyone can read and watch it, and no transaction
+ *   can change it.
+ * - `ttl_ms`, `flags`: of the office's lease, as for raft_client_grant.
+ * - `token`: receives the fencing token. It is higher than all earlier ones, and is also the id of the lease.
+ *
+ * Those who wait have no order. A second call of the holder waits, too. The call may take a second longer than
+ * `timeout_ms`. After RAFT_ERR_UNKNOWN the client does not hold the office, which may stay taken for `ttl_ms`.
+ * Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_FULL, RAFT_ERR_TOO_LARGE.
+ */
+int32_t raft_client_acquire(raft_client *client,
+                            const char *name,
+                            const uint8_t *value,
+                            size_t value_length,
+                            int64_t ttl_ms,
+                            uint32_t flags,
+                            int64_t timeout_ms,
+                            uint64_t *token,
+                            raft_error **error);
+
+/**
+ * Waiting. Renews a lease of this client now.
+ *
+ * Errors: RAFT_ERR_LEASE_ENDED (it is lost for good). After others, it lasts as long as raft_client_remaining_ms says.
+ */
+int32_t raft_client_renew(raft_client *client,
+                          uint64_t lease,
+                          int64_t timeout_ms,
+                          raft_error **error);
+
+/**
+ * Waiting. Ends a lease of this client, deletes its keys, and frees its office. Stop relying on it before. It counts
+ * as lost from now on, even if the call fails. If it has ended already, the call does nothing.
+ */
+int32_t raft_client_release(raft_client *client,
+                            uint64_t lease,
+                            int64_t timeout_ms,
+                            raft_error **error);
+
+/**
+ * For how many milliseconds this client may still rely on its lease or office, rounded up. 0 if it is lost, which is
+ * final, and for an invalid handle. It asks no other server. The thread may be paused right after it, so fence what
+ * must not happen late.
+ */
+int64_t raft_client_remaining_ms(raft_client *client,
+                                 uint64_t lease);
+
+/**
+ * Blocks until a lease is lost, and returns true; or false after `timeout_ms`, where -1 is no limit. True also for an
+ * invalid handle. In a callback it does not wait.
+ */
+bool raft_client_wait_lost(raft_client *client,
+                           uint64_t lease,
+                           int64_t timeout_ms);
 
 /* ---- Directories without a server -------------------------------------------------------------------------------- */
 

@@ -39,6 +39,7 @@
  *   server          this process's endpoint: a data directory, a listen address, and the groups on it
  *   group           one log and the state machine that it drives: propose, query, change members
  *   session         proposes commands, and has each applied exactly once, also if servers fail meanwhile
+ *   client          in coordination.hpp: keys, leases, elections and locks, without a state machine of your own
  *
  *   Each function here does what the function of the same name in raft.h does. Two names differ: `open_session` is
  *   raft_session_new, and `open_client_session` is raft_group_open_session. That header is the manual for outcomes,
@@ -752,6 +753,7 @@ public:
 private:
     friend class server;
     raft_group *get() const;
+    friend class client;
     std::unique_ptr<raft_group, detail::end_handle> handle_; // It belongs to the server.
 };
 
@@ -817,6 +819,7 @@ public:
     returned<void> close();
 
 private:
+    friend class client;
     raft_server *get() const;
     returned<group> start(raft_start start, std::unique_ptr<state_machine> machine);
     std::unique_ptr<detail::open_server, detail::end_handle> opened_;
@@ -1127,6 +1130,19 @@ inline raft_group_settings native(const group_settings &settings) {
     native.session_expiry_ms = static_cast<std::uint64_t>(settings.session_expiry.count());
     native.max_sessions = settings.max_sessions;
     native.session_reply_bytes = settings.session_reply_bytes;
+    return native;
+}
+
+inline std::vector<raft_member> native(const std::vector<member> &members) {
+    std::vector<raft_member> native(members.size());
+    for (std::size_t i = 0; i < members.size(); i++) {
+        native[i].id = members[i].id;
+        native[i].address = members[i].address.c_str();
+        native[i].context = bytes_view(members[i].context).data();
+        native[i].context_length = members[i].context.size();
+        native[i].role = static_cast<std::uint32_t>(members[i].role);
+        native[i].priority = members[i].priority;
+    }
     return native;
 }
 
@@ -1647,15 +1663,7 @@ inline returned<group> server::start(raft_start start, std::unique_ptr<state_mac
 
 inline returned<group> server::bootstrap_group(std::uint64_t id, const std::vector<member> &members,
                                                std::unique_ptr<state_machine> machine, const group_settings &settings) {
-    std::vector<raft_member> native(members.size());
-    for (std::size_t i = 0; i < members.size(); i++) {
-        native[i].id = members[i].id;
-        native[i].address = members[i].address.c_str();
-        native[i].context = bytes_view(members[i].context).data();
-        native[i].context_length = members[i].context.size();
-        native[i].role = static_cast<std::uint32_t>(members[i].role);
-        native[i].priority = members[i].priority;
-    }
+    const std::vector<raft_member> native = detail::native(members);
     const raft_group_settings shared = detail::native(settings);
     raft_start how{};
     how.group = id;

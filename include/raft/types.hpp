@@ -115,6 +115,21 @@ enum class errc : std::int32_t {
     /// The disk of this server has made no progress for `disk_stall_timeout_ms`, so it takes no requests until the disk
     /// answers. Ask another server, or try again later.
     disk_stalled = RAFT_ERR_DISK_STALLED,
+    /// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that
+    /// step.
+    condition = RAFT_ERR_CONDITION,
+    /// Another lease holds the office. Nothing but the end of that lease changes its key.
+    held = RAFT_ERR_HELD,
+    /// The lease has ended, or was never granted to this client. Ask for a new one.
+    lease_ended = RAFT_ERR_LEASE_ENDED,
+    /// The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list.
+    behind = RAFT_ERR_BEHIND,
+    /// Keys and leases take all of `state_bytes`. Delete keys, or raise the limit.
+    full = RAFT_ERR_FULL,
+    /// No member could serve the request of a client in time. It was not applied. The message has the last reason.
+    unavailable = RAFT_ERR_UNAVAILABLE,
+    /// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong.
+    refused = RAFT_ERR_REFUSED,
 };
 
 /// What became of a request.

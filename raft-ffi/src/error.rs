@@ -102,6 +102,20 @@ pub const RAFT_ERR_RESULT_TOO_LARGE: i32 = -38;
 /// The disk of this server has made no progress for `disk_stall_timeout_ms`, so it takes no requests until the disk
 /// answers. Ask another server, or try again later.
 pub const RAFT_ERR_DISK_STALLED: i32 = -39;
+/// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
+pub const RAFT_ERR_CONDITION: i32 = -40;
+/// Another lease holds the office. Nothing but the end of that lease changes its key.
+pub const RAFT_ERR_HELD: i32 = -41;
+/// The lease has ended, or was never granted to this client. Ask for a new one.
+pub const RAFT_ERR_LEASE_ENDED: i32 = -42;
+/// The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list.
+pub const RAFT_ERR_BEHIND: i32 = -43;
+/// Keys and leases take all of `state_bytes`. Delete keys, or raise the limit.
+pub const RAFT_ERR_FULL: i32 = -44;
+/// No member could serve the request of a client in time. It was not applied. The message has the last reason.
+pub const RAFT_ERR_UNAVAILABLE: i32 = -45;
+/// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong.
+pub const RAFT_ERR_REFUSED: i32 = -46;
 
 /// The error is not about a request.
 pub const RAFT_OUTCOME_NONE: u32 = 0;
@@ -162,6 +176,8 @@ pub extern "C" fn raft_status_retriable(status: i32) -> bool {
             | RAFT_ERR_FORMING
             | RAFT_ERR_TRANSFERRING
             | RAFT_ERR_GIVEN_UP
+            | RAFT_ERR_HELD
+            | RAFT_ERR_UNAVAILABLE
     )
 }
 
@@ -179,7 +195,7 @@ pub unsafe extern "C" fn raft_error_leader(error: *const raft_error) -> u64 {
     unsafe { handle::peek(error) }.map_or(0, |error| error.leader)
 }
 
-/// With RAFT_ERR_REJECTED, the code that the state machine gave; else 0.
+/// With RAFT_ERR_REJECTED, the code that the state machine gave; with RAFT_ERR_CONDITION, the step; else 0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_error_rejection_code(error: *const raft_error) -> i32 {
     // SAFETY: as above.

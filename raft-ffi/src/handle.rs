@@ -44,6 +44,8 @@ pub(crate) enum Kind {
     DigestCheck = 0x7261_6674_d4b1_7e3d,
     /// `raft_snapshot_writer`
     SnapshotWriter = 0x7261_6674_58a7_c20f,
+    /// `raft_answer`
+    Answer = 0x7261_6674_a6f3_1d85,
 }
 
 /// A type that may be behind a pointer of the host.

@@ -9,6 +9,7 @@
 
 mod call;
 pub mod change;
+pub mod client;
 mod completion;
 pub mod config;
 pub mod digest;
@@ -17,6 +18,8 @@ pub mod error;
 pub mod group;
 mod handle;
 mod host;
+pub mod keys;
+pub mod leases;
 mod live;
 pub mod propose;
 mod pulled;

@@ -1,4 +1,4 @@
-//! The handles of servers, groups and sessions: numbers that look like pointers.
+//! The handles of servers, groups, sessions and clients: numbers that look like pointers.
 //!
 //! Threads share these handles, and hosts misuse them most. A number is never used again. So a handle that was
 //! released, is of the other kind, or was made up is always recognised, and releasing a handle during a call does not
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Once, PoisonError, RwLock, RwLockReadGuard};
 
+use raft_coordination::Client;
 use raft_engine::{Group, Server, Session};
 
 use crate::error::{Failure, RAFT_ERR_FORKED, RAFT_ERR_HANDLE};
@@ -38,6 +39,17 @@ pub struct raft_group {}
 /// The handle ends with raft_session_free or raft_server_free. Like a server's, it is a number, not an address.
 #[allow(non_camel_case_types)]
 pub struct raft_session {}
+
+/// Keys, watches, leases, elections and locks of one group. It is the same for a member and for a program that is none.
+/// Several threads may use it.
+///
+/// Its waiting functions try again, also at other members, as long as that is safe. In place of the errors of other
+/// requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_REFUSED or RAFT_ERR_CLOSED, and those that write with
+/// RAFT_ERR_UNKNOWN, also if their time is over. None of them has a submitting form.
+///
+/// The handle ends with raft_client_free. Like a server's, it is a number, not an address.
+#[allow(non_camel_case_types)]
+pub struct raft_client {}
 
 /// A server that was not released yet; it may be closed.
 pub(crate) struct LiveServer {
@@ -101,6 +113,15 @@ pub(crate) struct LiveSession {
     pub(crate) group: Arc<LiveGroup>,
 }
 
+/// A client that was not released yet.
+pub(crate) struct LiveClient {
+    pub(crate) client: Client,
+    /// The handle of a member's group; else 0.
+    pub(crate) group: usize,
+    /// A client that is no member has threads and locks, as a server has.
+    pub(crate) _opening: Option<Opening>,
+}
+
 #[derive(Default)]
 struct Registry {
     /// The last number given out.
@@ -110,10 +131,16 @@ struct Registry {
     groups: BTreeMap<usize, (usize, Arc<LiveGroup>)>,
     /// A session, and the number of its server.
     sessions: BTreeMap<usize, (usize, Arc<LiveSession>)>,
+    clients: BTreeMap<usize, Arc<LiveClient>>,
 }
 
-static REGISTRY: RwLock<Registry> =
-    RwLock::new(Registry { last: 0, servers: BTreeMap::new(), groups: BTreeMap::new(), sessions: BTreeMap::new() });
+static REGISTRY: RwLock<Registry> = RwLock::new(Registry {
+    last: 0,
+    servers: BTreeMap::new(),
+    groups: BTreeMap::new(),
+    sessions: BTreeMap::new(),
+    clients: BTreeMap::new(),
+});
 
 /// Servers that are open or being opened. If there are any when the process forks, the child must not call the library:
 /// it has none of their threads, and a lock may stay held for ever.
@@ -239,6 +266,28 @@ pub(crate) fn remove_session(handle: *const raft_session) {
         // Dropped outside of the lock, because it submits a request.
         drop(gone);
     }
+}
+
+/// Gives a client its handle.
+pub(crate) fn add_client(client: LiveClient) -> *mut raft_client {
+    let mut registry = REGISTRY.write().unwrap_or_else(PoisonError::into_inner);
+    let number = next(&mut registry);
+    registry.clients.insert(number, Arc::new(client));
+    std::ptr::without_provenance_mut(number)
+}
+
+/// The client with this handle.
+pub(crate) fn client(handle: *const raft_client) -> Result<Arc<LiveClient>, Failure> {
+    refuse_forked()?;
+    let registry = REGISTRY.read().unwrap_or_else(PoisonError::into_inner);
+    let client = registry.clients.get(&handle.addr()).cloned();
+    client.ok_or_else(|| Failure::new(RAFT_ERR_HANDLE, "this is not a client, or it was released"))
+}
+
+/// Removes a client. Its handle is invalid from now on.
+pub(crate) fn remove_client(handle: *const raft_client) -> Option<Arc<LiveClient>> {
+    refuse_forked().ok()?;
+    REGISTRY.write().unwrap_or_else(PoisonError::into_inner).clients.remove(&handle.addr())
 }
 
 /// Removes a server, its groups and their sessions. Their handles are invalid from now on.

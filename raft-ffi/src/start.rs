@@ -184,7 +184,7 @@ fn check(table: &raft_state_machine) -> Result<(), Failure> {
 ///
 /// # Safety
 /// The pointers in `start` are as the header asks.
-unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
+pub(crate) unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
     match start.how {
         RAFT_START_RESTART | RAFT_START_JOIN if start.member_count != 0 || !start.settings.is_null() => {
             Err(argument("members and settings go with RAFT_START_BOOTSTRAP: a group that exists has them"))

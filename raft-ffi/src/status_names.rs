@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 
 /// The names of the statuses, by their numbers without the sign.
-pub(crate) const STATUS_NAMES: [&CStr; 40] = [
+pub(crate) const STATUS_NAMES: [&CStr; 47] = [
     c"RAFT_OK",
     c"RAFT_ERR_ARGUMENT",
     c"RAFT_ERR_HANDLE",
@@ -44,4 +44,11 @@ pub(crate) const STATUS_NAMES: [&CStr; 40] = [
     c"RAFT_ERR_REMOVED",
     c"RAFT_ERR_RESULT_TOO_LARGE",
     c"RAFT_ERR_DISK_STALLED",
+    c"RAFT_ERR_CONDITION",
+    c"RAFT_ERR_HELD",
+    c"RAFT_ERR_LEASE_ENDED",
+    c"RAFT_ERR_BEHIND",
+    c"RAFT_ERR_FULL",
+    c"RAFT_ERR_UNAVAILABLE",
+    c"RAFT_ERR_REFUSED",
 ];

@@ -97,6 +97,10 @@ fn call(function: &Function, kinds: &[String], versioned: &dyn Fn(&str) -> bool)
                 "&error".into()
             }
             ("const char *", _) => "\"x\"".into(),
+            ("const char *const *", _) => {
+                writeln!(before, "    const char *{local} = \"x\";").unwrap();
+                format!("&{local}")
+            }
             ("int64_t", _) => "0".into(),
             (_, None) => "1".into(),
             _ if kind_of(kinds, type_).is_some() => format!("h->{}", kind_of(kinds, type_).unwrap()),

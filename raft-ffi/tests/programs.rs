@@ -53,6 +53,11 @@ fn mistakes_of_a_state_machine_are_found_in_simulation() {
 }
 
 #[test]
+fn a_member_and_a_client_share_keys_and_offices() {
+    support::run("coordination");
+}
+
+#[test]
 fn a_forked_child_is_refused() {
     support::run("fork");
 }
@@ -105,6 +110,11 @@ fn cpp_servers_change_members_leader_and_thread() {
 #[test]
 fn cpp_simulates_and_recovers_directories() {
     support::run_cpp("raft-ffi/tests/cpp/tools.cpp", &["-std=c++20"], &[]);
+}
+
+#[test]
+fn cpp_has_keys_and_offices() {
+    support::run_cpp("raft-ffi/tests/cpp/coordination.cpp", &[], &[]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ use crate::comment::WIDTH_COLUMNS;
 use crate::description::Description;
 
 /// The sections in order: the files in raft-ffi/src, and the title.
-const SECTIONS: [(&[&str], &str); 18] = [
+const SECTIONS: [(&[&str], &str); 21] = [
     (&["version"], "Version"),
     (&["error"], "Errors"),
     (&["config"], "Configuration"),
@@ -40,6 +40,9 @@ const SECTIONS: [(&[&str], &str); 18] = [
     (&["digest"], "Comparing replicas"),
     (&["status"], "Status"),
     (&["watch"], "Watching"),
+    (&["live", "client"], "Coordination: clients"),
+    (&["keys"], "Coordination: keys"),
+    (&["leases"], "Coordination: leases, elections and locks"),
     (&["directory"], "Directories without a server"),
     (&["simulate"], "Testing your state machine"),
     (&["work_queue", "work"], "Work for other languages"),

@@ -21,6 +21,9 @@
  *   raft_group_propose         proposes a command, and returns what your state machine answers
  *   raft_server_free           ends every open request and closes the server
  *
+ *   A program that needs only a leader, locks or a small configuration writes no state machine: it calls
+ *   raft_server_start_coordination.
+ *
  * REQUESTS: WAITING AND SUBMITTING
  *
  *   Every request to a group has two functions. The plain verb waits for the end; the same verb with _submit returns

@@ -24,13 +24,14 @@
 typedef enum expectation {
     RETURNS, /* it may succeed */
     FAILS,   /* it fails, if it has a handle */
-    FORKED   /* it fails, if it has the handle of a server, a group or a session */
+    FORKED   /* it fails, if it has the handle of a server, a group, a session or a client */
 } expectation;
 
 /* Checks the end of a call that gives a status. `kind` is that of its first handle, or NULL. To ask an error
  * that is none is no failure. */
 static void ended(const char *function, const char *kind, int32_t status, raft_error *error, expectation expected) {
-    int is_shared = kind != NULL && (strcmp(kind, "server") == 0 || strcmp(kind, "group") == 0 || strcmp(kind, "session") == 0);
+    int is_shared = kind != NULL && (strcmp(kind, "server") == 0 || strcmp(kind, "group") == 0 || strcmp(kind, "session") == 0 ||
+                                     strcmp(kind, "client") == 0);
     int must_fail = (expected == FAILS && kind != NULL && strcmp(kind, "error") != 0) || (expected == FORKED && is_shared);
     if ((must_fail && status == RAFT_OK) || (error != NULL) != (raft_error_code(error) != RAFT_OK)) {
         fprintf(stderr, "%s: %s: %s\n", function, raft_status_name(status), raft_error_message(error));
@@ -121,6 +122,9 @@ static void open_host(host *host) {
     CHECK(raft_group_wait_leader(good->group, 60000, NULL, NULL) == RAFT_OK);
     CHECK(raft_group_members(good->group, &good->members, NULL) == RAFT_OK);
     CHECK(raft_session_new(good->group, &good->session, NULL) == RAFT_OK);
+    start.group = 2;
+    CHECK(raft_server_start_coordination(good->server, &start, NULL, 0, &good->client, NULL) == RAFT_OK);
+    CHECK(raft_client_members(good->client, 60000, &good->answer, NULL) == RAFT_OK);
     CHECK(raft_config_set(good->config, "colour", "red", &good->error) == RAFT_ERR_SETTING);
 }
 

@@ -197,6 +197,31 @@ AT(raft_metrics, sync_p50_us, 112);
 AT(raft_metrics, sync_p99_us, 120);
 AT(raft_metrics, queued_bytes, 128);
 
+SIZE(raft_item, 56);
+AT(raft_item, key, 0);
+AT(raft_item, value, 8);
+AT(raft_item, value_length, 16);
+AT(raft_item, revision, 24);
+AT(raft_item, created, 32);
+AT(raft_item, lease, 40);
+AT(raft_item, is_office, 48);
+AT(raft_item, is_deleted, 52);
+
+SIZE(raft_member_state, 24);
+AT(raft_member_state, id, 0);
+AT(raft_member_state, address, 8);
+AT(raft_member_state, is_voter, 16);
+AT(raft_member_state, is_alive, 20);
+
+SIZE(raft_step, 48);
+AT(raft_step, kind, 0);
+AT(raft_step, reserved0, 4);
+AT(raft_step, key, 8);
+AT(raft_step, value, 16);
+AT(raft_step, value_length, 24);
+AT(raft_step, revision, 32);
+AT(raft_step, lease, 40);
+
 SIZE(raft_directory_group, 128);
 AT(raft_directory_group, size, 0);
 AT(raft_directory_group, cluster, 8);

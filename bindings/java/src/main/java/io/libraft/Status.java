@@ -128,7 +128,23 @@ public enum Status {
      * The disk of this server has made no progress for `disk_stall_timeout_ms`, so it takes no requests until the disk
      * answers. Ask another server, or try again later.
      */
-    DISK_STALLED(-39);
+    DISK_STALLED(-39),
+    /**
+     * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
+     */
+    CONDITION(-40),
+    /** Another lease holds the office. Nothing but the end of that lease changes its key. */
+    HELD(-41),
+    /** The lease has ended, or was never granted to this client. Ask for a new one. */
+    LEASE_ENDED(-42),
+    /** The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list. */
+    BEHIND(-43),
+    /** Keys and leases take all of `state_bytes`. Delete keys, or raise the limit. */
+    FULL(-44),
+    /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
+    UNAVAILABLE(-45),
+    /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
+    REFUSED(-46);
 
     final int number;
 

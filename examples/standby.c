@@ -1,0 +1,50 @@
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <raft/raft.h>
+
+int main(int argc, char **argv) {
+    uint64_t id = argc == 5 || argc == 6 ? strtoull(argv[1], NULL, 10) : 0;
+    if (id < 1 || id > 3) {
+        fprintf(stderr, "usage: standby 1|2|3 HOST:PORT HOST:PORT HOST:PORT [SECRET_FILE]\n");
+        return 2;
+    }
+    const raft_member members[] = {
+        {.id = 1, .address = argv[2]}, {.id = 2, .address = argv[3]}, {.id = 3, .address = argv[4]}};
+    char name[16];
+    snprintf(name, sizeof name, "standby-%d", (int)id);
+    setvbuf(stdout, NULL, _IOLBF, 0);
+
+    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP,
+                        .members = members, .member_count = 3};
+    raft_config *config;
+    raft_server *server;
+    raft_client *client;
+    raft_error *error;
+    if (raft_config_new("example", id, name, members[id - 1].address, &config, &error) ||
+        (argc == 6 && raft_config_set(config, "secret_file", argv[5], &error)) ||
+        raft_server_open(config, &server, &error) ||
+        raft_server_start_coordination(server, &start, NULL, 0, &client, &error)) {
+        fprintf(stderr, "%s\n", raft_error_message(error));
+        return 1;
+    }
+
+    printf("standing by\n");
+    for (;;) {
+        // The office lasts 3 s, and the library renews it. If this process dies, it ends at once. Allow that
+        // only if all that you write to refuses older tokens. Otherwise, pass 0 in place of the flag.
+        uint64_t token;
+        if (raft_client_acquire(client, "active", (const uint8_t *)name, strlen(name), 3000,
+                                RAFT_LEASE_MAY_END_EARLY, 10000, &token, &error) != RAFT_OK) {
+            if (raft_error_code(error) != RAFT_ERR_HELD) fprintf(stderr, "%s\n", raft_error_message(error));
+            raft_error_free(error);
+            continue;
+        }
+        printf("active with token %" PRIu64 "\n", token);
+        while (!raft_client_wait_lost(client, token, 1000)) {
+            printf("working\n"); // Your work goes here. Send the token with every write.
+        }
+        printf("standing by\n");
+    }
+}

@@ -1,0 +1,287 @@
+/*
+ * coordination.hpp: keys, watches, leases, elections and locks, for C++17 and later.
+ *
+ * SPDX-License-Identifier: Apache-2.0 OR MIT
+ *
+ *   auto server = raft::server::open({"example", id, directory, address});
+ *   auto client = raft::client::bootstrap(server, 1, members);
+ *   for (;;) {
+ *       const std::uint64_t token = client.acquire("primary", address, {10s});
+ *       while (!client.wait_lost(token, 1s)) work(token);
+ *   }
+ *
+ * Each function does what raft_client_... of the same name does in raft.h, which is the manual. Errors are as in
+ * raft.hpp. docs/coordination.md has a guide.
+ */
+#ifndef RAFT_COORDINATION_HPP
+#define RAFT_COORDINATION_HPP
+
+#include <raft/raft.hpp>
+
+namespace raft {
+#ifdef RAFT_NO_EXCEPTIONS
+inline namespace returning {
+#else
+inline namespace throwing {
+#endif
+
+/// A key with its value, or a change of it. The fields are those of raft_item.
+struct item {
+    std::string key;
+    bytes value;
+    std::uint64_t revision = 0;
+    std::uint64_t created = 0;
+    std::uint64_t lease = 0;
+    bool is_office = false;
+    bool is_deleted = false;
+};
+
+/// What a transaction read, or some changes. A watch can continue after `revision`.
+struct listing {
+    std::uint64_t revision = 0;
+    std::vector<item> items;
+};
+
+/// A member, and whether the leader hears it.
+struct member_state {
+    std::uint64_t id = 0;
+    std::string address;
+    bool is_voter = false;
+    bool is_alive = false;
+};
+
+/// One step of a transaction: a read, a write or a condition.
+class step {
+public:
+    static step get(std::string key) { return {RAFT_STEP_GET, std::move(key)}; }
+    static step list(std::string prefix) { return {RAFT_STEP_LIST, std::move(prefix)}; }
+    static step put(std::string key, bytes_view value, std::uint64_t of_lease = 0) {
+        return {RAFT_STEP_PUT, std::move(key), value, 0, of_lease};
+    }
+    static step erase(std::string key) { return {RAFT_STEP_DELETE, std::move(key)}; }
+    static step erase_prefix(std::string prefix) { return {RAFT_STEP_DELETE_PREFIX, std::move(prefix)}; }
+    static step if_revision(std::string key, std::uint64_t revision) {
+        return {RAFT_STEP_IF_REVISION, std::move(key), {}, revision};
+    }
+    static step if_absent(std::string key) { return if_revision(std::move(key), 0); }
+    static step if_exists(std::string key) { return {RAFT_STEP_IF_EXISTS, std::move(key)}; }
+    static step if_value(std::string key, bytes_view value) { return {RAFT_STEP_IF_VALUE, std::move(key), value}; }
+    static step if_lease(std::uint64_t id) { return {RAFT_STEP_IF_LEASE, {}, {}, 0, id}; }
+
+private:
+    friend class client;
+    step(std::uint32_t kind, std::string key, bytes_view value = {}, std::uint64_t revision = 0, std::uint64_t id = 0)
+        : kind_(kind), key_(std::move(key)), value_(std::string_view(value)), revision_(revision), lease_(id) {}
+
+    std::uint32_t kind_;
+    std::string key_;
+    bytes value_;
+    std::uint64_t revision_;
+    std::uint64_t lease_;
+};
+
+/// How long a lease lasts, and who renews it.
+struct terms {
+    milliseconds ttl{};
+    /// See RAFT_LEASE_MANUAL.
+    bool is_manual = false;
+    /// See RAFT_LEASE_MAY_END_EARLY: only if everything that the lease protects refuses older fencing tokens.
+    bool may_end_early = false;
+};
+
+/// Keys, watches, leases, elections and locks of one group. Several threads may use it. Its destructor releases no
+/// lease: they last until their time is over.
+class client {
+public:
+    /// Names and values of raft_server_start_coordination, such as {{"client_listen", "10.0.0.1:7200"}}.
+    using settings = std::vector<std::pair<std::string, std::string>>;
+
+    client() = default;
+
+    /// Makes this server a member of a new group; or continues the group, if the directory holds it.
+    static returned<client> bootstrap(server &on, std::uint64_t id, const std::vector<member> &members,
+                                      const settings &given = {}) {
+        const std::vector<raft_member> native = detail::native(members);
+        raft_start how = start_of(id, RAFT_START_BOOTSTRAP);
+        how.members = native.data();
+        how.member_count = native.size();
+        return open(given, raft_server_start_coordination, on.get(), &how);
+    }
+
+    /// Continues a group that the directory holds.
+    static returned<client> restart(server &on, std::uint64_t id, const settings &given = {}) {
+        const raft_start how = start_of(id, RAFT_START_RESTART);
+        return open(given, raft_server_start_coordination, on.get(), &how);
+    }
+
+    /// Joins a group that runs elsewhere, when its leader adds this server.
+    static returned<client> join(server &on, std::uint64_t id, const std::vector<std::string> &contacts,
+                                 const settings &given = {}) {
+        const std::vector<const char *> native = pointers(contacts);
+        raft_start how = start_of(id, RAFT_START_JOIN);
+        how.contacts = native.data();
+        how.contact_count = native.size();
+        return open(given, raft_server_start_coordination, on.get(), &how);
+    }
+
+    /// Makes a client that is no member. `addresses` are the `client_listen` of some members.
+    static returned<client> connect(const std::string &cluster, const std::vector<std::string> &addresses,
+                                    const settings &given = {}) {
+        std::string all;
+        for (const std::string &address : addresses) all += (all.empty() ? "" : ",") + address;
+        return open(given, raft_client_connect, cluster.c_str(), all.c_str());
+    }
+
+    /// The group of a member: for its status and its membership changes.
+    returned<raft::group> group() const {
+        raft_group *handle = nullptr;
+        raft_error *failed = nullptr;
+        if (raft_client_group(get(), &handle, &failed) != RAFT_OK) return detail::fail<raft::group>(detail::take(failed));
+        raft::group found;
+        found.handle_.reset(handle);
+        return found;
+    }
+
+    /// Does all steps as one, or none. With errc::condition, `rejection_code` is the position of the step.
+    returned<listing> transact(const std::vector<step> &steps, milliseconds timeout = forever) const {
+        std::vector<raft_step> native;
+        for (const step &each : steps) {
+            native.push_back({each.kind_, 0, whole(each.key_), bytes_view(each.value_).data(), each.value_.size(),
+                              each.revision_, each.lease_});
+        }
+        return ask(listing_of, raft_client_transact, native.data(), native.size(), detail::limit(timeout));
+    }
+
+    /// Waits for changes after a revision; none if the time is over. Ask next for those after the answer's `revision`.
+    returned<listing> changes(const std::string &prefix, std::uint64_t after, milliseconds timeout = forever) const {
+        return ask(listing_of, raft_client_changes, whole(prefix), after, detail::limit(timeout));
+    }
+
+    /// Asks for a lease, and returns its id.
+    returned<std::uint64_t> grant(const terms &wanted, milliseconds timeout = forever) const {
+        return detail::call<std::uint64_t>(raft_client_grant, get(), std::int64_t{wanted.ttl.count()}, flags(wanted),
+                                           detail::limit(timeout));
+    }
+
+    /// Waits until this client holds an office, and returns the fencing token, which is also the id of its lease.
+    returned<std::uint64_t> acquire(const std::string &name, bytes_view value, const terms &wanted,
+                                    milliseconds timeout = forever) const {
+        return acquire(name, value, wanted.ttl, flags(wanted), timeout);
+    }
+
+    /// As `acquire`, but fails with errc::held at once if the office has a holder.
+    returned<std::uint64_t> try_acquire(const std::string &name, bytes_view value, const terms &wanted,
+                                        milliseconds timeout = forever) const {
+        return acquire(name, value, wanted.ttl, flags(wanted) | RAFT_LEASE_NO_WAIT, timeout);
+    }
+
+    returned<void> renew(std::uint64_t id, milliseconds timeout = forever) const {
+        return detail::call<void>(raft_client_renew, get(), id, detail::limit(timeout));
+    }
+
+    returned<void> release(std::uint64_t id, milliseconds timeout = forever) const {
+        return detail::call<void>(raft_client_release, get(), id, detail::limit(timeout));
+    }
+
+    /// For how long this client may still rely on a lease; zero if it is lost. It asks no other server.
+    milliseconds remaining(std::uint64_t id) const { return milliseconds(raft_client_remaining_ms(get(), id)); }
+
+    /// Waits until a lease is lost, and returns true; or false after `timeout`.
+    bool wait_lost(std::uint64_t id, milliseconds timeout = forever) const {
+        return raft_client_wait_lost(get(), id, detail::limit(timeout));
+    }
+
+    returned<std::vector<member_state>> members(milliseconds timeout = forever) const {
+        return ask(members_of, raft_client_members, detail::limit(timeout));
+    }
+
+    /// Numbers for monitoring, in the format that Prometheus reads.
+    returned<std::string> metrics(milliseconds timeout = forever) const {
+        const auto text = [](const raft_answer *given) { return listing_of(given).items.front().value; };
+        return ask(text, raft_client_metrics, detail::limit(timeout));
+    }
+
+    /// Closes the client, as the destructor does. Another thread may call it, to end calls that wait.
+    void close() const { raft_client_free(get()); }
+
+private:
+    raft_client *get() const { return handle_.get(); }
+
+    /// A key with a zero byte would be another key in C. The library refuses NULL.
+    static const char *whole(const std::string &key) { return key.find('\0') == key.npos ? key.c_str() : nullptr; }
+
+    static std::uint32_t flags(const terms &wanted) {
+        return (wanted.is_manual ? std::uint32_t{RAFT_LEASE_MANUAL} : 0) |
+               (wanted.may_end_early ? std::uint32_t{RAFT_LEASE_MAY_END_EARLY} : 0);
+    }
+
+    static raft_start start_of(std::uint64_t id, std::uint32_t how) {
+        raft_start start{};
+        start.size = sizeof start;
+        start.group = id;
+        start.how = how;
+        return start;
+    }
+
+    static std::vector<const char *> pointers(const std::vector<std::string> &texts) {
+        std::vector<const char *> all;
+        for (const std::string &text : texts) all.push_back(text.c_str());
+        return all;
+    }
+
+    template <class Function, class... Arguments>
+    static returned<client> open(const settings &given, Function function, Arguments... arguments) {
+        std::vector<std::string> texts;
+        for (const auto &[name, value] : given) texts.push_back(name + "=" + value);
+        raft_client *handle = nullptr;
+        raft_error *failed = nullptr;
+        if (function(arguments..., pointers(texts).data(), texts.size(), &handle, &failed) != RAFT_OK) {
+            return detail::fail<client>(detail::take(failed));
+        }
+        client opened;
+        opened.handle_.reset(handle);
+        return opened;
+    }
+
+    /// Calls a function that returns a raft_answer, and reads that.
+    template <class Read, class Function, class... Arguments, class T = std::invoke_result_t<Read, const raft_answer *>>
+    returned<T> ask(Read read, Function function, Arguments... arguments) const {
+        raft_answer *given = nullptr;
+        raft_error *failed = nullptr;
+        if (function(get(), arguments..., &given, &failed) != RAFT_OK) return detail::fail<T>(detail::take(failed));
+        const detail::owned<raft_answer> end(given, raft_answer_free);
+        return read(given);
+    }
+
+    returned<std::uint64_t> acquire(const std::string &name, bytes_view value, milliseconds ttl, std::uint32_t with,
+                                    milliseconds timeout) const {
+        return detail::call<std::uint64_t>(raft_client_acquire, get(), whole(name), value.data(), value.size(),
+                                           std::int64_t{ttl.count()}, with, detail::limit(timeout));
+    }
+
+    static listing listing_of(const raft_answer *given) {
+        listing all{raft_answer_revision(given), {}};
+        std::size_t count = 0;
+        for (const raft_item *each = raft_answer_items(given, &count); count > 0; count--, each++) {
+            all.items.push_back({each->key, bytes(detail::text(each->value, each->value_length)), each->revision,
+                                 each->created, each->lease, each->is_office != 0, each->is_deleted != 0});
+        }
+        return all;
+    }
+
+    static std::vector<member_state> members_of(const raft_answer *given) {
+        std::vector<member_state> all;
+        std::size_t count = 0;
+        for (const raft_member_state *each = raft_answer_members(given, &count); count > 0; count--, each++) {
+            all.push_back({each->id, each->address, each->is_voter != 0, each->is_alive != 0});
+        }
+        return all;
+    }
+
+    detail::owned<raft_client> handle_{nullptr, raft_client_free};
+};
+
+} // namespace throwing or returning
+} // namespace raft
+
+#endif // RAFT_COORDINATION_HPP

@@ -1,0 +1,397 @@
+//! Section "Coordination: clients" of the header.
+
+use std::ffi::{CString, c_char};
+use std::ptr;
+
+use bytes::Bytes;
+use raft_coordination::{Answer, Client, Error, MemberState, Settings};
+use raft_engine::GroupId;
+
+use crate::call::{
+    accessor, argument, array, clear, entry, refuse_in_callback, silence_panics, sized, store, text, timeout,
+};
+use crate::error::{self, Failure, raft_error};
+use crate::handle::{self, Boxed, Kind};
+use crate::live::{self, LiveClient, LiveGroup, Opening, raft_client, raft_group, raft_server};
+use crate::propose::not_applied;
+use crate::start::{self, raft_start};
+
+/// A key with its value, or a change of it.
+#[repr(C)]
+#[allow(non_camel_case_types)]
+pub struct raft_item {
+    /// The key.
+    pub key: *const c_char,
+    /// Its value; empty if it was deleted.
+    pub value: *const u8,
+    /// The length of the value in bytes.
+    pub value_length: usize,
+    /// The revision of its last change.
+    pub revision: u64,
+    /// The revision at which it began to exist.
+    pub created: u64,
+    /// The lease that it belongs to, or 0. For an office, this is the fencing token.
+    pub lease: u64,
+    /// 1 if it is the key of an office; else 0.
+    pub is_office: u32,
+    /// 1 if this change deleted it; else 0.
+    pub is_deleted: u32,
+}
+
+/// A member of a group for coordination, and whether it is alive.
+#[repr(C)]
+#[allow(non_camel_case_types)]
+pub struct raft_member_state {
+    /// Its server id.
+    pub id: u64,
+    /// The address at which other servers reach it.
+    pub address: *const c_char,
+    /// 1 if it votes; else 0.
+    pub is_voter: u32,
+    /// 1 if the leader hears it; else 0.
+    pub is_alive: u32,
+}
+
+/// What a call of a client returns: a revision, and items or members. Release it with raft_answer_free.
+#[allow(non_camel_case_types)]
+#[derive(Default)]
+pub struct raft_answer {
+    revision: u64,
+    items: Vec<raft_item>,
+    members: Vec<raft_member_state>,
+    /// What the items and the members point to.
+    texts: Vec<CString>,
+    values: Vec<Bytes>,
+}
+
+impl Boxed for raft_answer {
+    const KIND: Kind = Kind::Answer;
+}
+
+impl raft_answer {
+    fn keep(&mut self, text: String) -> *const c_char {
+        self.texts.push(CString::new(text).unwrap_or_default());
+        self.texts[self.texts.len() - 1].as_ptr()
+    }
+
+    pub(crate) fn of_items(Answer { revision, items }: Answer) -> Self {
+        let mut answer = Self { revision, ..Self::default() };
+        for item in items {
+            let key = answer.keep(item.key);
+            answer.items.push(raft_item {
+                key,
+                value: if item.value.is_empty() { c"".as_ptr().cast() } else { item.value.as_ptr() },
+                value_length: item.value.len(),
+                revision: item.revision,
+                created: item.created,
+                lease: item.lease,
+                is_office: item.is_office.into(),
+                is_deleted: item.is_deleted.into(),
+            });
+            answer.values.push(item.value);
+        }
+        answer
+    }
+
+    fn of_members(members: Vec<MemberState>) -> Self {
+        let mut answer = Self::default();
+        for MemberState { id, address, is_voter, is_alive } in members {
+            let address = answer.keep(address);
+            answer.members.push(raft_member_state {
+                id,
+                address,
+                is_voter: is_voter.into(),
+                is_alive: is_alive.into(),
+            });
+        }
+        answer
+    }
+}
+
+/// Starts a group for coordination on a server: keys, watches, leases, elections and locks, with the library's own state
+/// machine. docs/coordination.md has a guide.
+///
+/// - `start`: as for raft_server_start_group, with `applied` 0.
+/// - `settings`: texts of the form "name=value", from the table below. NULL if there are none.
+/// - `out`: receives the member's own client. Release it with raft_client_free.
+///
+/// | name               | default  | meaning                                                                     |
+/// |--------------------|----------|-----------------------------------------------------------------------------|
+/// | state_bytes        | 16777216 | keys and leases may take so much memory; 64 KiB to 256 MiB                  |
+/// | client_listen      |          | "host:port": opens the channel for clients that are no members              |
+/// | client_connections | 256      | the most connections of the channel; up to 2048                             |
+/// | client_bytes       | 67108864 | long requests and answers that the channel holds at a time; at least 8 MiB  |
+/// | client_secret      |          | the secret of the channel. Never give it the secret of the servers          |
+/// | client_secret_file |          | a file with such secrets                                                    |
+/// | client_tls_...     |          | or certificates: as tls_ca, tls_certificate, tls_key and tls_identity       |
+/// | client_plaintext   | loopback | without a secret or certificates: "anywhere" allows other machines, too     |
+///
+/// The member serves until its server is closed, which also closes the client. Blocks for some milliseconds. Not in a
+/// callback.
+/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_ADDRESS, RAFT_ERR_GROUP_START.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_server_start_coordination(
+    server: *mut raft_server,
+    start: *const raft_start,
+    settings: *const *const c_char,
+    setting_count: usize,
+    out: *mut *mut raft_client,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let body = || {
+        // SAFETY: `out` is as the header asks.
+        unsafe { clear(out, "out") }?;
+        let live = live::server(server)?;
+        refuse_in_callback("raft_server_start_coordination")?;
+        // SAFETY: the pointers are as the header asks.
+        let (start, settings) = unsafe { (sized(start)?, read_settings(settings, setting_count)?) };
+        if start.group == 0 || start.reserved0 != 0 || start.applied != 0 {
+            return Err(argument("`group` of raft_start must not be 0, and `applied` and `reserved0` must be"));
+        }
+        let id = GroupId(start.group);
+        // SAFETY: as above.
+        let client = Client::start(&live.server, id, unsafe { start::how(&start) }?, &settings)?;
+        let group = LiveGroup::new(live.server.group(id).ok_or(Error::Closed)?, live, false, false);
+        let group = live::add_group(server, group)?.addr();
+        // SAFETY: `clear` found that it may be written.
+        unsafe { out.write(live::add_client(LiveClient { client, group, _opening: None })) };
+        Ok(())
+    };
+    // SAFETY: `error` is as the header asks.
+    unsafe { entry(error, body) }
+}
+
+/// Makes a client that is no member. It connects when it is used, and goes on to the next address when a member fails.
+///
+/// - `cluster`: the name of the members' cluster.
+/// - `addresses`: the `client_listen` of some members of one group, as "host:port", separated by commas.
+/// - `settings`: the credentials of the channel, as for raft_server_start_coordination.
+/// - `out`: receives the client. Release it with raft_client_free.
+///
+/// For fork(2), such a client counts as an open server. Blocks while it reads the files of the credentials.
+/// Errors: RAFT_ERR_SETTING.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_connect(
+    cluster: *const c_char,
+    addresses: *const c_char,
+    settings: *const *const c_char,
+    setting_count: usize,
+    out: *mut *mut raft_client,
+    error: *mut *mut raft_error,
+) -> i32 {
+    silence_panics();
+    let body = || {
+        // SAFETY: the pointers are as the header asks.
+        let (cluster, addresses, settings) = unsafe {
+            clear(out, "out")?;
+            (text(cluster, "cluster")?, text(addresses, "addresses")?, read_settings(settings, setting_count)?)
+        };
+        live::refuse_forked()?;
+        let addresses: Vec<_> = addresses.split(',').map(|address| address.trim().to_owned()).collect();
+        let _opening = Some(Opening::begin());
+        let client = Client::connect(cluster, &addresses, &settings)?;
+        // SAFETY: `clear` found that it may be written.
+        unsafe { out.write(live::add_client(LiveClient { client, group: 0, _opening })) };
+        Ok(())
+    };
+    // SAFETY: `error` is as the header asks.
+    unsafe { entry(error, body) }
+}
+
+/// The group of a member's own client: for its status, its snapshots and its membership changes. Use only waiting
+/// functions with it, and propose nothing.
+///
+/// - `out`: receives the group, which belongs to the server.
+///
+/// Errors: RAFT_ERR_MODE (the client is no member).
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_group(
+    client: *mut raft_client,
+    out: *mut *mut raft_group,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let body = || {
+        // SAFETY: `out` is as the header asks.
+        unsafe { clear(out, "out") }?;
+        match live::client(client)?.group {
+            0 => return Err(Failure::new(error::RAFT_ERR_MODE, "this client is no member, and has no group")),
+            // SAFETY: `clear` found that it may be written.
+            group => unsafe { out.write(ptr::without_provenance_mut(group)) },
+        }
+        Ok(())
+    };
+    // SAFETY: `error` is as the header asks.
+    unsafe { entry(error, body) }
+}
+
+/// Waiting. Tells the members in order of id, and whether they are alive: raft_answer_members has them. The group
+/// notices a death within a second, and silence within three election timeouts and a second.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_members(
+    client: *mut raft_client,
+    timeout_ms: i64,
+    out: *mut *mut raft_answer,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let members = |client: &Client| Ok(raft_answer::of_members(client.members(timeout(timeout_ms)?)?));
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { answer(client, out, error, members) }
+}
+
+/// Waiting. Tells numbers for monitoring, of the member that the client uses. The answer has one item, whose value is
+/// a text in the format of Prometheus.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_metrics(
+    client: *mut raft_client,
+    timeout_ms: i64,
+    out: *mut *mut raft_answer,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let metrics = |client: &Client| {
+        let (key, value) = ("metrics".into(), client.metrics(timeout(timeout_ms)?)?.into());
+        let item = raft_coordination::Item {
+            key,
+            value,
+            revision: 0,
+            created: 0,
+            lease: 0,
+            is_office: false,
+            is_deleted: false,
+        };
+        Ok(raft_answer::of_items(Answer { revision: 0, items: vec![item] }))
+    };
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { answer(client, out, error, metrics) }
+}
+
+/// Closes and releases a client. NULL is allowed. Calls in progress on other threads end with RAFT_ERR_CLOSED, or with
+/// the outcome of a command that is on its way. The client's leases count as lost, and the group keeps them until
+/// their time is over: release them before, if you may.
+///
+/// Blocks while a renewal is on its way.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_free(client: *mut raft_client) {
+    accessor((), || _ = live::remove_client(client).inspect(|live| live.client.close()));
+}
+
+/// For a transaction that writes, the revision of its changes. For one that only reads, the revision of the state.
+/// For changes, the revision up to which they are complete. In each case, a watch can continue after it.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_answer_revision(answer: *const raft_answer) -> u64 {
+    // SAFETY: the caller passes NULL or an answer that it owns, as the header asks.
+    unsafe { handle::peek(answer) }.map_or(0, |answer| answer.revision)
+}
+
+/// The items of an answer; NULL if there are none. They live as long as the answer.
+///
+/// - `count`: receives how many there are. May be NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_answer_items(answer: *const raft_answer, count: *mut usize) -> *const raft_item {
+    // SAFETY: as above.
+    unsafe { first(handle::peek(answer).map_or(&[], |answer| &answer.items), count) }
+}
+
+/// The members in an answer of raft_client_members; else NULL. They live as long as the answer.
+///
+/// - `count`: receives how many there are. May be NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_answer_members(
+    answer: *const raft_answer,
+    count: *mut usize,
+) -> *const raft_member_state {
+    // SAFETY: as above.
+    unsafe { first(handle::peek(answer).map_or(&[], |answer| &answer.members), count) }
+}
+
+/// Releases an answer. NULL is allowed.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_answer_free(answer: *mut raft_answer) {
+    // SAFETY: as above; the caller gives the answer up.
+    accessor((), || drop(unsafe { handle::release(answer) }));
+}
+
+/// # Safety
+/// `count` is NULL or may be written.
+unsafe fn first<T>(all: &[T], count: *mut usize) -> *const T {
+    // SAFETY: the caller vouches for it.
+    unsafe { store(count, all.len()) };
+    all.first().map_or(ptr::null(), ptr::from_ref)
+}
+
+/// A waiting function of a client. Its result goes to `out`, which is `neutral` after a failure.
+///
+/// # Safety
+/// `out` and `error` are each NULL or may be written.
+pub(crate) unsafe fn ask<T>(
+    client: *mut raft_client,
+    (out, neutral): (*mut T, T),
+    error: *mut *mut raft_error,
+    call: impl FnOnce(&Client) -> Result<T, Failure>,
+) -> i32 {
+    let body = || {
+        // SAFETY: the caller vouches for `out`.
+        unsafe { store(out, neutral) };
+        let live = live::client(client)?;
+        refuse_in_callback("a request of a client")?;
+        let result = call(&live.client)?;
+        // SAFETY: as above.
+        unsafe { store(out, result) };
+        Ok(())
+    };
+    // SAFETY: the caller vouches for `error`.
+    unsafe { entry(error, || body().map_err(not_applied)) }
+}
+
+/// As [`ask`], for a function that returns an answer.
+///
+/// # Safety
+/// As for [`ask`].
+pub(crate) unsafe fn answer(
+    client: *mut raft_client,
+    out: *mut *mut raft_answer,
+    error: *mut *mut raft_error,
+    call: impl FnOnce(&Client) -> Result<raft_answer, Failure>,
+) -> i32 {
+    let own = |answer| if out.is_null() { ptr::null_mut() } else { handle::own(answer) };
+    // SAFETY: the caller vouches for both.
+    unsafe { ask(client, (out, ptr::null_mut()), error, |client| call(client).map(own)) }
+}
+
+/// # Safety
+/// `settings` has `count` texts, as the header asks.
+unsafe fn read_settings(settings: *const *const c_char, count: usize) -> Result<Settings, Failure> {
+    let mut read = Settings::default();
+    // SAFETY: the caller vouches for it.
+    for (position, setting) in unsafe { array(settings, count, "settings") }?.iter().enumerate() {
+        // SAFETY: as above.
+        let parts = unsafe { text(*setting, "setting") }?.split_once('=');
+        let (name, value) =
+            parts.ok_or_else(|| Error::Setting(format!("setting {position} is not of the form name=value")))?;
+        read.set(name, value)?;
+    }
+    Ok(read)
+}
+
+impl From<Error> for Failure {
+    fn from(failed: Error) -> Self {
+        let with = |code| Self::new(code, failed.to_string());
+        match failed {
+            Error::Invalid(_) => with(error::RAFT_ERR_ARGUMENT),
+            Error::TooLarge(_) => with(error::RAFT_ERR_TOO_LARGE),
+            Error::Condition { step, .. } => with(error::RAFT_ERR_CONDITION).with_rejection(step.cast_signed()),
+            Error::Held(_) => with(error::RAFT_ERR_HELD),
+            Error::LeaseEnded(_) => with(error::RAFT_ERR_LEASE_ENDED),
+            Error::Behind { .. } => with(error::RAFT_ERR_BEHIND),
+            Error::Full(_) => with(error::RAFT_ERR_FULL),
+            Error::Unavailable(_) => with(error::RAFT_ERR_UNAVAILABLE),
+            Error::Unknown(_) => with(error::RAFT_ERR_UNKNOWN).with_outcome(error::RAFT_OUTCOME_UNKNOWN),
+            Error::Refused(_) => with(error::RAFT_ERR_REFUSED),
+            Error::Setting(_) => with(error::RAFT_ERR_SETTING),
+            Error::Listen(_) => with(error::RAFT_ERR_ADDRESS),
+            Error::Start(_) => with(error::RAFT_ERR_GROUP_START),
+            Error::InCallback => with(error::RAFT_ERR_IN_CALLBACK),
+            Error::Forked => with(error::RAFT_ERR_FORKED),
+            Error::Closed => with(error::RAFT_ERR_CLOSED),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Section "Coordination: keys" of the header.
+
+use std::ffi::c_char;
+
+use bytes::Bytes;
+use raft_coordination::{Client, Error, Step};
+
+use crate::call::{argument, array, text, timeout};
+use crate::client::{answer, raft_answer};
+use crate::error::{Failure, raft_error};
+use crate::live::raft_client;
+
+/// Reads `key`. If it does not exist, the answer has no item for it.
+pub const RAFT_STEP_GET: u32 = 1;
+/// Reads all keys that begin with `key`, in the order of their bytes.
+pub const RAFT_STEP_LIST: u32 = 2;
+/// Sets `key` to `value`. From now on it belongs to `lease`, and ends with it; with 0, to no lease.
+pub const RAFT_STEP_PUT: u32 = 3;
+/// Deletes `key`, if it exists.
+pub const RAFT_STEP_DELETE: u32 = 4;
+/// Deletes all keys that begin with `key`.
+pub const RAFT_STEP_DELETE_PREFIX: u32 = 5;
+/// A condition: the last change of `key` has `revision`. With 0: the key does not exist.
+pub const RAFT_STEP_IF_REVISION: u32 = 6;
+/// A condition: `key` exists.
+pub const RAFT_STEP_IF_EXISTS: u32 = 7;
+/// A condition: `key` has `value`.
+pub const RAFT_STEP_IF_VALUE: u32 = 8;
+/// A condition: `lease` has not ended. With the token of an office, this fences the transaction.
+pub const RAFT_STEP_IF_LEASE: u32 = 9;
+
+/// One step of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0.
+#[repr(C)]
+#[allow(non_camel_case_types)]
+pub struct raft_step {
+    /// RAFT_STEP_...
+    pub kind: u32,
+    /// Zero.
+    pub reserved0: u32,
+    /// A key has 1 to 1024 bytes. A prefix may also be empty.
+    pub key: *const c_char,
+    /// The value.
+    pub value: *const u8,
+    /// The length of the value in bytes.
+    pub value_length: usize,
+    /// The revision.
+    pub revision: u64,
+    /// The lease.
+    pub lease: u64,
+}
+
+/// Waiting. Does all steps as one, or none of them. Conditions and reads see the state before the writes. It is
+/// linearizable. If no step writes, nothing is written to the log.
+///
+/// - `steps`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read only 1 MiB.
+/// - `out`: receives the revision, and what the steps read, in their order. May be NULL.
+///
+/// After RAFT_ERR_UNKNOWN, repeat a transaction only if a condition keeps it from being applied twice.
+/// Errors: RAFT_ERR_CONDITION, RAFT_ERR_LEASE_ENDED, RAFT_ERR_HELD, RAFT_ERR_FULL, RAFT_ERR_TOO_LARGE.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_transact(
+    client: *mut raft_client,
+    steps: *const raft_step,
+    count: usize,
+    timeout_ms: i64,
+    out: *mut *mut raft_answer,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let transact = |client: &Client| {
+        // SAFETY: the steps are as the header asks. One more than the limit is enough to be refused.
+        let given = unsafe { array(steps, count, "steps") }?.iter().take(Step::MAX_STEPS + 1);
+        // SAFETY: as above.
+        let steps = given.enumerate().map(|(position, given)| unsafe { step(position, given) });
+        Ok(raft_answer::of_items(client.transact(&steps.collect::<Result<Vec<_>, _>>()?, timeout(timeout_ms)?)?))
+    };
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { answer(client, out, error, transact) }
+}
+
+/// Waiting. Watches the keys that begin with `prefix`: waits for changes with a higher revision than `after`.
+///
+/// - `out`: receives the changes in order. If none came in time, the call succeeds, and the answer has no items.
+///
+/// Ask next for those after raft_answer_revision: then no change is missed, and none comes twice. To begin, list the
+/// keys, and take the revision of that answer. A member that is cut off sees no changes, so silence does not prove that
+/// nothing has changed. For a client that is no member, the call may take a second longer than `timeout_ms`.
+/// Errors: RAFT_ERR_BEHIND.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_client_changes(
+    client: *mut raft_client,
+    prefix: *const c_char,
+    after: u64,
+    timeout_ms: i64,
+    out: *mut *mut raft_answer,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let changes = |client: &Client| {
+        // SAFETY: the prefix is as the header asks.
+        let prefix = unsafe { key(prefix, "prefix") }?;
+        Ok(raft_answer::of_items(client.changes(&prefix, after, timeout(timeout_ms)?)?))
+    };
+    // SAFETY: `out` and `error` are as the header asks.
+    unsafe { answer(client, out, error, changes) }
+}
+
+/// A key or a prefix, which may be empty.
+///
+/// # Safety
+/// `given` is NULL or ends with a NUL.
+unsafe fn key(given: *const c_char, name: &str) -> Result<String, Failure> {
+    // SAFETY: the caller vouches for it.
+    unsafe {
+        if !given.is_null() && given.read() == 0 { Ok(String::new()) } else { text(given, name).map(str::to_owned) }
+    }
+}
+
+/// # Safety
+/// The pointers in `given` are as the header asks.
+unsafe fn step(position: usize, given: &raft_step) -> Result<Step, Failure> {
+    let &raft_step { kind, revision, lease, value_length, .. } = given;
+    // A field that would be ignored is a mistake: with a revision, a put may be meant to be conditional.
+    if given.reserved0 != 0
+        || (revision != 0 && kind != RAFT_STEP_IF_REVISION)
+        || (lease != 0 && ![RAFT_STEP_PUT, RAFT_STEP_IF_LEASE].contains(&kind))
+        || (value_length != 0 && ![RAFT_STEP_PUT, RAFT_STEP_IF_VALUE].contains(&kind))
+    {
+        return Err(argument(format!("step {position} sets a field that its kind does not use")));
+    }
+    if value_length > Step::MAX_TRANSACTION_BYTES {
+        let limit = Step::MAX_TRANSACTION_BYTES;
+        return Err(Error::TooLarge(format!(
+            "step {position} has {value_length} bytes, more than the limit of {limit}"
+        ))
+        .into());
+    }
+    // SAFETY: the caller vouches for it.
+    let key = || unsafe { key(given.key, "key") };
+    // SAFETY: as above.
+    let value = Bytes::copy_from_slice(unsafe { array(given.value, value_length, "value") }?);
+    Ok(match kind {
+        RAFT_STEP_GET => Step::Get { key: key()? },
+        RAFT_STEP_LIST => Step::List { prefix: key()? },
+        RAFT_STEP_PUT => Step::Put { key: key()?, value, lease },
+        RAFT_STEP_DELETE => Step::Delete { key: key()? },
+        RAFT_STEP_DELETE_PREFIX => Step::DeletePrefix { prefix: key()? },
+        RAFT_STEP_IF_REVISION => Step::IfRevision { key: key()?, revision },
+        RAFT_STEP_IF_EXISTS => Step::IfExists { key: key()? },
+        RAFT_STEP_IF_VALUE => Step::IfValue { key: key()?, value },
+        RAFT_STEP_IF_LEASE => Step::IfLease { lease },
+        _ => return Err(argument(format!("step {position} has the kind {kind}: expected RAFT_STEP_..."))),
+    })
+}

@@ -1,0 +1,142 @@
+/* Keys, watches, leases and offices: through a member's own client, and through one that is no member. */
+#include <netinet/in.h>
+
+#include "support.h"
+
+#define LIMIT_MS (LIMIT_SECONDS * 1000)
+#define VALUE(text) .value = (const uint8_t *)(text), .value_length = sizeof(text) - 1
+
+/* Returns a socket that keeps a port from other programs, and from which a listener can take it over. */
+static int reserve(char *address, size_t size) {
+    struct sockaddr_in bound = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t length = sizeof bound;
+    int reserved = socket(AF_INET, SOCK_STREAM, 0), yes = 1;
+    CHECK(setsockopt(reserved, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0);
+    CHECK(bind(reserved, (struct sockaddr *)&bound, length) == 0);
+    CHECK(getsockname(reserved, (struct sockaddr *)&bound, &length) == 0);
+    snprintf(address, size, "127.0.0.1:%d", ntohs(bound.sin_port));
+    return reserved;
+}
+
+static void keys(raft_client *client) {
+    raft_answer *answer;
+    size_t count;
+    raft_step clear = {.kind = RAFT_STEP_DELETE_PREFIX, .key = ""};
+    raft_step create[] = {{.kind = RAFT_STEP_PUT, .key = "a/1", VALUE("o\0ne")},
+                          {.kind = RAFT_STEP_IF_REVISION, .key = "a/1"}};
+    OK(raft_client_transact(client, &clear, 1, LIMIT_MS, NULL, &error));
+    OK(raft_client_transact(client, create, 2, LIMIT_MS, &answer, &error));
+    uint64_t revision = raft_answer_revision(answer);
+    CHECK(raft_answer_items(answer, &count) == NULL && count == 0);
+    raft_answer_free(answer);
+
+    raft_error *failed;
+    CHECK(raft_client_transact(client, create, 2, LIMIT_MS, &answer, &failed) == RAFT_ERR_CONDITION && answer == NULL);
+    CHECK(raft_error_rejection_code(failed) == 1 && raft_error_outcome(failed) == RAFT_OUTCOME_NOT_APPLIED);
+    raft_error_free(failed);
+
+    raft_step take[] = {{.kind = RAFT_STEP_IF_VALUE, .key = "a/1", VALUE("o\0ne")},
+                        {.kind = RAFT_STEP_IF_EXISTS, .key = "a/1"},
+                        {.kind = RAFT_STEP_LIST, .key = "a/"},
+                        {.kind = RAFT_STEP_DELETE, .key = "a/1"}};
+    OK(raft_client_transact(client, take, 4, LIMIT_MS, &answer, &error));
+    const raft_item *items = raft_answer_items(answer, &count);
+    CHECK(count == 1 && strcmp(items->key, "a/1") == 0 && items->revision == revision && items->created == revision);
+    CHECK(items->value_length == 4 && memcmp(items->value, "o\0ne", 4) == 0);
+    raft_answer_free(answer);
+
+    OK(raft_client_changes(client, "a/", revision - 1, LIMIT_MS, &answer, &error));
+    items = raft_answer_items(answer, &count);
+    CHECK(count == 2 && !items[0].is_deleted && items[1].is_deleted);
+    revision = raft_answer_revision(answer);
+    raft_answer_free(answer);
+    OK(raft_client_changes(client, "", revision, 0, &answer, &error));
+    CHECK(raft_answer_items(answer, NULL) == NULL && raft_answer_revision(answer) == revision);
+    raft_answer_free(answer);
+
+    raft_step wrong[] = {{.kind = RAFT_STEP_PUT, .key = "a", .revision = 1}, {.kind = RAFT_STEP_GET, .key = ""},
+                         {.kind = RAFT_STEP_GET}, {.kind = 0, .key = "a"}};
+    for (size_t i = 0; i < 4; i++) FAILS(RAFT_ERR_ARGUMENT, raft_client_transact(client, &wrong[i], 1, 0, NULL, &error));
+}
+
+static void offices(raft_client *first, raft_client *second) {
+    uint64_t token, later, lease;
+    OK(raft_client_acquire(first, "boss", NULL, 0, 600000, RAFT_LEASE_MANUAL, LIMIT_MS, &token, &error));
+    CHECK(raft_client_remaining_ms(first, token) > 0 && raft_client_remaining_ms(first, token) <= 540000);
+    CHECK(!raft_client_wait_lost(first, token, 1) && raft_client_wait_lost(second, token, -1));
+    FAILS(RAFT_ERR_HELD, raft_client_acquire(second, "boss", NULL, 0, 600000, RAFT_LEASE_NO_WAIT, -1, &later, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_client_release(second, token, LIMIT_MS, &error));
+    OK(raft_client_renew(first, token, LIMIT_MS, &error));
+    OK(raft_client_release(first, token, LIMIT_MS, &error));
+    FAILS(RAFT_ERR_LEASE_ENDED, raft_client_renew(first, token, LIMIT_MS, &error));
+    raft_step fenced = {.kind = RAFT_STEP_IF_LEASE, .lease = token};
+    FAILS(RAFT_ERR_CONDITION, raft_client_transact(first, &fenced, 1, LIMIT_MS, NULL, &error));
+    OK(raft_client_acquire(second, "boss", NULL, 0, 600000, 0, LIMIT_MS, &later, &error));
+    CHECK(later > token);
+    OK(raft_client_release(second, later, LIMIT_MS, &error));
+    OK(raft_client_grant(first, 100, RAFT_LEASE_MANUAL, LIMIT_MS, &lease, &error));
+    CHECK(raft_client_wait_lost(first, lease, LIMIT_MS) && raft_client_remaining_ms(first, lease) == 0);
+    FAILS(RAFT_ERR_ARGUMENT, raft_client_grant(first, 99, 0, LIMIT_MS, &lease, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_client_grant(first, 1000, 8, LIMIT_MS, &lease, &error));
+}
+
+static void *watch_for_ever(void *client) {
+    int32_t status = raft_client_changes(client, "never", 0, -1, NULL, NULL);
+    CHECK(status == RAFT_ERR_CLOSED || status == RAFT_ERR_HANDLE);
+    return NULL;
+}
+
+int main(void) {
+    char address[32], listen[64], secret[128] = "client_secret=";
+    int reserved = reserve(address, sizeof address);
+    snprintf(listen, sizeof listen, "client_listen=%s", address);
+    OK(raft_secret_generate(secret + strlen(secret), RAFT_SECRET_SIZE, &error));
+    const char *settings[] = {secret, listen, "colour=red"};
+
+    raft_member member = {.id = 1, .address = "127.0.0.1:1"};
+    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_config *config;
+    raft_server *server;
+    raft_group *group;
+    raft_client *own, *remote, *stranger;
+    OK(raft_config_new("test", 1, "data", "127.0.0.1:0", &config, &error));
+    OK(raft_server_open(config, &server, &error));
+    FAILS(RAFT_ERR_SETTING, raft_server_start_coordination(server, &start, settings, 3, &own, &error));
+    OK(raft_server_start_coordination(server, &start, settings, 2, &own, &error));
+    close(reserved);
+    OK(raft_client_connect("test", address, settings, 1, &remote, &error));
+    OK(raft_client_connect("test", address, NULL, 0, &stranger, &error));
+    FAILS(RAFT_ERR_REFUSED, raft_client_members(stranger, LIMIT_MS, NULL, &error));
+    FAILS(RAFT_ERR_MODE, raft_client_group(remote, &group, &error));
+    OK(raft_client_group(own, &group, &error));
+    OK(raft_group_wait_leader(group, LIMIT_MS, NULL, &error));
+
+    keys(own);
+    keys(remote);
+    offices(own, remote);
+    offices(remote, own);
+
+    raft_answer *answer;
+    size_t count;
+    OK(raft_client_members(remote, LIMIT_MS, &answer, &error));
+    const raft_member_state *members = raft_answer_members(answer, &count);
+    CHECK(count == 1 && members->id == 1 && members->is_alive && strcmp(members->address, member.address) == 0);
+    raft_answer_free(answer);
+    OK(raft_client_metrics(remote, LIMIT_MS, &answer, &error));
+    CHECK(memcmp(raft_answer_items(answer, NULL)->value, "# HELP raft_coordination_", 25) == 0);
+    raft_answer_free(answer);
+
+    pthread_t watches[2];
+    CHECK(pthread_create(&watches[0], NULL, watch_for_ever, own) == 0);
+    CHECK(pthread_create(&watches[1], NULL, watch_for_ever, remote) == 0);
+    OK(raft_server_free(server, &error));
+    CHECK(pthread_join(watches[0], NULL) == 0);
+    FAILS(RAFT_ERR_CLOSED, raft_client_members(own, LIMIT_MS, NULL, &error));
+    FAILS(RAFT_ERR_UNAVAILABLE, raft_client_members(remote, 50, NULL, &error));
+    raft_client_free(remote);
+    CHECK(pthread_join(watches[1], NULL) == 0);
+    raft_client_free(own);
+    raft_client_free(stranger);
+    raft_config_free(config);
+    return 0;
+}
