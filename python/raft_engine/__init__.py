@@ -22,6 +22,7 @@ Where to read on, with `help(raft_engine.Replicated)` and so on:
     Config                               members, directories, settings
     Group                                requests: propose, query, read, change members, take snapshots
     Server                               several groups on one server
+    coordination                         elections, locks and keys, for programs that copy their own data
     errors                               every exception, and whether its request was applied
     testing                              finds what would make servers differ
     operator                             asks running servers over the network
@@ -60,6 +61,7 @@ from .session import Session as Session
 from .types import *
 
 if _typing.TYPE_CHECKING:
+    from . import coordination as coordination
     from . import operator as operator
     from . import recover as recover
     from . import testing as testing
@@ -67,6 +69,6 @@ if _typing.TYPE_CHECKING:
 
 def __getattr__(name: str) -> _typing.Any:
     """Import a module when it is first used: few programs need these."""
-    if name in ("operator", "recover", "testing"):
+    if name in ("coordination", "operator", "recover", "testing"):
         return _importlib.import_module(f".{name}", __name__)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

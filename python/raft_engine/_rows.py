@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Optional
 
+from .errors import ConfigError
 from .types import (
     AddMember,
     AtLeast,
@@ -107,6 +108,18 @@ def initial_member_row(member: Member) -> tuple[int, str, bytes, int]:
     if member.role is not MemberRole.VOTER:
         raise ValueError(f"member {member.id} is a learner, but the initial members of a group must be voters")
     return member.id, member.address, member.context, member.priority
+
+
+def start_row(
+    members: Optional[Iterable[Member]], settings: Optional[GroupSettings], join: Optional[Iterable[str]]
+) -> tuple[Any, ...]:
+    """Return how a group starts: the members that form it, its settings, and the contacts of a server that joins."""
+    if members is not None and join is not None:
+        raise ConfigError("`members` forms a new group and `join` joins an existing one: give only one of them")
+    if settings is not None and members is None:
+        raise ConfigError("`group_settings` needs `members`: change an existing group with `SetSettings`")
+    rows = None if members is None else [initial_member_row(member) for member in members]
+    return rows, settings_row(settings or GroupSettings()), None if join is None else list(join)
 
 
 def change_row(change: MemberChange) -> tuple[Any, ...]:

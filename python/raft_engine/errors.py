@@ -14,22 +14,29 @@
      +-- RequestError
           +-- NotAppliedError            the request is not applied, and never will be
           |    +-- AbandonedError
+          |    +-- BehindError
           |    +-- BusyError
           |    +-- ClosedError
           |    |    +-- StoppedError
+          |    +-- ConditionError
           |    +-- DiskFullError
           |    +-- DiskStalledError
           |    +-- FormingError
           |    +-- GivenUpError
+          |    +-- HeldError
           |    +-- InvalidRequestError
           |    +-- InvalidSequenceError
+          |    +-- LeaseEndedError
           |    +-- NotLeaderError
           |    +-- OverloadedError
+          |    +-- RefusedError
           |    +-- RemovedError
           |    +-- RequestCancelledError
+          |    +-- StateFullError
           |    +-- StateMachineError
           |    +-- TooLargeError
           |    +-- TransferringError
+          |    +-- UnavailableError
           |    +-- UnreachableError
           +-- UnknownOutcomeError        the request may be applied, now or later
           |    +-- ClosedWhilePendingError
@@ -51,9 +58,11 @@ from typing import ClassVar, Optional
 
 __all__ = [
     "AbandonedError",
+    "BehindError",
     "BusyError",
     "ClosedError",
     "ClosedWhilePendingError",
+    "ConditionError",
     "ConfigError",
     "ConnectionLostError",
     "DirectoryLockedError",
@@ -62,10 +71,12 @@ __all__ = [
     "ForkedError",
     "FormingError",
     "GivenUpError",
+    "HeldError",
     "InCallbackError",
     "InvalidRequestError",
     "InvalidSequenceError",
     "LeadershipLostError",
+    "LeaseEndedError",
     "LockLostError",
     "LockTimeoutError",
     "NotAppliedError",
@@ -75,6 +86,7 @@ __all__ = [
     "OverloadedError",
     "RaftError",
     "RecoveryError",
+    "RefusedError",
     "Rejected",
     "RemovedError",
     "ReplyForgottenError",
@@ -84,11 +96,13 @@ __all__ = [
     "ResultTooLargeError",
     "SessionExpiredError",
     "StartError",
+    "StateFullError",
     "StateMachineError",
     "StoppedError",
     "StoppedWhilePendingError",
     "TooLargeError",
     "TransferringError",
+    "UnavailableError",
     "UnknownOutcomeError",
     "UnreachableError",
 ]
@@ -264,6 +278,42 @@ class RequestCancelledError(NotAppliedError):
 
 class StateMachineError(NotAppliedError):
     """`StateMachine.query` or `StateMachine.snapshot` raised an exception. The message describes it."""
+
+
+class ConditionError(NotAppliedError):
+    """A condition of a transaction does not hold. The attribute `step` is its position among the steps, from 0."""
+
+    def __init__(self, message: str, step: int = 0) -> None:
+        super().__init__(message)
+        self.step = step
+
+
+class HeldError(NotAppliedError):
+    """Another holder kept an office for longer than the caller wanted to wait."""
+
+    retriable = True
+
+
+class LeaseEndedError(NotAppliedError):
+    """The lease has ended for good. Get a new one."""
+
+
+class BehindError(NotAppliedError):
+    """The group has forgotten the next change of a watch. List the keys, and watch from the revision of that list."""
+
+
+class StateFullError(NotAppliedError):
+    """Keys and leases take all of the setting `state_bytes`. Delete some."""
+
+
+class UnavailableError(NotAppliedError):
+    """A coordination client reached no majority in time. The message says what was in the way."""
+
+    retriable = True
+
+
+class RefusedError(NotAppliedError):
+    """The members do not accept the cluster's name or the credentials of a coordination client."""
 
 
 class UnknownOutcomeError(RequestError):

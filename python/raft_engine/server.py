@@ -19,7 +19,7 @@ from ._log import write_log
 from ._process import OfOneProcess, refuse_greenlets
 from ._requester import Requester
 from ._requests import running_loop
-from ._rows import initial_member_row, settings_row
+from ._rows import start_row
 from .config import Config, Settings
 from .errors import ClosedError, ConfigError, InCallbackError
 from .group import Group
@@ -128,16 +128,10 @@ class Server(OfOneProcess):
         if kind.apply is StateMachine.apply and kind.apply_command is StateMachine.apply_command:
             raise TypeError(f"{kind.__qualname__} must override `apply` or `apply_command`")
         applied = state_machine.applied_revision()
-        if members is not None and join is not None:
-            raise ConfigError("`members` forms a new group and `join` joins an existing one: give only one of them")
-        if group_settings is not None and members is None:
-            raise ConfigError("`group_settings` needs `members`: change an existing group with `SetSettings`")
         initial = None if members is None else list(members)
-        rows = None if initial is None else [initial_member_row(member) for member in initial]
-        contacts = None if join is None else list(join)
+        start = start_row(initial, group_settings, join)
         bridge = Bridge(state_machine, initial or (), is_joining=join is not None)
-        words = settings_row(group_settings or GroupSettings())
-        native = self._native.start_group(group, bridge, applied, rows, words, contacts)
+        native = self._native.start_group(group, bridge, applied, start)
         self._running.bridges[group] = bridge
         return Group(native, Requester(bridge, self), group)
 

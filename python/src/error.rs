@@ -13,19 +13,28 @@ use crate::outcome;
 mod class {
     #![allow(missing_docs, reason = "the macro cannot document what it defines")]
 
+    pyo3::import_exception!(raft_engine.errors, BehindError);
     pyo3::import_exception!(raft_engine.errors, ClosedError);
+    pyo3::import_exception!(raft_engine.errors, ConditionError);
     pyo3::import_exception!(raft_engine.errors, ConfigError);
     pyo3::import_exception!(raft_engine.errors, ConnectionLostError);
     pyo3::import_exception!(raft_engine.errors, DirectoryLockedError);
     pyo3::import_exception!(raft_engine.errors, ForkedError);
+    pyo3::import_exception!(raft_engine.errors, HeldError);
     pyo3::import_exception!(raft_engine.errors, InCallbackError);
+    pyo3::import_exception!(raft_engine.errors, InvalidRequestError);
     pyo3::import_exception!(raft_engine.errors, InvalidSequenceError);
+    pyo3::import_exception!(raft_engine.errors, LeaseEndedError);
     pyo3::import_exception!(raft_engine.errors, OpenError);
     pyo3::import_exception!(raft_engine.errors, OverloadedError);
     pyo3::import_exception!(raft_engine.errors, RecoveryError);
+    pyo3::import_exception!(raft_engine.errors, RefusedError);
     pyo3::import_exception!(raft_engine.errors, StartError);
+    pyo3::import_exception!(raft_engine.errors, StateFullError);
     pyo3::import_exception!(raft_engine.errors, StoppedError);
     pyo3::import_exception!(raft_engine.errors, TooLargeError);
+    pyo3::import_exception!(raft_engine.errors, UnavailableError);
+    pyo3::import_exception!(raft_engine.errors, UnknownOutcomeError);
     pyo3::import_exception!(raft_engine.errors, UnreachableError);
 }
 
@@ -70,6 +79,29 @@ pub(crate) fn operator(py: Python<'_>, error: OperatorError) -> PyErr {
         .import("raft_engine._requests")
         .and_then(|module| module.call_method1("failure", (outcome::code(&outcome), outcome::reason(py, &outcome)?)));
     made.map_or_else(|error| error, PyErr::from_value)
+}
+
+pub(crate) fn coordination(error: raft_coordination::Error) -> PyErr {
+    use raft_coordination::Error;
+    let message = error.to_string();
+    match error {
+        Error::Invalid(_) => class::InvalidRequestError::new_err(message),
+        Error::Setting(_) => class::ConfigError::new_err(message),
+        Error::TooLarge(_) => class::TooLargeError::new_err(message),
+        Error::Condition { step, .. } => class::ConditionError::new_err((message, step)),
+        Error::Held(_) => class::HeldError::new_err(message),
+        Error::LeaseEnded(_) => class::LeaseEndedError::new_err(message),
+        Error::Behind { .. } => class::BehindError::new_err(message),
+        Error::Full(_) => class::StateFullError::new_err(message),
+        Error::Unavailable(_) => class::UnavailableError::new_err(message),
+        Error::Unknown(_) => class::UnknownOutcomeError::new_err(message),
+        Error::Refused(_) => class::RefusedError::new_err(message),
+        Error::Listen(_) => class::OpenError::new_err(message),
+        Error::Start(_) => class::StartError::new_err(message),
+        Error::InCallback => class::InCallbackError::new_err(message),
+        Error::Forked => class::ForkedError::new_err(message),
+        Error::Closed => class::ClosedError::new_err(message),
+    }
 }
 
 pub(crate) fn simulation(error: &SimulationError) -> PyErr {

@@ -13,6 +13,7 @@
 
 mod change;
 mod command;
+mod coordination;
 mod described;
 mod digest;
 mod directory;
@@ -37,6 +38,8 @@ mod _native {
 
     #[pymodule_export]
     use crate::command::Command;
+    #[pymodule_export]
+    use crate::coordination::Client;
     #[pymodule_export]
     use crate::directory::{copy_risk, directory_inspect, directory_recover, directory_reopen, recovery_risk};
     #[pymodule_export]

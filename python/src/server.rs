@@ -1,4 +1,5 @@
-//! An open server in host mode: a Python thread calls `dispatch`, which runs the callbacks.
+//! An open server. A Python thread calls `dispatch`, which runs the callbacks. A server for coordination has none in
+//! Python, and dispatches on its own threads.
 
 use std::mem::ManuallyDrop;
 use std::sync::Arc;
@@ -11,11 +12,15 @@ use raft_engine::types::{GroupId, ServerId};
 use raft_engine::{Log, LogLevel};
 
 use crate::change::{MemberRow, SettingsRow, settings};
+use crate::coordination::{self, Client};
 use crate::group::Group;
 use crate::log::{Line, Lines};
 use crate::machine::PythonMachine;
 use crate::process::Process;
 use crate::{error, status};
+
+/// The members that form a group, its settings, and the contacts of a server that joins it.
+type StartRow = (Option<Vec<MemberRow>>, SettingsRow, Option<Vec<String>>);
 
 /// The engine's server. Dropping it closes it.
 #[pyclass(frozen, module = "raft_engine._native")]
@@ -28,6 +33,7 @@ pub(crate) struct Server {
 #[pymethods]
 impl Server {
     #[staticmethod]
+    #[pyo3(signature = (cluster, id, data_dir, listen, settings, is_threaded = false))]
     fn open(
         py: Python<'_>,
         cluster: String,
@@ -35,9 +41,10 @@ impl Server {
         data_dir: String,
         listen: String,
         settings: Vec<(String, String)>,
+        is_threaded: bool,
     ) -> PyResult<Self> {
         let mut config = Config::new(cluster, id, data_dir, listen);
-        config.dispatch = Dispatch::Host;
+        config.dispatch = if is_threaded { Dispatch::Threaded } else { Dispatch::Host };
         for (key, value) in &settings {
             config.set(key, value).map_err(|refusal| error::config(&refusal))?;
         }
@@ -49,33 +56,30 @@ impl Server {
         Ok(Self { server: ManuallyDrop::new(server), process, lines })
     }
 
-    #[allow(clippy::too_many_arguments, reason = "Python calls it in one place, with the same names")]
     fn start_group(
         &self,
         py: Python<'_>,
         group: u64,
         bridge: Py<PyAny>,
         applied_revision: u64,
-        members: Option<Vec<MemberRow>>,
-        group_settings: SettingsRow,
-        contacts: Option<Vec<String>>,
+        start: StartRow,
     ) -> PyResult<Group> {
-        let how = match (members, contacts) {
-            (_, Some(contacts)) => StartHow::Join { contacts },
-            (None, None) => StartHow::Restart,
-            (Some(members), None) => {
-                let members = members.into_iter().map(|(id, address, context, priority)| MemberArgument {
-                    id: ServerId(id),
-                    priority,
-                    address,
-                    context,
-                });
-                StartHow::Bootstrap { members: members.collect(), settings: settings(group_settings)? }
-            }
-        };
+        let how = start_how(start)?;
         let machine = Box::new(PythonMachine::new(bridge, applied_revision));
         let started = py.detach(|| self.server.start_group(GroupId(group), machine, how));
         Ok(Group::new(started.map_err(|failure| error::start(&failure))?, self.process))
+    }
+
+    fn start_coordination(
+        &self,
+        py: Python<'_>,
+        group: u64,
+        start: StartRow,
+        words: Vec<(String, String)>,
+    ) -> PyResult<Client> {
+        let (how, settings) = (start_how(start)?, coordination::settings(&words)?);
+        let started = py.detach(|| raft_coordination::Client::start(&self.server, GroupId(group), how, &settings));
+        started.map(Client::new).map_err(error::coordination)
     }
 
     /// Does the work that waits, and waits up to the timeout if there is none. False: the server is closed.
@@ -114,6 +118,21 @@ impl Server {
         self.lines.close();
         Ok(())
     }
+}
+
+fn start_how((members, group_settings, contacts): StartRow) -> PyResult<StartHow> {
+    Ok(match (members, contacts) {
+        (_, Some(contacts)) => StartHow::Join { contacts },
+        (None, None) => StartHow::Restart,
+        (Some(members), None) => {
+            let member =
+                |(id, address, context, priority)| MemberArgument { id: ServerId(id), priority, address, context };
+            StartHow::Bootstrap {
+                members: members.into_iter().map(member).collect(),
+                settings: settings(group_settings)?,
+            }
+        }
+    })
 }
 
 /// Makes a secret for a cluster.

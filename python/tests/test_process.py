@@ -44,12 +44,13 @@ class Processes(NodeTest):
         self.assertEqual((done.returncode, done.stdout, done.stderr), (code, expected, ""))
 
     def test_the_programs_in_the_readme_work(self):
-        shop, counter = re.findall(r"```python\n(.*?)```", README.read_text(), re.S)
+        shop, counter, referee = re.findall(r"```python\n(.*?)```", README.read_text(), re.S)
         self.assertLessEqual(len([line for line in counter.splitlines() if line.strip()]), 15)
-        ports = free_ports(2)
+        ports = free_ports(3)
         for program, outputs in (
             (shop.replace("7101", str(ports[0])), ("3 apples left\n", "6 apples left\n")),
             (counter.replace("7110", str(ports[1])), ("5\n", "10\n")),
+            (referee.replace("7111", str(ports[2])), ("active: True\n", "active: True\n")),
         ):
             for expected in outputs:
                 self.check(program, expected)

@@ -1,0 +1,259 @@
+"""The one way to the group, for members and for other programs."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+import weakref
+from collections.abc import Iterable, Iterator
+from typing import Any, Optional, Union
+
+from .. import _native
+from .._log import write_log
+from .._process import OfOneProcess, refuse_greenlets
+from .._rows import start_row
+from ..config import Config, Settings
+from ..errors import ConfigError, HeldError, RequestError, UnavailableError, UnknownOutcomeError
+from ._lease import Lease
+from ._steps import Delete, Get, IfRevision, List, Put, Step, Value, bytes_of, step_row
+from ._values import Answer, Item, MemberState
+from ._waits import TIMEOUT, Deadline, interruptible
+
+
+class Client(OfOneProcess):
+    """Keys, watches, leases and offices of one group. Make it by `open` or `connect`, and close it by `with` or `close`.
+
+    All threads may use it. Every method waits in the calling thread; in asyncio, use `asyncio.to_thread`. Reads and
+    writes are linearizable. A `timeout` is in seconds, and None waits for ever.
+
+    Every request can raise `UnavailableError`: there was no majority in time, and nothing is applied. A write can raise
+    `UnknownOutcomeError`: it may be applied, now or later. Give it a condition, and it is safe to repeat.
+    """
+
+    def __init__(self, native: _native.Client, member: Optional[_Member] = None) -> None:
+        self._native = native
+        self._close = weakref.finalize(self, _close, os.getpid(), native, member)
+
+    @classmethod
+    def open(cls, config: Config) -> Client:
+        """Open a server that is a member of the group. The first start needs all members; until then, requests wait.
+
+        Besides those of the engine, `config.settings` may have `state_bytes`, and those that begin with `client_`:
+        `client_listen` opens an address for programs that are no members. The engine reports to the logger
+        `raft_engine`.
+
+        Raises `ConfigError`, `OpenError` or `StartError`.
+        """
+        refuse_greenlets()
+        if config.listen is None:
+            raise ConfigError(f"give `listen`, or an address for server {config.id} in `members`")
+        members: Any = config.members  # `Config` has made them a tuple of `Member`.
+        start = start_row(members, config.group_settings, config.join)
+        words = _words(config.settings)
+        own = [word for word in words if word[0].startswith("client_") or word[0] == "state_bytes"]
+        engine = [word for word in words if word not in own]
+        directory = os.fsdecode(config.data_dir)
+        server = _native.Server.open(config.cluster, config.id, directory, config.listen, engine, is_threaded=True)
+        member = _Member(server, config.id)
+        try:
+            return cls(server.start_coordination(config.group, start, own), member)
+        except BaseException:
+            member.close()
+            raise
+
+    @classmethod
+    def connect(cls, cluster: str, addresses: Iterable[str], settings: Optional[Settings] = None) -> Client:
+        """Make a client that is no member. It dials with its first request, and goes to another member if one fails.
+
+        Args:
+            cluster: The name of the cluster.
+            addresses: The `client_listen` of one or more members, as `host:port`.
+            settings: The credentials of clients, such as `{"client_secret_file": "clients.secret"}`.
+
+        Raises `ConfigError`. If the members do not accept the credentials, requests raise `RefusedError`.
+        """
+        if isinstance(addresses, str):
+            raise TypeError("addresses must be a list, not a str")
+        return cls(_native.Client.connect(cluster, list(addresses), _words(settings or {})))
+
+    # ---- Keys ----
+
+    def transact(self, *steps: Step, timeout: Optional[float] = TIMEOUT) -> Answer:
+        """Carry out up to 128 steps as one: all of them, or none.
+
+            client.transact(IfRevision("shards/7", seen.revision), Put("shards/7", "b"), Delete("moving/7"))
+
+        Raises `ConditionError` if a condition does not hold, and `LeaseEndedError` for a `Put` with a lease that has
+        ended.
+        """
+        return _answer(self._native.transact([step_row(step) for step in steps], timeout))
+
+    def get(self, key: str, *, timeout: Optional[float] = TIMEOUT) -> Optional[Item]:
+        """Return a key, or None if it does not exist. For an office, it shows the holder."""
+        return next(iter(self.transact(Get(key), timeout=timeout).items), None)
+
+    def list(self, prefix: str = "", *, timeout: Optional[float] = TIMEOUT) -> Answer:
+        """Return all keys that begin with a prefix, in ascending order, and the revision to watch from."""
+        return self.transact(List(prefix), timeout=timeout)
+
+    def put(
+        self,
+        key: str,
+        value: Value,
+        *,
+        lease: Union[Lease, int] = 0,
+        if_revision: Optional[int] = None,
+        timeout: Optional[float] = TIMEOUT,
+    ) -> int:
+        """Set a key, and return its new revision. With a `lease`, the key ends when the lease ends.
+
+        With `if_revision`, raise `ConditionError` unless the key has this revision; 0 means that it must not exist.
+        """
+        return self.transact(*_condition(key, if_revision), Put(key, value, lease), timeout=timeout).revision
+
+    def delete(self, key: str, *, if_revision: Optional[int] = None, timeout: Optional[float] = TIMEOUT) -> int:
+        """Delete a key if it exists, and return the revision of this request. `if_revision` is as in `put`."""
+        return self.transact(*_condition(key, if_revision), Delete(key), timeout=timeout).revision
+
+    def watch(self, prefix: str, after: Optional[int] = None, *, timeout: Optional[float] = None) -> Iterator[Item]:
+        """Return the changes of the keys with a prefix, in order. None is missed, and none comes twice.
+
+            present = client.list("workers/")
+            for change in client.watch("workers/", present.revision):
+                ...
+
+        Args:
+            after: The revision after which the changes begin. By default that of the group during this call.
+            timeout: The iteration ends when no change has come for so many seconds.
+
+        The watch outlasts the loss of a leader or of a connection. It raises `BehindError` if the group has forgotten
+        the next change: then list the keys again.
+        """
+        return self._changes(prefix, self.list(prefix).revision if after is None else after, timeout)
+
+    def _changes(self, prefix: str, after: int, timeout: Optional[float]) -> Iterator[Item]:
+        deadline = Deadline(timeout)
+        while True:
+            changes: tuple[Item, ...] = ()
+            with contextlib.suppress(UnavailableError):
+                after, changes = _answer(interruptible(lambda: self._native.changes(prefix, after, deadline.slice())))
+            if changes:
+                yield from changes
+                deadline = Deadline(timeout)
+            elif deadline.is_over():
+                return
+
+    # ---- Leases and offices ----
+
+    def grant(
+        self, ttl: float, *, manual: bool = False, may_end_early: bool = False, timeout: Optional[float] = TIMEOUT
+    ) -> Lease:
+        """Return a new lease. The keys that belong to it vanish when it was not renewed for `ttl` seconds.
+
+        Args:
+            ttl: From 0.1 seconds to a day.
+            manual: Only `Lease.renew` renews it. So it also ends if your program hangs.
+            may_end_early: The lease of a member may end as soon as the group notices that its process has died. Allow
+                it only if everything that the lease protects refuses older fencing tokens.
+        """
+        return Lease(self._native, self, self._native.grant((ttl, manual, may_end_early), timeout), ttl)
+
+    def acquire(
+        self,
+        name: str,
+        value: Value = b"",
+        *,
+        ttl: float = 10.0,
+        manual: bool = False,
+        may_end_early: bool = False,
+        timeout: Optional[float] = None,
+    ) -> Lease:
+        """Wait until an office is free, and take it. An office is an election or a lock: it has one holder at a time.
+
+        Args:
+            name: The key of the office. Others see the holder by `get` and `watch`.
+            value: What they see, such as the holder's address.
+            ttl, manual, may_end_early: As in `grant`.
+            timeout: For how many seconds to wait for another holder, before a `HeldError`. 0: ask only once.
+        """
+        data, terms, deadline = bytes_of(value), (ttl, manual, may_end_early), Deadline(timeout)
+
+        def attempt() -> Lease:
+            seconds = TIMEOUT if timeout == 0 else deadline.slice()
+            return Lease(self._native, self, self._native.acquire(name, data, terms, timeout != 0, seconds), ttl)
+
+        while True:
+            try:
+                return interruptible(attempt, undo=_give_back)
+            except (HeldError, UnavailableError, UnknownOutcomeError):
+                if deadline.is_over():
+                    raise
+
+    # ---- The group ----
+
+    def members(self, *, timeout: Optional[float] = TIMEOUT) -> tuple[MemberState, ...]:
+        """Return the members, and whether the group sees them alive."""
+        return tuple(map(MemberState._make, self._native.members(timeout)))
+
+    def metrics(self, *, timeout: Optional[float] = TIMEOUT) -> str:
+        """Return the numbers of the keys, leases and clients, in the text format that Prometheus reads."""
+        return self._native.metrics(timeout)
+
+    @property
+    def listen_address(self) -> Optional[str]:
+        """Where this member listens for clients, as `host:port`. None without the setting `client_listen`."""
+        return self._native.listen_address()
+
+    def close(self) -> None:
+        """Close the client, and its server if it is a member. Calls that wait raise `ClosedError`.
+
+        It releases no lease: each ends with its `ttl`. Closing a closed client does nothing.
+        """
+        self._close()
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+
+class _Member:
+    """The server of a member, and the thread that passes its log to `logging`."""
+
+    def __init__(self, server: _native.Server, id: int) -> None:
+        self._server = server
+        self._log = threading.Thread(target=write_log, args=(server, id, {}), name="raft-log", daemon=True)
+        self._log.start()
+
+    def close(self) -> None:
+        self._server.close()
+        # Not for ever: the garbage collector may call this while its thread holds the lock of a log handler.
+        if threading.current_thread() is not self._log:
+            self._log.join(1.0)
+
+
+def _close(process: int, native: _native.Client, member: Optional[_Member]) -> None:
+    """Also runs when the client is garbage collected, and when the interpreter exits."""
+    if os.getpid() == process:
+        native.close()
+        if member is not None:
+            member.close()
+
+
+def _give_back(office: Lease) -> None:
+    with contextlib.suppress(RequestError):
+        office.release()
+
+
+def _words(settings: Settings) -> list[tuple[str, str]]:
+    return [(key, str(value)) for key, value in settings.items()]
+
+
+def _condition(key: str, revision: Optional[int]) -> tuple[Step, ...]:
+    return () if revision is None else (IfRevision(key, revision),)
+
+
+def _answer(row: tuple[int, Iterable[Any]]) -> Answer:
+    return Answer(row[0], tuple(map(Item._make, row[1])))

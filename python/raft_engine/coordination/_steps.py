@@ -1,0 +1,119 @@
+"""The steps of a transaction. Conditions and reads see the state before the writes of the same transaction.
+
+A key is a text of 1 to 1,024 bytes in UTF-8, without a zero. A value is bytes; a text is stored as UTF-8.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Union
+
+from ._lease import Lease
+
+Value = Union[bytes, bytearray, memoryview, str]
+
+
+@dataclass(frozen=True)
+class Get:
+    """Reads a key."""
+
+    key: str
+
+
+@dataclass(frozen=True)
+class List:
+    """Reads all keys that begin with a prefix, in ascending order."""
+
+    prefix: str
+
+
+@dataclass(frozen=True)
+class Put:
+    """Sets a key. With a lease or its id, the key ends when the lease ends. Without one, it stays."""
+
+    key: str
+    value: Value
+    lease: Union[Lease, int] = 0
+
+
+@dataclass(frozen=True)
+class Delete:
+    """Deletes a key, if it exists."""
+
+    key: str
+
+
+@dataclass(frozen=True)
+class DeletePrefix:
+    """Deletes all keys that begin with a prefix."""
+
+    prefix: str
+
+
+@dataclass(frozen=True)
+class IfRevision:
+    """A condition: the key was last changed at this revision. With 0: the key does not exist."""
+
+    key: str
+    revision: int
+
+
+@dataclass(frozen=True)
+class IfExists:
+    """A condition: the key exists."""
+
+    key: str
+
+
+@dataclass(frozen=True)
+class IfValue:
+    """A condition: the key exists, and has this value."""
+
+    key: str
+    value: Value
+
+
+@dataclass(frozen=True)
+class IfLease:
+    """A condition: the lease has not ended. With an office or its token, only the present holder can write."""
+
+    lease: Union[Lease, int]
+
+
+Step = Union[Get, List, Put, Delete, DeletePrefix, IfRevision, IfExists, IfValue, IfLease]
+
+
+def bytes_of(value: Value) -> bytes:
+    """Return a value as it is stored."""
+    if isinstance(value, str):
+        return value.encode()
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return bytes(value)
+    raise TypeError(f"expected bytes or str, got {type(value).__qualname__}")
+
+
+def _id(lease: Union[Lease, int]) -> int:
+    return lease.id if isinstance(lease, Lease) else lease
+
+
+def step_row(step: Step) -> tuple[str, str, bytes, int]:
+    """Return the kind, the key, the value, and the revision or the lease of a step."""
+    if isinstance(step, Get):
+        return "get", step.key, b"", 0
+    if isinstance(step, List):
+        return "list", step.prefix, b"", 0
+    if isinstance(step, Put):
+        return "put", step.key, bytes_of(step.value), _id(step.lease)
+    if isinstance(step, Delete):
+        return "delete", step.key, b"", 0
+    if isinstance(step, DeletePrefix):
+        return "delete-prefix", step.prefix, b"", 0
+    if isinstance(step, IfRevision):
+        return "if-revision", step.key, b"", step.revision
+    if isinstance(step, IfExists):
+        return "if-exists", step.key, b"", 0
+    if isinstance(step, IfValue):
+        return "if-value", step.key, bytes_of(step.value), 0
+    if isinstance(step, IfLease):
+        return "if-lease", "", b"", _id(step.lease)
+    raise TypeError(f"expected a step such as Put, got {step!r}")
