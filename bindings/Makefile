@@ -94,9 +94,9 @@ driver-java: java
 
 # ---- Node.js ----
 
-$(ADDON): node/src/addon.c $(HEADERS) $(LIBRARY)
+$(ADDON): $(wildcard node/src/*) $(HEADERS) $(LIBRARY)
 	@mkdir -p $(@D)
-	$(CC) -std=gnu11 -shared $(STRICT) -I$(NODE_HEADERS) $< $(BUILT)/libraft.a $(SYSTEM) -o $@
+	$(CC) -std=gnu11 -shared $(STRICT) -I$(NODE_HEADERS) $(filter %.c,$^) $(BUILT)/libraft.a $(SYSTEM) -o $@
 
 node: $(ADDON)
 

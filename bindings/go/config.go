@@ -61,6 +61,16 @@ func free(frees []unsafe.Pointer) {
 	}
 }
 
+// texts returns an array of strings in memory of C, and notes to free it.
+func texts(frees *[]unsafe.Pointer, values []string) **C.char {
+	array := (**C.char)(C.calloc(C.size_t(len(values)+1), C.size_t(unsafe.Sizeof(uintptr(0)))))
+	*frees = append(*frees, unsafe.Pointer(array))
+	for i, value := range values {
+		unsafe.Slice(array, len(values))[i] = text(frees, value)
+	}
+	return array
+}
+
 // open opens the server.
 func (c *Config) open() (*C.raft_server, error) {
 	var frees []unsafe.Pointer
@@ -128,39 +138,43 @@ func (c *Config) groupSettings() (*C.raft_group_settings, error) {
 	return settings, errors.Join(err1, err2, err3, err4)
 }
 
-// start starts the group.
-func (c *Config) start(server *C.raft_server, id uint64) (*C.raft_group, error) {
-	var frees []unsafe.Pointer
-	defer func() { free(frees) }()
-	start := C.raft_start{size: C.sizeof_raft_start, group: C.uint64_t(id), how: C.RAFT_START_RESTART}
+// start returns how the group starts, and notes what to free.
+func (c *Config) start(frees *[]unsafe.Pointer) (*C.raft_start, error) {
+	start := &C.raft_start{size: C.sizeof_raft_start, group: C.uint64_t(max(c.Group, 1)), how: C.RAFT_START_RESTART}
 	switch {
 	case len(c.Join) > 0:
-		contacts := (**C.char)(C.calloc(C.size_t(len(c.Join)), C.size_t(unsafe.Sizeof(uintptr(0)))))
-		frees = append(frees, unsafe.Pointer(contacts))
-		for i, address := range c.Join {
-			unsafe.Slice(contacts, len(c.Join))[i] = text(&frees, address)
-		}
-		start.how, start.contacts, start.contact_count = C.RAFT_START_JOIN, contacts, C.size_t(len(c.Join))
+		start.how, start.contacts, start.contact_count = C.RAFT_START_JOIN, texts(frees, c.Join), C.size_t(len(c.Join))
 	case len(c.Members) > 0:
 		members := C.raft_go_members(C.size_t(len(c.Members)))
-		frees = append(frees, unsafe.Pointer(members))
+		*frees = append(*frees, unsafe.Pointer(members))
 		i := 0
 		for id, address := range c.Members {
 			member := &unsafe.Slice(members, len(c.Members))[i]
-			member.id, member.address, member.priority = C.uint64_t(id), text(&frees, address), C.RAFT_PRIORITY_DEFAULT
+			member.id, member.address, member.priority = C.uint64_t(id), text(frees, address), C.RAFT_PRIORITY_DEFAULT
 			i++
 		}
 		settings, err := c.groupSettings()
-		frees = append(frees, unsafe.Pointer(settings))
+		*frees = append(*frees, unsafe.Pointer(settings))
 		if err != nil {
 			return nil, err
 		}
 		start.how, start.members, start.member_count = C.RAFT_START_BOOTSTRAP, members, C.size_t(len(c.Members))
 		start.settings = settings
 	}
+	return start, nil
+}
+
+// startGroup starts the group, with a state machine in Go.
+func (c *Config) startGroup(server *C.raft_server) (*C.raft_group, error) {
+	var frees []unsafe.Pointer
+	defer func() { free(frees) }()
+	start, err := c.start(&frees)
+	if err != nil {
+		return nil, err
+	}
 	var group *C.raft_group
 	var failure *C.raft_error
-	if C.raft_server_start_pulled_group(server, &start, &group, &failure) != C.RAFT_OK {
+	if C.raft_server_start_pulled_group(server, start, &group, &failure) != C.RAFT_OK {
 		return nil, take(failure)
 	}
 	return group, nil

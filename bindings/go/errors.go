@@ -15,6 +15,8 @@ type Error struct {
 	Outcome Outcome
 	// Leader is the id of the leader, with [ErrNotLeader], if the server knows it.
 	Leader uint64
+	// Step is the position of the condition that does not hold, with [ErrCondition].
+	Step int
 	// Message says what happened, and what to do.
 	Message string
 	cause   error
@@ -56,6 +58,7 @@ func take(failure *C.raft_error) error {
 		Status:  Status(C.raft_error_code(failure)),
 		Outcome: Outcome(C.raft_error_outcome(failure)),
 		Leader:  uint64(C.raft_error_leader(failure)),
+		Step:    int(C.raft_error_rejection_code(failure)),
 		Message: message,
 	}
 }

@@ -22,10 +22,6 @@ type Node struct {
 // Open opens a server, recovers its log, and starts its group. The group may not be formed yet, because it needs all its
 // members once. Requests wait for that.
 func Open(config Config, machine StateMachine) (*Node, error) {
-	id := config.Group
-	if id == 0 {
-		id = 1
-	}
 	logger, least := config.Logger, slog.LevelDebug
 	if logger == nil {
 		logger, least = slog.Default(), slog.LevelWarn
@@ -34,11 +30,11 @@ func Open(config Config, machine StateMachine) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	group := &Group{id: id, calls: map[uint64]*call{}}
+	group := &Group{id: max(config.Group, 1), calls: map[uint64]*call{}}
 	node := &Node{Group: group, server: server, ended: make(chan struct{})}
 	worker := &worker{group: group, machine: machine, logger: logger.With("server", config.ID), least: least}
 	go worker.run(server, node.ended)
-	group.handle, err = config.start(server, id)
+	group.handle, err = config.startGroup(server)
 	if err != nil {
 		node.Close()
 		return nil, err

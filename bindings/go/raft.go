@@ -33,6 +33,8 @@
 // will be, and errors.Is(err, raft.ErrUnknown) that it may be, now or later. errors.Is also knows each reason, such as
 // [ErrNotLeader].
 //
+// A program that copies its data itself needs no state machine: [Client] has elections, locks and keys for it.
+//
 // The library calls no Go function from its own threads. A goroutine takes the work of the state machine out.
 package raft
 

@@ -395,3 +395,52 @@ func newGroupStatus(from *C.raft_group_info) (to GroupStatus) {
 	to.LeaderSilence = time.Duration(from.leader_silence_ms) * time.Millisecond
 	return to
 }
+
+// A key with its value, or a change of it.
+type Item struct {
+	// The key.
+	Key string
+	// Its value; empty if it was deleted.
+	Value []byte
+	// The revision of its last change.
+	Revision uint64
+	// The revision at which it began to exist.
+	Created uint64
+	// The lease that it belongs to, or 0. For an office, this is the fencing token.
+	Lease uint64
+	// Whether it is the key of an office.
+	IsOffice bool
+	// Whether this change deleted it.
+	IsDeleted bool
+}
+
+func newItem(from *C.raft_item) (to Item) {
+	to.Key = C.GoString(from.key)
+	to.Value = C.GoBytes(unsafe.Pointer(from.value), C.int(from.value_length))
+	to.Revision = uint64(from.revision)
+	to.Created = uint64(from.created)
+	to.Lease = uint64(from.lease)
+	to.IsOffice = from.is_office != 0
+	to.IsDeleted = from.is_deleted != 0
+	return to
+}
+
+// A member of a group for coordination, and whether it is alive.
+type MemberState struct {
+	// Its server id.
+	ID uint64
+	// The address at which other servers reach it.
+	Address string
+	// Whether it votes.
+	IsVoter bool
+	// Whether the leader hears it.
+	IsAlive bool
+}
+
+func newMemberState(from *C.raft_member_state) (to MemberState) {
+	to.ID = uint64(from.id)
+	to.Address = C.GoString(from.address)
+	to.IsVoter = from.is_voter != 0
+	to.IsAlive = from.is_alive != 0
+	return to
+}

@@ -254,7 +254,7 @@ func end(item *C.raft_work_item, data []byte) (uint64, Result) {
 	case C.RAFT_ERR_REJECTED:
 		return uint64(item.tag), Result{Err: &Rejected{string(result), int32(item.rejection_code)}}
 	}
-	failure := &Error{Status(item.status), Outcome(item.outcome), uint64(item.leader), string(result), nil}
+	failure := &Error{Status: Status(item.status), Outcome: Outcome(item.outcome), Leader: uint64(item.leader), Message: string(result)}
 	return uint64(item.tag), Result{Err: failure}
 }
 

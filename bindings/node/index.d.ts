@@ -3,6 +3,7 @@
 
 import type { DigestVerdict, GroupStatus, Member, Notice, Outcome, Status } from './types';
 
+export * from './client';
 export * from './types';
 
 /**
@@ -127,6 +128,8 @@ export class RaftError extends Error {
   outcome: Outcome;
   /** With `not-leader`, the leader's id, if the server knows it; else 0. */
   leader: number;
+  /** With `condition`, the position of the condition among the steps, from 0. */
+  step?: number;
 }
 
 /**

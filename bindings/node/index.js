@@ -1,14 +1,12 @@
 // A Raft consensus engine for Node.js. index.d.ts documents every class and method.
 'use strict';
 
-const path = require('path');
+const { Client } = require('./client');
+const { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated } = require('./native');
 const types = require('./types');
 
-const native = require(path.join(__dirname, 'prebuilds', `linux-${process.arch}`, 'libraft.node'));
+const { ERR, OUTCOME, READ, CHANGE, MEMBER, WORK, WORK_ITEM, WORK_RESULT } = types;
 
-const { ERR, OUTCOME, READ, START, CHANGE, MEMBER, WORK, WORK_ITEM, WORK_RESULT, nameOf } = types;
-
-const NOTHING = Buffer.alloc(0);
 const SNAPSHOT_BYTES = 256 << 10;
 const GIVE_UP_AFTER_MS = 60_000;
 // A request without a limit.
@@ -40,55 +38,6 @@ class Command {
   }
 }
 
-class RaftError extends Error {
-  constructor(message, status, outcome, leader = 0) {
-    super(message);
-    this.name = 'RaftError';
-    this.code = nameOf(ERR, status);
-    this.outcome = nameOf(OUTCOME, outcome);
-    this.leader = leader;
-  }
-}
-
-class Rejected extends RaftError {
-  constructor(reason, number = 0) {
-    super(reason, ERR.REJECTED, OUTCOME.APPLIED);
-    this.name = 'Rejected';
-    this.number = number;
-  }
-}
-
-function errorOf(message, status, outcome, leader, rejection) {
-  return status === ERR.REJECTED ? new Rejected(message, rejection) : new RaftError(message, status, outcome, leader);
-}
-
-/** Calls the native part, and turns its errors into those of this module. */
-function call(method, ...given) {
-  try {
-    return native[method](...given);
-  } catch (error) {
-    throw translated(error);
-  }
-}
-
-function translated(error) {
-  return error.status === undefined ? error : errorOf(error.message, error.status, error.outcome, error.leader, error.rejection);
-}
-
-function bytes(value) {
-  if (Buffer.isBuffer(value)) return value;
-  if (value === undefined || value === null) return NOTHING;
-  if (typeof value === 'string') return Buffer.from(value);
-  if (ArrayBuffer.isView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
-  throw new TypeError(`expected a Buffer or a string, got ${typeof value}`);
-}
-
-/** Returns bytes that stay as they are when the program uses its Buffer again. */
-function copyOf(value) {
-  const given = bytes(value);
-  return ArrayBuffer.isView(value) ? Buffer.from(given) : given;
-}
-
 /** Returns a function of the program that may fail: the library's work goes on, and the exception is on the terminal. */
 const guarded = (name, method) => (...given) => {
   try {
@@ -105,15 +54,6 @@ function ended(method, value) {
 }
 
 const answerOf = (method, value) => copyOf(ended(method, value));
-
-// Settings of a group, which its members agree on when they form it, in the order in which the library takes them.
-const GROUP_SETTINGS = ['lease_ms', 'session_expiry_ms', 'max_sessions', 'session_reply_bytes'];
-
-function wholeNumber(key, value) {
-  const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value;
-  if (Number.isSafeInteger(number) && number >= 0) return number;
-  throw new TypeError(`the setting \`${key}\` must be a whole number`);
-}
 
 /** Proposals that are made in one turn of the event loop, and go to the library together. */
 class Gathering {
@@ -170,34 +110,18 @@ const appliedOf = ({ result, revision, term }) => ({ result, revision, term });
 
 class Node {
   static async open(config, machine) {
-    if (!Number.isSafeInteger(config.id) || config.id < 1) {
-      throw new TypeError(`\`id\` must be a whole number from 1 on, and not ${JSON.stringify(config.id)}`);
-    }
-    const members = Object.entries(config.members ?? {});
-    const own = members.find(([id]) => Number(id) === config.id);
-    const listen = config.listen ?? own?.[1];
-    if (listen === undefined) throw new TypeError(`give \`listen\`, or an address for server ${config.id} in \`members\``);
     for (const method of ['apply', 'snapshot', 'restore']) {
       if (typeof machine[method] !== 'function') throw new TypeError(`the state machine has no method ${method}`);
     }
-    const given = Object.entries(config.settings ?? {});
-    const settings = given.filter(([key]) => !GROUP_SETTINGS.includes(key)).flat().map(String);
     const node = new Node();
-    try {
-      node._server = await call('open', config.cluster, config.id, config.directory, listen, settings);
-    } catch (error) {
-      throw translated(error);
-    }
+    node._server = await openServer(config);
     node._machine = machine;
     node._log = guarded('log', config.log ?? ((level, message) => level !== 'info' && console.error(`libraft: ${message}`)));
     node._ended = new Promise((resolve) => {
       node._puller = native.pull(node._server, (work) => (work ? node._take(work) : resolve()));
     });
-    const how = config.join ? START.JOIN : members.length > 0 ? START.BOOTSTRAP : START.RESTART;
-    const addresses = config.join ?? members.map(([, address]) => address);
     try {
-      const shared = GROUP_SETTINGS.map((key) => wholeNumber(key, config.settings?.[key] ?? 0));
-      node._handle = call('start', node._server, 1, how, members.map(([id]) => Number(id)), addresses, shared);
+      node._handle = startGroup(node._server, config);
     } catch (error) {
       await node.close();
       throw error;
@@ -512,4 +436,4 @@ const generateSecret = () => call('secret');
 const version = native.version();
 
 // `import { Node } from 'libraft'` finds only names that are written like this.
-module.exports = { Node, RaftError, Rejected, generateSecret, version };
+module.exports = { Client, Node, RaftError, Rejected, generateSecret, version };

@@ -359,3 +359,33 @@ export interface GroupStatus {
    */
   leaderSilenceMs: number;
 }
+
+/** A key with its value, or a change of it. */
+export interface Item {
+  /** The key. */
+  key: string;
+  /** Its value; empty if it was deleted. */
+  value: Buffer;
+  /** The revision of its last change. */
+  revision: number;
+  /** The revision at which it began to exist. */
+  created: number;
+  /** The lease that it belongs to, or 0. For an office, this is the fencing token. */
+  lease: number;
+  /** Whether it is the key of an office. */
+  isOffice: boolean;
+  /** Whether this change deleted it. */
+  isDeleted: boolean;
+}
+
+/** A member of a group for coordination, and whether it is alive. */
+export interface MemberState {
+  /** Its server id. */
+  id: number;
+  /** The address at which other servers reach it. */
+  address: string;
+  /** Whether it votes. */
+  isVoter: boolean;
+  /** Whether the leader hears it. */
+  isAlive: boolean;
+}

@@ -156,6 +156,26 @@ const WORK = Object.freeze({
 });
 exports.WORK = WORK;
 
+const STEP = Object.freeze({
+  GET: 1,
+  LIST: 2,
+  PUT: 3,
+  DELETE: 4,
+  DELETE_PREFIX: 5,
+  IF_REVISION: 6,
+  IF_EXISTS: 7,
+  IF_VALUE: 8,
+  IF_LEASE: 9,
+});
+exports.STEP = STEP;
+
+const LEASE = Object.freeze({
+  MANUAL: 1,
+  MAY_END_EARLY: 2,
+  NO_WAIT: 4,
+});
+exports.LEASE = LEASE;
+
 // Where fields are, in words of 32 bits.
 
 exports.WORK_ITEM = Object.freeze({
@@ -229,4 +249,21 @@ exports.readGroupStatus = (from) => ({
   appliedRevision: read64(from, 408),
   notFormedReason: readText(from, 416),
   leaderSilenceMs: read64(from, 672),
+});
+
+exports.readItem = (from, key, value) => ({
+  key,
+  value,
+  revision: read64(from, 24),
+  created: read64(from, 32),
+  lease: read64(from, 40),
+  isOffice: from.readUInt32LE(48) !== 0,
+  isDeleted: from.readUInt32LE(52) !== 0,
+});
+
+exports.readMemberState = (from, address) => ({
+  id: read64(from, 0),
+  address,
+  isVoter: from.readUInt32LE(16) !== 0,
+  isAlive: from.readUInt32LE(20) !== 0,
 });

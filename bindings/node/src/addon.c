@@ -2,21 +2,11 @@
  * Between index.js and raft.h: translates arguments and decides nothing.
  *
  * A thread takes the work of a server out of the library, and hands it to the event loop, which wakes once for each piece. The
- * loop never waits: what may take a while runs on the threads of libuv. Handles are numbers, which a double holds exactly.
+ * loop never waits: what may take a while runs on the threads of libuv.
  */
-#define NAPI_VERSION 8
-#include <node_api.h>
 #include <pthread.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
-#include <raft/raft.h>
-
-enum { MAX_ARGUMENTS = 8 };
-
-/* ---- Values ---- */
+#include "values.h"
 
 /* The thread that takes the work of a server, and hands it to the event loop. */
 typedef struct puller {
@@ -24,90 +14,6 @@ typedef struct puller {
     napi_threadsafe_function loop;
     pthread_t thread;
 } puller;
-
-typedef struct arguments {
-    napi_env env;
-    napi_value value[MAX_ARGUMENTS];
-} arguments;
-
-static arguments get(napi_env env, napi_callback_info info) {
-    arguments given = {.env = env};
-    size_t count = MAX_ARGUMENTS;
-    napi_get_cb_info(env, info, &count, given.value, NULL, NULL);
-    return given;
-}
-
-static int64_t integer(napi_env env, napi_value value) {
-    int64_t number = 0;
-    napi_get_value_int64(env, value, &number);
-    return number;
-}
-
-#define INTEGER(place) integer(given.env, given.value[place])
-#define HANDLE(type, place) ((type *)(intptr_t)INTEGER(place))
-
-/* A text in memory of its own; NULL for undefined. */
-static char *text(napi_env env, napi_value value) {
-    size_t length = 0;
-    if (napi_get_value_string_utf8(env, value, NULL, 0, &length) != napi_ok) return NULL;
-    char *copied = malloc(length + 1);
-    napi_get_value_string_utf8(env, value, copied, length + 1, &length);
-    return copied;
-}
-
-typedef struct bytes {
-    const uint8_t *data;
-    size_t length;
-} bytes;
-
-/* The memory of a Buffer; none for undefined. */
-static bytes buffer(napi_env env, napi_value value) {
-    bytes borrowed = {NULL, 0};
-    bool is_buffer = false;
-    napi_is_buffer(env, value, &is_buffer);
-    if (is_buffer) napi_get_buffer_info(env, value, (void **)&borrowed.data, &borrowed.length);
-    return borrowed;
-}
-
-static napi_value number(napi_env env, double value) {
-    napi_value made = NULL;
-    napi_create_double(env, value, &made);
-    return made;
-}
-
-static napi_value string(napi_env env, const char *value) {
-    napi_value made = NULL;
-    napi_create_string_utf8(env, value, NAPI_AUTO_LENGTH, &made);
-    return made;
-}
-
-static napi_value copy(napi_env env, const void *data, size_t length) {
-    napi_value made = NULL;
-    napi_create_buffer_copy(env, length, length > 0 ? data : "", NULL, &made);
-    return made;
-}
-
-static void set(napi_env env, napi_value object, const char *name, napi_value value) {
-    napi_set_named_property(env, object, name, value);
-}
-
-/* An Error with what an error object says, which is released. */
-static napi_value failure(napi_env env, raft_error *error) {
-    napi_value made = NULL;
-    napi_create_error(env, NULL, string(env, raft_error_message(error)), &made);
-    set(env, made, "status", number(env, raft_error_code(error)));
-    set(env, made, "outcome", number(env, raft_error_outcome(error)));
-    set(env, made, "leader", number(env, (double)raft_error_leader(error)));
-    set(env, made, "rejection", number(env, raft_error_rejection_code(error)));
-    raft_error_free(error);
-    return made;
-}
-
-#define TRY(call)                                                          \
-    do {                                                                   \
-        raft_error *error = NULL;                                          \
-        if ((call) != RAFT_OK) napi_throw(given.env, failure(given.env, error)); \
-    } while (0)
 
 /* ---- Calls that may take a while ---- */
 
@@ -201,12 +107,14 @@ static napi_value close_server(napi_env env, napi_callback_info info) {
 
 static void free_puller(void *data);
 
-/* free(server, puller) */
+/* free(server, puller); a server for coordination has no puller */
 static napi_value free_server(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     puller *puller = HANDLE(struct puller, 1);
-    napi_remove_env_cleanup_hook(env, free_puller, puller);
-    free_puller(puller);
+    void (*release)(void *) = puller != NULL ? free_puller : free_opened;
+    void *owner = puller != NULL ? (void *)puller : HANDLE(raft_server, 0);
+    napi_remove_env_cleanup_hook(env, release, owner);
+    release(owner);
     return NULL;
 }
 
@@ -351,21 +259,17 @@ static napi_value read_snapshot(napi_env env, napi_callback_info info) {
 
 /* ---- Requests ---- */
 
-/* start(server, group, how, ids, addresses, settings) */
+/* start(server, group, how, ids, addresses, settings, coordination), which returns the group; or, with settings for
+ * coordination, its client */
 static napi_value start(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
-    uint32_t count = 0;
-    napi_get_array_length(env, given.value[4], &count);
+    list addresses = texts(env, given.value[4]);
+    uint32_t count = addresses.count, how = (uint32_t)INTEGER(2);
     raft_member *members = calloc(count + 1, sizeof *members);
-    char **addresses = calloc(count + 1, sizeof *addresses);
-    uint32_t how = (uint32_t)INTEGER(2);
-    for (uint32_t i = 0; i < count; i++) {
-        napi_value address = NULL, id = NULL;
-        napi_get_element(env, given.value[4], i, &address);
-        addresses[i] = text(env, address);
-        if (how != RAFT_START_BOOTSTRAP) continue;
+    for (uint32_t i = 0; i < count && how == RAFT_START_BOOTSTRAP; i++) {
+        napi_value id = NULL;
         napi_get_element(env, given.value[3], i, &id);
-        members[i] = (raft_member){.id = (uint64_t)integer(env, id), .address = addresses[i], .priority = RAFT_PRIORITY_DEFAULT};
+        members[i] = (raft_member){.id = (uint64_t)integer(env, id), .address = addresses.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
     raft_start start = {.size = sizeof start, .group = (uint64_t)INTEGER(1), .how = how};
     raft_group_settings settings = {.size = sizeof settings};
@@ -382,13 +286,22 @@ static napi_value start(napi_env env, napi_callback_info info) {
         settings.session_reply_bytes = (uint32_t)words[3];
         start.members = members, start.member_count = count, start.settings = &settings;
     }
-    if (how == RAFT_START_JOIN) start.contacts = (const char *const *)addresses, start.contact_count = count;
+    if (how == RAFT_START_JOIN) start.contacts = (const char *const *)addresses.texts, start.contact_count = count;
     raft_group *group = NULL;
-    TRY(raft_server_start_pulled_group(HANDLE(raft_server, 0), &start, &group, &error));
-    for (uint32_t i = 0; i < count; i++) free(addresses[i]);
-    free(addresses);
+    raft_client *client = NULL;
+    bool is_coordination = false;
+    napi_is_array(env, given.value[6], &is_coordination);
+    if (is_coordination) {
+        list own = texts(env, given.value[6]);
+        TRY(raft_server_start_coordination(HANDLE(raft_server, 0), &start, (const char *const *)own.texts, own.count, &client, &error));
+        if (client != NULL) napi_add_env_cleanup_hook(env, free_client, client);
+        free_texts(own);
+    } else {
+        TRY(raft_server_start_pulled_group(HANDLE(raft_server, 0), &start, &group, &error));
+    }
+    free_texts(addresses);
     free(members);
-    return number(env, (double)(intptr_t)group);
+    return number(env, (double)(is_coordination ? (intptr_t)client : (intptr_t)group));
 }
 
 static void free_session(napi_env env, void *session, void *hint) {
@@ -546,6 +459,7 @@ NAPI_MODULE_INIT() {
         {"propose", propose},    {"read", read_state},    {"operate", operate},  {"change", change},
         {"status", status},      {"members", members},    {"metrics", metrics},  {"secret", secret},
         {"version", version},      {"reloadCredentials", reload_credentials},
+        {"connect", connect_client}, {"ask", ask_client}, {"remaining", remaining_ms},
     };
     for (size_t i = 0; i < sizeof functions / sizeof *functions; i++) {
         napi_value function = NULL;

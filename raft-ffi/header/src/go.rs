@@ -3,7 +3,13 @@
 use crate::comment::lines;
 use crate::description::{Description, FAMILIES, Kind, pascal, translated};
 
-const RECORDS: [(&str, &str); 3] = [("member", "Member"), ("notice", "Notice"), ("group_info", "GroupStatus")];
+const RECORDS: [(&str, &str); 5] = [
+    ("member", "Member"),
+    ("notice", "Notice"),
+    ("group_info", "GroupStatus"),
+    ("item", "Item"),
+    ("member_state", "MemberState"),
+];
 
 const OPENING: &str = "\
 // NOTE

@@ -4,8 +4,13 @@ use crate::comment::{block, lines};
 use crate::description::{Description, FAMILIES, Family, Kind, Record, camel, pascal, translated};
 
 /// The names of their files are those of the types.
-pub(crate) const RECORDS: [(&str, &str); 3] =
-    [("member", "Member"), ("notice", "Notice"), ("group_info", "GroupStatus")];
+pub(crate) const RECORDS: [(&str, &str); 5] = [
+    ("member", "Member"),
+    ("notice", "Notice"),
+    ("group_info", "GroupStatus"),
+    ("item", "Item"),
+    ("member_state", "MemberState"),
+];
 pub(crate) const ENUMS: [&str; 7] = ["ERR", "OUTCOME", "ROLE", "MEMBER", "PHASE", "NOTICE", "VERDICT"];
 
 /// Structs that are read and written where they are, because there are many.
@@ -88,7 +93,7 @@ fn constants(all: &Description) -> String {
     let mut text = String::from(
         "/** Numbers of the C library, and where the fields of its structs are, in bytes. */\nfinal class Constants {\n",
     );
-    for family in ["READ", "START", "CHANGE", "WORK"] {
+    for family in ["READ", "START", "CHANGE", "WORK", "STEP", "LEASE"] {
         for constant in all.constants_of(family) {
             text.push_str(&format!("    static final int {family}_{} = {};\n", constant.name, constant.value));
         }

@@ -34,6 +34,29 @@ static const char *text(bytes borrowed) {
     return (const char *)borrowed.data;
 }
 
+/* An array of such arrays. */
+typedef struct list {
+    bytes *arrays;
+    const char **texts;
+    size_t count;
+} list;
+
+static list borrow_all(JNIEnv *env, jobjectArray arrays) {
+    size_t count = (size_t)(*env)->GetArrayLength(env, arrays);
+    list all = {calloc(count + 1, sizeof *all.arrays), calloc(count + 1, sizeof *all.texts), count};
+    for (size_t i = 0; i < count; i++) {
+        all.arrays[i] = borrow(env, (*env)->GetObjectArrayElement(env, arrays, (jsize)i));
+        all.texts[i] = text(all.arrays[i]);
+    }
+    return all;
+}
+
+static void give_back_all(JNIEnv *env, list all) {
+    for (size_t i = 0; i < all.count; i++) give_back(env, all.arrays[i]);
+    free(all.arrays);
+    free(all.texts);
+}
+
 static jbyteArray copy(JNIEnv *env, const void *data, size_t length) {
     jbyteArray array = (*env)->NewByteArray(env, (jsize)length);
     if (array != NULL && length > 0) (*env)->SetByteArrayRegion(env, array, 0, (jsize)length, data);
@@ -91,20 +114,16 @@ NATIVE(jlong, open)
     return (jlong)(intptr_t)server;
 }
 
+/* Returns the group; or, with settings for coordination, its client. */
 NATIVE(jlong, start)
 (JNIEnv *env, jclass class, jlong server, jlong group, jint how, jlongArray ids, jobjectArray addresses,
- jlongArray shared) {
-    size_t count = (size_t)(*env)->GetArrayLength(env, addresses);
+ jlongArray shared, jobjectArray coordination) {
+    list contacts = borrow_all(env, addresses);
+    size_t count = contacts.count;
     jlong *numbers = (*env)->GetLongArrayElements(env, ids, NULL);
-    bytes *texts = calloc(count + 1, sizeof *texts);
     raft_member *members = calloc(count + 1, sizeof *members);
-    const char **contacts = calloc(count + 1, sizeof *contacts);
-    for (size_t i = 0; i < count; i++) {
-        texts[i] = borrow(env, (*env)->GetObjectArrayElement(env, addresses, (jsize)i));
-        contacts[i] = text(texts[i]);
-        if (how == RAFT_START_BOOTSTRAP) {
-            members[i] = (raft_member){.id = (uint64_t)numbers[i], .address = contacts[i], .priority = RAFT_PRIORITY_DEFAULT};
-        }
+    for (size_t i = 0; i < count && how == RAFT_START_BOOTSTRAP; i++) {
+        members[i] = (raft_member){.id = (uint64_t)numbers[i], .address = contacts.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
     raft_start start = {.size = sizeof start, .group = (uint64_t)group, .how = (uint32_t)how};
     jlong words[4] = {0};
@@ -113,15 +132,20 @@ NATIVE(jlong, start)
     settings.max_sessions = (uint32_t)words[2];
     settings.session_reply_bytes = (uint32_t)words[3];
     if (how == RAFT_START_BOOTSTRAP) start.members = members, start.member_count = count, start.settings = &settings;
-    if (how == RAFT_START_JOIN) start.contacts = contacts, start.contact_count = count;
+    if (how == RAFT_START_JOIN) start.contacts = contacts.texts, start.contact_count = count;
     raft_group *started = NULL;
-    TRY(raft_server_start_pulled_group((raft_server *)(intptr_t)server, &start, &started, &error));
-    for (size_t i = 0; i < count; i++) give_back(env, texts[i]);
+    raft_client *client = NULL;
+    if (coordination == NULL) {
+        TRY(raft_server_start_pulled_group((raft_server *)(intptr_t)server, &start, &started, &error));
+    } else {
+        list own = borrow_all(env, coordination);
+        TRY(raft_server_start_coordination((raft_server *)(intptr_t)server, &start, own.texts, own.count, &client, &error));
+        give_back_all(env, own);
+    }
+    give_back_all(env, contacts);
     (*env)->ReleaseLongArrayElements(env, ids, numbers, JNI_ABORT);
-    free(texts);
     free(members);
-    free(contacts);
-    return (jlong)(intptr_t)started;
+    return coordination == NULL ? (jlong)(intptr_t)started : (jlong)(intptr_t)client;
 }
 
 NATIVE(void, close)(JNIEnv *env, jclass class, jlong server) {
@@ -331,4 +355,129 @@ NATIVE(jobjectArray, members)(JNIEnv *env, jclass class, jlong group) {
     }
     raft_members_free(members);
     return texts;
+}
+
+/* ---- Coordination ---- */
+
+#define CLIENT ((raft_client *)(intptr_t)client)
+
+NATIVE(jlong, connect)(JNIEnv *env, jclass class, jbyteArray cluster, jbyteArray addresses, jobjectArray settings) {
+    bytes given[] = {borrow(env, cluster), borrow(env, addresses)};
+    list words = borrow_all(env, settings);
+    raft_client *client = NULL;
+    TRY(raft_client_connect(text(given[0]), text(given[1]), words.texts, words.count, &client, &error));
+    give_back_all(env, words);
+    for (int i = 0; i < 2; i++) give_back(env, given[i]);
+    return (jlong)(intptr_t)client;
+}
+
+NATIVE(void, freeClient)(JNIEnv *env, jclass class, jlong client) {
+    raft_client_free(CLIENT);
+}
+
+static void store(JNIEnv *env, jobjectArray parts, size_t place, const void *data, size_t length) {
+    if ((*env)->ExceptionCheck(env)) return;
+    jbyteArray part = copy(env, data, length);
+    if (part != NULL) (*env)->SetObjectArrayElement(env, parts, (jsize)place, part);
+    (*env)->DeleteLocalRef(env, part);
+}
+
+/* The revision of an answer, and for each item its struct, its key and its value. Releases the answer. */
+static jobjectArray take_items(JNIEnv *env, raft_answer *answer) {
+    if (answer == NULL) return NULL;
+    size_t count = 0;
+    const raft_item *items = raft_answer_items(answer, &count);
+    uint64_t revision = raft_answer_revision(answer);
+    jobjectArray parts = (*env)->NewObjectArray(env, (jsize)(1 + 3 * count), (*env)->FindClass(env, "[B"), NULL);
+    store(env, parts, 0, &revision, sizeof revision);
+    for (size_t i = 0; i < count; i++) {
+        store(env, parts, 1 + 3 * i, &items[i], sizeof *items);
+        store(env, parts, 2 + 3 * i, items[i].key, strlen(items[i].key));
+        store(env, parts, 3 + 3 * i, items[i].value, items[i].value_length);
+    }
+    raft_answer_free(answer);
+    return parts;
+}
+
+/* Each step has three numbers (kind, revision, lease), and two arrays (key, value). */
+NATIVE(jobjectArray, transact)(JNIEnv *env, jclass class, jlong client, jlongArray numbers, jobjectArray arrays, jlong timeout_ms) {
+    list parts = borrow_all(env, arrays);
+    size_t count = parts.count / 2;
+    jlong *given = (*env)->GetLongArrayElements(env, numbers, NULL);
+    raft_step *steps = calloc(count + 1, sizeof *steps);
+    for (size_t i = 0; i < count; i++) {
+        steps[i] = (raft_step){
+            .kind = (uint32_t)given[3 * i],
+            .key = parts.texts[2 * i],
+            .value = (const uint8_t *)parts.arrays[2 * i + 1].data,
+            .value_length = (size_t)parts.arrays[2 * i + 1].length,
+            .revision = (uint64_t)given[3 * i + 1],
+            .lease = (uint64_t)given[3 * i + 2],
+        };
+    }
+    raft_answer *answer = NULL;
+    TRY(raft_client_transact(CLIENT, steps, count, timeout_ms, &answer, &error));
+    free(steps);
+    (*env)->ReleaseLongArrayElements(env, numbers, given, JNI_ABORT);
+    give_back_all(env, parts);
+    return take_items(env, answer);
+}
+
+NATIVE(jobjectArray, changes)(JNIEnv *env, jclass class, jlong client, jbyteArray prefix, jlong after, jlong timeout_ms) {
+    bytes given = borrow(env, prefix);
+    raft_answer *answer = NULL;
+    TRY(raft_client_changes(CLIENT, text(given), (uint64_t)after, timeout_ms, &answer, &error));
+    give_back(env, given);
+    return take_items(env, answer);
+}
+
+NATIVE(jobjectArray, clientMetrics)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
+    raft_answer *answer = NULL;
+    TRY(raft_client_metrics(CLIENT, timeout_ms, &answer, &error));
+    return take_items(env, answer);
+}
+
+/* For each member its struct and its address. */
+NATIVE(jobjectArray, memberStates)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
+    raft_answer *answer = NULL;
+    TRY(raft_client_members(CLIENT, timeout_ms, &answer, &error));
+    if (answer == NULL) return NULL;
+    size_t count = 0;
+    const raft_member_state *members = raft_answer_members(answer, &count);
+    jobjectArray parts = (*env)->NewObjectArray(env, (jsize)(2 * count), (*env)->FindClass(env, "[B"), NULL);
+    for (size_t i = 0; i < count; i++) {
+        store(env, parts, 2 * i, &members[i], sizeof *members);
+        store(env, parts, 2 * i + 1, members[i].address, strlen(members[i].address));
+    }
+    raft_answer_free(answer);
+    return parts;
+}
+
+/* Without a name, a lease that is no office. */
+NATIVE(jlong, acquire)
+(JNIEnv *env, jclass class, jlong client, jbyteArray name, jbyteArray value, jlong ttl_ms, jint flags, jlong timeout_ms) {
+    bytes key = borrow(env, name), data = borrow(env, value);
+    uint64_t lease = 0;
+    TRY(name == NULL ? raft_client_grant(CLIENT, ttl_ms, (uint32_t)flags, timeout_ms, &lease, &error)
+                     : raft_client_acquire(CLIENT, text(key), (const uint8_t *)data.data, (size_t)data.length, ttl_ms,
+                                           (uint32_t)flags, timeout_ms, &lease, &error));
+    give_back(env, key);
+    give_back(env, data);
+    return (jlong)lease;
+}
+
+NATIVE(void, renew)(JNIEnv *env, jclass class, jlong client, jlong lease, jlong timeout_ms) {
+    TRY(raft_client_renew(CLIENT, (uint64_t)lease, timeout_ms, &error));
+}
+
+NATIVE(void, release)(JNIEnv *env, jclass class, jlong client, jlong lease, jlong timeout_ms) {
+    TRY(raft_client_release(CLIENT, (uint64_t)lease, timeout_ms, &error));
+}
+
+NATIVE(jlong, remainingMs)(JNIEnv *env, jclass class, jlong client, jlong lease) {
+    return raft_client_remaining_ms(CLIENT, (uint64_t)lease);
+}
+
+NATIVE(void, waitLost)(JNIEnv *env, jclass class, jlong client, jlong lease) {
+    raft_client_wait_lost(CLIENT, (uint64_t)lease, -1);
 }

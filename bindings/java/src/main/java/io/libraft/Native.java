@@ -78,7 +78,7 @@ final class Native {
 
     static native long open(byte[] cluster, long id, byte[] directory, byte[] listen, byte[][] settings);
 
-    static native long start(long server, long group, int how, long[] ids, byte[][] addresses, long[] settings);
+    static native long start(long server, long group, int how, long[] ids, byte[][] addresses, long[] settings, byte[][] coordination);
 
     static native void close(long server);
 
@@ -119,6 +119,28 @@ final class Native {
     static native byte[] status(long group);
 
     static native byte[][] members(long group);
+
+    static native long connect(byte[] cluster, byte[] addresses, byte[][] settings);
+
+    static native void freeClient(long client);
+
+    static native byte[][] transact(long client, long[] numbers, byte[][] arrays, long timeoutMs);
+
+    static native byte[][] changes(long client, byte[] prefix, long after, long timeoutMs);
+
+    static native byte[][] clientMetrics(long client, long timeoutMs);
+
+    static native byte[][] memberStates(long client, long timeoutMs);
+
+    static native long acquire(long client, byte[] name, byte[] value, long ttlMs, int flags, long timeoutMs);
+
+    static native void renew(long client, long lease, long timeoutMs);
+
+    static native void release(long client, long lease, long timeoutMs);
+
+    static native long remainingMs(long client, long lease);
+
+    static native void waitLost(long client, long lease);
 
     private Native() {}
 }

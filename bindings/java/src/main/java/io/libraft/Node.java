@@ -1,13 +1,7 @@
 package io.libraft;
 
-import java.util.List;
-
 /** An open server with one group. It has all methods of {@link Group}. */
 public final class Node extends Group implements AutoCloseable {
-    /** Settings of a group, in the order in which the library takes them. */
-    private static final List<String> GROUP_SETTINGS =
-            List.of("lease_ms", "session_expiry_ms", "max_sessions", "session_reply_bytes");
-
     private final long server;
     private final Worker worker;
     private boolean isClosed;
@@ -22,37 +16,16 @@ public final class Node extends Group implements AutoCloseable {
      * once. Requests wait for that.
      */
     public static Node open(Config config, StateMachine machine) {
-        byte[][] settings = config.settings().entrySet().stream()
-                .filter(setting -> !GROUP_SETTINGS.contains(setting.getKey()))
-                .flatMap(setting -> java.util.stream.Stream.of(setting.getKey(), setting.getValue()))
-                .map(Native::text)
-                .toArray(byte[][]::new);
-        long server = Native.open(Native.text(config.cluster()), config.id(), Native.text(config.directory().toString()),
-                Native.text(config.listen()), settings);
+        long server = Opening.open(config, key -> true);
         Node node = new Node(server, machine);
         node.worker.start();
         try {
-            boolean joins = !config.join().isEmpty();
-            var members = config.members();
-            int how = joins ? Constants.START_JOIN : members.isEmpty() ? Constants.START_RESTART : Constants.START_BOOTSTRAP;
-            long[] ids = members.keySet().stream().mapToLong(id -> id).toArray();
-            var addresses = joins ? config.join().stream() : members.keySet().stream().map(members::get);
-            var given = config.settings();
-            long[] shared = GROUP_SETTINGS.stream().mapToLong(key -> wholeNumber(key, given.getOrDefault(key, "0"))).toArray();
-            node.start(Native.start(server, 1, how, ids, addresses.map(Native::text).toArray(byte[][]::new), shared));
+            node.start(Opening.start(server, config, null));
         } catch (RuntimeException failure) {
             node.closeAndWait();
             throw failure;
         }
         return node;
-    }
-
-    private static long wholeNumber(String key, String value) {
-        try {
-            return Long.parseUnsignedLong(value);
-        } catch (NumberFormatException notOne) {
-            throw new IllegalArgumentException("the setting `" + key + "` must be a whole number");
-        }
     }
 
     /**

@@ -23,6 +23,12 @@ public class RaftException extends RuntimeException {
         if (status == Status.REJECTED.number) {
             return new RejectedException(Native.text(message), code);
         }
+        if (status == Status.CONDITION.number) {
+            return new ConditionException(Native.text(message), code);
+        }
+        if (status == Status.HANDLE.number) { // This package has no invalid handles but those that it has released.
+            return new RaftException(Status.CLOSED, Outcome.NOT_APPLIED, 0, "it is closed");
+        }
         return new RaftException(Status.of(status), Outcome.of(outcome), leader, Native.text(message));
     }
 

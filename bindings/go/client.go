@@ -1,0 +1,172 @@
+package raft
+
+/*
+#include <stdlib.h>
+#include <raft/raft.h>
+*/
+import "C"
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+	"unsafe"
+)
+
+// Client has the keys, watches, leases and offices of a group that runs the library's own state machine: a referee for
+// programs that copy their data themselves. Any goroutine may use it. Reads and writes are linearizable.
+//
+// Every request can fail with [ErrUnavailable]: there was no majority in time, and nothing is applied. A write can fail
+// with [ErrUnknown]: it may be applied, now or later. Give it a condition, and it is safe to repeat.
+type Client struct {
+	handle *C.raft_client
+	server *C.raft_server // nil if the client is no member
+	close  sync.Once
+}
+
+// OpenClient opens a server that is a member of the group. The first start needs all members; until then, requests wait.
+//
+// Besides those of the engine, the settings may have "state_bytes", and those that begin with "client_": "client_listen"
+// opens an address for programs that are no members. The Logger is not used: `raftctl status` shows what is wrong.
+func OpenClient(config Config) (*Client, error) {
+	own := maps.Clone(config.Settings)
+	config.Settings = maps.Clone(config.Settings)
+	maps.DeleteFunc(own, func(key, _ string) bool { return !isOfClient(key) })
+	maps.DeleteFunc(config.Settings, func(key, _ string) bool { return isOfClient(key) })
+	server, err := config.open()
+	if err != nil {
+		return nil, err
+	}
+	var frees []unsafe.Pointer
+	defer func() { free(frees) }()
+	var handle *C.raft_client
+	start, err := config.start(&frees)
+	if err == nil {
+		var failure *C.raft_error
+		settings, count := words(&frees, own)
+		if C.raft_server_start_coordination(server, start, settings, count, &handle, &failure) == C.RAFT_OK {
+			return &Client{handle: handle, server: server}, nil
+		}
+		err = take(failure)
+	}
+	C.raft_server_free(server, nil)
+	return nil, err
+}
+
+// Connect returns a client that is no member. The addresses are the "client_listen" of one or more members, and the
+// settings have the credentials, such as "client_secret_file". It dials with its first request, and goes to another member
+// if one fails. If the members do not accept the credentials, requests fail with [ErrRefused].
+func Connect(cluster string, addresses []string, settings map[string]string) (*Client, error) {
+	var frees []unsafe.Pointer
+	defer func() { free(frees) }()
+	var handle *C.raft_client
+	var failure *C.raft_error
+	given, count := words(&frees, settings)
+	if C.raft_client_connect(text(&frees, cluster), text(&frees, strings.Join(addresses, ",")), given, count,
+		&handle, &failure) != C.RAFT_OK {
+		return nil, take(failure)
+	}
+	return &Client{handle: handle}, nil
+}
+
+func isOfClient(key string) bool { return strings.HasPrefix(key, "client_") || key == "state_bytes" }
+
+// words returns settings as "name=value", in memory of C.
+func words(frees *[]unsafe.Pointer, settings map[string]string) (**C.char, C.size_t) {
+	var all []string
+	for key, value := range settings {
+		all = append(all, key+"="+value)
+	}
+	return texts(frees, all), C.size_t(len(all))
+}
+
+// Close closes the client, and its server if it is a member. Calls that wait fail with [ErrClosed]. It releases no lease:
+// each ends with its TTL.
+func (c *Client) Close() (err error) {
+	c.close.Do(func() {
+		C.raft_client_free(c.handle)
+		var failure *C.raft_error
+		if C.raft_server_free(c.server, &failure) != C.RAFT_OK {
+			err = take(failure)
+		}
+	})
+	return err
+}
+
+// Members returns the members, and whether the group sees them alive.
+func (c *Client) Members(ctx context.Context) ([]MemberState, error) {
+	return await(ctx, nil, func() (members []MemberState, err error) {
+		var answer *C.raft_answer
+		var failure *C.raft_error
+		if C.raft_client_members(c.handle, limit(ctx), &answer, &failure) != C.RAFT_OK {
+			return nil, takeOfClient(failure)
+		}
+		defer C.raft_answer_free(answer)
+		var count C.size_t
+		first := C.raft_answer_members(answer, &count)
+		for _, one := range unsafe.Slice(first, count) {
+			members = append(members, newMemberState(&one))
+		}
+		return members, nil
+	})
+}
+
+// Metrics returns the numbers of the keys, leases and clients, in the text format that Prometheus reads.
+func (c *Client) Metrics(ctx context.Context) (string, error) {
+	return await(ctx, nil, func() (string, error) {
+		var answer *C.raft_answer
+		var failure *C.raft_error
+		if C.raft_client_metrics(c.handle, limit(ctx), &answer, &failure) != C.RAFT_OK {
+			return "", takeOfClient(failure)
+		}
+		return string(takeAnswer(answer).Items[0].Value), nil
+	})
+}
+
+// takeOfClient is as take. The handle of a client is invalid only after Close.
+func takeOfClient(failure *C.raft_error) error {
+	err := take(failure)
+	if errors.Is(err, ErrHandle) {
+		return &Error{Status: ErrClosed, Outcome: ErrNotApplied, Message: "the client is closed"}
+	}
+	return err
+}
+
+// await makes a call that blocks, on a goroutine of its own. If the context ends first, the call continues; if it then
+// succeeds, undo gets its result.
+func await[T any](ctx context.Context, undo func(T), call func() (T, error)) (T, error) {
+	var nothing, result T
+	if ctx.Err() != nil {
+		return nothing, &Error{Status: ErrTimeout, Outcome: ErrNotApplied, Message: ctx.Err().Error(), cause: ctx.Err()}
+	}
+	made := newRequest(1)
+	go func() {
+		result, made.ends[0].Err = call()
+		close(made.done)
+	}()
+	ends, err := made.wait(ctx)
+	if err == nil {
+		return result, ends[0].Err
+	}
+	if undo != nil {
+		go func() {
+			if <-made.done; made.ends[0].Err == nil {
+				undo(result)
+			}
+		}()
+	}
+	return nothing, err
+}
+
+// longestSlice bounds one call of a long wait. So a wait whose context was cancelled gives its thread back.
+const longestSlice = 10 * time.Second
+
+// slice returns for how many milliseconds the next call of a long wait may block.
+func slice(ctx context.Context) C.int64_t {
+	sliced, cancel := context.WithTimeout(ctx, longestSlice)
+	defer cancel()
+	return limit(sliced)
+}

@@ -1,0 +1,185 @@
+package raft
+
+/*
+#include <stdlib.h>
+#include <raft/raft.h>
+*/
+import "C"
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"unsafe"
+)
+
+// Step is a condition, a read or a write of [Client.Transact]. Conditions and reads see the state before the writes of
+// the same transaction. A key is a text of 1 to 1,024 bytes in UTF-8, without a zero. Values are copied.
+type Step struct {
+	kind            C.uint32_t
+	key, value      string
+	revision, lease uint64
+}
+
+// Get reads a key.
+func Get(key string) Step { return Step{kind: C.RAFT_STEP_GET, key: key} }
+
+// List reads all keys that begin with a prefix, in ascending order.
+func List(prefix string) Step { return Step{kind: C.RAFT_STEP_LIST, key: prefix} }
+
+// Put sets a key, which stays until it is deleted.
+func Put(key string, value []byte) Step { return PutWithLease(key, value, 0) }
+
+// PutWithLease sets a key that ends when the lease with this id ends.
+func PutWithLease(key string, value []byte, lease uint64) Step {
+	return Step{kind: C.RAFT_STEP_PUT, key: key, value: string(value), lease: lease}
+}
+
+// Delete deletes a key, if it exists.
+func Delete(key string) Step { return Step{kind: C.RAFT_STEP_DELETE, key: key} }
+
+// DeletePrefix deletes all keys that begin with a prefix.
+func DeletePrefix(prefix string) Step { return Step{kind: C.RAFT_STEP_DELETE_PREFIX, key: prefix} }
+
+// IfRevision is a condition: the key was last changed at this revision. With 0: the key does not exist.
+func IfRevision(key string, revision uint64) Step {
+	return Step{kind: C.RAFT_STEP_IF_REVISION, key: key, revision: revision}
+}
+
+// IfExists is a condition: the key exists.
+func IfExists(key string) Step { return Step{kind: C.RAFT_STEP_IF_EXISTS, key: key} }
+
+// IfValue is a condition: the key exists, and has this value.
+func IfValue(key string, value []byte) Step {
+	return Step{kind: C.RAFT_STEP_IF_VALUE, key: key, value: string(value)}
+}
+
+// IfLease is a condition: the lease has not ended. With the token of an office, only its present holder can write.
+func IfLease(lease uint64) Step { return Step{kind: C.RAFT_STEP_IF_LEASE, lease: lease} }
+
+// Answer is the result of a transaction or of a read.
+type Answer struct {
+	// Revision is that of the write, or of the state that was read. Watch from it to miss no change.
+	Revision uint64
+	// Items are what all reads found, in the order of the steps. A key that does not exist has no item.
+	Items []Item
+}
+
+// takeAnswer copies an answer of the library, and releases it.
+func takeAnswer(from *C.raft_answer) Answer {
+	defer C.raft_answer_free(from)
+	answer := Answer{Revision: uint64(C.raft_answer_revision(from))}
+	var count C.size_t
+	first := C.raft_answer_items(from, &count)
+	for _, item := range unsafe.Slice(first, count) {
+		answer.Items = append(answer.Items, newItem(&item))
+	}
+	return answer
+}
+
+// checkKey refuses a zero, at which C would cut the key.
+func checkKey(key string) error {
+	if strings.ContainsRune(key, 0) {
+		return &Error{Status: ErrArgument, Outcome: ErrNotApplied, Message: "a key must not contain a zero"}
+	}
+	return nil
+}
+
+// Transact carries out up to 128 steps as one: all of them, or none. If a condition does not hold, it fails with
+// [ErrCondition], and [Error.Step] says which.
+func (c *Client) Transact(ctx context.Context, steps ...Step) (Answer, error) {
+	steps = append([]Step(nil), steps...) // The call can outlast its context.
+	return await(ctx, nil, func() (Answer, error) {
+		var frees []unsafe.Pointer
+		defer func() { free(frees) }()
+		given := make([]C.raft_step, len(steps))
+		for i, step := range steps {
+			if err := checkKey(step.key); err != nil {
+				return Answer{}, err
+			}
+			given[i] = C.raft_step{kind: step.kind, key: text(&frees, step.key)}
+			given[i].value, given[i].value_length = (*C.uint8_t)(unsafe.Pointer(text(&frees, step.value))), C.size_t(len(step.value))
+			given[i].revision, given[i].lease = C.uint64_t(step.revision), C.uint64_t(step.lease)
+		}
+		var answer *C.raft_answer
+		var failure *C.raft_error
+		if C.raft_client_transact(c.handle, unsafe.SliceData(given), C.size_t(len(given)), limit(ctx), &answer, &failure) != C.RAFT_OK {
+			return Answer{}, takeOfClient(failure)
+		}
+		return takeAnswer(answer), nil
+	})
+}
+
+// Get returns a key, or nil if it does not exist. For an office, it shows the holder.
+func (c *Client) Get(ctx context.Context, key string) (*Item, error) {
+	answer, err := c.Transact(ctx, Get(key))
+	if len(answer.Items) == 0 {
+		return nil, err
+	}
+	return &answer.Items[0], nil
+}
+
+// List returns all keys that begin with a prefix, in ascending order, and the revision to watch from.
+func (c *Client) List(ctx context.Context, prefix string) (Answer, error) {
+	return c.Transact(ctx, List(prefix))
+}
+
+// Put sets a key if all conditions hold, and returns its new revision.
+func (c *Client) Put(ctx context.Context, key string, value []byte, conditions ...Step) (uint64, error) {
+	return c.write(ctx, Put(key, value), conditions)
+}
+
+// Delete deletes a key if all conditions hold, and returns the revision of this request.
+func (c *Client) Delete(ctx context.Context, key string, conditions ...Step) (uint64, error) {
+	return c.write(ctx, Delete(key), conditions)
+}
+
+func (c *Client) write(ctx context.Context, step Step, conditions []Step) (uint64, error) {
+	answer, err := c.Transact(ctx, append(conditions[:len(conditions):len(conditions)], step)...)
+	return answer.Revision, err
+}
+
+// Watch has the changes of the keys with a prefix, in order. None is missed, and none comes twice. It holds nothing, and
+// needs no end. One goroutine at a time may use it.
+type Watch struct {
+	client *Client
+	prefix string
+	taken  Answer // changes that Next has not returned yet, and the revision after which it asks for more
+}
+
+// Watch returns the changes after a revision, such as that of [Client.List].
+func (c *Client) Watch(prefix string, after uint64) *Watch {
+	return &Watch{client: c, prefix: prefix, taken: Answer{Revision: after}}
+}
+
+// Next waits for the next change. It outlasts the loss of a leader or of a connection. After its context has ended, you
+// can call it again. It fails with [ErrBehind] if the group has forgotten the next change: then list the keys again.
+func (w *Watch) Next(ctx context.Context) (Item, error) {
+	if err := checkKey(w.prefix); err != nil {
+		return Item{}, err
+	}
+	for len(w.taken.Items) == 0 {
+		answer, err := w.client.changes(ctx, w.prefix, w.taken.Revision)
+		if err == nil {
+			w.taken = answer
+		} else if !errors.Is(err, ErrUnavailable) {
+			return Item{}, err
+		}
+	}
+	change := w.taken.Items[0]
+	w.taken.Items = w.taken.Items[1:]
+	return change, nil
+}
+
+func (c *Client) changes(ctx context.Context, prefix string, after uint64) (Answer, error) {
+	return await(ctx, nil, func() (Answer, error) {
+		given := C.CString(prefix)
+		defer C.free(unsafe.Pointer(given))
+		var answer *C.raft_answer
+		var failure *C.raft_error
+		if C.raft_client_changes(c.handle, given, C.uint64_t(after), slice(ctx), &answer, &failure) != C.RAFT_OK {
+			return Answer{}, takeOfClient(failure)
+		}
+		return takeAnswer(answer), nil
+	})
+}

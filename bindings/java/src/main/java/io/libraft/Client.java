@@ -1,0 +1,189 @@
+package io.libraft;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicBoolean;
+
+/**
+ * The keys, watches, leases and offices of a group that runs the library's own state machine: a referee for programs that copy
+ * their data themselves. All threads may use it. Reads and writes are linearizable.
+ *
+ * <p>A request blocks for at most 10 seconds, or as {@link #withTimeout} says. It can throw a {@link RaftException} with {@link
+ * Status#UNAVAILABLE}: there was no majority in time, and nothing is applied. A write can have the outcome {@link
+ * Outcome#UNKNOWN}: it may be applied, now or later. Give it a condition, and it is safe to repeat.
+ */
+public final class Client implements AutoCloseable {
+    final long handle;
+    final long timeoutMs;
+    /** 0 if the client is no member. */
+    private final long server;
+    private final AtomicBoolean isClosed;
+
+    private Client(long handle, long server, AtomicBoolean isClosed, long timeoutMs) {
+        this.handle = handle;
+        this.server = server;
+        this.isClosed = isClosed;
+        this.timeoutMs = timeoutMs;
+    }
+
+    /**
+     * Opens a server that is a member of the group. The first start needs all members; until then, requests wait.
+     *
+     * <p>Besides those of the engine, the settings may have {@code state_bytes}, and those that begin with {@code client_}: {@code
+     * client_listen} opens an address for programs that are no members.
+     */
+    public static Client open(Config config) {
+        long server = Opening.open(config, key -> !isOwn(key));
+        try {
+            var own = config.settings().entrySet().stream().filter(setting -> isOwn(setting.getKey()));
+            long handle = Opening.start(server, config, own.map(Client::word).toArray(byte[][]::new));
+            return new Client(handle, server, new AtomicBoolean(), Wait.SLICE_MS);
+        } catch (RuntimeException failure) {
+            Native.free(server);
+            throw failure;
+        }
+    }
+
+    /**
+     * Returns a client that is no member. It dials with its first request, and goes to another member if one fails. If the members
+     * do not accept the credentials, requests fail with {@link Status#REFUSED}.
+     *
+     * @param addresses the {@code client_listen} of one or more members
+     * @param settings the credentials of clients, such as {@code client_secret_file}
+     */
+    public static Client connect(String cluster, List<String> addresses, Map<String, String> settings) {
+        byte[][] words = settings.entrySet().stream().map(Client::word).toArray(byte[][]::new);
+        long handle = Native.connect(Native.text(cluster), Native.text(String.join(",", addresses)), words);
+        return new Client(handle, 0, new AtomicBoolean(), Wait.SLICE_MS);
+    }
+
+    private static boolean isOwn(String key) {
+        return key.startsWith("client_") || key.equals("state_bytes");
+    }
+
+    private static byte[] word(Map.Entry<String, String> setting) {
+        return Native.text(setting.getKey() + "=" + setting.getValue());
+    }
+
+    /** Returns the same client with another timeout for its requests. To close one of them closes both. */
+    public Client withTimeout(Duration timeout) {
+        return new Client(handle, server, isClosed, Wait.milliseconds(timeout));
+    }
+
+    // ---- Keys ----
+
+    /** Carries out up to 128 steps as one: all of them, or none. Throws a {@link ConditionException} if a condition does not hold. */
+    public Answer transact(Step... steps) {
+        long[] numbers = new long[3 * steps.length];
+        byte[][] texts = new byte[2 * steps.length][];
+        for (int i = 0; i < steps.length; i++) {
+            steps[i].write(numbers, 3 * i, texts, 2 * i);
+        }
+        return Answer.of(Native.transact(handle, numbers, texts, timeoutMs));
+    }
+
+    /** Returns a key, if it exists. For an office, it shows the holder. */
+    public Optional<Item> get(String key) {
+        return transact(Step.get(key)).items().stream().findFirst();
+    }
+
+    /** Returns all keys that begin with a prefix, in ascending order, and the revision to watch from. */
+    public Answer list(String prefix) {
+        return transact(Step.list(prefix));
+    }
+
+    /** Sets a key if all conditions hold, and returns its new revision. */
+    public long put(String key, byte[] value, Step... conditions) {
+        return write(Step.put(key, value), conditions);
+    }
+
+    /** Deletes a key if all conditions hold, and returns the revision of this request. */
+    public long delete(String key, Step... conditions) {
+        return write(Step.delete(key), conditions);
+    }
+
+    private long write(Step step, Step[] conditions) {
+        Step[] steps = Arrays.copyOf(conditions, conditions.length + 1);
+        steps[conditions.length] = step;
+        return transact(steps).revision();
+    }
+
+    /** Returns the changes of the keys with a prefix after a revision, such as that of {@link #list}. */
+    public Watch watch(String prefix, long after) {
+        return new Watch(handle, Step.key(prefix), after);
+    }
+
+    // ---- Leases and offices ----
+
+    /** Returns a new lease. The keys that belong to it vanish when it ends: see {@link Step#put(String, byte[], long)}. */
+    public Lease grant(Terms terms) {
+        return new Lease(this, Native.acquire(handle, null, null, terms.ttl().toMillis(), terms.flags(), timeoutMs));
+    }
+
+    /**
+     * Waits until an office is free, and takes it. An office is an election or a lock: it has one holder at a time.
+     *
+     * @param name the key of the office; others see the holder by {@link #get} and {@link #watch}
+     * @param value what they see, such as the holder's address
+     */
+    public Lease acquire(String name, byte[] value, Terms terms) throws InterruptedException {
+        return acquire(name, value, terms, Wait.FOR_EVER).orElseThrow();
+    }
+
+    /** As the other {@code acquire}, but returns nothing if another holder keeps the office for this long. With zero, it asks once. */
+    public Optional<Lease> acquire(String name, byte[] value, Terms terms, Duration longest) throws InterruptedException {
+        byte[] key = Step.key(name);
+        byte[] copy = value.clone();
+        int flags = terms.flags() | (longest.isZero() ? Constants.LEASE_NO_WAIT : 0);
+        Wait wait = new Wait(longest);
+        while (true) {
+            long ms = longest.isZero() ? timeoutMs : wait.sliceMs();
+            try {
+                return Optional.of(Wait.interruptible(
+                        () -> new Lease(this, Native.acquire(handle, key, copy, terms.ttl().toMillis(), flags, ms)), Lease::close));
+            } catch (RaftException failure) {
+                boolean isHeld = failure.status() == Status.HELD;
+                boolean mayPass = isHeld || failure.status() == Status.UNAVAILABLE || failure.outcome() == Outcome.UNKNOWN;
+                if (!mayPass || wait.isOver()) {
+                    if (isHeld) {
+                        return Optional.empty();
+                    }
+                    throw failure;
+                }
+            }
+        }
+    }
+
+    // ---- The group ----
+
+    /** Returns the members, and whether the group sees them alive. */
+    public List<MemberState> members() {
+        byte[][] parts = Native.memberStates(handle, timeoutMs);
+        List<MemberState> members = new ArrayList<>();
+        for (int i = 0; i < parts.length; i += 2) {
+            members.add(MemberState.read(Native.struct(parts[i]), Native.text(parts[i + 1])));
+        }
+        return List.copyOf(members);
+    }
+
+    /** Returns the numbers of the keys, leases and clients, in the text format that Prometheus reads. */
+    public String metrics() {
+        return Native.text(Answer.of(Native.clientMetrics(handle, timeoutMs)).items().get(0).value());
+    }
+
+    /**
+     * Closes the client, and its server if it is a member. Calls that wait fail with {@link Status#CLOSED}. It releases no lease:
+     * each ends with its time.
+     */
+    @Override
+    public void close() {
+        if (!isClosed.getAndSet(true)) {
+            Native.freeClient(handle);
+            Native.free(server);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+package io.libraft;
+
+import java.util.List;
+import java.util.function.Predicate;
+import java.util.stream.Stream;
+
+/** Opens a server and starts its group, as a {@link Config} says. */
+final class Opening {
+    /** Settings of a group, in the order in which the library takes them. */
+    private static final List<String> GROUP_SETTINGS =
+            List.of("lease_ms", "session_expiry_ms", "max_sessions", "session_reply_bytes");
+
+    /** Returns the handle of the server. It gets the chosen settings, except those of the group. */
+    static long open(Config config, Predicate<String> isChosen) {
+        byte[][] settings = config.settings().entrySet().stream()
+                .filter(setting -> isChosen.test(setting.getKey()) && !GROUP_SETTINGS.contains(setting.getKey()))
+                .flatMap(setting -> Stream.of(setting.getKey(), setting.getValue()))
+                .map(Native::text)
+                .toArray(byte[][]::new);
+        return Native.open(Native.text(config.cluster()), config.id(), Native.text(config.directory().toString()),
+                Native.text(config.listen()), settings);
+    }
+
+    /** Returns the handle of the group; or, with settings for coordination, that of its client. */
+    static long start(long server, Config config, byte[][] coordination) {
+        boolean joins = !config.join().isEmpty();
+        var members = config.members();
+        int how = joins ? Constants.START_JOIN : members.isEmpty() ? Constants.START_RESTART : Constants.START_BOOTSTRAP;
+        long[] ids = members.keySet().stream().mapToLong(id -> id).toArray();
+        var addresses = joins ? config.join().stream() : members.keySet().stream().map(members::get);
+        var given = config.settings();
+        long[] shared = GROUP_SETTINGS.stream().mapToLong(key -> wholeNumber(key, given.getOrDefault(key, "0"))).toArray();
+        return Native.start(server, 1, how, ids, addresses.map(Native::text).toArray(byte[][]::new), shared, coordination);
+    }
+
+    private static long wholeNumber(String key, String value) {
+        try {
+            return Long.parseUnsignedLong(value);
+        } catch (NumberFormatException notOne) {
+            throw new IllegalArgumentException("the setting `" + key + "` must be a whole number");
+        }
+    }
+
+    private Opening() {}
+}

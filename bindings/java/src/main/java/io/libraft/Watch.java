@@ -1,0 +1,52 @@
+package io.libraft;
+
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.Optional;
+import java.util.Queue;
+
+/**
+ * The changes of the keys with a prefix, in order. None is missed, and none comes twice. A watch outlasts the loss of a leader or of
+ * a connection. It holds nothing, and needs no end. One thread at a time may use it.
+ */
+public final class Watch {
+    private final long client;
+    private final byte[] prefix;
+    private final Queue<Item> taken = new ArrayDeque<>();
+    private long after;
+
+    Watch(long client, byte[] prefix, long after) {
+        this.client = client;
+        this.prefix = prefix;
+        this.after = after;
+    }
+
+    /** Waits for the next change. Fails with {@link Status#BEHIND} if the group has forgotten it: then list the keys again. */
+    public Item next() throws InterruptedException {
+        return next(Wait.FOR_EVER).orElseThrow();
+    }
+
+    /** As {@link #next()}, but returns nothing if no change comes for this long. */
+    public Optional<Item> next(Duration longest) throws InterruptedException {
+        Wait wait = new Wait(longest);
+        while (taken.isEmpty()) {
+            ask(after, wait.sliceMs());
+            if (wait.isOver()) {
+                break;
+            }
+        }
+        return Optional.ofNullable(taken.poll());
+    }
+
+    private void ask(long from, long timeoutMs) throws InterruptedException {
+        try {
+            Answer answer = Wait.interruptible(() -> Answer.of(Native.changes(client, prefix, from, timeoutMs)), unseen -> {});
+            taken.addAll(answer.items());
+            after = answer.revision();
+        } catch (RaftException failure) {
+            if (failure.status() != Status.UNAVAILABLE) {
+                throw failure;
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+package io.libraft;
+
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.net.ServerSocket;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
+
+@Timeout(60)
+class ClientTest {
+    private static final Terms LONG = Terms.of(Duration.ofHours(1));
+    private static final byte[] EMPTY = {};
+
+    @TempDir
+    Path folder;
+
+    private Client member;
+    /** It is no member. */
+    private Client client;
+
+    private Config.Builder config(String name) {
+        return Config.of("test", 1, folder.resolve(name)).member(1, "127.0.0.1:1").listen("127.0.0.1:0")
+                .set("segment_bytes", 1 << 20).set("log_bytes", 16 << 20);
+    }
+
+    @BeforeEach
+    void open() throws IOException {
+        String address;
+        try (ServerSocket free = new ServerSocket(0)) {
+            address = "127.0.0.1:" + free.getLocalPort();
+        }
+        String secret = Node.generateSecret();
+        member = Client.open(config("member").set("client_listen", address).set("client_secret", secret).build());
+        client = Client.connect("test", List.of(address), Map.of("client_secret", secret));
+    }
+
+    @AfterEach
+    void close() {
+        client.close();
+        member.close();
+    }
+
+    private static void assertFails(Status status, Executable call) {
+        assertEquals(status, assertThrows(RaftException.class, call).status());
+    }
+
+    @Test
+    void aTransactionHasAllEffectsOrNone() {
+        long lease = client.grant(LONG).token();
+        long created = client.put("a/ключ", EMPTY, Step.ifRevision("a/ключ", 0));
+        long changed = client.transact(Step.put("a/ключ", new byte[] {0, -1}, lease), Step.put("b", "x".getBytes())).revision();
+        Item item = member.get("a/ключ").orElseThrow();
+        assertEquals(List.of("a/ключ", changed, created, lease), List.of(item.key(), item.revision(), item.created(), item.lease()));
+        assertArrayEquals(new byte[] {0, -1}, item.value());
+        Executable refused = () -> client.delete("b", Step.ifExists("b"), Step.ifValue("b", "y".getBytes()));
+        assertEquals(1, assertThrows(ConditionException.class, refused).step());
+        assertEquals(2, client.transact(Step.ifLease(lease), Step.list(""), Step.deletePrefix("a/"), Step.delete("b")).items().size());
+        assertEquals(List.of(), client.list("").items());
+        assertEquals(List.of(new MemberState(1, "127.0.0.1:1", true, true)), client.members());
+        assertTrue(member.metrics().contains("raft_"));
+        assertThrows(IllegalArgumentException.class, () -> client.get("cut\0here"));
+    }
+
+    @Test
+    void aWatchHasEveryChangeOnce() throws InterruptedException {
+        Watch watch = client.watch("jobs/", member.put("jobs/old", EMPTY));
+        assertEquals(Optional.empty(), watch.next(Duration.ofMillis(20)));
+        member.transact(Step.put("jobs/1", EMPTY), Step.put("other", EMPTY), Step.put("jobs/2", EMPTY));
+        member.delete("jobs/1");
+        assertEquals(List.of("jobs/1", "jobs/2"), List.of(watch.next().key(), watch.next().key()));
+        assertTrue(watch.next().isDeleted());
+    }
+
+    @Test
+    void anOfficePassesOnWithAHigherToken() throws Exception {
+        Lease first = member.acquire("primary", "a".getBytes(), LONG);
+        assertTrue(first.isHeld());
+        assertTrue(client.get("primary").orElseThrow().isOffice());
+        assertEquals(Optional.empty(), client.acquire("primary", EMPTY, LONG, Duration.ZERO));
+        Thread.currentThread().interrupt();
+        assertThrows(InterruptedException.class, () -> client.acquire("primary", EMPTY, LONG));
+        first.close();
+        first.lost().get();
+        // The abandoned attempt has time to win, and must give the office back.
+        client.watch("primary", client.list("").revision()).next(Duration.ofMillis(300));
+        assertTrue(client.acquire("primary", EMPTY, LONG).token() > first.token());
+        assertFalse(first.isHeld());
+    }
+
+    @Test
+    void aManualLeaseEndsWithoutRenewals() throws Exception {
+        Lease lease = client.grant(new Terms(Duration.ofSeconds(1), true, false));
+        lease.lost().get();
+        assertFails(Status.LEASE_ENDED, lease::renew);
+    }
+
+    @Test
+    void closeEndsAllWaitsAndReleasesNothing() throws Exception {
+        Lease office = client.acquire("primary", EMPTY, LONG);
+        CompletableFuture<Void> lost = office.lost();
+        var waiting = CompletableFuture.runAsync(() -> assertFails(Status.CLOSED, client.watch("other", office.token())::next));
+        office.renew();
+        client.withTimeout(Duration.ofSeconds(1)).close();
+        CompletableFuture.allOf(lost, waiting).get();
+        assertFails(Status.CLOSED, () -> client.get("primary"));
+        assertFalse(office.isHeld());
+        assertEquals(office.token(), member.get("primary").orElseThrow().lease());
+    }
+
+    @Test
+    void aWrongSettingLeavesTheDirectoryFree() {
+        assertFails(Status.SETTING, () -> Client.open(config("other").set("client_lisen", "127.0.0.1:0").build()));
+        Client.open(config("other").build()).close();
+    }
+}

@@ -1,0 +1,233 @@
+// Keys, watches, leases and offices. client.d.ts documents every class and method.
+'use strict';
+
+const { RaftError, call, copyOf, openServer, startGroup, translated } = require('./native');
+const { ERR, LEASE, OUTCOME, STEP, readItem, readMemberState } = require('./types');
+
+// src/client.c has the same numbers.
+const [TRANSACT, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE] = Array(10).keys();
+
+// The default timeout. It also bounds one call of a long wait, so that a wait that was aborted gives its thread back.
+const TIMEOUT_MS = 10_000;
+// Each call takes a thread. Further requests wait for one of these.
+const MAX_REQUESTS = 64;
+
+function keyOf(key) {
+  if (typeof key !== 'string' || key.includes('\0')) throw new TypeError('a key is a string without a zero');
+  return key;
+}
+
+function whole(name, value) {
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  throw new TypeError(`\`${name}\` must be a whole number, and not ${value}`);
+}
+
+const leaseOf = (lease) => (lease instanceof Lease ? lease.token : whole('lease', lease));
+
+function rowOf(step) {
+  if ('get' in step) return [STEP.GET, keyOf(step.get)];
+  if ('list' in step) return [STEP.LIST, keyOf(step.list)];
+  if ('put' in step) return [STEP.PUT, keyOf(step.put), copyOf(step.value), 0, leaseOf(step.lease ?? 0)];
+  if ('delete' in step) return [STEP.DELETE, keyOf(step.delete)];
+  if ('deletePrefix' in step) return [STEP.DELETE_PREFIX, keyOf(step.deletePrefix)];
+  if ('if' in step && 'revision' in step) return [STEP.IF_REVISION, keyOf(step.if), undefined, whole('revision', step.revision)];
+  if ('if' in step && 'value' in step) return [STEP.IF_VALUE, keyOf(step.if), copyOf(step.value)];
+  if ('ifExists' in step) return [STEP.IF_EXISTS, keyOf(step.ifExists)];
+  if ('ifLease' in step) return [STEP.IF_LEASE, '', undefined, 0, leaseOf(step.ifLease)];
+  throw new TypeError('a step has get, list, put, delete, deletePrefix, ifExists, ifLease, or `if` with a revision or a value');
+}
+
+function answerOf(parts, read = readItem) {
+  const items = [];
+  for (let i = 1; i < parts.length; i += 3) items.push(read(parts[i], parts[i + 1], parts[i + 2]));
+  return { revision: parts[0], items };
+}
+
+const flagsOf = ({ manual, mayEndEarly }) => (manual ? LEASE.MANUAL : 0) | (mayEndEarly ? LEASE.MAY_END_EARLY : 0);
+const conditionOf = (key, revision) => (revision === undefined ? [] : [{ if: key, revision }]);
+const isOwn = ([key]) => key.startsWith('client_') || key === 'state_bytes';
+const wordOf = ([key, value]) => `${key}=${value}`;
+const msUntil = (end) => Math.min(Math.max(Math.ceil(end - performance.now()), 0), Number.MAX_SAFE_INTEGER);
+
+function endOf(timeoutMs) {
+  if (!(timeoutMs >= 0)) throw new TypeError(`\`timeoutMs\` must be 0 or more, and not ${timeoutMs}`);
+  return performance.now() + timeoutMs;
+}
+
+/** Makes a call, and ends the wait for it when the signal is aborted. If it succeeds after that, `undo` gets its result. */
+function abortable(signal, begin, undo = () => {}) {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const onAbort = () => reject(signal.reason);
+    signal?.addEventListener('abort', onAbort, { once: true });
+    begin()
+      .then((result) => (signal?.aborted ? undo(result) : resolve(result)))
+      .catch(reject)
+      .finally(() => signal?.removeEventListener('abort', onAbort));
+  });
+}
+
+class Lease {
+  constructor(client, token) {
+    this._client = client;
+    this.token = token;
+  }
+
+  remainingMs() {
+    return this._client._closing ? 0 : call('remaining', this._client._handle, this.token);
+  }
+
+  isHeld() {
+    return this.remainingMs() > 0;
+  }
+
+  get signal() {
+    if (this._lost === undefined) {
+      this._lost = new AbortController();
+      const abort = () => this._lost.abort(new RaftError(`the lease ${this.token} has ended`, ERR.LEASE_ENDED, OUTCOME.NOT_APPLIED));
+      if (this.isHeld()) this._client._ask(WAIT_LOST, [], this.token).then(abort, abort);
+      else abort();
+    }
+    return this._lost.signal;
+  }
+
+  // These two do not queue behind other requests: the lease could end meanwhile.
+  async renew({ timeoutMs = TIMEOUT_MS } = {}) {
+    await this._client._ask(RENEW, [], this.token, 0, msUntil(endOf(timeoutMs)));
+  }
+
+  async release({ timeoutMs = TIMEOUT_MS } = {}) {
+    await this._client._ask(RELEASE, [], this.token, 0, msUntil(endOf(timeoutMs)));
+  }
+}
+
+class Client {
+  static async open(config) {
+    const server = await openServer(config, (setting) => !isOwn(setting));
+    try {
+      return new Client(startGroup(server, config, Object.entries(config.settings ?? {}).filter(isOwn).map(wordOf)), server);
+    } catch (error) {
+      await freeServer(server);
+      throw error;
+    }
+  }
+
+  static connect(cluster, addresses, settings = {}) {
+    return new Client(call('connect', cluster, addresses.join(','), Object.entries(settings).map(wordOf)));
+  }
+
+  constructor(handle, server) {
+    this._handle = handle;
+    this._server = server;
+    this._keepAlive = server && setInterval(() => {}, 1 << 30); // The others need this member.
+    this._requests = 0;
+    this._queue = [];
+  }
+
+  async _ask(what, rows, number = 0, flags = 0, timeoutMs = 0) {
+    try {
+      return await call('ask', this._handle, what, rows, number, flags, timeoutMs);
+    } catch (error) {
+      // The handle of a client is invalid only after `close`.
+      throw error.status === ERR.HANDLE ? new RaftError('the client is closed', ERR.CLOSED, OUTCOME.NOT_APPLIED) : translated(error);
+    }
+  }
+
+  async _request({ timeoutMs = TIMEOUT_MS } = {}, what, rows = [], number = 0, flags = 0) {
+    const end = endOf(timeoutMs);
+    if (this._requests++ >= MAX_REQUESTS) await new Promise((resolve) => this._queue.push(resolve));
+    try {
+      return await this._ask(what, rows, number, flags, msUntil(end));
+    } finally {
+      this._requests--;
+      this._queue.shift()?.();
+    }
+  }
+
+  // ---- Keys ----
+
+  async transact(steps, options) {
+    return answerOf(await this._request(options, TRANSACT, steps.map(rowOf)));
+  }
+
+  async get(key, options) {
+    return (await this.transact([{ get: key }], options)).items[0];
+  }
+
+  list(prefix = '', options) {
+    return this.transact([{ list: prefix }], options);
+  }
+
+  async put(key, value, options = {}) {
+    const steps = [...conditionOf(key, options.ifRevision), { put: key, value, lease: options.lease }];
+    return (await this.transact(steps, options)).revision;
+  }
+
+  async delete(key, options = {}) {
+    return (await this.transact([...conditionOf(key, options.ifRevision), { delete: key }], options)).revision;
+  }
+
+  async *watch(prefix, after, { signal } = {}) {
+    const rows = [[0, keyOf(prefix)]];
+    for (let from = whole('after', after); ; ) {
+      let answer;
+      try {
+        answer = answerOf(await abortable(signal, () => this._ask(CHANGES, rows, from, 0, TIMEOUT_MS)));
+      } catch (error) {
+        if (error?.code === 'unavailable' && !signal?.aborted) continue;
+        throw error;
+      }
+      from = answer.revision;
+      yield* answer.items;
+    }
+  }
+
+  // ---- Leases and offices ----
+
+  async grant(options) {
+    return new Lease(this, await this._request(options, GRANT, [], whole('ttlMs', options.ttlMs), flagsOf(options)));
+  }
+
+  async acquire(name, value, { ttlMs = 10_000, timeoutMs = Infinity, signal, ...terms } = {}) {
+    const [rows, end] = [[[0, keyOf(name), copyOf(value)]], endOf(timeoutMs)];
+    const flags = flagsOf(terms) | (timeoutMs === 0 ? LEASE.NO_WAIT : 0);
+    const attempt = async () => {
+      const ms = timeoutMs === 0 ? TIMEOUT_MS : Math.min(msUntil(end), TIMEOUT_MS);
+      return new Lease(this, await this._ask(ACQUIRE, rows, whole('ttlMs', ttlMs), flags, ms));
+    };
+    for (;;) {
+      try {
+        return await abortable(signal, attempt, (office) => office.release());
+      } catch (error) {
+        const mayPass = error?.code === 'held' || error?.code === 'unavailable' || error?.outcome === 'unknown';
+        if (!mayPass || signal?.aborted || msUntil(end) === 0) throw error;
+      }
+    }
+  }
+
+  // ---- The group ----
+
+  async members(options) {
+    return answerOf(await this._request(options, MEMBERS), readMemberState).items;
+  }
+
+  async metrics(options) {
+    return answerOf(await this._request(options, METRICS)).items[0].value.toString();
+  }
+
+  close() {
+    this._closing ??= (async () => {
+      await this._ask(CLOSE, []);
+      clearInterval(this._keepAlive);
+      if (this._server) await freeServer(this._server);
+    })();
+    return this._closing;
+  }
+}
+
+async function freeServer(server) {
+  await call('close', server);
+  call('free', server);
+}
+
+module.exports = { Client };

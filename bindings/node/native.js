@@ -1,0 +1,96 @@
+// The native part, and what all classes share: errors, bytes, and how a server opens.
+'use strict';
+
+const path = require('path');
+const { ERR, OUTCOME, START, nameOf } = require('./types');
+
+const native = require(path.join(__dirname, 'prebuilds', `linux-${process.arch}`, 'libraft.node'));
+
+const NOTHING = Buffer.alloc(0);
+
+class RaftError extends Error {
+  constructor(message, status, outcome, leader = 0) {
+    super(message);
+    this.name = 'RaftError';
+    this.code = nameOf(ERR, status);
+    this.outcome = nameOf(OUTCOME, outcome);
+    this.leader = leader;
+  }
+}
+
+class Rejected extends RaftError {
+  constructor(reason, number = 0) {
+    super(reason, ERR.REJECTED, OUTCOME.APPLIED);
+    this.name = 'Rejected';
+    this.number = number;
+  }
+}
+
+function errorOf(message, status, outcome, leader, rejection) {
+  if (status === ERR.REJECTED) return new Rejected(message, rejection);
+  const error = new RaftError(message, status, outcome, leader);
+  if (status === ERR.CONDITION) error.step = rejection;
+  return error;
+}
+
+/** Calls the native part, and turns its errors into those of this module. */
+function call(method, ...given) {
+  try {
+    return native[method](...given);
+  } catch (error) {
+    throw translated(error);
+  }
+}
+
+function translated(error) {
+  return error.status === undefined ? error : errorOf(error.message, error.status, error.outcome, error.leader, error.rejection);
+}
+
+function bytes(value) {
+  if (Buffer.isBuffer(value)) return value;
+  if (value === undefined || value === null) return NOTHING;
+  if (typeof value === 'string') return Buffer.from(value);
+  if (ArrayBuffer.isView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+  throw new TypeError(`expected a Buffer or a string, got ${typeof value}`);
+}
+
+/** Returns bytes that stay as they are when the program uses its Buffer again. */
+function copyOf(value) {
+  const given = bytes(value);
+  return ArrayBuffer.isView(value) ? Buffer.from(given) : given;
+}
+
+// Settings of a group, which its members agree on when they form it, in the order in which the library takes them.
+const GROUP_SETTINGS = ['lease_ms', 'session_expiry_ms', 'max_sessions', 'session_reply_bytes'];
+
+function wholeNumber(key, value) {
+  const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value;
+  if (Number.isSafeInteger(number) && number >= 0) return number;
+  throw new TypeError(`the setting \`${key}\` must be a whole number`);
+}
+
+/** Returns the handle of a new server. It gets the chosen settings, except those of the group. */
+async function openServer(config, isChosen = () => true) {
+  if (!Number.isSafeInteger(config.id) || config.id < 1) {
+    throw new TypeError(`\`id\` must be a whole number from 1 on, and not ${JSON.stringify(config.id)}`);
+  }
+  const listen = config.listen ?? config.members?.[config.id];
+  if (listen === undefined) throw new TypeError(`give \`listen\`, or an address for server ${config.id} in \`members\``);
+  const settings = Object.entries(config.settings ?? {}).filter(isChosen).filter(([key]) => !GROUP_SETTINGS.includes(key));
+  try {
+    return await call('open', config.cluster, config.id, config.directory, listen, settings.flat().map(String));
+  } catch (error) {
+    throw translated(error);
+  }
+}
+
+/** Returns the handle of the group; or, with settings for coordination, that of its client. */
+function startGroup(server, config, coordination = undefined) {
+  const members = Object.entries(config.members ?? {});
+  const how = config.join ? START.JOIN : members.length > 0 ? START.BOOTSTRAP : START.RESTART;
+  const addresses = config.join ?? members.map(([, address]) => address);
+  const shared = GROUP_SETTINGS.map((key) => wholeNumber(key, config.settings?.[key] ?? 0));
+  return call('start', server, 1, how, members.map(([id]) => Number(id)), addresses, shared, coordination);
+}
+
+module.exports = { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated };

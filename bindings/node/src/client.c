@@ -1,0 +1,181 @@
+/*
+ * Between client.js and the calls of raft.h for coordination: translates arguments and decides nothing.
+ *
+ * These calls block, some for a long time. libuv has only four threads, so each call gets a thread of its own.
+ */
+#include <pthread.h>
+
+#include "values.h"
+
+/* client.js has the same numbers. */
+enum { TRANSACT, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE };
+
+/* One call. Its texts and bytes are in `steps`: CHANGES and ACQUIRE have one step for them. */
+typedef struct request {
+    raft_client *client;
+    int64_t what, number, flags, timeout_ms;
+    raft_step *steps;
+    uint32_t count;
+    raft_answer *answer;
+    uint64_t lease;
+    raft_error *error;
+    napi_deferred deferred;
+    napi_threadsafe_function loop;
+    pthread_t thread;
+} request;
+
+/* Node.js calls it if the thread of an open client ends. */
+void free_client(void *client) {
+    raft_client_free(client);
+}
+
+static void *run(void *data) {
+    request *it = data;
+    raft_client *client = it->client;
+    const raft_step *step = it->steps;
+    raft_error **error = &it->error;
+    uint64_t number = (uint64_t)it->number;
+    uint32_t flags = (uint32_t)it->flags;
+    switch (it->what) {
+    case TRANSACT: raft_client_transact(client, it->steps, it->count, it->timeout_ms, &it->answer, error); break;
+    case CHANGES: raft_client_changes(client, step->key, number, it->timeout_ms, &it->answer, error); break;
+    case MEMBERS: raft_client_members(client, it->timeout_ms, &it->answer, error); break;
+    case METRICS: raft_client_metrics(client, it->timeout_ms, &it->answer, error); break;
+    case GRANT: raft_client_grant(client, it->number, flags, it->timeout_ms, &it->lease, error); break;
+    case ACQUIRE:
+        raft_client_acquire(client, step->key, step->value, step->value_length, it->number, flags, it->timeout_ms, &it->lease, error);
+        break;
+    case RENEW: raft_client_renew(client, number, it->timeout_ms, error); break;
+    case RELEASE: raft_client_release(client, number, it->timeout_ms, error); break;
+    case WAIT_LOST: raft_client_wait_lost(client, number, -1); break;
+    default: raft_client_free(client); break;
+    }
+    napi_call_threadsafe_function(it->loop, it, napi_tsfn_blocking);
+    napi_release_threadsafe_function(it->loop, napi_tsfn_release);
+    return NULL;
+}
+
+static void free_request(request *it) {
+    for (uint32_t i = 0; i < it->count; i++) {
+        free((void *)it->steps[i].key);
+        free((void *)it->steps[i].value);
+    }
+    free(it->steps);
+    raft_answer_free(it->answer);
+    raft_error_free(it->error);
+    free(it);
+}
+
+/* Node.js calls it if a thread ends while its call waits: the call must not use the loop after that. */
+static void abandon(void *data) {
+    request *it = data;
+    raft_client_free(it->client);
+    pthread_join(it->thread, NULL);
+    free_request(it);
+}
+
+/* An array with the revision, and for each item or member its struct, its text and its bytes. */
+static napi_value parts_of(napi_env env, const request *it) {
+    napi_value parts = NULL;
+    uint32_t place = 0;
+    size_t count = 0;
+    napi_create_array(env, &parts);
+    napi_set_element(env, parts, place++, number(env, (double)raft_answer_revision(it->answer)));
+    if (it->what == MEMBERS) {
+        for (const raft_member_state *one = raft_answer_members(it->answer, &count); count > 0; count--, one++) {
+            napi_set_element(env, parts, place++, copy(env, one, sizeof *one));
+            napi_set_element(env, parts, place++, string(env, one->address));
+            place++;
+        }
+    } else {
+        for (const raft_item *one = raft_answer_items(it->answer, &count); count > 0; count--, one++) {
+            napi_set_element(env, parts, place++, copy(env, one, sizeof *one));
+            napi_set_element(env, parts, place++, string(env, one->key));
+            napi_set_element(env, parts, place++, copy(env, one->value, one->value_length));
+        }
+    }
+    return parts;
+}
+
+/* Settles the promise of a call, on the event loop. Without a loop, `abandon` has released the request. */
+static void settle(napi_env env, napi_value function, void *context, void *data) {
+    if (env == NULL) return;
+    request *it = data;
+    napi_remove_env_cleanup_hook(env, abandon, it);
+    pthread_join(it->thread, NULL);
+    if (it->error != NULL) {
+        napi_reject_deferred(env, it->deferred, failure(env, it->error));
+        it->error = NULL;
+    } else {
+        napi_resolve_deferred(env, it->deferred, it->answer != NULL ? parts_of(env, it) : number(env, (double)it->lease));
+    }
+    free_request(it);
+}
+
+/* A step is [kind, key, value, revision, lease]. Its key and value are copied. */
+static raft_step step_of(napi_env env, napi_value row) {
+    napi_value field[5] = {NULL};
+    for (uint32_t i = 0; i < 5; i++) napi_get_element(env, row, i, &field[i]);
+    bytes value = buffer(env, field[2]);
+    uint8_t *copied = malloc(value.length + 1);
+    if (value.length > 0) memcpy(copied, value.data, value.length);
+    return (raft_step){
+        .kind = (uint32_t)integer(env, field[0]),
+        .key = text(env, field[1]),
+        .value = copied,
+        .value_length = value.length,
+        .revision = (uint64_t)integer(env, field[3]),
+        .lease = (uint64_t)integer(env, field[4]),
+    };
+}
+
+/* ask(client, what, steps, number, flags, timeoutMs), which returns a promise. The number is a revision, a ttl or a lease. */
+napi_value ask_client(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    request *it = malloc(sizeof *it);
+    *it = (request){
+        .client = HANDLE(raft_client, 0), .what = INTEGER(1), .number = INTEGER(3), .flags = INTEGER(4), .timeout_ms = INTEGER(5)};
+    napi_get_array_length(env, given.value[2], &it->count);
+    it->steps = calloc(it->count + 1, sizeof *it->steps);
+    for (uint32_t i = 0; i < it->count; i++) {
+        napi_value row = NULL;
+        napi_get_element(env, given.value[2], i, &row);
+        it->steps[i] = step_of(env, row);
+    }
+    napi_value promise = NULL;
+    /* Both fail while a worker thread is being terminated. */
+    if (napi_create_promise(env, &it->deferred, &promise) != napi_ok ||
+        napi_create_threadsafe_function(env, NULL, NULL, string(env, "libraft"), 0, 1, NULL, NULL, NULL, settle, &it->loop) != napi_ok) {
+        free_request(it);
+        return NULL;
+    }
+    if (pthread_create(&it->thread, NULL, run, it) != 0) {
+        napi_release_threadsafe_function(it->loop, napi_tsfn_abort);
+        free_request(it);
+        napi_throw_error(env, NULL, "the system has no more threads");
+        return NULL;
+    }
+    if (it->what == CLOSE) napi_remove_env_cleanup_hook(env, free_client, it->client);
+    napi_add_env_cleanup_hook(env, abandon, it);
+    return promise;
+}
+
+/* connect(cluster, addresses, settings) */
+napi_value connect_client(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    char *cluster = text(env, given.value[0]), *addresses = text(env, given.value[1]);
+    list words = texts(env, given.value[2]);
+    raft_client *client = NULL;
+    TRY(raft_client_connect(cluster, addresses, (const char *const *)words.texts, words.count, &client, &error));
+    if (client != NULL) napi_add_env_cleanup_hook(env, free_client, client);
+    free_texts(words);
+    free(addresses);
+    free(cluster);
+    return number(env, (double)(intptr_t)client);
+}
+
+/* remaining(client, lease) */
+napi_value remaining_ms(napi_env env, napi_callback_info info) {
+    arguments given = get(env, info);
+    return number(env, (double)raft_client_remaining_ms(HANDLE(raft_client, 0), (uint64_t)INTEGER(1)));
+}

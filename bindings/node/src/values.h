@@ -1,0 +1,127 @@
+/* Values between JavaScript and C. Handles are numbers, which a double holds exactly. */
+#pragma once
+
+#define NAPI_VERSION 8
+#include <node_api.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <raft/raft.h>
+
+enum { MAX_ARGUMENTS = 8 };
+
+typedef struct arguments {
+    napi_env env;
+    napi_value value[MAX_ARGUMENTS];
+} arguments;
+
+static inline arguments get(napi_env env, napi_callback_info info) {
+    arguments given = {.env = env};
+    size_t count = MAX_ARGUMENTS;
+    napi_get_cb_info(env, info, &count, given.value, NULL, NULL);
+    return given;
+}
+
+static inline int64_t integer(napi_env env, napi_value value) {
+    int64_t number = 0;
+    napi_get_value_int64(env, value, &number);
+    return number;
+}
+
+#define INTEGER(place) integer(given.env, given.value[place])
+#define HANDLE(type, place) ((type *)(intptr_t)INTEGER(place))
+
+/* A text in memory of its own; NULL for undefined. */
+static inline char *text(napi_env env, napi_value value) {
+    size_t length = 0;
+    if (napi_get_value_string_utf8(env, value, NULL, 0, &length) != napi_ok) return NULL;
+    char *copied = malloc(length + 1);
+    napi_get_value_string_utf8(env, value, copied, length + 1, &length);
+    return copied;
+}
+
+typedef struct list {
+    char **texts;
+    uint32_t count;
+} list;
+
+/* An array of texts, in memory of its own. */
+static inline list texts(napi_env env, napi_value array) {
+    list all = {NULL, 0};
+    napi_get_array_length(env, array, &all.count);
+    all.texts = calloc(all.count + 1, sizeof *all.texts);
+    for (uint32_t i = 0; i < all.count; i++) {
+        napi_value one = NULL;
+        napi_get_element(env, array, i, &one);
+        all.texts[i] = text(env, one);
+    }
+    return all;
+}
+
+static inline void free_texts(list all) {
+    for (uint32_t i = 0; i < all.count; i++) free(all.texts[i]);
+    free(all.texts);
+}
+
+typedef struct bytes {
+    const uint8_t *data;
+    size_t length;
+} bytes;
+
+/* The memory of a Buffer; none for undefined. */
+static inline bytes buffer(napi_env env, napi_value value) {
+    bytes borrowed = {NULL, 0};
+    bool is_buffer = false;
+    napi_is_buffer(env, value, &is_buffer);
+    if (is_buffer) napi_get_buffer_info(env, value, (void **)&borrowed.data, &borrowed.length);
+    return borrowed;
+}
+
+static inline napi_value number(napi_env env, double value) {
+    napi_value made = NULL;
+    napi_create_double(env, value, &made);
+    return made;
+}
+
+static inline napi_value string(napi_env env, const char *value) {
+    napi_value made = NULL;
+    napi_create_string_utf8(env, value, NAPI_AUTO_LENGTH, &made);
+    return made;
+}
+
+static inline napi_value copy(napi_env env, const void *data, size_t length) {
+    napi_value made = NULL;
+    napi_create_buffer_copy(env, length, length > 0 ? data : "", NULL, &made);
+    return made;
+}
+
+static inline void set(napi_env env, napi_value object, const char *name, napi_value value) {
+    napi_set_named_property(env, object, name, value);
+}
+
+/* An Error with what an error object says, which is released. */
+static inline napi_value failure(napi_env env, raft_error *error) {
+    napi_value made = NULL;
+    napi_create_error(env, NULL, string(env, raft_error_message(error)), &made);
+    set(env, made, "status", number(env, raft_error_code(error)));
+    set(env, made, "outcome", number(env, raft_error_outcome(error)));
+    set(env, made, "leader", number(env, (double)raft_error_leader(error)));
+    set(env, made, "rejection", number(env, raft_error_rejection_code(error)));
+    raft_error_free(error);
+    return made;
+}
+
+#define TRY(call)                                                          \
+    do {                                                                   \
+        raft_error *error = NULL;                                          \
+        if ((call) != RAFT_OK) napi_throw(given.env, failure(given.env, error)); \
+    } while (0)
+
+/* In client.c. */
+#pragma GCC visibility push(hidden)
+void free_client(void *client);
+napi_value ask_client(napi_env env, napi_callback_info info);
+napi_value connect_client(napi_env env, napi_callback_info info);
+napi_value remaining_ms(napi_env env, napi_callback_info info);
+#pragma GCC visibility pop

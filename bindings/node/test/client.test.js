@@ -1,0 +1,124 @@
+'use strict';
+
+const assert = require('node:assert/strict');
+const { once } = require('node:events');
+const fs = require('node:fs');
+const net = require('node:net');
+const os = require('node:os');
+const path = require('node:path');
+const { test } = require('node:test');
+const { Worker } = require('node:worker_threads');
+
+const { Client, generateSecret } = require('..');
+
+const LIMIT = { timeout: 60_000 };
+const LONG = { ttlMs: 3_600_000 };
+
+const aborted = async (signal) => signal.aborted || once(signal, 'abort');
+
+/** Returns the configuration of a group's only member. */
+async function configure() {
+  const free = net.createServer().listen(0, '127.0.0.1');
+  await once(free, 'listening');
+  const address = `127.0.0.1:${free.address().port}`;
+  await once(free.close(), 'close');
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'libraft-'));
+  process.once('exit', () => fs.rmSync(directory, { recursive: true }));
+  const settings = { segment_bytes: 1 << 20, log_bytes: 16 << 20, client_listen: address, client_secret: generateSecret() };
+  return { cluster: 'test', id: 1, directory, members: { 1: '127.0.0.1:1' }, listen: '127.0.0.1:0', settings };
+}
+
+/** Returns the only member of a group, and a client that is no member. */
+async function referee(t) {
+  const config = await configure();
+  const member = await Client.open(config);
+  const client = Client.connect('test', [config.settings.client_listen], { client_secret: config.settings.client_secret });
+  t.after(() => Promise.all([client.close(), member.close()]));
+  return { member, client };
+}
+
+test('a transaction has all effects or none', LIMIT, async (t) => {
+  const { member, client } = await referee(t);
+  const lease = await client.grant(LONG);
+  const created = await client.put('a/ключ', '', { ifRevision: 0 });
+  const value = Buffer.from([0, 255]);
+  const { revision } = await client.transact([{ put: 'a/ключ', value, lease }, { put: 'b', value: 'x' }]);
+  const expected = { key: 'a/ключ', value, revision, created, lease: lease.token, isOffice: false, isDeleted: false };
+  assert.deepEqual(await member.get('a/ключ'), expected);
+  const refused = client.transact([{ ifExists: 'b' }, { if: 'b', value: 'y' }, { delete: 'b' }]);
+  await assert.rejects(refused, { code: 'condition', outcome: 'not-applied', step: 1 });
+  assert.equal((await client.transact([{ ifLease: lease }, { list: '' }, { deletePrefix: 'a/' }, { delete: 'b' }])).items.length, 2);
+  assert.deepEqual((await client.list()).items, []);
+  assert.deepEqual(await client.members(), [{ id: 1, address: '127.0.0.1:1', isVoter: true, isAlive: true }]);
+  assert.match(await member.metrics(), /raft_/);
+  for (const step of [{ get: 'cut\0here' }, { get: 7 }, { if: 'a' }, { if: 'a', revision: '1' }, { put: 'a', value: 7 }]) {
+    await assert.rejects(client.transact([step]), TypeError);
+  }
+});
+
+test('a watch has every change of many requests once', LIMIT, async (t) => {
+  const { member, client } = await referee(t);
+  const changes = client.watch('jobs/', await member.put('jobs/old', ''));
+  const revisions = await Promise.all(Array.from({ length: 200 }, (_, i) => member.put(`jobs/${i}`, '', { timeoutMs: Infinity })));
+  await member.put('other', '');
+  revisions.push(await member.delete('jobs/old'));
+  for (const revision of revisions.sort((a, b) => a - b)) assert.equal((await changes.next()).value.revision, revision);
+  await assert.rejects(client.watch('jobs/', revisions.at(-1), { signal: AbortSignal.timeout(20) }).next(), { name: 'TimeoutError' });
+});
+
+test('an office passes on with a higher token', LIMIT, async (t) => {
+  const { member, client } = await referee(t);
+  const first = await member.acquire('primary', 'a', LONG);
+  assert.ok(first.isHeld() && !first.signal.aborted && (await client.get('primary')).isOffice);
+  await assert.rejects(client.acquire('primary', 'b', { timeoutMs: 0 }), { code: 'held' });
+  await assert.rejects(client.acquire('primary', 'b', { ...LONG, signal: AbortSignal.timeout(20) }), { name: 'TimeoutError' });
+  await first.release();
+  await aborted(first.signal);
+  // The abandoned attempt has time to win, and must give the office back.
+  await client.watch('primary', (await client.list()).revision, { signal: AbortSignal.timeout(300) }).next().catch(() => {});
+  assert.ok((await client.acquire('primary', 'c', LONG)).token > first.token && !first.isHeld());
+});
+
+test('a manual lease ends without renewals', LIMIT, async (t) => {
+  const { client } = await referee(t);
+  const lease = await client.grant({ ttlMs: 1000, manual: true });
+  await aborted(lease.signal);
+  await assert.rejects(lease.renew(), { code: 'lease-ended' });
+});
+
+test('close ends all waits, and releases nothing', LIMIT, async (t) => {
+  const { member, client } = await referee(t);
+  const office = await client.acquire('primary', '', LONG);
+  const waits = [client.watch('other', office.token).next(), client.acquire('primary')];
+  const ends = [aborted(office.signal), ...waits.map((wait) => assert.rejects(wait, { code: 'closed' }))];
+  await office.renew();
+  await Promise.all([client.close(), ...ends]);
+  await assert.rejects(client.get('primary'), { code: 'closed' });
+  assert.ok(!office.isHeld());
+  assert.equal((await member.get('primary')).lease, office.token);
+});
+
+test('a wrong setting leaves the directory free', LIMIT, async (t) => {
+  const config = await configure();
+  await assert.rejects(Client.open({ ...config, settings: { ...config.settings, client_lisen: '' } }), { code: 'setting' });
+  await (await Client.open(config)).close();
+});
+
+test('a worker that ends during its calls closes its member', LIMIT, async (t) => {
+  const config = await configure();
+  const program = `
+    const { parentPort, workerData } = require('node:worker_threads');
+    const { Client } = require(${JSON.stringify(path.join(__dirname, '..'))});
+    Client.open(workerData).then(async (member) => {
+      const lease = await member.grant({ ttlMs: 60_000 });
+      member.watch('other', lease.token, { signal: lease.signal }).next();
+      for (let i = 0; i < 8; i++) (async () => { for (;;) await member.get('a'); })();
+      parentPort.postMessage(await member.put('a', ''));
+    });`;
+  for (let round = 0; round < 5; round++) {
+    const worker = new Worker(program, { eval: true, workerData: config });
+    await once(worker, 'message');
+    await worker.terminate();
+  }
+  await (await Client.open(config)).close();
+});
