@@ -24,13 +24,14 @@ BUILD_DRIVER := $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE
 BUILT := $(TARGET)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 SEEDS ?= 10000
 KILLS ?= 200
+FAILOVERS ?= 50
 ROUNDS ?= 10
 MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test check demo build sim exhaustive bench bench-languages kills large-state fuzz hostile mutants fmt lint header library install uninstall abi \
-    deny kv-c examples python wheel wheels pytests bindings browser runtimes tools clean
+    deny kv-c examples python wheel wheels pytests patroni patroni-behaviours patroni-failovers bindings browser runtimes tools clean
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{ printf "  make %-14s %s\n", $$1, $$2 }'
@@ -144,6 +145,24 @@ pytests: python ## Tests the Python package and its example
 	@cd python && $(VENV_PYTHON) -m mypy raft_engine tests/typed.py
 	@cd python && $(VENV_PYTHON) -W error -m unittest discover -s tests
 	@cd examples && $(VENV_PYTHON) -W error -m unittest test_tickets
+
+PATRONI := PYTHONPATH=$(ROOT)/python:$(ROOT)/python/patroni_libraft/tests $(ROOT)/.tools/patroni/bin/python -B
+
+patroni: patroni-installed ## Tests Patroni's store, and one short story with real PostgreSQLs
+	@$(PATRONI) -m unittest test_dcs test_sample
+
+patroni-behaviours: patroni-installed ## Tests switchover, failover, pause and more with real Patronis (7 minutes)
+	@tests/tools.sh etcd
+	@$(PATRONI) -m unittest -v behaviours
+
+patroni-failovers: patroni-installed ## Kills FAILOVERS=50 primaries on libraft, and as many on etcd (12 minutes)
+	@tests/tools.sh etcd
+	@$(PATRONI) -m failovers --failovers $(FAILOVERS)
+
+.PHONY: patroni-installed
+patroni-installed: python
+	@tests/tools.sh postgresql || echo "The tests that need it will say so."
+	@python/patroni_libraft/tests/install.sh $(ROOT)/.tools/patroni $(VENV_PYTHON)
 
 bindings: drivers ## Builds and tests the bindings for Go, Java and Node.js, as far as their tools are here
 	@$(MAKE) --no-print-directory -C bindings test BUILT="$(BUILT)"

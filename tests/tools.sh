@@ -3,7 +3,7 @@
 # installs the Debian package. Otherwise it unpacks the package of a program and its dependencies into .tools/, and makes a
 # script in .tools/bin that starts the program with these libraries. `make` puts .tools/bin first in PATH.
 #
-#     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h valkey-server chromium
+#     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h valkey-server chromium postgresql etcd
 set -eu
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -23,6 +23,7 @@ package_of() {
 is_there() {
     case $1 in
         *.h) ${CC:-cc} -E -include "$1" -x c /dev/null >/dev/null 2>&1 ;;
+        postgresql) command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 ;;
         *) command -v "$1" >/dev/null 2>&1 || [ -x "$tools/bin/$1" ] ;;
     esac
 }
@@ -46,22 +47,30 @@ unpack() {
     cd "$root"
 }
 
-# Debian 12 has no Valkey, and the package of later versions starts a service. So it comes from conda-forge.
-get_valkey() {
+# Debian 12 has no Valkey, and its other packages of such servers start a service. So they come from conda-forge.
+# The arguments are the package and its programs.
+get_from_conda_forge() {
+    package=$1
+    shift
     if ! command -v micromamba >/dev/null 2>&1; then
-        echo "tests/tools.sh: 'valkey-server' is missing, and so is micromamba: install Valkey 8 or later" >&2
+        echo "tests/tools.sh: '$package' is missing, and so is micromamba: install one of them" >&2
         exit 1
     fi
-    echo "tests/tools.sh: 'valkey-server' is missing: getting it from conda-forge"
-    micromamba create --quiet --yes --prefix "$tools/valkey" --override-channels --channel conda-forge valkey-server
-    ln -sf ../valkey/bin/valkey-server ../valkey/bin/valkey-benchmark ../valkey/bin/valkey-cli "$tools/bin"
+    echo "tests/tools.sh: '$package' is missing: getting it from conda-forge"
+    micromamba create --quiet --yes --prefix "$tools/$package" --override-channels --channel conda-forge "$package"
+    for name in "$@"; do
+        ln -sf "../$package/bin/$name" "$tools/bin"
+    done
 }
 
 for program in "$@"; do
     if is_there "$program"; then
         continue
     elif [ "$program" = valkey-server ]; then
-        get_valkey
+        get_from_conda_forge valkey-server valkey-server valkey-benchmark valkey-cli
+        continue
+    elif [ "$program" = etcd ]; then
+        get_from_conda_forge etcd etcd
         continue
     fi
     package=$(package_of "$program")
@@ -74,7 +83,7 @@ for program in "$@"; do
         install "$package" 2>/dev/null || { apt-get update -qq && install "$package"; }
     else
         case $program in
-            c++ | chromium | *.h) echo "tests/tools.sh: only root can install $program (Debian: $package)" >&2; exit 1 ;;
+            c++ | chromium | postgresql | *.h) echo "tests/tools.sh: only root can install $program (Debian: $package)" >&2; exit 1 ;;
         esac
         [ -n "$(find "$tools/root" -path "*bin/$program" 2>/dev/null)" ] || unpack "$package"
         libraries=$(find "$tools/root" -type d -path '*lib/*-linux-gnu*' | tr '\n' ':')

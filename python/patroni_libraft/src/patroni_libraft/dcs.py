@@ -1,0 +1,282 @@
+"""Patroni's distributed configuration store, on `raft_engine.coordination`.
+
+The leader key and the member key have a lease each. Only Patroni's loop renews them, so a Patroni that hangs loses its
+keys. Nothing ends a lease early, not even the death of the process: PostgreSQL outlives a killed Patroni.
+
+A call that fails, or whose outcome stays unknown, raises `DCSError` within `retry_timeout`. Two kinds of calls return
+False instead, as Patroni expects: reports that the next cycle repeats, and the deletes that Patroni makes while it demotes
+or stops PostgreSQL. An exception would cut that short.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, Optional, Union
+
+from patroni.dcs import AbstractDCS, Cluster, Leader
+from patroni.exceptions import DCSError, PatroniFatalException
+from patroni.postgresql.mpp import AbstractMPP
+
+from raft_engine import ClosedError, ConditionError, LeaseEndedError, RaftError, UnknownOutcomeError
+from raft_engine.coordination import (
+    Client,
+    Delete,
+    DeletePrefix,
+    Get,
+    IfExists,
+    IfRevision,
+    IfValue,
+    Item,
+    Lease,
+    Put,
+    Step,
+)
+
+from .keys import cluster_of
+from .section import open_client
+
+logger = logging.getLogger(__name__)
+
+REPORT_SHARE = 0.25
+"""The share of `retry_timeout` for a report that the next cycle repeats, such as the status.
+
+Patroni's rule `loop_wait + 2 * retry_timeout <= ttl` leaves no time for these. If each took all of `retry_timeout`, a
+primary that is cut off would demote only after its key has ended.
+"""
+
+FOLLOWER_DELAY = 0.5
+"""A replica waits so many seconds longer than `loop_wait`, so that the leader's next status begins its cycle."""
+
+TimeLeft = Callable[[], float]
+"""Returns the seconds that are left for a call."""
+
+
+class LibraftError(DCSError):
+    """A call failed, or its outcome is unknown. `__cause__` says which."""
+
+
+class _Keeper:
+    """Keeps one lease, and replaces it when it has ended or when the `ttl` has changed."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._lease: Optional[Lease] = None
+
+    def renewed(self, ttl: int, left: TimeLeft) -> Lease:
+        """Return a lease that lasts for the whole `ttl` from now on."""
+        lease = self._lease
+        if lease is not None and lease.ttl == ttl:
+            with contextlib.suppress(LeaseEndedError):
+                lease.renew(timeout=left())
+                return lease
+        lease = self._lease = self._client.grant(ttl, manual=True, timeout=left())
+        return lease
+
+
+class Libraft(AbstractDCS):
+    """The store. `AbstractDCS` describes its methods."""
+
+    def __init__(self, config: dict[str, Any], mpp: AbstractMPP) -> None:
+        super().__init__(config, mpp)
+        self._ttl = int(config.get("ttl") or 30)
+        self._retry_timeout = float(config.get("retry_timeout") or 10)
+        try:
+            self._client = open_client(config)
+        except RaftError as error:
+            raise PatroniFatalException(f"libraft: {error}") from None
+        self._leader_lease = _Keeper(self._client)
+        self._member_lease = _Keeper(self._client)
+        self._is_follower = False
+        if not self._ctl:
+            threading.Thread(target=self._wake_on_changes, name="libraft-watch", daemon=True).start()
+
+    def close(self) -> None:
+        """Close the member or the connection. The keys stay for their `ttl`. Patroni leaves this to its exit."""
+        self._client.close()
+
+    @property
+    def ttl(self) -> int:
+        return self._ttl
+
+    def set_ttl(self, ttl: int) -> None:
+        if int(ttl) != self._ttl:
+            self._ttl = int(ttl)
+            self.event.set()  # The next cycle moves the keys to new leases.
+
+    def set_retry_timeout(self, retry_timeout: int) -> None:
+        self._retry_timeout = retry_timeout
+
+    # ---- Calls ----
+
+    @contextlib.contextmanager
+    def _call(self, what: str, share: float = 1.0) -> Iterator[TimeLeft]:
+        """Give the requests of a block one deadline, and turn their errors into `DCSError`."""
+        end = time.monotonic() + 0.95 * share * self._retry_timeout  # The error needs time to arrive, too.
+        try:
+            yield lambda: max(end - time.monotonic(), 0.0)
+        except RaftError as error:
+            logger.error("libraft could not %s: %s", what, error)
+            raise LibraftError(f"could not {what}: {error}") from error
+
+    def _transact(self, left: TimeLeft, *steps: Step) -> Optional[int]:
+        """Return the revision of conditions and one write, or None if a condition does not hold.
+
+        A change of the Raft leader makes the outcome of a write unknown. That must not demote a healthy primary. So the
+        write is repeated while there is time.
+        """
+        unknown = None
+        while True:
+            try:
+                return self._client.transact(*steps, timeout=left()).revision
+            except UnknownOutcomeError as error:
+                if not left():
+                    raise
+                unknown = error
+            except ConditionError:
+                return None if unknown is None else self._revision_if_applied(left, steps[-1], unknown)
+
+    def _revision_if_applied(self, left: TimeLeft, write: Any, unknown: UnknownOutcomeError) -> Optional[int]:
+        """Return a revision if the key is as a write leaves it. The write's own first attempt can break its condition."""
+        if write == Put(self.initialize_path, ""):
+            raise unknown  # Every Patroni writes this value, and only one may think that it has won.
+        revision, items = self._client.transact(Get(write.key), timeout=left())
+        if isinstance(write, Delete):
+            return None if items else revision
+        lease = write.lease.id if write.lease else 0
+        return next((item.revision for item in items if (item.value, item.lease) == (write.value.encode(), lease)), None)
+
+    def _write(self, key: str, *steps: Step, version: Optional[int] = None, share: float = 1.0) -> Optional[int]:
+        condition = () if version is None else (IfRevision(key, version),)
+        with self._call(f"write {key}", share) as left:
+            return self._transact(left, *condition, *steps)
+
+    def _report(self, key: str, value: str) -> bool:
+        with contextlib.suppress(LibraftError):
+            return bool(self._write(key, Put(key, value), share=REPORT_SHARE))
+        return False
+
+    # ---- Reading ----
+
+    def _load_cluster(self, path: str, loader: Callable[[str], Any]) -> Union[Cluster, dict[int, Cluster]]:
+        return loader(path)
+
+    def _list(self, path: str) -> tuple[Item, ...]:
+        with self._call(f"read {path}") as left:
+            return self._client.list(path, timeout=left()).items
+
+    def _postgresql_cluster_loader(self, path: str) -> Cluster:
+        return cluster_of(self._list(path), path)
+
+    def _mpp_cluster_loader(self, path: str) -> dict[int, Cluster]:
+        items = self._list(path)
+        folders = {item.key[len(path) :].partition("/")[0] for item in items}
+        return {int(group): cluster_of(items, f"{path}{group}/") for group in folders if self._mpp.group_re.match(group)}
+
+    # ---- The leader key ----
+
+    def _put_leader(self, left: TimeLeft, lease: Lease, *conditions: Step) -> bool:
+        return bool(self._transact(left, *conditions, Put(self.leader_path, self._name, lease)))
+
+    def attempt_to_acquire_leader(self) -> bool:
+        with self._call("take the leader key") as left:
+            return self._put_leader(left, self._leader_lease.renewed(self._ttl, left), IfRevision(self.leader_path, 0))
+
+    def take_leader(self) -> bool:
+        with self._call("take the leader key") as left:
+            return self._put_leader(left, self._leader_lease.renewed(self._ttl, left))
+
+    def _update_leader(self, leader: Leader) -> bool:
+        with self._call("renew the leader key") as left:
+            lease = self._leader_lease.renewed(self._ttl, left)
+            key = self._client.get(self.leader_path, timeout=left())
+            if key is None:
+                return self._put_leader(left, lease, IfRevision(self.leader_path, 0))
+            if key.value != self._name.encode():
+                return False
+            # The key has another lease after a restart of Patroni, or after a change of the `ttl`.
+            return key.lease == lease.id or self._put_leader(left, lease, IfRevision(key.key, key.revision))
+
+    def _delete_leader(self, leader: Leader) -> bool:
+        with contextlib.suppress(LibraftError):
+            return bool(self._write(self.leader_path, IfValue(self.leader_path, self._name), Delete(self.leader_path)))
+        return False
+
+    # ---- Reports ----
+
+    def touch_member(self, data: dict[str, Any]) -> bool:
+        with contextlib.suppress(LibraftError), self._call(f"write {self.member_path}", REPORT_SHARE) as left:
+            lease = self._member_lease.renewed(self._ttl, left)
+            return bool(self._transact(left, Put(self.member_path, json.dumps(data, separators=(",", ":")), lease)))
+        return False
+
+    def _write_status(self, value: str) -> bool:
+        return self._report(self.status_path, value)
+
+    def _write_leader_optime(self, last_lsn: str) -> bool:
+        return self._report(self.leader_optime_path, last_lsn)
+
+    def _write_failsafe(self, value: str) -> bool:
+        return self._report(self.failsafe_path, value)
+
+    def set_history_value(self, value: str) -> bool:
+        return self._report(self.history_path, value)
+
+    # ---- The other keys ----
+
+    def initialize(self, create_new: bool = True, sysid: str = "") -> bool:
+        key = self.initialize_path
+        return bool(self._write(key, IfRevision(key, 0) if create_new else IfExists(key), Put(key, sysid)))
+
+    def cancel_initialization(self) -> bool:
+        with contextlib.suppress(LibraftError):
+            return bool(self._write(self.initialize_path, Delete(self.initialize_path)))
+        return False
+
+    def set_config_value(self, value: str, version: Optional[int] = None) -> bool:
+        return bool(self._write(self.config_path, Put(self.config_path, value), version=version))
+
+    def set_failover_value(self, value: str, version: Optional[int] = None) -> bool:
+        return bool(self._write(self.failover_path, Put(self.failover_path, value), version=version))
+
+    def set_sync_state_value(self, value: str, version: Optional[int] = None) -> Union[int, bool]:
+        return self._write(self.sync_path, Put(self.sync_path, value), version=version) or False
+
+    def delete_sync_state(self, version: Optional[int] = None) -> bool:
+        return bool(self._write(self.sync_path, Delete(self.sync_path), version=version))
+
+    def delete_cluster(self) -> bool:
+        return bool(self._write(self.client_path(""), DeletePrefix(self.client_path(""))))
+
+    # ---- Waiting for the next cycle ----
+
+    def watch(self, leader_version: Optional[int], timeout: float) -> bool:
+        self._is_follower = leader_version is not None
+        try:
+            return self.event.wait(timeout + (FOLLOWER_DELAY if self._is_follower else 0))
+        finally:
+            self.event.clear()
+
+    def _is_urgent(self, change: Item) -> bool:
+        """Return whether a change is a reason to begin the next cycle now."""
+        if change.key == self.leader_path:
+            return change.is_deleted or change.value != self._name.encode()
+        return change.key == self.config_path or (change.key == self.status_path and self._is_follower)
+
+    def _wake_on_changes(self) -> None:
+        while True:
+            try:
+                changes = self._client.watch(self.client_path(""))
+                self.event.set()  # Anything may have changed before the watch began.
+                for change in changes:
+                    if self._is_urgent(change):
+                        self.event.set()
+            except ClosedError:
+                return
+            except RaftError as error:
+                logger.debug("libraft begins its watch again: %s", error)
+                time.sleep(1)

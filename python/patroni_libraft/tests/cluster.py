@@ -1,0 +1,178 @@
+"""A PostgreSQL cluster of real Patronis, on libraft or on etcd."""
+
+from __future__ import annotations
+
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any, Optional
+
+import yaml
+from machines import SECONDS, USER, Machine, give_away, postgresql_programs, python, until
+
+import raft_engine
+
+TTL = 20
+"""The shortest `ttl` that Patroni allows, in seconds."""
+LOOP_WAIT = 2
+RETRY_TIMEOUT = 8
+
+SMALL_POSTGRESQL = {
+    "shared_buffers": "8MB",
+    "max_connections": 25,
+    "wal_keep_size": "64MB",
+    "unix_socket_directories": "",
+    "dynamic_shared_memory_type": "mmap",
+    "log_min_messages": "log",
+    "log_min_error_statement": "panic",
+    "wal_retrieve_retry_interval": "1s",
+    "fsync": "off",  # Processes die here, and no kernel does.
+}
+
+
+class Cluster:
+    """Three machines. Use it in a `with` statement, which prints the ends of the logs after a failure.
+
+    Args:
+        store: `libraft` or `etcd3`: the name of the section in Patroni's configuration.
+        databases: How many machines have a PostgreSQL. The others have only a member.
+        dynamic: Patroni's dynamic configuration.
+    """
+
+    def __init__(self, store: str = "libraft", databases: int = 3, **dynamic: Any) -> None:
+        self.store = store
+        self.dynamic = {"ttl": TTL, "loop_wait": LOOP_WAIT, "retry_timeout": RETRY_TIMEOUT, **dynamic}
+        self.folder = give_away(Path(tempfile.mkdtemp(prefix="patroni-")))
+        self.machines = [Machine(self.folder, id) for id in (1, 2, 3)]
+        self.databases = self.machines[:databases]
+        for name in ("members.secret", "clients.secret"):
+            (self.folder / name).touch(0o600)
+            give_away(self.folder / name).write_text(raft_engine.generate_secret())
+
+    def __enter__(self) -> Cluster:
+        return self
+
+    def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
+        for machine in self.machines:
+            machine.kill(postgresql=signal.SIGQUIT)  # So PostgreSQL frees its shared memory.
+        if error is not None:
+            for log in sorted(self.folder.glob("*/*.log")):
+                print(f"--- {log}", *log.read_text(errors="replace").splitlines()[-40:], sep="\n", file=sys.stderr)
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    # ---- Configuration ----
+
+    def _addresses(self, purpose: str) -> dict[int, str]:
+        return {machine.id: machine.address[purpose] for machine in self.machines}
+
+    def _store_for_clients(self) -> dict[str, Any]:
+        addresses = list(self._addresses("clients").values())
+        if self.store == "etcd3":
+            return {"hosts": addresses}
+        return {"hosts": addresses, "client_secret_file": str(self.folder / "clients.secret")}
+
+    def _store(self, machine: Machine) -> dict[str, Any]:
+        if self.store == "etcd3":
+            return self._store_for_clients()
+        return {
+            **self._store_for_clients(),
+            "id": machine.id,
+            "members": self._addresses("peers"),
+            "data_dir": str(machine.folder / "libraft"),
+            "secret_file": str(self.folder / "members.secret"),
+            "client_listen": machine.address["clients"],
+        }
+
+    def configure(self, machine: Machine) -> None:
+        """Write the configuration of a machine's Patroni."""
+        postgresql = {"use_pg_rewind": True, "parameters": SMALL_POSTGRESQL}
+        config = {
+            "scope": "shop",
+            "name": machine.name,
+            self.store: self._store(machine),
+            "restapi": {"listen": machine.address["api"], "connect_address": machine.address["api"]},
+            "watchdog": {"mode": "off"},
+            "bootstrap": {
+                "dcs": {**self.dynamic, "postgresql": postgresql},
+                "initdb": ["no-sync", "data-checksums", {"wal-segsize": "1"}, {"locale": "C"}],
+            },
+            "postgresql": {
+                "listen": machine.address["postgresql"],
+                "connect_address": machine.address["postgresql"],
+                "data_dir": str(machine.folder / "data"),
+                "bin_dir": str(postgresql_programs()),
+                "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},
+                "pg_hba": ["host all all 127.0.0.0/8 trust", "host replication all 127.0.0.0/8 trust"],
+                "basebackup": ["no-sync", {"checkpoint": "fast"}],
+            },
+        }
+        machine.config_file.write_text(yaml.safe_dump(config))
+        give_away(machine.config_file)
+
+    # ---- Programs ----
+
+    def start(self, *machines: Machine) -> None:
+        """Start what does not run on these machines; by default on all."""
+        for machine in machines or self.machines:
+            self.configure(machine)
+            if self.store == "etcd3" and "etcd" not in machine.programs:
+                self._start_etcd(machine)
+            if machine in self.databases:
+                machine.start("patroni", python(), "-m", "patroni", machine.config_file)
+            else:
+                machine.start("member", python(), "-m", "patroni_libraft", machine.config_file)
+
+    def _start_etcd(self, machine: Machine) -> None:
+        peers, clients = (f"http://{machine.address[purpose]}" for purpose in ("peers", "clients"))
+        options = {
+            "name": machine.name,
+            "data-dir": machine.folder / "etcd",
+            "listen-peer-urls": peers,
+            "initial-advertise-peer-urls": peers,
+            "listen-client-urls": clients,
+            "advertise-client-urls": clients,
+            "initial-cluster": ",".join(f"{each.name}=http://{each.address['peers']}" for each in self.machines),
+        }
+        machine.start("etcd", "etcd", *(f"--{name}={value}" for name, value in options.items()), user={})
+
+    def patronictl(self, *words: str, on: Optional[Machine] = None, input: str = "") -> str:
+        """Run `patronictl` with the configuration of a machine; by default with that of one without a member."""
+        file = self.folder / f"patronictl-{secrets.token_hex(4)}.yml"
+        file.write_text(yaml.safe_dump({"scope": "shop", self.store: self._store_for_clients()}))
+        give_away(file)
+        command = [python(), "-c", "from patroni.ctl import ctl; ctl()", "-c", on.config_file if on else file, *words]
+        ended = subprocess.run(
+            command, cwd=self.folder, env={}, input=input, capture_output=True, text=True, timeout=SECONDS, **USER
+        )
+        assert ended.returncode == 0, f"patronictl {' '.join(words)}: {ended.stdout}{ended.stderr}"
+        return ended.stdout
+
+    # ---- Waiting ----
+
+    def running(self) -> list[Machine]:
+        """Return the machines whose Patroni runs."""
+        return [machine for machine in self.databases if "patroni" in machine.programs]
+
+    def settled(self) -> Machine:
+        """Wait until one Patroni leads, and all others stream from it. Return the leader."""
+
+        def leader() -> Optional[Machine]:
+            running = self.running()
+            assert all(machine.programs["patroni"].poll() is None for machine in running), "a Patroni has ended"
+            members = {member["name"]: member for member in running[0].api("/cluster").get("members", ())}
+            roles = {machine: members.get(machine.name, {}).get("role") for machine in running}
+            leaders = [machine for machine in running if roles[machine] in ("leader", "standby_leader")]
+            if len(leaders) != 1 or not leaders[0].api("/leader"):
+                return None
+            if self.dynamic.get("synchronous_mode") and not {"sync_standby", "quorum_standby"} & {*roles.values()}:
+                return None
+            streams = leaders[0].try_sql("SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'")
+            others = {machine.name for machine in running} - {leaders[0].name}
+            are_known = all(members.get(name, {}).get("state") == "streaming" for name in others)
+            return leaders[0] if are_known and others <= {name for (name,) in streams or ()} else None
+
+        return until(leader, "a leader with all its replicas", interval=0.5)

@@ -1,0 +1,77 @@
+"""Kills whole primaries under inserts in synchronous mode, with libraft and with etcd in the same run.
+
+PostgreSQL, Patroni and the member of libraft or etcd on that machine get SIGKILL together. When another primary takes
+writes, the machine starts again. The run fails if an acknowledged row is lost, if two primaries accept writes, or if the
+median time until writes work again is longer with libraft.
+"""
+
+from __future__ import annotations
+
+import argparse
+import statistics
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from cluster import LOOP_WAIT, TTL, Cluster
+from machines import python
+from writers import Writers
+
+STORES = ("libraft", "etcd3")
+
+
+def fail_over(store: str, phases: list[float]) -> tuple[list[float], int]:
+    """Kill one primary for each phase. Return the seconds without writes, and the count of acknowledged rows.
+
+    A phase says how much of `loop_wait` passes between a renewal and the kill. The rest of the `ttl` depends on it, so
+    both stores get the same ones.
+    """
+    outages = []
+    with Cluster(store, synchronous_mode=True, synchronous_mode_strict=True) as cluster:
+        cluster.start()
+        with Writers(cluster) as writers:
+            primaries = [writers.next_acknowledged().machine]
+            for phase in phases:
+                old = cluster.settled()
+                old.wait_for_renewal()
+                time.sleep(phase * LOOP_WAIT)
+                killed = time.monotonic()
+                old.kill()
+                first = writers.next_acknowledged(other_than=old)
+                outages.append(first.acknowledged - killed)
+                primaries.append(first.machine)
+                print(f"{store}: {old} was killed, and {first.machine} wrote after {outages[-1]:.2f} s", flush=True)
+                assert not (lost := writers.lost(first.machine)), f"{store} lost the rows {lost}"
+                cluster.start(old)
+            cluster.settled()
+        assert writers.primaries() == primaries, f"{store}: {writers.primaries()} accepted writes, not {primaries}"
+        assert not (lost := writers.lost(primaries[-1])), f"{store} lost the rows {lost}"
+        return outages, sum(insert.acknowledged is not None for insert in writers.inserts)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--failovers", type=int, default=50, help="for each store")
+    parser.add_argument("--clusters", type=int, default=3, help="for each store, side by side")
+    arguments = parser.parse_args()
+    phases = [(place + 0.5) / arguments.failovers for place in range(arguments.failovers)]
+    shares = [phases[first :: arguments.clusters] for first in range(arguments.clusters)]
+    python()
+    with ThreadPoolExecutor(len(STORES) * len(shares)) as pool:
+        runs = {store: [pool.submit(fail_over, store, share) for share in shares] for store in STORES}
+    print(f"\nSeconds from the kill to the next acknowledged insert, with ttl {TTL} and loop_wait {LOOP_WAIT}:")
+    medians = {}
+    for store, ended in runs.items():
+        outages = [outage for run in ended for outage in run.result()[0]]
+        rows = sum(run.result()[1] for run in ended)
+        medians[store] = statistics.median(outages)
+        print(
+            f"{store:8} {len(outages)} failovers: least {min(outages):.2f}, median {medians[store]:.2f}, "
+            f"mean {statistics.mean(outages):.2f}, most {max(outages):.2f}; none of {rows} acknowledged rows is lost"
+        )
+    if medians["libraft"] > medians["etcd3"]:
+        sys.exit("a failover takes longer with libraft than with etcd")
+
+
+if __name__ == "__main__":
+    main()

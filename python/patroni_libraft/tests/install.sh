@@ -1,0 +1,23 @@
+#!/bin/sh
+# Makes a virtual environment with Patroni and patroni_libraft, as a user would install them. raft_engine is left out: the
+# tests take the one of this tree.
+#
+#     install.sh ENVIRONMENT PYTHON_WITH_PIP
+set -eu
+
+tests=$(cd "$(dirname "$0")" && pwd)
+environment=$1
+pip="$2 -m pip --python $environment/bin/python --quiet --disable-pip-version-check"
+
+# PostgreSQL refuses root. Its user cannot run an interpreter in the home of root, so root takes that of the system.
+python=$2
+if [ "$(id -u)" = 0 ] && [ -x /usr/bin/python3 ]; then
+    python=/usr/bin/python3
+fi
+
+if ! cmp -s "$tests/requirements.txt" "$environment/requirements.txt"; then
+    "$python" -m venv --clear --without-pip "$environment"
+    $pip install -r "$tests/requirements.txt"
+    cp "$tests/requirements.txt" "$environment"
+fi
+$pip install --no-deps --force-reinstall "$tests/.."

@@ -1,0 +1,187 @@
+"""Machines on loopback: each has an address of its own, a Patroni, a PostgreSQL, and a member of libraft or of etcd."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import functools
+import importlib.util
+import json
+import os
+import pwd
+import secrets
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import sysconfig
+import tempfile
+import threading
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Optional
+
+import psutil
+import psycopg2
+
+SECONDS = 180
+"""The limit of every wait. Much more than a slow machine needs."""
+
+NOBODY = pwd.getpwnam("nobody")
+USER: dict[str, Any] = {"user": NOBODY.pw_uid, "group": NOBODY.pw_gid, "extra_groups": []} if os.geteuid() == 0 else {}
+"""How programs are started. PostgreSQL refuses root."""
+
+
+def until(condition: Callable[[], Any], what: str, interval: float = 0.2) -> Any:
+    """Wait until a condition is true, and return its value."""
+    end = time.monotonic() + SECONDS
+    pause = threading.Event()
+    while not (value := condition()):
+        if time.monotonic() > end:
+            raise AssertionError(f"waited {SECONDS} s for {what}")
+        pause.wait(interval)
+    return value
+
+
+def postgresql_programs() -> Optional[Path]:
+    """Return the folder with `initdb` and `postgres`. Debian keeps it out of PATH."""
+    found = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
+    return None if found is None else Path(found).resolve().parent
+
+
+def give_away(path: Path) -> Path:
+    """Give a file or a folder to the user who runs the programs."""
+    if USER:
+        os.chown(path, USER["user"], USER["group"])
+    return path
+
+
+@functools.cache
+def python() -> Path:
+    """Return the interpreter of a copy of this environment, with raft_engine. Another user may not read this tree."""
+    copy = Path(tempfile.mkdtemp(prefix="patroni-python-"))
+    atexit.register(shutil.rmtree, copy)
+    shutil.copytree(sys.prefix, copy, symlinks=True, dirs_exist_ok=True)
+    packages = copy / Path(sysconfig.get_path("purelib")).relative_to(sys.prefix)
+    engine = importlib.util.find_spec("raft_engine")
+    assert engine is not None and engine.origin is not None, "raft_engine is missing: run `make python`"
+    shutil.copytree(Path(engine.origin).parent, packages / "raft_engine", dirs_exist_ok=True)
+    return copy / "bin" / "python"
+
+
+def free_addresses(*purposes: str) -> dict[str, str]:
+    """Return free ports on a new address of loopback. Outgoing connections use 127.0.0.1, and cannot take them."""
+    host = "127." + ".".join(str(1 + secrets.randbelow(254)) for _ in range(3))
+    with contextlib.ExitStack() as sockets:
+        ports = [sockets.enter_context(socket.create_server((host, 0))).getsockname()[1] for _ in purposes]
+    return {purpose: f"{host}:{port}" for purpose, port in zip(purposes, ports)}
+
+
+class Machine:
+    """The programs of one machine, with their files in one folder."""
+
+    def __init__(self, folder: Path, id: int) -> None:
+        self.id = id
+        self.name = f"db{id}"
+        self.folder = folder / self.name
+        self.folder.mkdir()
+        give_away(self.folder)
+        self.address = free_addresses("postgresql", "api", "peers", "clients")
+        self.config_file = self.folder / "patroni.yml"
+        self.programs: dict[str, subprocess.Popen[bytes]] = {}
+
+    def __repr__(self) -> str:
+        return self.name
+
+    # ---- Processes ----
+
+    def start(self, program: str, *command: Any, user: dict[str, Any] = USER) -> None:
+        """Start a program. What it prints is in `log`."""
+        environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder), "LANG": "C.UTF-8"}
+        with (self.folder / f"{program}.log").open("ab") as log:
+            self.programs[program] = subprocess.Popen(
+                command, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **user
+            )
+
+    def log(self, program: str = "patroni") -> str:
+        """Return all that a program has printed."""
+        return (self.folder / f"{program}.log").read_text(errors="replace")
+
+    def end(self, program: str, how: signal.Signals) -> int:
+        """End one program by a signal, and return its exit code."""
+        process = self.programs[program]
+        process.send_signal(how)
+        code = process.wait(SECONDS)
+        del self.programs[program]
+        return code
+
+    def _postgresql(self) -> list[psutil.Process]:
+        """Return the postmaster and its children. They outlive Patroni."""
+        try:
+            postmaster = psutil.Process(int((self.folder / "data" / "postmaster.pid").read_text().split()[0]))
+            return [postmaster, *postmaster.children()] if postmaster.cwd() == str(self.folder / "data") else []
+        except (OSError, IndexError, ValueError, psutil.Error):
+            return []
+
+    def kill(self, postgresql: signal.Signals = signal.SIGKILL) -> None:
+        """Kill everything on this machine at once."""
+        servers = self._postgresql()
+        for process in self.programs.values():
+            process.kill()
+        for server in servers:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                server.send_signal(postgresql)
+        for program in list(self.programs):
+            self.end(program, signal.SIGKILL)
+        psutil.wait_procs(servers, SECONDS)
+
+    # ---- Questions ----
+
+    def leader_cycles(self) -> int:
+        """Return how often Patroni has renewed the leader key."""
+        return self.log().count("the leader with the lock")
+
+    def wait_for_renewal(self) -> None:
+        """Wait until Patroni has renewed the leader key once more."""
+        before = self.leader_cycles()
+        until(lambda: self.leader_cycles() > before, "a cycle of the leader", interval=0.05)
+
+    def connect(self) -> Any:
+        """Connect to PostgreSQL."""
+        host, port = self.address["postgresql"].split(":")
+        return psycopg2.connect(host=host, port=port, user="postgres", connect_timeout=10, sslmode="disable")
+
+    def sql(self, statement: str) -> list[tuple[Any, ...]]:
+        """Run a statement, and return its rows."""
+        with contextlib.closing(self.connect()) as connection:
+            connection.autocommit = True
+            cursor = connection.cursor()
+            cursor.execute(statement)
+            return cursor.fetchall() if cursor.description else []
+
+    def try_sql(self, statement: str) -> Optional[list[tuple[Any, ...]]]:
+        """As `sql`, but return None after an error."""
+        try:
+            return self.sql(statement)
+        except psycopg2.Error:
+            return None
+
+    def is_primary(self) -> bool:
+        """Return whether PostgreSQL runs, and takes writes."""
+        return self.try_sql("SELECT pg_is_in_recovery()") == [(False,)]
+
+    def api(self, path: str) -> dict[str, Any]:
+        """Ask Patroni over HTTP. Return nothing if it does not answer with 200."""
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            with direct.open(f"http://{self.address['api']}{path}", timeout=10) as answer:
+                return json.load(answer)
+        except urllib.error.HTTPError as refusal:
+            refusal.close()
+        except OSError:
+            pass
+        return {}
