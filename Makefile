@@ -155,7 +155,7 @@ patroni-behaviours: patroni-installed ## Tests switchover, failover, pause and m
 	@tests/tools.sh etcd
 	@$(PATRONI) -m unittest -v behaviours
 
-patroni-failovers: patroni-installed ## Kills FAILOVERS=50 primaries on libraft, and as many on etcd (12 minutes)
+patroni-failovers: patroni-installed ## Kills FAILOVERS=50 primaries on libraft, and as many on etcd (10 minutes)
 	@tests/tools.sh etcd
 	@$(PATRONI) -m failovers --failovers $(FAILOVERS)
 
