@@ -151,7 +151,7 @@ PATRONI := PYTHONPATH=$(ROOT)/python:$(ROOT)/python/patroni_libraft/tests $(ROOT
 patroni: patroni-installed ## Tests Patroni's store, and one short story with real PostgreSQLs
 	@$(PATRONI) -m unittest test_dcs test_sample
 
-patroni-behaviours: patroni-installed ## Tests switchover, failover, pause and more with real Patronis (7 minutes)
+patroni-behaviours: patroni-installed ## Tests switchover, failover, pause and more with real Patronis (6 minutes)
 	@tests/tools.sh etcd
 	@$(PATRONI) -m unittest -v behaviours
 

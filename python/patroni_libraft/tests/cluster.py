@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -58,7 +57,8 @@ class Cluster:
 
     def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
         for machine in self.machines:
-            machine.kill(postgresql=signal.SIGQUIT)  # So PostgreSQL frees its shared memory.
+            machine.kill()
+            machine.free_shared_memory()
         if error is not None:
             for log in sorted(self.folder.glob("*/*.log")):
                 print(f"--- {log}", *log.read_text(errors="replace").splitlines()[-40:], sep="\n", file=sys.stderr)

@@ -127,17 +127,23 @@ class Machine:
         except (OSError, IndexError, ValueError, psutil.Error):
             return []
 
-    def kill(self, postgresql: signal.Signals = signal.SIGKILL) -> None:
+    def kill(self) -> None:
         """Kill everything on this machine at once."""
         servers = self._postgresql()
         for process in self.programs.values():
             process.kill()
         for server in servers:
             with contextlib.suppress(psutil.NoSuchProcess):
-                server.send_signal(postgresql)
+                server.kill()
         for program in list(self.programs):
             self.end(program, signal.SIGKILL)
         psutil.wait_procs(servers, SECONDS)
+
+    def free_shared_memory(self) -> None:
+        """Remove the segment that a killed PostgreSQL leaves. Its id is on the seventh line of its lock file."""
+        with contextlib.suppress(OSError, IndexError):
+            id = (self.folder / "data" / "postmaster.pid").read_text().splitlines()[6].split()[1]
+            subprocess.run(["ipcrm", "-m", id], capture_output=True, **USER)
 
     # ---- Questions ----
 
