@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use raft_engine::sim::{Coverage, Options, Reduction, Report, Scale, run, shrink};
+use raft_engine::sim::{Coverage, Options, Reduction, Report, Scale, address, run, shrink};
 
 /// What the command line asks for.
 struct Arguments {
@@ -36,7 +36,7 @@ fn main() -> ExitCode {
     if arguments.is_single {
         let report = run(Options {
             seed: arguments.first,
-            reductions: arguments.reductions,
+            reductions: arguments.reductions.clone(),
             scale: arguments.scale,
             trace: arguments.trace,
             ..Options::default()
@@ -47,6 +47,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
         print!("{}", report.coverage);
+        println!("watch it after `make lab`: {}", address(report.seed, arguments.scale, &arguments.reductions));
         return ExitCode::SUCCESS;
     }
     many(&arguments)

@@ -76,7 +76,9 @@ pub use self::offline::{
 pub use self::outcome::{NotApplied, Outcome, Ticket, Unknown};
 pub use self::settings::Settings;
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
-pub use crate::transport::{Frame, MAX_FRAME_BYTES, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest};
+pub use crate::transport::{
+    Frame, FrameKind, MAX_FRAME_BYTES, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest,
+};
 pub use crate::types::{GroupStatus, GroupSummary, Role, ServerStatus};
 
 use self::balance::Balance;

@@ -87,6 +87,12 @@ impl Driver {
         raft.is_some_and(|raft| raft.has_promised(now))
     }
 
+    /// When this server campaigns unless it hears from a leader; `None` if it leads, or may not campaign.
+    pub fn observe_election_timer(&self, id: GroupId) -> Option<Time> {
+        let raft = self.groups.get(id)?.core.raft()?;
+        (!raft.is_leader() && raft.may_campaign()).then(|| raft.deadline())
+    }
+
     /// The state of a group, even if it has stopped. `None` before it is formed.
     pub fn observe(&self, id: GroupId) -> Option<Observed> {
         let (core, raft) = (&self.groups.get(id)?.core, &self.formed(id)?.raft);
@@ -111,8 +117,9 @@ impl Driver {
 
     /// The term of an entry in the log. If the entry is in memory, also its kind, the CRC of its payload, and its revisions.
     pub fn observe_entry(&self, id: GroupId, index: Index) -> Option<(Term, Option<ObservedEntry>)> {
-        let raft = &self.formed(id)?.raft;
-        let cached = raft.cached_entry(index).map(|entry| ObservedEntry::from(&entry));
+        let Formed { raft, entry_one, .. } = self.formed(id)?;
+        let cached = raft.cached_entry(index);
+        let cached = cached.as_ref().or((index == entry_one.index).then_some(entry_one)).map(ObservedEntry::from);
         Some((raft.term_at(index)?, cached))
     }
 

@@ -126,6 +126,11 @@ impl History {
         record.is_some_and(|record| record.ended.is_none())
     }
 
+    /// How a request ended; `None` while it is open.
+    pub fn ended(&self, tag: u64) -> Option<Ended> {
+        self.records.get(usize::try_from(tag).ok()?)?.ended
+    }
+
     /// The request with this tag.
     pub fn request(&self, tag: u64) -> Option<Request> {
         self.records.get(usize::try_from(tag).ok()?).map(|record| record.request)

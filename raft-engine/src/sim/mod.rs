@@ -13,7 +13,7 @@
 //! | `history`, `invariants`, `linearizability` | check it |
 //! | `trace`, `coverage`, `shrink`, `report` | report it |
 //! | `calls` | records what the state machines are called with, for [`crate::trial`] |
-//! | `world` | runs it |
+//! | `world` | runs it; its [`Stage`] shows it to a person, who may also act in it (docs/lab.md) |
 //!
 //! The simulator uses the driver and nothing below it, and takes no decision that a server should take.
 
@@ -49,6 +49,7 @@ pub use operations::{Cell, Change};
 pub use options::Options;
 pub use panics::catching;
 pub use profile::Scale;
-pub use report::{Failure, Report, record, run, shrink};
+pub use report::{Failure, Report, address, record, run, shrink};
 pub use shrink::{ATTACKS, FAULTS, Reduction};
 pub use violation::Violation;
+pub use world::{Act, Scene, Stage};

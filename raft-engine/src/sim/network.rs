@@ -26,7 +26,7 @@ const SYSTEM_BYTES: usize = 128 << 10;
 pub(super) type Masks = [u8; MAX_SERVERS];
 
 /// How bad the network of a run is.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct NetworkProfile {
     /// How long most deliveries take.
     pub(super) latency: Duration,
@@ -133,6 +133,8 @@ pub(super) struct Network {
     pub(super) profile: NetworkProfile,
     /// How much each direction of a stream carries; `None` for no limit.
     pub(super) bytes_per_second: Option<u64>,
+    /// When the frame that was sent last arrives, unless it was lost.
+    pub(super) latest_due: Time,
     streams: Vec<Option<Box<Stream>>>,
     /// `blocked[from][to]`.
     blocked: [[bool; MAX_SERVERS]; MAX_SERVERS],
@@ -145,6 +147,7 @@ impl Network {
         Self {
             profile,
             bytes_per_second: None,
+            latest_due: Time(0),
             streams: Vec::new(),
             blocked: [[false; MAX_SERVERS]; MAX_SERVERS],
             by_place: BTreeMap::new(),
@@ -164,6 +167,11 @@ impl Network {
     /// Whether the link from `from` to `to` is blocked.
     pub(super) fn is_blocked(&self, from: usize, to: usize) -> bool {
         self.blocked[from][to]
+    }
+
+    /// Which links are blocked.
+    pub(super) fn masks(&self) -> Masks {
+        self.blocked.map(|links| links.iter().rev().fold(0, |mask, &is_blocked| mask << 1 | u8::from(is_blocked)))
     }
 
     /// Sets which links are blocked. Delivers what the opened links held.
@@ -275,6 +283,7 @@ impl Network {
             direction.next_number += 1;
             direction.parcels.push_back(Parcel { number: parcel, bytes: bytes.clone(), is_core });
             let at = delivery_time(direction, is_late || copy > 0, &self.profile, sent_at, rng);
+            self.latest_due = at;
             queue.at(at, StreamEvent::Deliver { stream: number, end, parcel }.into());
         }
         match (is_doubled, is_late) {

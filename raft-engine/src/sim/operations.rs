@@ -107,6 +107,11 @@ impl Command {
         Self { key: (word >> 56) as u16 * KEYS as u16 + slot as u16, change }
     }
 
+    /// The first bytes of a payload that sets one of the first keys.
+    pub(super) fn setting(key: u8, value: u32) -> Vec<u8> {
+        [&(u64::from(value) << 8).to_le_bytes()[..], &[key]].concat()
+    }
+
     /// Encodes a command in a payload: the one in `repeated`, or else the one that the random payload already encodes,
     /// with its key moved to this generation. Returns the encoded bits.
     pub(super) fn write(payload: &mut [u8], generation: u8, repeated: Option<(u64, u8)>) -> (u64, u8) {

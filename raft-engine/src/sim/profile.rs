@@ -197,6 +197,51 @@ impl Profile {
         .with_sessions(rng.clone())
     }
 
+    /// A calm cluster for a person to act on. Messages are slow enough to be seen beside the election timeout.
+    pub(super) fn by_hand(initial: usize) -> Self {
+        let settings = Settings {
+            election_timeout: Duration::from_millis(150),
+            heartbeat_interval: Duration::from_millis(50),
+            // A long command travels alone, as Figure 8 needs it.
+            in_flight_bytes: 4_096,
+            // A snapshot takes the place of its entries at once.
+            cache_bytes: 0,
+            segment_bytes: 64 << 10,
+            snapshot_log_bytes: 32 << 10,
+            log_bytes: 1 << 20,
+            ..Settings::default()
+        };
+        Self {
+            scale: Scale::Usual,
+            client_pause: None,
+            servers: MAX_SERVERS,
+            initial,
+            operator_interval: None,
+            group_settings: GroupSettings::default(),
+            groups: 1,
+            settings,
+            network: NetworkProfile { latency: Duration::from_millis(12), ..NetworkProfile::default() },
+            weights: Weights::default(),
+            fault_interval: Duration::MAX,
+            faults_end: Duration::ZERO,
+            disk_latency: Duration::from_micros(500),
+            direct_disk: true,
+            request_interval: Duration::MAX,
+            max_command_bytes: 4_096,
+            max_batch: 1,
+            host_latency: Duration::from_micros(100),
+            durable_host: false,
+            has_files: false,
+            gather_eighths: 0,
+            other_members: false,
+            session_clients: 0,
+            attacks: Attacks::default(),
+            digest_interval: None,
+            corrupt_at: None,
+            flipped_bits: 0,
+        }
+    }
+
     /// Draws the sessions. Drawn from a copy, so that the other draws of a seed stay the same. Sessions expire, are
     /// evicted and lose replies within a run, but seldom all of this at once, so that some retries are answered.
     fn with_sessions(mut self, mut rng: Rng) -> Self {

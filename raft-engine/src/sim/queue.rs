@@ -50,6 +50,15 @@ impl<T> Queue<T> {
         self.now = slot.at;
         Some(slot.what)
     }
+
+    /// Takes the next event if it comes by `until`. Otherwise moves the time there.
+    pub(super) fn pop_until(&mut self, until: Time) -> Option<T> {
+        if self.heap.peek().is_some_and(|slot| slot.at <= until) {
+            return self.pop();
+        }
+        self.now = self.now.max(until);
+        None
+    }
 }
 
 impl<T> Ord for Slot<T> {

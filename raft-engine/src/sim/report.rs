@@ -32,6 +32,14 @@ pub struct Report {
     pub failure: Option<Failure>,
 }
 
+/// Where the page of `make lab` plays a run.
+pub fn address(seed: u64, scale: Scale, reductions: &[Reduction]) -> String {
+    let scale = scale.argument().replace(" --", "&scale=");
+    let names: Vec<_> = reductions.iter().map(Reduction::to_string).collect();
+    let without = if names.is_empty() { String::new() } else { format!("&without={}", names.join(",")) };
+    format!("http://localhost:8000/?seed={seed}{scale}{without}")
+}
+
 /// A seed that failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -54,6 +62,7 @@ impl fmt::Display for Failure {
         writeln!(f, "{}", self.tail)?;
         writeln!(f, "options: {}", self.options)?;
         writeln!(f, "seed {} failed: {}", self.seed, self.what)?;
+        writeln!(f, "watch it after `make lab`: {}", address(self.seed, self.scale, &self.reductions))?;
         write!(f, "run it again with the whole trace: raft-sim --seed {}{} --trace", self.seed, self.scale.argument())?;
         let names: Vec<_> = self.reductions.iter().map(Reduction::to_string).collect();
         if names.is_empty() { Ok(()) } else { write!(f, " --without {}", names.join(",")) }

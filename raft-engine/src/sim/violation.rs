@@ -2,6 +2,12 @@
 
 use std::fmt;
 
+// The safety properties of Figure 3, as rules. All other rules are means to them, or promises of this engine.
+pub(super) const ELECTION_SAFETY: &str = "at most one leader a term (§5.2)";
+pub(super) const LOG_MATCHING: &str = "logs that agree at an index and term agree before it (§5.3)";
+pub(super) const LEADER_COMPLETENESS: &str = "a leader has every entry that was committed in earlier terms (§5.4)";
+pub(super) const STATE_MACHINE_SAFETY: &str = "every server applies the same entry at an index (§5.4.3)";
+
 /// A broken rule, and how it was broken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {

@@ -50,6 +50,12 @@ impl Frame {
         self.head.len() + self.payloads.iter().map(Bytes::len).sum::<usize>()
     }
 
+    /// What it carries, as its header says.
+    pub fn kind(&self) -> Option<FrameKind> {
+        let header = Header::parse(self.head.get(..HEADER_BYTES)?, MAX_FRAME_BYTES);
+        header.ok().map(|header| header.kind)
+    }
+
     /// The bytes that cross the wire, in order, as few contiguous pieces.
     pub fn pieces(&self) -> impl Iterator<Item = &Bytes> + '_ {
         std::iter::once(&self.head).chain(&self.payloads)

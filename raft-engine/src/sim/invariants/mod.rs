@@ -15,7 +15,7 @@ pub use record::Limits;
 use self::copy::Copy;
 use self::record::Record;
 use super::history::History;
-use super::violation::Violation;
+use super::violation::{LEADER_COMPLETENESS, STATE_MACHINE_SAFETY, Violation};
 use crate::driver::{ObservedEntry, Role};
 use crate::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, Index, Position, Revision, ServerId, SessionKey, Term,
@@ -110,6 +110,9 @@ pub struct Invariants {
     limits: Limits,
     record: Record,
     copies: Vec<Copy>,
+    /// A second vote in a term, and a commit by counting an entry of an earlier term, pass. The run then goes on to the
+    /// harm that they do.
+    pub(super) waits_for_harm: bool,
 }
 
 type Checked<T = ()> = Result<T, Violation>;
@@ -117,7 +120,8 @@ type Checked<T = ()> = Result<T, Violation>;
 impl Invariants {
     /// The invariants of a group that the first `initial` servers will form.
     pub fn new(servers: usize, initial: usize, limits: Limits) -> Self {
-        Self { initial, limits, record: Record::default(), copies: (0..servers).map(|_| Copy::default()).collect() }
+        let copies = (0..servers).map(|_| Copy::default()).collect();
+        Self { initial, limits, record: Record::default(), copies, waits_for_harm: false }
     }
 
     /// Changes the most that a server may keep in memory.
@@ -254,7 +258,12 @@ impl Invariants {
             changed.truncated = before.truncations != view.truncations;
         }
         let copy = &mut self.copies[server];
-        for index in copy.update(server, view, entry, &self.record)? {
+        let appended = copy.update(server, view, entry, &self.record)?;
+        // Before its entries: a second leader of a term also breaks log matching, and this is the cause.
+        if view.role == Role::Leader {
+            self.record.leads(server, view.term)?;
+        }
+        for index in appended {
             let (previous, id) = (copy.term_at(index - 1), copy.entry(index).expect("it was just appended"));
             self.record.saw(server, index, previous, id)?;
             if id.entry.kind == EntryKind::Commands {
@@ -275,9 +284,8 @@ impl Invariants {
         Ok(changed)
     }
 
-    /// A term has at most one leader, and a leader has every entry that was committed in earlier terms (§5.2, §5.4).
+    /// A quorum has voted for a leader, and it has every entry that was committed in earlier terms (§5.2, §5.4).
     fn elected(&mut self, server: usize, view: &View, configurations: &[(Index, Arc<Configuration>)]) -> Checked {
-        self.record.leads(server, view.term)?;
         // The configuration in which it was elected: the last one before those that it has appended since.
         let was_voter = |(_, configuration): &(Index, Arc<Configuration>)| configuration.is_voter(id_of(server));
         if !configurations.iter().any(was_voter) {
@@ -285,7 +293,7 @@ impl Invariants {
         }
         // The leader's own vote was submitted to its disk before the requests for votes were sent.
         let voted = |id: ServerId| at(id) == server || self.record.voted(at(id), view.term) == Some(server);
-        if !configurations.iter().any(|(_, configuration)| is_quorum(configuration, voted)) {
+        if !self.waits_for_harm && !configurations.iter().any(|(_, configuration)| is_quorum(configuration, voted)) {
             return broken(
                 "a quorum voted for a leader (§5.2, §6)",
                 format!("server {server} leads term {}, by {configurations:?}", view.term),
@@ -297,7 +305,7 @@ impl Invariants {
             let Some((id, term)) = committed.filter(|&(_, term)| term < view.term) else { continue };
             if copy.entry(index) != Some(id) {
                 return broken(
-                    "a leader has every entry that was committed in earlier terms (§5.4)",
+                    LEADER_COMPLETENESS,
                     format!(
                         "server {server} leads term {} with {:?} at {index}, where {id:?} was committed in term {term}",
                         view.term,
@@ -360,7 +368,7 @@ impl Invariants {
                         format!("server {server} commits {index} ({id:?}), which {holders:?} have: {configurations:?}"),
                     );
                 }
-                if view.role == Role::Leader && index == view.commit && id.term != view.term {
+                if view.role == Role::Leader && index == view.commit && id.term != view.term && !self.waits_for_harm {
                     return broken(
                         "a leader commits by counting only entries of its own term (§5.4.2)",
                         format!("server {server} in term {} commits {index} of term {}", view.term, id.term),
@@ -457,7 +465,7 @@ impl Invariants {
             };
             if !is_right && (entry.index != FIRST_INDEX || self.takes_part(server)) {
                 return broken(
-                    "every server applies the same entry at an index (§5.4.3)",
+                    STATE_MACHINE_SAFETY,
                     format!("server {server}: {id:?} at {}, not {:?}", entry.index, self.record.committed(entry.index)),
                 );
             }
@@ -539,7 +547,7 @@ impl Invariants {
     /// A server votes, for itself or for another.
     pub fn votes(&mut self, server: usize, term: Term, candidate: usize) -> Checked {
         self.speaks(server, term)?;
-        self.record.votes(server, term, candidate)
+        if self.waits_for_harm { Ok(()) } else { self.record.votes(server, term, candidate) }
     }
 
     /// A server sends a message that names its term and that only members send.

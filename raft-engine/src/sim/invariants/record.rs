@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::violation::Violation;
+use super::super::violation::{ELECTION_SAFETY, LOG_MATCHING, Violation};
 use super::{EntryId, broken};
 use crate::driver::ObservedEntry;
 use crate::types::{EntryKind, FIRST_INDEX, Index, Position, Revision, SessionId, SessionKey, Term};
@@ -181,7 +181,7 @@ impl Record {
         let agrees = seen.id == id && (seen.previous.is_none() || previous.is_none() || seen.previous == previous);
         if !agrees {
             return broken(
-                "logs that agree at an index and term agree before it (§5.3)",
+                LOG_MATCHING,
                 format!("server {server} has {id:?} at {index} after term {previous:?}; seen was {seen:?}"),
             );
         }
@@ -199,7 +199,7 @@ impl Record {
     pub(super) fn leads(&mut self, server: usize, term: Term) -> Result<(), Violation> {
         match self.leaders.insert(term, server) {
             Some(other) if other != server => {
-                broken("at most one leader a term (§5.2)", format!("servers {other} and {server} lead term {term}"))
+                broken(ELECTION_SAFETY, format!("servers {other} and {server} lead term {term}"))
             }
             _ => Ok(()),
         }

@@ -240,7 +240,13 @@ impl World {
             self.overheard.note((server, self.servers[server].epoch, connection), &bytes, is_core);
         }
         let length = bytes.len();
-        let sending = self.network.send(server, connection, bytes, is_core, &mut self.queue, &mut self.rng);
+        let sending = match &self.wire {
+            Some(wire) if wire.loses(&self.network, (server, to), &core) => Sending::Lost,
+            _ => self.network.send(server, connection, bytes, is_core, &mut self.queue, &mut self.rng),
+        };
+        if let Some(wire) = &mut self.wire {
+            wire.sent(self.queue.now(), &self.network, (server, to), (frame, &core), sending);
+        }
         match sending {
             Sending::OnItsWay => {}
             Sending::Lost => {

@@ -166,6 +166,11 @@ impl World {
         if others_wiped + 1 > minority || left <= self.profile.servers / 2 {
             return;
         }
+        self.lose_directory(server);
+    }
+
+    /// The process dies, and the next one finds an empty directory.
+    pub(super) fn lose_directory(&mut self, server: usize) {
         self.note(server, Kind::Wipe, []);
         self.kill(server);
         let this = &mut self.servers[server];

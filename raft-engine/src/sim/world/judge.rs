@@ -250,6 +250,7 @@ impl World {
         self.coverage.votes_checked += 1;
         if let Some((term, candidate)) = vote
             && view.term == term
+            && !self.invariants[group].waits_for_harm
             && view.vote != Some(server_id(candidate))
         {
             return broken(format!(

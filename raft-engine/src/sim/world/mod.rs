@@ -24,9 +24,12 @@ mod rest;
 mod scheduled;
 mod sessions;
 mod slow_links;
+mod stage;
 mod standstill;
 mod strangers;
 mod wall_clocks;
+
+pub use self::stage::{Act, Scene, Stage};
 
 use self::digests::Comparing;
 use self::laggard::Laggard;
@@ -34,6 +37,7 @@ use self::limits::memory_limits;
 use self::scheduled::Scheduled;
 use self::sessions::Client;
 use self::slow_links::LongCommand;
+use self::stage::Wire;
 use self::standstill::Standstill;
 use self::strangers::Overheard;
 use self::wall_clocks::WallClocks;
@@ -179,6 +183,8 @@ pub(super) struct World {
     comparing: Vec<Comparing>,
     /// What the state machines of the first group are called with, if this run records it.
     pub(super) calls: Option<Calls>,
+    /// The messages on their way, if a person watches this run.
+    wire: Option<Wire>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -252,6 +258,9 @@ impl World {
         if options.records_calls {
             profile = profile.for_a_state_machine();
         }
+        if let Some(servers) = options.by_hand {
+            profile = Profile::by_hand(servers);
+        }
         options.reductions.iter().for_each(|reduction| reduction.apply(&mut profile));
         let limits = memory_limits(&profile);
         let server = |_| Server {
@@ -296,6 +305,7 @@ impl World {
             may_refuse: profile.other_members,
             comparing: (0..profile.groups).map(|_| Comparing::new(profile.servers)).collect(),
             calls: options.records_calls.then(Calls::default),
+            wire: None,
             queue: Queue::new(),
             trace: Trace::new(keep, options.trace),
             coverage: Coverage::default(),
@@ -310,7 +320,9 @@ impl World {
             wall_clocks: WallClocks::new(options.seed ^ 0x7761_6c6c, &profile, options.records_calls),
             profile,
         };
-        world.begin();
+        if options.by_hand.is_none() {
+            world.begin();
+        }
         world
     }
 
@@ -352,11 +364,17 @@ impl World {
     pub(super) fn run(&mut self) -> Checked {
         while self.phase != Phase::Done {
             let Some(what) = self.queue.pop() else { break };
-            self.steps += 1;
-            self.step(what)?;
-            if self.steps > MAX_STEPS * self.profile.groups.div_ceil(20) as u64 {
-                return Err(Violation::new("a run ends", format!("no end after {} steps", self.steps)));
-            }
+            self.counted_step(what)?;
+        }
+        Ok(())
+    }
+
+    /// A step of a run that must end.
+    fn counted_step(&mut self, what: Scheduled) -> Checked {
+        self.steps += 1;
+        self.step(what)?;
+        if self.steps > MAX_STEPS * self.profile.groups.div_ceil(20) as u64 {
+            return Err(Violation::new("a run ends", format!("no end after {} steps", self.steps)));
         }
         Ok(())
     }

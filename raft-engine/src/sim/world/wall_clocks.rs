@@ -57,6 +57,11 @@ impl WallClocks {
         Self { seed, wrong, faults_end, seen: BTreeMap::new(), misled: BTreeSet::new() }
     }
 
+    /// No clock is wrong from now on.
+    pub(super) fn set_right(&mut self) {
+        self.wrong = Wrong::None;
+    }
+
     /// What the wall clock of a server shows.
     pub(super) fn read(&self, server: usize, now: Time) -> WallTime {
         let jump = now.min(self.faults_end).next_multiple(JUMP_INTERVAL).0;
