@@ -31,7 +31,8 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test check demo build sim exhaustive bench bench-languages kills large-state fuzz hostile mutants fmt lint header library install uninstall abi \
-    deny kv-c examples python wheel wheels pytests patroni patroni-behaviours patroni-failovers bindings browser runtimes tools clean
+    deny kv-c examples python wheel wheels pytests patroni patroni-behaviours patroni-failovers bindings \
+    lab wasm picture browser runtimes tools clean
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{ printf "  make %-14s %s\n", $$1, $$2 }'
@@ -168,8 +169,18 @@ bindings: drivers ## Builds and tests the bindings for Go, Java and Node.js, as 
 	@$(MAKE) --no-print-directory -C bindings test BUILT="$(BUILT)"
 	PROFILE=$(notdir $(BUILT)) $(VENV_PYTHON) -W error -m unittest discover -s tests/bindings
 
-browser: library ## Tests the pages in headless Chromium; PICTURES=folder keeps pictures of them
+lab: wasm ## Serves the page in which the engine runs, at http://localhost:8000/ (docs/lab.md)
+	@test -d lab/built && $(PYTHON) -m http.server --bind 127.0.0.1 --directory lab 8000
+
+wasm: ## Builds the engine for that page, if Rust has the target wasm32-unknown-unknown
+	@lab/build.sh
+
+picture: wasm ## Takes the picture of the README, docs/lab.png
+	@lab/tests/run.sh lab/tests/picture.js
+
+browser: library wasm ## Tests the pages in headless Chromium; PICTURES=folder keeps pictures of them
 	@$(CARGO) build --quiet $(BUILD_DRIVER)
+	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-engine --bin raft-sim)
 	@BUILT="$(BUILT)" lab/tests/run.sh
 
 runtimes: drivers ## Runs a server in each language and runtime that is on this machine
@@ -192,7 +203,8 @@ tools: ## Installs the programs that only tests need, if they are missing
 	@tests/tools.sh pkg-config cmake abidiff abidw sqlite3.h || echo "The tests that need them will say so."
 	@tests/tools.sh valkey-server || echo "The tests that need it will say so."
 	@tests/tools.sh chromium || echo "The tests that need it will say so."
+	@tests/tools.sh wasm32 || echo "The tests that need it will say so."
 
 clean: ## Removes everything that was built, and .venv and .tools
-	rm -rf build $(VENV) .tools lab/tests/node_modules
+	rm -rf build lab/built $(VENV) .tools lab/tests/node_modules
 	$(CARGO) clean --quiet

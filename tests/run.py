@@ -66,6 +66,7 @@ STEPS = [
     Step("deny", "origin, licences and known vulnerabilities of the dependencies", make("deny")),
     LINT,
     Step("mutants", "every mutant fits the sources", [sys.executable, "tests/mutants/run.py", "--check"], back=True),
+    Step("wasm", "the engine builds for WebAssembly", make("wasm"), ("tools",), back=True),
     Step("build", "everything builds", make("build")),
     Step(
         "unit",
@@ -96,7 +97,7 @@ STEPS = [
     Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",)),
     Step("patroni", "Patroni and PostgreSQL run on the library", make("patroni", "PROFILE=checked"), ("pytests",)),
     Step("bindings", "the bindings for Go, Java and Node.js, and the same program in seven languages", make("bindings", "PROFILE=checked"), ("tools", "examples", "pytests")),
-    Step("browser", "the pages, in headless Chromium", make("browser", "PROFILE=checked"), ("tools", "build")),
+    Step("browser", "the pages, in headless Chromium", make("browser", "PROFILE=checked"), ("tools", "build", "wasm")),
     Step(
         "processes",
         "real servers: kills, clients, mistakes, attacks, system calls",

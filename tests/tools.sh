@@ -3,7 +3,7 @@
 # installs the Debian package. Otherwise it unpacks the package of a program and its dependencies into .tools/, and makes a
 # script in .tools/bin that starts the program with these libraries. `make` puts .tools/bin first in PATH.
 #
-#     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h valkey-server chromium postgresql etcd
+#     tests/tools.sh redis-cli redis-benchmark strace c++ pkg-config cmake abidiff abidw sqlite3.h valkey-server chromium postgresql etcd wasm32
 set -eu
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -22,6 +22,7 @@ package_of() {
 
 is_there() {
     case $1 in
+        wasm32) [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown)" ] || [ -x "$tools/wasm32/bin/rustc" ] ;;
         *.h) ${CC:-cc} -E -include "$1" -x c /dev/null >/dev/null 2>&1 ;;
         postgresql) command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 ;;
         *) command -v "$1" >/dev/null 2>&1 || [ -x "$tools/bin/$1" ] ;;
@@ -63,6 +64,19 @@ get_from_conda_forge() {
     done
 }
 
+# Rust's standard library for WebAssembly. That of conda-forge fits only the compiler of conda-forge, which lab/build.sh then uses.
+get_wasm32() {
+    echo "tests/tools.sh: Rust's target wasm32-unknown-unknown is missing: getting it"
+    if rustup target add wasm32-unknown-unknown && is_there wasm32; then
+        return
+    elif ! command -v micromamba >/dev/null 2>&1; then
+        echo "tests/tools.sh: rustup cannot add the target, and micromamba is missing" >&2
+        exit 1
+    fi
+    micromamba create --quiet --yes --prefix "$tools/wasm32" --override-channels --channel conda-forge \
+        rust=1.96 rust-std-wasm32-unknown-unknown=1.96
+}
+
 for program in "$@"; do
     if is_there "$program"; then
         continue
@@ -71,6 +85,9 @@ for program in "$@"; do
         continue
     elif [ "$program" = etcd ]; then
         get_from_conda_forge etcd etcd
+        continue
+    elif [ "$program" = wasm32 ]; then
+        get_wasm32
         continue
     fi
     package=$(package_of "$program")

@@ -173,7 +173,7 @@ function makeMessage(first) {
  * cheap enough for every frame. With `onServer(id)` or `onLink(from, to)`, servers or links are buttons.
  */
 export function clusterPicture(parent, { onServer, onLink } = {}) {
-  const [links, servers, messages] = [svg("g"), svg("g"), svg("g", { "aria-hidden": true })];
+  const [links, servers, messages] = [svg("g"), svg("g"), svg("g", { "aria-hidden": true, "data-moves": true })];
   const clientText = svg("text", { y: 30 });
   const client = svg("g", { class: "client-box", transform: moved(CLIENT) },
     svg("path", { d: "M-14 -12h28v18h-28zM-19 12h38" }), clientText);

@@ -1,0 +1,57 @@
+#!/bin/sh
+# Builds what the page needs beside its sources, into lab/built/: the engine for WebAssembly, one more build for each rule
+# that the page breaks, and the files that the page quotes. Afterwards lab/ can be served by any web server.
+#
+# The mutants are applied to a copy of the sources in build/lab/. `tests/tools.sh wasm32` gets the standard library.
+set -eu
+
+root=$(cd "$(dirname "$0")/.." && pwd)
+work=$root/build/lab
+built=$root/lab/built
+target=wasm32-unknown-unknown
+mutants="votes-twice commit-counts-old-terms"
+
+has_target() {
+    [ -d "$(rustc --print target-libdir --target $target 2>/dev/null)" ]
+}
+
+has_target || PATH=$root/.tools/wasm32/bin:$PATH
+if ! has_target; then
+    rm -rf "$built"
+    echo "not run: the build of the page in lab/, because Rust has no standard library for $target (rustup target add $target)"
+    exit 0
+fi
+
+# Builds the copy as it is, under a name.
+build() {
+    (cd "$work/tree" && CARGO_TARGET_DIR=$work/target cargo rustc --quiet -p raft-lab --profile lab --target $target -- \
+        -C link-arg=--compress-relocations)
+    cp "$work/target/$target/lab/raft_lab.wasm" "$built/$1.wasm"
+}
+
+cd "$root"
+sources="Cargo.toml Cargo.lock raft-engine/Cargo.toml raft-engine/src lab/wasm lab/build.sh"
+for mutant in $mutants; do sources="$sources tests/mutants/$mutant.patch"; done
+# shellcheck disable=SC2086 # The names are words.
+sum=$({ rustc --version; find $sources -type f | sort | xargs cat; } | cksum)
+[ "$sum" != "$(cat "$built/sources.sum" 2>/dev/null)" ] || exit 0
+
+echo "--- the engine for WebAssembly, in lab/built/"
+rm -rf "$work/tree" "$built"
+mkdir -p "$work/tree/lab" "$built/core"
+cp -R Cargo.lock raft-engine "$work/tree"
+cp -R lab/wasm "$work/tree/lab"
+sed 's|^members = .*|members = ["raft-engine", "lab/wasm"]|' Cargo.toml >"$work/tree/Cargo.toml"
+
+build engine
+for mutant in $mutants; do
+    # Outside of any repository, git takes the paths of a patch as they are.
+    GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply -C1 "$root/tests/mutants/$mutant.patch"
+    build "$mutant"
+    GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply -C1 --reverse "$root/tests/mutants/$mutant.patch"
+    cp "tests/mutants/$mutant.patch" "$built/$mutant.patch.txt"
+done
+for file in raft-engine/src/core/*.rs; do
+    cp "$file" "$built/core/${file##*/}.txt"
+done
+echo "$sum" >"$built/sources.sum"

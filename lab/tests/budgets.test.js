@@ -1,0 +1,68 @@
+// The size and the speed of the lab.
+//
+// The limits are held against processor time, which a busy machine hardly changes. The times by the clock are printed beside it.
+
+import assert from 'node:assert/strict';
+import { gzipSync } from 'node:zlib';
+
+import { open } from './browser.js';
+import { SITE, labTest, openLab } from './lab.js';
+
+const MOST_BYTES = 700_000;
+const MOST_START_MS = 1000;
+const MOST_FRAME_MS = 50;
+const FRAMES = 200;
+
+const percentile99 = (values) => values.toSorted((a, b) => a - b)[Math.ceil(0.99 * values.length) - 1];
+
+/** For each frame in a trace of Chromium: the milliseconds by the clock, and those of the processor in the page's main thread. */
+function framesOf({ traceEvents }) {
+  const marks = traceEvents.filter(({ name, args }) => name === 'TimeStamp' && args.data.message === 'frame');
+  const isOfPage = ({ pid, tid }) => pid === marks[0].pid && tid === marks[0].tid;
+  const tasks = traceEvents.filter((event) => event.name === 'ThreadControllerImpl::RunTask' && event.tdur && isOfPage(event));
+  return marks.slice(1).map(({ ts: end }, place) => {
+    const own = tasks.filter(({ ts }) => marks[place].ts <= ts && ts < end);
+    return { clock: (end - marks[place].ts) / 1000, processor: own.reduce((sum, { tdur }) => sum + tdur / 1000, 0) };
+  });
+}
+
+labTest('the page loads at most 700 KB, and starts within a second', async (t) => {
+  const [page, sizes] = [await open(t), new Map()];
+  page.on('response', (response) => sizes.set(response.url(), response.body().then((body) => gzipSync(body).length)));
+  await page.addInitScript(() => {
+    const look = () => document.querySelector('.story p') && (window.startMs ??= performance.now());
+    new MutationObserver(look).observe(document, { childList: true, subtree: true });
+  });
+  const session = await page.context().newCDPSession(page);
+  await session.send('Performance.enable');
+  await page.goto(SITE);
+  const clockMs = await (await page.waitForFunction(() => window.startMs)).jsonValue();
+  const { metrics } = await session.send('Performance.getMetrics');
+  const processorMs = 1000 * metrics.find(({ name }) => name === 'ProcessTime').value;
+  const bytes = (await Promise.all(sizes.values())).reduce((sum, size) => sum + size);
+  t.diagnostic(`${bytes} bytes, compressed; the first lesson takes ${processorMs.toFixed(0)} ms, and ${clockMs.toFixed(0)} ms by the clock`);
+  assert.ok([...sizes.keys()].some((url) => url.endsWith('.wasm')));
+  assert.ok(bytes <= MOST_BYTES);
+  assert.ok(processorMs > 0 && processorMs <= MOST_START_MS);
+});
+
+labTest('99 % of the frames take at most 50 ms, with five servers under load', async (t) => {
+  const page = await openLab(t, '?play=5&from=1');
+  await page.getByLabel('Speed').selectOption('1');
+  await page.getByLabel('Keep writing').check();
+  await page.locator('#writes .applied').first().waitFor();
+  const browser = page.context().browser();
+  await browser.startTracing(page, { categories: ['toplevel', 'devtools.timeline'] });
+  await page.evaluate(async (count) => {
+    for (let frame = 0; frame <= count; frame++) {
+      await new Promise(requestAnimationFrame);
+      console.timeStamp('frame');
+    }
+  }, FRAMES);
+  const frames = framesOf(JSON.parse(await browser.stopTracing()));
+  const [processorMs, clockMs] = ['processor', 'clock'].map((kind) => percentile99(frames.map((frame) => frame[kind])));
+  t.diagnostic(`the 99th percentile is ${processorMs.toFixed(1)} ms, and ${clockMs.toFixed(1)} ms by the clock`);
+  assert.equal(frames.length, FRAMES);
+  assert.ok(Math.max(...(await page.locator('.log.head .cells div').allTextContents())) >= 50, 'the load has made 50 entries');
+  assert.ok(processorMs > 0 && processorMs <= MOST_FRAME_MS);
+});

@@ -1,0 +1,13 @@
+// Makes the picture at the top of the README: `make picture`. It is the moment of the tour with two leaders.
+
+import path from 'node:path';
+
+import { ROOT } from './browser.js';
+import { goOn, labTest, openLab } from './lab.js';
+
+labTest('the picture of the README', async (t) => {
+  const page = await openLab(t, '?tour=9', { viewport: { width: 1280, height: 720 }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
+  await goOn(page);
+  await page.mouse.move(0, 0);
+  await page.screenshot({ path: path.join(ROOT, 'docs/lab.png') });
+});

@@ -1,0 +1,69 @@
+// A seed in the page is the seed of raft-sim. LAB_SEEDS says how many are compared.
+
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import path from 'node:path';
+import { promisify } from 'node:util';
+
+import { BUILT, checkLayout } from './browser.js';
+import { SITE, labTest, openLab, shown } from './lab.js';
+
+const SEEDS = Number(process.env.LAB_SEEDS ?? 20);
+
+/** Goes to an address without loading the page again, and waits for the verdict of its seed. */
+async function verdictOf(page, query) {
+  await page.evaluate((address) => {
+    document.getElementById('verdict')?.remove();
+    history.pushState(null, '', address);
+    dispatchEvent(new PopStateEvent('popstate'));
+  }, query);
+  return page.locator('#verdict').textContent();
+}
+
+async function compare(page, ...words) {
+  const { stdout } = await promisify(execFile)(path.join(BUILT, 'raft-sim'), words);
+  const [, steps, hash] = stdout.match(/(\d+) steps, trace hash (\w+)/);
+  const verdict = await verdictOf(page, new URL(stdout.match(/http:\S+/)[0]).search);
+  assert.match(verdict, new RegExp(`^Every check passes. ${steps} steps .* ${hash}`), words.join(' '));
+}
+
+labTest(`${SEEDS} seeds have the trace hashes of raft-sim, at the address that it prints`, async (t) => {
+  const page = await openLab(t, '');
+  for (let seed = 0; seed < SEEDS; seed++) await compare(page, '--seed', String(seed));
+  await compare(page, '--seed', String(2n ** 64n - 1n), '--long-links', '--without', 'groups,network');
+  await shown(page);
+  await checkLayout(page, 'seed');
+});
+
+labTest('a failed seed begins shortly before its failure, and names the broken rule', async (t) => {
+  const page = await openLab(t, '');
+  let verdict = '';
+  for (let seed = 0; !verdict.includes('fails'); seed++) {
+    assert.ok(seed < 200, 'no seed notices a server that votes twice');
+    verdict = await verdictOf(page, `?seed=${seed}&mutant=votes-twice&without=groups`);
+  }
+  await shown(page);
+  assert.match(verdict, /one vote a term/);
+  const end = Number(await page.getByRole('slider').getAttribute('max'));
+  assert.ok(end - parseFloat(await page.locator('#clock').textContent()) <= 101);
+  await page.getByRole('slider').press('End');
+  assert.match(await page.locator('#broken:visible').textContent(), /one vote a term/);
+  await checkLayout(page, 'failed-seed');
+  await page.getByRole('slider').press('PageDown');
+  await page.locator('#broken').waitFor({ state: 'hidden' });
+});
+
+labTest('an address that makes no sense is answered with what is possible', async (t) => {
+  const page = await openLab(t, '');
+  for (const [query, text] of Object.entries({
+    'seed=<b>': /whole number below 2\^64, not "<b>"/,
+    'seed=1&group=9': /has the groups 1 to/,
+    'seed=1&scale=huge': /many-groups or long-links/,
+    'seed=1&mutant=../x': /rules to break are/,
+    'tour=99': /steps 1 to 13/,
+    'play=2': /3 to 7 servers/,
+  })) {
+    await page.goto(`${SITE}?${query}`);
+    assert.match(await page.locator('#guide .banner').textContent(), text);
+  }
+});

@@ -1,0 +1,106 @@
+//! One [`Stage`] behind a few functions for `lab/page/engine.js`. Requests and answers are JSON.
+//!
+//! The page writes a request where [`reserve`] says, and calls [`handle`]. Before that returns, it passes its answer to the
+//! page's `answer`. A panic passes its text to the page's `panicked`, and then traps: the instance is lost.
+
+#![cfg(target_family = "wasm")]
+
+use std::cell::RefCell;
+
+use raft_engine::sim::{Act, Options, Scale, Scene, Stage};
+use raft_engine::types::Time;
+use serde::Deserialize;
+
+#[link(wasm_import_module = "page")]
+// SAFETY: the page only reads the text, and only during the call.
+unsafe extern "C" {
+    safe fn answer(text: *const u8, length: usize);
+    safe fn panicked(text: *const u8, length: usize);
+}
+
+thread_local! {
+    static REQUEST: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    static STAGE: RefCell<Option<Stage>> = const { RefCell::new(None) };
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Request {
+    /// Begins a run in place of the present one.
+    Open(Opening),
+    Act(Act),
+    Scene,
+}
+
+/// The arguments of `raft-sim`, as texts. With `servers`, a person steers the run.
+#[derive(Deserialize)]
+struct Opening {
+    seed: String,
+    scale: Option<String>,
+    without: Option<String>,
+    servers: Option<usize>,
+    group: Option<usize>,
+}
+
+impl Opening {
+    fn stage(self) -> Result<Stage, String> {
+        let seed =
+            self.seed.parse().map_err(|_| format!("a seed is a whole number below 2^64, not {:?}", self.seed))?;
+        let scale = match self.scale.as_deref() {
+            None => Scale::Usual,
+            Some("many-groups") => Scale::ManyGroups,
+            Some("long-links") => Scale::LongLinks,
+            Some(other) => return Err(format!("the scale is many-groups or long-links, not {other:?}")),
+        };
+        let names = self.without.iter().flat_map(|list| list.split(','));
+        let reductions = names.map(str::parse).collect::<Result<_, _>>()?;
+        let options = Options { seed, scale, reductions, by_hand: self.servers, ..Options::default() };
+        Stage::new(&options, self.group.unwrap_or(1).wrapping_sub(1))
+    }
+}
+
+fn carry_out(request: Request, stage: &mut Option<Stage>) -> Result<Option<Scene>, String> {
+    match (request, stage) {
+        (Request::Open(opening), stage) => {
+            std::panic::set_hook(Box::new(|info| {
+                let text = info.to_string();
+                panicked(text.as_ptr(), text.len());
+            }));
+            *stage = None;
+            *stage = Some(opening.stage()?);
+            Ok(None)
+        }
+        (_, None) => Err("no run is open".into()),
+        (Request::Act(act), Some(stage)) => stage.act(act).map(|()| None),
+        (Request::Scene, Some(stage)) => Ok(Some(stage.scene())),
+    }
+}
+
+/// Makes room for a request of so many bytes, and returns its address.
+#[unsafe(no_mangle)]
+pub extern "C" fn reserve(length: usize) -> *mut u8 {
+    REQUEST.with_borrow_mut(|request| {
+        request.resize(length, 0);
+        request.as_mut_ptr()
+    })
+}
+
+/// Carries out the request. The answer is `{"Ok": ...}` or `{"Err": "why not"}`.
+#[unsafe(no_mangle)]
+pub extern "C" fn handle() {
+    let request = REQUEST.with_borrow(|request| serde_json::from_slice(request)).map_err(|error| error.to_string());
+    let result = request.and_then(|request| STAGE.with_borrow_mut(|stage| carry_out(request, stage)));
+    let text = serde_json::to_vec(&result).expect("a scene is plain data");
+    answer(text.as_ptr(), text.len());
+}
+
+/// Runs up to a time in milliseconds. Returns whether the run is over.
+#[unsafe(no_mangle)]
+pub extern "C" fn advance(until_ms: f64) -> bool {
+    STAGE.with_borrow_mut(|stage| {
+        stage.as_mut().is_none_or(|stage| {
+            stage.advance(Time((until_ms * 1e6).round() as u64));
+            stage.is_over()
+        })
+    })
+}
