@@ -16,7 +16,7 @@ export const write = {
     yield ask(`S1 has put x=7 into its log as entry 3, and sends it to all followers. The entry is dashed: it could still be lost,
       so no server applies it yet.`);
     yield until(() => cluster.leader.commit === 3);
-    expect(cluster.messages("append").length > 0);
+    expect(cluster.messages("append").length === 2);
     yield ask(`Two followers have answered that the entry is on their disks. With S1, that is three of five, so the entry is
       *committed*. S1 does not wait for the other two: it applies x=7, and answers the client.`);
     yield until(() => cluster.outcome === "applied" && cluster.isSettled());

@@ -135,7 +135,7 @@ function lamp(list, [property, { name, text, watches }]) {
 
 function brokenText({ property, rule }) {
   const known = PROPERTIES[property];
-  return known ? `${known.name} is broken: ${known.harm}.` : `A check of the simulator has failed: ${rule}.`;
+  return known ? `${known.name} is broken: ${known.harm}.` : `This rule is broken: "${rule}".`;
 }
 
 const part = (id) => document.getElementById(id);

@@ -14,7 +14,7 @@ function verdict({ broken, now, steps, hash }) {
   const facts = [`${steps} steps in ${(now / 1000).toFixed(1)}\u00a0s, trace hash `, html("code", { id: "hash" }, hash), "."];
   if (!broken) return [html("p", { id: "verdict", class: "banner good" }, html("b", {}, "Every check passes. "), facts)];
   return [
-    html("p", { id: "verdict", class: "banner bad" }, html("b", {}, `This seed fails: ${broken.rule}. `), facts),
+    html("p", { id: "verdict", class: "banner bad" }, html("b", {}, `This seed fails. It breaks the rule "${broken.rule}". `), facts),
     html("details", {}, html("summary", {}, "What the simulator says"),
       html("p", { class: "faint" }, "Its message counts servers from 0: server 0 is S1."),
       html("p", {}, html("code", {}, broken.what)), html("pre", { tabindex: 0 }, broken.trace)),

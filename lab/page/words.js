@@ -19,7 +19,7 @@ export function sentence({ server, what }) {
       : `${name} votes for S${what.candidate} in term ${what.term}.`;
     case "commits": return `${name} commits up to entry ${what.index}.`;
     case "truncates": return `${name} drops entries that conflict with the leader's.`;
-    case "compacts": return `${name} has a snapshot up to entry ${what.index}.`;
+    case "compacts": return `${name} needs no entries up to ${what.index}: it has a snapshot.`;
     case "links": return ["All links are whole.", "One link is cut."][what.count] ?? `${what.count} links are cut.`;
   }
 }
