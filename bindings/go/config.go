@@ -22,7 +22,8 @@ import (
 type Config struct {
 	// Cluster is the name that all servers share.
 	Cluster string
-	// ID is this server's id. Never 0, and never used again for another directory.
+	// ID is this server's id, never used again for another directory. 0 is "auto": the directory draws one, and the
+	// server needs the Settings "name" and "founders" instead of Members.
 	ID uint64
 	// Dir is the directory for the log and the snapshots. It is made if it does not exist; its parent must.
 	Dir string
@@ -75,7 +76,7 @@ func texts(frees *[]unsafe.Pointer, values []string) **C.char {
 func (c *Config) open() (*C.raft_server, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
-	if c.ID == 0 {
+	if c.ID == 0 && c.Settings["name"] == "" {
 		return nil, &Error{Status: ErrSetting, Message: "give ID: the number of this server, from 1 on"}
 	}
 	listen := c.Listen

@@ -63,7 +63,7 @@ export interface StateMachine {
 export interface Config {
   /** The name that all servers share. */
   cluster: string;
-  /** This server's id. Never 0, and never used again for another directory. */
+  /** This server's id, never used again for another directory. 0 is `auto`, with the settings `name` and `founders`. */
   id: number;
   /** Where the log and the snapshots are. It is made if it does not exist; its parent must. */
   directory: string;

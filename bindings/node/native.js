@@ -71,7 +71,7 @@ function wholeNumber(key, value) {
 
 /** Returns the handle of a new server. It gets the chosen settings, except those of the group. */
 async function openServer(config, isChosen = () => true) {
-  if (!Number.isSafeInteger(config.id) || config.id < 1) {
+  if (!Number.isSafeInteger(config.id) || config.id < (config.settings?.name === undefined ? 1 : 0)) {
     throw new TypeError(`\`id\` must be a whole number from 1 on, and not ${JSON.stringify(config.id)}`);
   }
   const listen = config.listen ?? config.members?.[config.id];

@@ -418,7 +418,8 @@ typedef struct raft_config raft_config;
  *
  * - `cluster`: the name that all servers of the cluster share, 1 to 64 bytes without control characters.
  *   Servers of another cluster are refused.
- * - `id`: the server's id in the cluster; not 0. Never use an id again for another data directory.
+ * - `id`: the server's id in the cluster. Never use an id again for another data directory. 0 is "auto": the
+ *   directory draws an id, which raft_server_status tells, and the server needs the setting `name`.
  * - `directory`: where the server keeps its log and snapshots. It is made if it does not exist; its parent
  *   must exist. An open server holds the directory itself, not its name: the directory may be renamed.
  * - `listen`: the address that other servers connect to, as "host:port". Port 0 takes a free port, which
@@ -457,6 +458,10 @@ int32_t raft_config_new(const char *cluster,
  * | balance_leaders           | on         | "on": with 16 groups or more, spread their leaders over the servers     |
  * | forwarding                | on         | "on": send requests to the leader; "off": only name the leader          |
  * | forward_bytes             | 8388608    | proposals sent to the leader and not answered yet; more are refused     |
+ * | id                        |            | replaces the id of raft_config_new: a number, or "auto"                 |
+ * | name                      |            | with the id "auto": the name of this server, such as shop-2             |
+ * | founders                  |            | NAME=host:port[/context],...: they form a group (RAFT_START_RESTART)    |
+ * | replace_after_ms          | 30000      | an empty server replaces its namesake that is silent so long; or "off"  |
  * | secret                    |            | from raft_secret_generate; several are separated by commas              |
  * | secret_file               |            | a file with secrets, one in a line; # begins a comment                  |
  * | tls_ca                    |            | PEM file with the certificates of the authorities that servers trust    |
@@ -1152,10 +1157,16 @@ enum {
      * arguments at every start.
      *
      * If the directory was lost, the start succeeds too, but the server stays in RAFT_ROLE_FORMING: the other members
-     * refuse it (RAFT_NOTICE_REFUSED). Add a server with a new id instead.
+     * refuse it (RAFT_NOTICE_REFUSED). Add a server with a new id instead, or give the servers names.
      */
     RAFT_START_BOOTSTRAP = 1,
-    /** Continue a group that the directory holds. */
+    /**
+     * Continue a group that the directory holds.
+     *
+     * A server with the settings `name` and `founders` always starts its groups so. If the directory lacks the group,
+     * the server forms it with the other founders if all of them lack it. Otherwise it takes the place of the member
+     * with its name, or waits to be added (docs/operations.md).
+     */
     RAFT_START_RESTART = 2,
     /**
      * Join a group that runs elsewhere: wait until its leader adds this server by raft_group_change_members. Until then

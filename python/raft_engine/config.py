@@ -22,7 +22,9 @@ class Config:
 
     Attributes:
         cluster: The name that all servers of the cluster share. 1 to 64 bytes without control characters.
-        id: This server's id. Never 0, and never used again for another data directory.
+        id: This server's id, never used again for another data directory. 0 is `auto`: the directory draws one, and
+            the server needs the settings `name` and `founders` instead of `members`. Then it comes back by itself when it
+            has lost its directory.
         data_dir: The directory for the log and the snapshots. It is created if it does not exist, but its parent is
         not.
         members: The servers that form the group, the same on each of them: addresses as `host:port` by id, such as
@@ -54,8 +56,8 @@ class Config:
     def __post_init__(self) -> None:
         if type(self.id) is not int:
             raise TypeError(f"id must be an int, not {type(self.id).__qualname__}")
-        if self.id < 1:
-            raise ConfigError(f"id must be 1 or higher, not {self.id}")
+        if self.id < 1 and not (self.id == 0 and "name" in self.settings):
+            raise ConfigError(f"id must be 1 or higher, not {self.id}; or 0 with the setting `name`")
         if isinstance(self.join, str):
             raise TypeError("join must be a list of addresses, not a str")
         if self.members is None:

@@ -70,7 +70,8 @@ class Server(OfOneProcess):
 
         Args:
             cluster: The name that all servers of the cluster share. 1 to 64 bytes without control characters.
-            id: This server's id. Never 0, and never used again for another data directory.
+            id: This server's id, never used again for another data directory. 0 is `auto`: the directory draws one, and
+                the server needs the setting `name`.
             data_dir: The directory for the log and the snapshots. It is created if it does not exist, but its parent is
                 not.
             listen: The address for the other servers, as `host:port`. Port 0 takes a free port (`ServerStatus.listen`).
@@ -84,7 +85,7 @@ class Server(OfOneProcess):
         words = [(key, str(value)) for key, value in (settings or {}).items()]
         native = _native.Server.open(cluster, id, os.fsdecode(data_dir), listen, words)
         self._native = native
-        self._running = _Running(native, id)
+        self._running = _Running(native, native.status()["id"])
         self._finalizer = weakref.finalize(self, self._running.finalize)
 
     def __repr__(self) -> str:
@@ -116,7 +117,8 @@ class Server(OfOneProcess):
                 `host:port`. This server's own address may be among them. The server then waits until the leader adds it
                 (`Group.change_members`).
 
-        Without `members` and `join`, the data directory must contain the group.
+        Without `members` and `join`, the data directory must contain the group, or the server must have the setting
+        `founders`.
 
         Returns when the engine has started the group. The group may not be formed yet: see `Group.wait_for_leader`.
         Raises `StartError` or `ClosedError`.

@@ -170,7 +170,7 @@ pub use bytes::Bytes;
 #[cfg(feature = "server")]
 #[doc(inline)]
 pub use server::{
-    CloseError, Config, ConfigError, Dispatch, DispatchError, EngineStatus, OpenError, PeerStatus, Plaintext,
+    CloseError, Config, ConfigError, Dispatch, DispatchError, EngineStatus, Founder, OpenError, PeerStatus, Plaintext,
     ReloadError, Server, ServerStatus, Settings, Share, WorkSignal, generate_secret,
 };
 

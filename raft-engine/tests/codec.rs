@@ -21,6 +21,7 @@ fn configuration() -> Configuration {
         identity: Identity([byte; 16]),
         address: address.to_owned(),
         context: context.to_vec(),
+        name: None,
     };
     Configuration {
         members: vec![
@@ -54,12 +55,12 @@ fn pinned<T: Serialize + for<'a> Deserialize<'a> + PartialEq + Debug>(value: &T,
 #[test]
 fn the_encoding_of_every_type_is_fixed() {
     let members = "0200000000000000 \
-        0100000000000000 00000000 11 11111111111111111111111111111111 0300000000000000 613a31 0100000000000000 c1 \
-        0200000000000000 01000000 22 22222222222222222222222222222222 0300000000000000 623a32 0000000000000000 \
+        0100000000000000 00000000 11 11111111111111111111111111111111 0300000000000000 613a31 0100000000000000 c1 00 \
+        0200000000000000 01000000 22 22222222222222222222222222222222 0300000000000000 623a32 0000000000000000 00 \
         0100000000000000 0100000000000000 \
         0200000000000000 \
         01 0100000000000000 \
-        0200000000000000 00000000 22 22222222222222222222222222222222 0300000000000000 623a32 0000000000000000 \
+        0200000000000000 00000000 22 22222222222222222222222222222222 0300000000000000 623a32 0000000000000000 00 \
         0100000000000000 0200000000000000 0900000000000000 \
         0500000000000000 0600000000000000 07000000 08000000";
     pinned(&configuration(), members);
@@ -202,4 +203,12 @@ fn random_bytes_cause_no_panic() {
             assert_eq!(encode(&value), bytes, "one value has one encoding");
         }
     }
+}
+
+#[test]
+fn a_name_is_a_text_that_is_checked_when_it_is_read() {
+    let name = raft_engine::types::ServerName::new("s-2");
+    assert_eq!(encode(&name), b"\x01\x03\0\0\0\0\0\0\0s-2");
+    assert_eq!(decode(&encode(&name)).ok(), Some(name));
+    assert!(decode::<raft_engine::types::ServerName>(&encode(&"a\nb")).is_err());
 }

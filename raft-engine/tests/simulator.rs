@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use raft_engine::driver::{ObservedEntry, Role};
 use raft_engine::sim::{
-    ATTACKS, Ended, EntryId, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, View, Violation, run,
+    ATTACKS, Ended, EntryId, History, Invariants, Limits, Lost, Options, Reduction, Request, Scale, Seen, View,
+    Violation, run,
 };
 use raft_engine::types::{
     Configuration, Entry, EntryKind, GroupSettings, Identity, Index, LogTime, Member, MemberRole, Position, ServerId,
@@ -86,7 +87,10 @@ fn seeds_that_failed_once_pass() {
         }
     }
     for &(seed, found) in REGRESSIONS_WITH_ATTACKS {
-        if let Some(failure) = run(Options { seed, ..Options::default() }).failure {
+        // These are older than named servers.
+        if let Some(failure) =
+            run(Options { seed, reductions: vec![Reduction::LostVolumes], ..Options::default() }).failure
+        {
             panic!("{failure}\nit once found: {found}");
         }
     }
@@ -147,6 +151,7 @@ fn configuration(voters: &[u64], outgoing: &[u64]) -> Arc<Configuration> {
         identity: Identity([id as u8; 16]),
         address: String::new(),
         context: Vec::new(),
+        name: None,
     };
     Arc::new(Configuration {
         members: voters.iter().map(member).collect(),

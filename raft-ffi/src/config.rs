@@ -36,7 +36,8 @@ pub(crate) fn not_a_configuration() -> Failure {
 ///
 /// - `cluster`: the name that all servers of the cluster share, 1 to 64 bytes without control characters.
 ///   Servers of another cluster are refused.
-/// - `id`: the server's id in the cluster; not 0. Never use an id again for another data directory.
+/// - `id`: the server's id in the cluster. Never use an id again for another data directory. 0 is "auto": the
+///   directory draws an id, which raft_server_status tells, and the server needs the setting `name`.
 /// - `directory`: where the server keeps its log and snapshots. It is made if it does not exist; its parent
 ///   must exist. An open server holds the directory itself, not its name: the directory may be renamed.
 /// - `listen`: the address that other servers connect to, as "host:port". Port 0 takes a free port, which
@@ -60,9 +61,6 @@ pub unsafe extern "C" fn raft_config_new(
         };
         if ClusterId::new(cluster).is_none() {
             return Err(argument(format!("a cluster's name has {}", ClusterId::FORM)));
-        }
-        if id == 0 {
-            return Err(argument("a server's id must not be 0"));
         }
         let config = Config::new(cluster, id, OsStr::from_bytes(directory), listen);
         // SAFETY: `clear` found that it may be written.
@@ -97,6 +95,10 @@ pub unsafe extern "C" fn raft_config_new(
 /// | balance_leaders           | on         | "on": with 16 groups or more, spread their leaders over the servers     |
 /// | forwarding                | on         | "on": send requests to the leader; "off": only name the leader          |
 /// | forward_bytes             | 8388608    | proposals sent to the leader and not answered yet; more are refused     |
+/// | id                        |            | replaces the id of raft_config_new: a number, or "auto"                 |
+/// | name                      |            | with the id "auto": the name of this server, such as shop-2             |
+/// | founders                  |            | NAME=host:port[/context],...: they form a group (RAFT_START_RESTART)    |
+/// | replace_after_ms          | 30000      | an empty server replaces its namesake that is silent so long; or "off"  |
 /// | secret                    |            | from raft_secret_generate; several are separated by commas              |
 /// | secret_file               |            | a file with secrets, one in a line; # begins a comment                  |
 /// | tls_ca                    |            | PEM file with the certificates of the authorities that servers trust    |

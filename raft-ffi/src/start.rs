@@ -24,9 +24,13 @@ const MAX_CONTEXT_BYTES: usize = 1024;
 /// arguments at every start.
 ///
 /// If the directory was lost, the start succeeds too, but the server stays in RAFT_ROLE_FORMING: the other members
-/// refuse it (RAFT_NOTICE_REFUSED). Add a server with a new id instead.
+/// refuse it (RAFT_NOTICE_REFUSED). Add a server with a new id instead, or give the servers names.
 pub const RAFT_START_BOOTSTRAP: u32 = 1;
 /// Continue a group that the directory holds.
+///
+/// A server with the settings `name` and `founders` always starts its groups so. If the directory lacks the group, the
+/// server forms it with the other founders if all of them lack it. Otherwise it takes the place of the member with its
+/// name, or waits to be added (docs/operations.md).
 pub const RAFT_START_RESTART: u32 = 2;
 /// Join a group that runs elsewhere: wait until its leader adds this server by raft_group_change_members. Until then
 /// the server's role is RAFT_ROLE_FORMING. The server's id must be higher than any that the group ever used. If the

@@ -96,6 +96,11 @@ impl<R> Applier<R> {
         Self { me, sessions: Sessions::default(), reached, included, reads: Vec::new(), over: None }
     }
 
+    /// The server has this id, now that it has entry 1.
+    pub(crate) fn set_server(&mut self, me: ServerId) {
+        self.me = me;
+    }
+
     /// What the state machine has applied.
     pub(crate) fn reached(&self) -> Reached {
         self.reached

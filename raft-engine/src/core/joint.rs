@@ -8,7 +8,11 @@ use std::collections::BTreeMap;
 
 use crate::types::{
     Change, Configuration, GroupSettings, Identity, LogTime, MAX_STEP, Member, MemberChange, MemberRole, ServerId,
+    ServerName,
 };
+
+/// What the handshakes of servers told: the data directory and the name of each.
+pub type Identities = BTreeMap<ServerId, (Identity, Option<ServerName>)>;
 
 /// The members and settings that `changes` lead to, the members in order of id. `identities` are those of the servers
 /// to add.
@@ -18,7 +22,7 @@ use crate::types::{
 pub(super) fn target_of(
     configuration: &Configuration,
     changes: &[MemberChange],
-    identities: &BTreeMap<ServerId, Identity>,
+    identities: &Identities,
 ) -> Result<(Vec<Member>, GroupSettings), String> {
     let mut members: BTreeMap<_, _> = configuration.members.iter().map(|member| (member.id, member.clone())).collect();
     let mut settings = configuration.settings.clone();
@@ -43,12 +47,12 @@ pub(super) fn target_of(
                         configuration.highest_id
                     ));
                 }
-                let Some(&identity) = identities.get(id) else {
+                let Some(&(identity, name)) = identities.get(id) else {
                     return Err(format!("server {id} did not complete the handshake at {address}"));
                 };
                 let (id, role, priority) = (*id, *role, *priority);
                 let (address, context) = (address.clone(), context.clone());
-                members.insert(id, Member { id, role, priority, identity, address, context });
+                members.insert(id, Member { id, role, priority, identity, address, context, name });
             }
             MemberChange::Remove { id } => {
                 members.remove(id).ok_or_else(|| unknown(*id))?;
@@ -72,6 +76,11 @@ pub(super) fn target_of(
     let members: Vec<_> = members.into_values().collect();
     if !members.iter().any(|member| member.role == MemberRole::Voter) {
         return Err("the group would have no voter".into());
+    }
+    let mut names: Vec<_> = members.iter().filter(|it| it.role == MemberRole::Voter).filter_map(|it| it.name).collect();
+    names.sort_unstable();
+    if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+        return Err(format!("two voters would have the name {}: remove one of them in the same change", pair[0]));
     }
     if members.len() > Configuration::MAX_MEMBERS {
         return Err(format!(
@@ -162,7 +171,7 @@ mod tests {
                 context: Vec::new(),
             },
         ];
-        let identities = BTreeMap::from([(ServerId(10), Identity([10; 16]))]);
+        let identities = BTreeMap::from([(ServerId(10), (Identity([10; 16]), None))]);
         let (target, settings) = target_of(&configuration(1..=3), &changes, &identities).expect("a valid change");
         (configuration(1..=3).learning(target.clone(), LogTime(9), settings), target)
     }
@@ -177,7 +186,7 @@ mod tests {
             let (role, priority, address, context) = (MemberRole::Voter, 1, String::new(), Vec::new());
             let id = ServerId(id);
             let add = MemberChange::Add { id, role, priority, address, context };
-            target_of(&configuration(1..=3), &[add], &BTreeMap::from([(id, Identity([10; 16]))]))
+            target_of(&configuration(1..=3), &[add], &BTreeMap::from([(id, (Identity([10; 16]), None))]))
         };
         let highest = configuration(1..=3).highest_id.0;
         assert!(add(highest + MAX_STEP).is_ok());

@@ -45,6 +45,7 @@ impl Leader {
             sent_rounds: SentRounds::default(),
             is_lease_void: false,
             change: ChangeState::default(),
+            first_waiting: None,
             transfer: None,
             no_transfer_before: now,
             failed_transfers: 0,
@@ -87,6 +88,7 @@ impl Leader {
             self.keep_wall_time(replica, now);
             self.send_heartbeats(replica, now);
             self.advance_change(replica, now)?;
+            self.advance_replacement(replica, now);
             self.repeat_transfer(replica, now);
             self.transfer_if_unfit(replica, now);
         }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::effect::ChangeEnd;
-use super::joint::{target_of, voters_among};
+use super::joint::{Identities, target_of, voters_among};
 use super::progress::Progress;
 use super::replica::Replica;
 use super::{Effect, Leader, Raft, StepDown};
@@ -85,6 +85,11 @@ impl ChangeState {
     pub(super) fn note_commit(&mut self, commit: Index) {
         self.commits = [self.commits[1], commit];
     }
+
+    /// The commit index two heartbeats ago.
+    pub(super) fn settled(&self) -> Index {
+        self.commits[0]
+    }
 }
 
 impl Raft {
@@ -94,7 +99,7 @@ impl Raft {
         &mut self,
         now: Time,
         changes: &[MemberChange],
-        identities: &BTreeMap<ServerId, Identity>,
+        identities: &Identities,
         give_up_after: Duration,
     ) -> Result<(), ChangeRefusal> {
         let (leader, replica) = self.leading().ok_or(ChangeRefusal::NotLeader)?;
@@ -112,7 +117,7 @@ impl Raft {
     /// Whether a change could begin now, if the servers to add completed their handshakes.
     pub fn check_change(&self, now: Time, changes: &[MemberChange]) -> Result<(), ChangeRefusal> {
         let any_identity = changes.iter().filter_map(|change| match change {
-            MemberChange::Add { id, .. } => Some((*id, Identity([0; 16]))),
+            MemberChange::Add { id, .. } => Some((*id, (Identity([0; 16]), None))),
             _ => None,
         });
         let leader = self.leadership().ok_or(ChangeRefusal::NotLeader)?;
@@ -144,7 +149,7 @@ impl Leader {
         replica: &Replica,
         now: Time,
         changes: &[MemberChange],
-        identities: &BTreeMap<ServerId, Identity>,
+        identities: &Identities,
     ) -> Result<(Vec<Member>, GroupSettings), ChangeRefusal> {
         let configuration = replica.configuration();
         if configuration.change.is_some() || self.transfer.is_some() {
@@ -166,7 +171,7 @@ impl Leader {
     }
 
     /// A change begins after the leader has committed an entry in its term, and after the last change is committed.
-    fn check_ready(&self, replica: &Replica) -> Result<(), ChangeRefusal> {
+    pub(super) fn check_ready(&self, replica: &Replica) -> Result<(), ChangeRefusal> {
         if replica.commit < self.first_of_term {
             return Err(ChangeRefusal::NotReady);
         }
@@ -234,7 +239,13 @@ impl Leader {
     }
 
     /// Appends the configuration that ends the change.
-    fn end_change(&mut self, replica: &mut Replica, now: Time, configuration: Configuration, end: ChangeEnd) {
+    pub(super) fn end_change(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        configuration: Configuration,
+        end: ChangeEnd,
+    ) {
         let index = self.append_configuration(replica, now, configuration);
         self.change.ending = Some((index, end));
         self.change.is_cancelled = false;
@@ -256,7 +267,12 @@ impl Leader {
 
     /// Appends a configuration. Servers that it adds are sent entries from now on. A server that it removes is still
     /// sent entries until the configuration is committed.
-    fn append_configuration(&mut self, replica: &mut Replica, now: Time, configuration: Configuration) -> Index {
+    pub(super) fn append_configuration(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        configuration: Configuration,
+    ) -> Index {
         let index = replica.log.last().index + 1;
         let payload = Bytes::from(codec::encode(&configuration));
         let entry = NewEntry::of_engine(EntryKind::Configuration, payload);

@@ -30,6 +30,7 @@
 //! | linearizable reads (dissertation §6.4) | `read.rs` |
 //! | reads by lease (dissertation §6.4.1) | `lease.rs` |
 //! | membership changes (§6; dissertation chapter 4) | `membership.rs`, `joint.rs` |
+//! | an empty server replaces the member whose name it has (ours) | `replacement.rs` |
 //! | what a server believes of its own removal | `removal.rs` |
 //! | leadership transfer (dissertation §3.10) | `transfer.rs` |
 //! | snapshots and compaction (§7) | `snapshot.rs` |
@@ -60,6 +61,7 @@ mod progress;
 mod quorum;
 mod read;
 mod removal;
+mod replacement;
 mod replica;
 mod replication;
 mod rest;
@@ -75,6 +77,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use durability::Mark;
 pub use effect::{ChangeEnd, Effect, Persist, TransferEnd};
+pub use joint::Identities;
 pub use log_time::MAX_PAUSE;
 pub use membership::ChangeRefusal;
 pub use options::{Options, Restored};
@@ -153,6 +156,8 @@ struct Leader {
     is_lease_void: bool,
     /// The state of a membership change that no log entry holds.
     change: ChangeState,
+    /// The lowest id among the empty servers that ask for the place of a member, and when it last asked.
+    first_waiting: Option<(ServerId, Time)>,
     /// The leadership transfer in progress.
     transfer: Option<Transfer>,
     /// When this leader may next begin a transfer of its own accord.
@@ -237,6 +242,9 @@ impl Raft {
 
     /// Takes a message from a peer.
     pub fn receive(&mut self, now: Time, from: ServerId, message: Message) {
+        if let (Message::PreVote { .. } | Message::Vote { .. }, Role::Leader(leader)) = (&message, &mut self.role) {
+            leader.see(now, from);
+        }
         if let Some(term) = message.term().filter(|&term| term > self.replica.hard_state.term) {
             match message {
                 // A candidate cannot depose a leader that is alive (dissertation §4.2.3).

@@ -20,6 +20,8 @@ pub struct Options {
     pub uncommitted_bytes: usize,
     /// Entries kept in memory, in bytes. Entries that are not both committed and durable are kept beyond that.
     pub cache_bytes: usize,
+    /// How long a member must be silent before an empty server with its name replaces it. `None`: never.
+    pub replace_after: Option<Duration>,
 }
 
 impl Default for Options {
@@ -31,6 +33,7 @@ impl Default for Options {
             in_flight_bytes: 2 << 20,
             uncommitted_bytes: 64 << 20,
             cache_bytes: 16 << 20,
+            replace_after: None,
         }
     }
 }

@@ -115,6 +115,8 @@ pub(super) struct Progress {
     pub(super) reset_at_request: u64,
     /// When the last answer of any kind came, or a part of a long message.
     pub(super) heard_at: Time,
+    /// When the peer last gave a sign of life that is no answer. Only its replacement depends on it.
+    pub(super) seen_at: Time,
     /// How many parts of long messages have come since the last message.
     pub(super) parts: u8,
     /// The last round of heartbeats that the peer answered.
@@ -145,6 +147,7 @@ impl Progress {
             matched_at_request: 0,
             reset_at_request: 0,
             heard_at: now,
+            seen_at: now,
             parts: 0,
             confirmed_round: 0,
             promised_until: Time(0),

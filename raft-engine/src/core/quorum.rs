@@ -39,6 +39,7 @@ mod tests {
             identity: Identity([*id as u8; 16]),
             address: String::new(),
             context: Vec::new(),
+            name: None,
         };
         let mut members: Vec<_> = voters.iter().map(|id| member(id, MemberRole::Voter)).collect();
         members.extend(learners.iter().map(|id| member(id, MemberRole::Learner)));

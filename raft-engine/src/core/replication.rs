@@ -235,6 +235,7 @@ impl Raft {
     pub fn peer_reconnected(&mut self, now: Time, peer: ServerId) {
         match self.leading() {
             Some((leader, _)) => {
+                leader.see(now, peer);
                 if let Some(progress) = leader.peers.get_mut(&peer) {
                     progress.reconnect(now, leader.last_request);
                 }

@@ -20,8 +20,8 @@ use crate::core::{self, Raft};
 use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
-    ClusterId, Entry, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Reached, ReadPoint, Revision,
-    Role, ServerId, Time, WallTime,
+    ClusterId, Entry, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Member, Reached, ReadPoint,
+    Revision, Role, ServerId, Time, WallTime,
 };
 
 /// Which server this is.
@@ -246,6 +246,11 @@ impl Context<'_> {
         self.server.me.id
     }
 
+    /// Whether the directory is getting another id. Until that is durable, the server takes no entry 1.
+    pub(super) fn is_renumbering(&self) -> bool {
+        self.log.storage.server() != self.me()
+    }
+
     // ---- requests ----
 
     /// Whether the group takes requests.
@@ -359,7 +364,7 @@ impl Context<'_> {
     // ---- peers ----
 
     /// Binds the ids of members to their data directories.
-    pub(super) fn bind(&mut self, members: impl IntoIterator<Item = (ServerId, Identity)>) {
+    pub(super) fn bind(&mut self, members: &[Member]) {
         for (identity, incarnation) in self.peers.bind(members, self.effects) {
             self.log.storage.append(Record::PeerIncarnation { identity, incarnation });
         }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::event::MemberArgument;
+use super::settings::Founder;
 use super::validation::{check_configuration, check_received_configuration};
 use crate::codec;
 use crate::types::{
@@ -44,7 +45,6 @@ impl EntryOne {
         settings: &GroupSettings,
         identities: &BTreeMap<ServerId, Identity>,
     ) -> Self {
-        let highest_id = members[members.len() - 1].id;
         let members = members.iter().map(|member| Member {
             id: member.id,
             role: MemberRole::Voter,
@@ -52,9 +52,22 @@ impl EntryOne {
             identity: identities[&member.id],
             address: member.address.clone(),
             context: member.context.clone(),
+            name: None,
         });
+        Self::of_members(cluster, group, members.collect(), settings)
+    }
+
+    /// The payload of a group with these members, at least one.
+    pub(super) fn of_members(
+        cluster: &ClusterId,
+        group: GroupId,
+        mut members: Vec<Member>,
+        settings: &GroupSettings,
+    ) -> Self {
+        members.sort_by_key(|member| member.id);
+        let highest_id = members[members.len() - 1].id;
         let configuration = Configuration {
-            members: members.collect(),
+            members,
             outgoing_voters: Vec::new(),
             highest_id,
             change: None,
@@ -118,6 +131,17 @@ pub(super) fn digest_of_arguments(
 ) -> [u8; 32] {
     let members = members.iter().map(|it| (it.id, it.priority, it.address.as_str(), it.context.as_slice()));
     digest_of(cluster, group, members, settings)
+}
+
+/// The same for named servers, with `founders` sorted by name.
+pub(super) fn digest_of_founders(
+    cluster: &ClusterId,
+    group: GroupId,
+    founders: &[Founder],
+    settings: &GroupSettings,
+) -> [u8; 32] {
+    let founders: Vec<_> = founders.iter().map(|it| (it.name, &it.address, &it.context)).collect();
+    Sha256::digest(codec::encode(&("founders", cluster, group, founders, settings))).into()
 }
 
 fn digest_of<'a>(

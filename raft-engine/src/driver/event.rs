@@ -83,12 +83,12 @@ pub enum StartHow {
     /// Forms a new group with these members, all voters, and these settings. If the data directory already holds the
     /// group and the arguments are the same, this is a restart.
     Bootstrap {
-        /// Every initial member.
+        /// Every initial member. Empty at a named server: its settings have the founders.
         members: Vec<MemberArgument>,
         /// Settings that every replica computes with.
         settings: GroupSettings,
     },
-    /// Continues a group that the data directory holds.
+    /// Continues a group that the data directory holds. A named server that lacks it asks its founders, or forms it with them.
     Restart,
     /// Waits to be added to a group that runs elsewhere. If the data directory already holds the group, this is a
     /// restart.
@@ -292,9 +292,10 @@ impl fmt::Display for Notice {
                 }
             }
             Self::Configuration { group, configuration } => {
+                let id = |it: &Member| it.name.map_or(it.id.to_string(), |name| format!("{} ({name})", it.id));
                 let name = |member: &Member| match member.role {
-                    MemberRole::Voter => member.id.to_string(),
-                    MemberRole::Learner => format!("{} (learner)", member.id),
+                    MemberRole::Voter => id(member),
+                    MemberRole::Learner => format!("{} (learner)", id(member)),
                 };
                 let names: Vec<_> = configuration.members.iter().map(name).collect();
                 write!(f, "the members of group {group} are {}", names.join(", "))

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::storage::DirectoryKey;
 use crate::transport::{Holds, Peer, Refusal, RefusalKind, Registry};
-use crate::types::{Identity, Incarnation, ServerId};
+use crate::types::{Identity, Incarnation, Member, ServerId, ServerName};
 
 /// The most directories that are remembered. A server whose groups had more members remembers no new ones.
 const MAX_REMEMBERED: usize = 16 << 10;
@@ -26,6 +26,8 @@ pub(super) struct Identities {
     remembered: BTreeMap<Identity, Incarnation>,
     /// Ids that a committed configuration binds to a directory.
     bound: BTreeMap<ServerId, Identity>,
+    /// The names that these configurations give them.
+    names: BTreeMap<ServerId, Option<ServerName>>,
 }
 
 impl Identities {
@@ -34,11 +36,12 @@ impl Identities {
         (key, accepted): (DirectoryKey, u64),
         remembered: BTreeMap<Identity, Incarnation>,
     ) -> Self {
-        Self { history, key, accepted, remembered, bound: BTreeMap::new() }
+        Self { history, key, accepted, remembered, bound: BTreeMap::new(), names: BTreeMap::new() }
     }
 
-    /// Binds an id to a directory. Returns whether that is new.
-    pub(super) fn bind(&mut self, id: ServerId, identity: Identity) -> bool {
+    /// Binds the id of a member to its directory and its name. Returns whether that is new.
+    pub(super) fn bind(&mut self, &Member { id, identity, name, .. }: &Member) -> bool {
+        self.names.insert(id, name);
         self.bound.insert(id, identity) != Some(identity)
     }
 
@@ -77,7 +80,14 @@ struct Known<'a> {
 }
 
 impl Registry for Known<'_> {
-    fn check_peer(&self, id: ServerId, identity: Identity) -> Result<(), Refusal> {
+    fn check_peer(&self, id: ServerId, identity: Identity, name: Option<ServerName>) -> Result<(), Refusal> {
+        // A certificate that proves a name proves no id.
+        if self.identities.names.get(&id).is_some_and(|bound| *bound != name) {
+            let text = format!(
+                "server {id} has another name in its groups: start its data directory under the name that it had"
+            );
+            return Err(Refusal::new(RefusalKind::IdentityBound, text));
+        }
         match (self.identities.bound.get(&id), self.connected.get(&id)) {
             (Some(bound), _) if *bound != identity => Err(Refusal::new(
                 RefusalKind::IdentityBound,

@@ -74,7 +74,7 @@ pub use self::offline::{
     reopen,
 };
 pub use self::outcome::{NotApplied, Outcome, Ticket, Unknown};
-pub use self::settings::Settings;
+pub use self::settings::{Founder, Settings};
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
 pub use crate::transport::{
     Frame, FrameKind, MAX_FRAME_BYTES, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest,
@@ -94,7 +94,7 @@ use self::log::Log;
 use self::operators::Operators;
 use self::peers::Peers;
 use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
-use crate::types::{GroupId, ReadFiles, Time, WallTime};
+use crate::types::{GroupId, ReadFiles, ServerId, Time, WallTime};
 
 /// While groups wait for room on a connection, each sends about this many bytes of entries before it is the next one's
 /// turn.
@@ -198,6 +198,14 @@ impl Driver {
             truncation,
             is_settled: false,
         })
+    }
+
+    /// The id that a data directory has; `None` if it is new.
+    ///
+    /// # Errors
+    /// Its manifest cannot be read.
+    pub fn id_in(files: &mut dyn ReadFiles) -> Result<Option<ServerId>, OpenError> {
+        Ok(Storage::owner(files)?.map(|owner| owner.server))
     }
 
     /// The wall clock showed `time` at the moment `at`. Call this before each turn. The clock decides only the wall time of

@@ -181,7 +181,7 @@ impl Driver {
         let (server, effects) = (&self.shared.server, &mut self.shared.effects);
         let has_lasted = self.operators.first_turn_at.is_some_and(|at| now.since(at) >= LONG_RECOVERY);
         let will_last = server.stopped.is_some() || !self.shared.log.storage.has_room() || has_lasted;
-        if server.is_closed || !will_last || matches!(authenticated, Some(Subject::Server(_))) {
+        if server.is_closed || !will_last || matches!(authenticated, Some(Subject::Server(_) | Subject::Named(_))) {
             return effects.push(Effect::Close { connection: id });
         }
         let greetings = &mut self.operators.greetings;

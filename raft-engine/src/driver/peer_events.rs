@@ -24,11 +24,11 @@ impl Driver {
     fn local(&self) -> Local {
         let server = &self.shared.server;
         let local = Local::new(server.me.cluster.clone(), server.me.id, server.identity, server.incarnation);
-        Local { address: self.own_address().unwrap_or_default(), ..local }
+        Local { address: self.own_address().unwrap_or_default(), name: self.shared.settings.name, ..local }
     }
 
-    /// The address at which peers dial this server: the one that its operator set, or that of the first group that
-    /// names it.
+    /// The address at which peers dial this server: the one that its operator set, that of the first group that
+    /// names it, or that among the founders.
     fn own_address(&self) -> Option<String> {
         let own = self.shared.server.me.id;
         let named = |slot: &Slot| match (&slot.group.bootstrap, &slot.core.formed) {
@@ -40,7 +40,9 @@ impl Driver {
             (_, Some(formed)) => formed.raft.known_addresses().remove(&own),
             _ => None,
         };
-        self.shared.settings.peer_addresses.get(&own).cloned().or_else(|| self.groups.iter().find_map(named))
+        let settings = &self.shared.settings;
+        let as_founder = || Some(settings.founders.iter().find(|it| Some(it.name) == settings.name)?.address.clone());
+        settings.peer_addresses.get(&own).cloned().or_else(|| self.groups.iter().find_map(named)).or_else(as_founder)
     }
 
     /// Dials the peers whose time has come, gives up connections that make no progress, and wakes the groups of peers that
@@ -299,6 +301,7 @@ impl Driver {
             PeerMessage::Introduce { .. }
             | PeerMessage::EntryOneRequest { .. }
             | PeerMessage::EntryOne { .. }
+            | PeerMessage::NotMember { .. }
             | PeerMessage::FormationRefused { .. } => {
                 self.on_bootstrap_message(now, connection, id, peer.id, message);
             }

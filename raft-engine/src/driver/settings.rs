@@ -3,8 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::event::MemberArgument;
 use crate::core::Options;
-use crate::types::{Entry, ServerId};
+use crate::types::{Configuration, Entry, GroupSettings, ServerId, ServerName};
+
+/// One of the named servers that form a group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Founder {
+    /// Its name.
+    pub name: ServerName,
+    /// The address at which its peers dial it, as `host:port`.
+    pub address: String,
+    /// Bytes of the host, which the engine does not read.
+    pub context: Vec<u8>,
+}
 
 /// Settings of one server. Servers of a group may differ in them: no setting changes what a state machine computes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,6 +69,13 @@ pub struct Settings {
     pub balance_leaders: bool,
     /// Addresses at which to dial members, in place of those in the log.
     pub peer_addresses: BTreeMap<ServerId, String>,
+    /// The name of this server, if its directory draws its id.
+    pub name: Option<ServerName>,
+    /// The servers that form a group which is started without members. Needs a name.
+    pub founders: Vec<Founder>,
+    /// How long a member must be silent before this server, as the leader, lets an empty server with its name replace it.
+    /// `None`: never. A server sets this if its connections do not prove names.
+    pub replace_after: Option<Duration>,
 }
 
 impl Default for Settings {
@@ -83,6 +102,9 @@ impl Default for Settings {
             campaigns: 256,
             balance_leaders: true,
             peer_addresses: BTreeMap::new(),
+            name: None,
+            founders: Vec::new(),
+            replace_after: Some(Duration::from_secs(30)),
         }
     }
 }
@@ -103,6 +125,8 @@ impl Settings {
             message_bytes: Options::default().message_bytes.min(self.in_flight_bytes),
             uncommitted_bytes: self.uncommitted_bytes,
             cache_bytes: self.cache_bytes,
+            // A member that lives is heard once in an election timeout.
+            replace_after: self.replace_after.map(|after| after.max(self.election_timeout)),
         }
     }
 
@@ -130,6 +154,37 @@ impl Settings {
             if value < 4096 {
                 return Err(format!("{name} ({value}) must be at least 4096"));
             }
+        }
+        self.check_founders()
+    }
+
+    fn check_founders(&self) -> Result<(), String> {
+        if self.founders.len() > Configuration::MAX_MEMBERS {
+            return Err(format!("there are at most {} founders", Configuration::MAX_MEMBERS));
+        }
+        for (at, Founder { name, address, context }) in self.founders.iter().enumerate() {
+            MemberArgument::check_address(address).map_err(|error| format!("founder {name}: {error}"))?;
+            if context.len() > MemberArgument::MAX_CONTEXT_BYTES {
+                return Err(format!(
+                    "the context of founder {name} is longer than {} bytes",
+                    MemberArgument::MAX_CONTEXT_BYTES
+                ));
+            }
+            if self.founders[..at].iter().any(|other| other.name == *name || other.address == *address) {
+                return Err(format!("`founders` has the name or the address of {name} twice"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the settings of a group that this server is to form.
+    pub(super) fn check_new_group(&self, group: &GroupSettings) -> Result<(), String> {
+        group.check()?;
+        if group.lease > self.election_timeout {
+            return Err(format!(
+                "a lease of {:?} is longer than the election timeout of {:?}: after a restart, no server could lead for so long",
+                group.lease, self.election_timeout
+            ));
         }
         Ok(())
     }

@@ -6,10 +6,12 @@ use super::entry_one::{EntryOne, lineage_of};
 use super::event::{Effect, MemberArgument, StartHow};
 use super::group::Group;
 use super::group::bootstrap::{Bootstrap, Forming, Joining};
+use super::group::founding::Founding;
 use crate::core::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::{
-    Configuration, Entry, FIRST_INDEX, FileName, GroupId, Index, Position, Reached, Revision, SnapshotMeta, Time,
+    Configuration, Entry, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, Position, Reached, Revision,
+    SnapshotMeta, Time,
 };
 
 /// The configurations in a group's log, by the index of their entries, ascending. The last one is in force.
@@ -49,6 +51,14 @@ impl Driver {
         let recovered = self.recovered.get(&id).filter(|recovered| recovered.entry_one.is_some());
         let forming = match &how {
             StartHow::Restart | StartHow::Join { .. } => None,
+            StartHow::Bootstrap { members, .. } if self.shared.settings.name.is_some() => {
+                if !members.is_empty() {
+                    return Err(
+                        "a server with `id` = auto takes no list of members by id: set `founders` instead".into()
+                    );
+                }
+                None
+            }
             StartHow::Bootstrap { members, settings } => {
                 Some(Forming::new(&me.cluster, id, me.id, members.clone(), settings.clone())?)
             }
@@ -67,7 +77,11 @@ impl Driver {
                 self.begin_forming(now, id, forming);
                 Ok(())
             }
-            (None, None, StartHow::Join { contacts }) => self.begin_joining(now, id, contacts),
+            (None, None, StartHow::Join { contacts }) => self.begin_joining(now, id, contacts, None),
+            (None, None, StartHow::Bootstrap { settings, .. }) => self.begin_founding(now, id, settings),
+            (None, None, _) if self.shared.settings.name.is_some() => {
+                self.begin_founding(now, id, GroupSettings::default())
+            }
             (None, None, _) => {
                 Err(format!("group {id} is not in the data directory: give the members that form it, or join it"))
             }
@@ -86,19 +100,41 @@ impl Driver {
         group.bootstrap.form_if_complete(&mut cx);
     }
 
+    /// A named server lacks a group: it asks the founders for it, and forms it with them if it does not exist.
+    fn begin_founding(&mut self, now: Time, id: GroupId, group: GroupSettings) -> Result<(), String> {
+        let (cluster, settings) = (&self.shared.server.me.cluster, &self.shared.settings);
+        let Some(name) = settings.name.filter(|_| !settings.founders.is_empty()) else {
+            return Err(format!("group {id} is not in the data directory: set `founders`, or join it"));
+        };
+        settings.check_new_group(&group)?;
+        let founding = Founding::new((cluster, id), name, settings.founders.clone(), group);
+        let others = settings.founders.iter().filter(|founder| founder.name != name);
+        self.begin_joining(now, id, others.map(|founder| founder.address.clone()).collect(), founding)
+    }
+
     /// Begins to join a group that runs elsewhere.
-    fn begin_joining(&mut self, now: Time, id: GroupId, contacts: Vec<String>) -> Result<(), String> {
-        if contacts.is_empty() {
+    fn begin_joining(
+        &mut self,
+        now: Time,
+        id: GroupId,
+        contacts: Vec<String>,
+        founding: Option<Founding>,
+    ) -> Result<(), String> {
+        if contacts.is_empty() && founding.is_none() {
             return Err("joining needs the address of at least one member".into());
         }
         contacts.iter().try_for_each(|address| MemberArgument::check_address(address))?;
-        self.groups.insert(Core::new(id, None), Group::new(now, Bootstrap::Joining(Joining::default())));
+        self.groups.insert(Core::new(id, None), Group::new(now, Bootstrap::Joining(Joining::new(founding))));
         for address in contacts {
             let seed = self.shared.random.u64(..);
             self.shared.peers.know_contact(address, seed);
         }
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };
-        cx.peers.ids().into_iter().for_each(|peer| group.bootstrap.ask_to_join(&mut cx, peer));
+        cx.peers.ids().into_iter().for_each(|peer| group.bootstrap.introduce(&mut cx, peer));
+        if cx.settings.name.is_some() {
+            group.ask_at = now + cx.settings.election_timeout;
+            group.bootstrap.form_if_complete(&mut cx);
+        }
         Ok(())
     }
 

@@ -22,7 +22,10 @@ impl Clock {
 
     /// A moment, and what the wall clock showed then. It is read first: if the thread is held up in between, the clock seems
     /// behind, which expires nothing.
-    #[allow(clippy::disallowed_types, reason = "the wall clock is read here, for the wall time of commands only")]
+    #[allow(
+        clippy::disallowed_types,
+        reason = "the wall clock is read here, for the wall time of commands and for new ids only"
+    )]
     pub(super) fn wall(&self) -> (Time, WallTime) {
         let time = WallTime(0) + std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         (self.now(), time)

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::history::Log;
 use super::tls::{Loaded, Owner, Sources, UriTemplate, may_hold_secret};
-use crate::driver::Settings;
-use crate::types::{ClusterId, Entry, ServerId, Subject, is_plain};
+use crate::driver::{Founder, Settings};
+use crate::types::{ClusterId, Entry, ServerId, ServerName, Subject, is_plain};
 
 /// Why a setting was refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -76,7 +76,8 @@ impl Plaintext {
 pub struct Config {
     /// The name that all servers of the cluster share: [`ClusterId::FORM`].
     pub cluster: String,
-    /// The server's id in the cluster; not 0. Never use an id again for another data directory.
+    /// The server's id in the cluster. Never use an id again for another data directory. 0 is `auto`: the directory draws one,
+    /// and the server needs a `name`.
     pub id: u64,
     /// Where the server keeps its log and snapshots. It is made if it does not exist (its parent must), for its owner
     /// only. An open server holds the directory itself, not its name: the directory may be renamed.
@@ -97,7 +98,7 @@ pub struct Config {
 }
 
 /// The settings that [`Config::set`] knows, except `peer.ID`.
-pub(super) const NAMES: [&str; 23] = [
+pub(super) const NAMES: [&str; 27] = [
     "election_timeout_ms",
     "heartbeat_ms",
     "disk_stall_timeout_ms",
@@ -114,6 +115,10 @@ pub(super) const NAMES: [&str; 23] = [
     "forwarding",
     "forward_bytes",
     "balance_leaders",
+    "id",
+    "name",
+    "founders",
+    "replace_after_ms",
     "plaintext",
     "secret",
     "secret_file",
@@ -157,6 +162,10 @@ impl Config {
     /// | `connection_bytes`, `cache_bytes`, `segment_bytes`, `log_bytes`, `snapshot_log_bytes` | sizes |
     /// | `snapshot_bytes_per_second` | a size; 0 is no limit |
     /// | `forwarding`, `balance_leaders` | `on`, `off` |
+    /// | `id` | a number, or `auto`: the data directory draws one. It replaces [`Config::id`] |
+    /// | `name` | with `id` = `auto`: the name of this server, such as `shop-2` |
+    /// | `founders` | `NAME=HOST:PORT` or `NAME=HOST:PORT/CONTEXT`, separated by commas: they form a group that is started without members |
+    /// | `replace_after_ms` | how long a member is silent before an empty server with its name replaces it; or `off` |
     /// | `secret` | what [`generate_secret`](super::generate_secret) returns; several are separated by commas |
     /// | `secret_file` | a file with secrets, one in a line; a `#` begins a comment |
     /// | `tls_ca`, `tls_certificate`, `tls_key` | PEM files: trusted authorities, and what this server shows |
@@ -194,6 +203,15 @@ impl Config {
             "forwarding" => settings.forwarding = on_or_off(key, value)?,
             "balance_leaders" => settings.balance_leaders = on_or_off(key, value)?,
             "forward_bytes" => settings.forward_bytes = size(key, value)?,
+            "id" if value == "auto" => self.id = 0,
+            "id" => self.id = positive(key, value).map_err(|_| bad(key, "auto, or a whole number above 0"))?,
+            "name" => settings.name = Some(name(value).ok_or_else(|| bad(key, ServerName::FORM))?),
+            "founders" => {
+                let founders = value.split(',').map(|it| founder(it.trim())).collect::<Option<_>>();
+                settings.founders = founders.ok_or_else(|| bad(key, "NAME=HOST:PORT, separated by commas"))?;
+            }
+            "replace_after_ms" if value == "off" => settings.replace_after = None,
+            "replace_after_ms" => settings.replace_after = Some(milliseconds(key, value)?),
             _ if ENCRYPTION.contains(&key) => set_encryption(&mut self.sources, &mut self.plaintext, key, value)?,
             _ => {
                 let id = key.strip_prefix("peer.").and_then(|id| id.parse().ok()).filter(|&id| id != 0);
@@ -217,8 +235,11 @@ impl Config {
         if ClusterId::new(self.cluster.clone()).is_none() {
             return conflict(format!("the cluster's name must have {}", ClusterId::FORM));
         }
-        if self.id == 0 {
-            return conflict("a server's id must not be 0".into());
+        if self.id == 0 && settings.name.is_none() {
+            return conflict("a server's id must not be 0 or `auto`, unless it has a `name`".into());
+        }
+        if self.id != 0 && (settings.name.is_some() || !settings.founders.is_empty()) {
+            return conflict("`name` and `founders` need `id` = auto".into());
         }
         if !is_address(&self.listen) {
             return conflict("the address to listen on is not valid: expected HOST:PORT".into());
@@ -269,7 +290,7 @@ impl Config {
 
     /// The server for which the credentials are.
     pub(super) fn owner(&self) -> Owner {
-        Owner { cluster: self.cluster.clone(), subject: Subject::Server(ServerId(self.id)) }
+        Owner { cluster: self.cluster.clone(), subject: Subject::of_server(ServerId(self.id), self.settings.name) }
     }
 
     /// Reads the files with credentials. `None` if connections are not encrypted.
@@ -311,7 +332,7 @@ pub(super) fn set_encryption(
         "tls_certificate" => sources.set_certificate(path(key, value)?),
         "tls_key" => sources.set_key(path(key, value)?),
         "tls_identity" => {
-            let expected = "a URI with {id} in the place of the server's id, apart from other digits, such as \
+            let expected = "a URI with {id} or {name} in the place of the server, apart from other digits, such as \
                             spiffe://example.org/{cluster}/{id}";
             sources.set_uris(UriTemplate::parse(value).ok_or_else(|| bad(key, expected))?);
         }
@@ -342,6 +363,18 @@ pub(super) fn check_encryption(sources: &Sources, plaintext: Plaintext) -> Resul
 fn path(key: &str, value: &str) -> Result<PathBuf, ConfigError> {
     let expected = "the path of a file, not what the file holds";
     std::path::absolute(value).ok().filter(|_| !may_hold_secret(value)).ok_or_else(|| bad(key, expected))
+}
+
+/// Notices repeat a name, so a secret in its place is refused here.
+fn name(text: &str) -> Option<ServerName> {
+    ServerName::new(text).filter(|_| !may_hold_secret(text))
+}
+
+/// Reads `NAME=HOST:PORT` or `NAME=HOST:PORT/CONTEXT`.
+fn founder(text: &str) -> Option<Founder> {
+    let (named, rest) = text.split_once('=')?;
+    let (address, context) = rest.split_once('/').unwrap_or((rest, ""));
+    is_address(address).then_some(Founder { name: name(named)?, address: address.into(), context: context.into() })
 }
 
 fn bad(key: &str, expected: &'static str) -> ConfigError {
@@ -408,6 +441,8 @@ mod tests {
             let value = match name {
                 "plaintext" => "anywhere",
                 "forwarding" | "balance_leaders" => "off",
+                "name" => "shop-2",
+                "founders" => "shop-1=a:1, shop-2=b:1/b:2",
                 "secret" => &super::super::generate_secret().unwrap(),
                 "tls_identity" => "spiffe://example.org/{id}",
                 _ => "4096",
@@ -428,6 +463,28 @@ mod tests {
             ("queue_bytes", "1k"),
             ("peer.1", "nowhere"),
             ("peer.1", "a\nb:1"),
+        ] {
+            assert!(matches!(config.set(key, value), Err(ConfigError::BadValue { .. })), "{key}={value}");
+        }
+    }
+
+    #[test]
+    fn a_name_and_an_automatic_id_go_together() {
+        let mut config = config();
+        for (key, value, fits) in
+            [("name", "shop-2", false), ("id", "auto", true), ("founders", "shop-2=a:1", true), ("id", "3", false)]
+        {
+            config.set(key, value).unwrap();
+            assert_eq!(config.check().is_ok(), fits, "{key}={value}");
+        }
+        assert!(Config::new("cluster", 0, "data", "127.0.0.1:0").check().is_err());
+        for (key, value) in [
+            ("id", "0"),
+            ("name", "7"),
+            ("founders", ""),
+            ("founders", "a:1"),
+            ("founders", "a=b"),
+            ("founders", "a=b:1,"),
         ] {
             assert!(matches!(config.set(key, value), Err(ConfigError::BadValue { .. })), "{key}={value}");
         }

@@ -1,6 +1,7 @@
 //! The configuration of a server as names and values, for operators. No secret is among them.
 
 use super::{Config, Dispatch, Plaintext};
+use crate::driver::Founder;
 
 /// What the server is, and then every setting as [`Config::set`] takes it.
 pub(super) fn settings(config: &Config) -> Vec<(String, String)> {
@@ -14,6 +15,11 @@ pub(super) fn settings(config: &Config) -> Vec<(String, String)> {
         Plaintext::Loopback => "loopback",
         Plaintext::Anywhere => "anywhere",
         Plaintext::Migrate => "migrate",
+    };
+    let founder = |it: &Founder| match it.context.is_empty() {
+        true => format!("{}={}", it.name, it.address),
+        // A context may be private.
+        false => format!("{}={}/...", it.name, it.address),
     };
     let named = [
         ("version", env!("CARGO_PKG_VERSION").to_owned()),
@@ -36,6 +42,10 @@ pub(super) fn settings(config: &Config) -> Vec<(String, String)> {
         ("forwarding", on_or_off(settings.forwarding)),
         ("forward_bytes", settings.forward_bytes.to_string()),
         ("balance_leaders", on_or_off(settings.balance_leaders)),
+        ("id", if config.id == 0 { "auto".to_owned() } else { config.id.to_string() }),
+        ("name", settings.name.map(|name| name.to_string()).unwrap_or_default()),
+        ("founders", settings.founders.iter().map(founder).collect::<Vec<_>>().join(",")),
+        ("replace_after_ms", settings.replace_after.map_or("off".to_owned(), |after| after.as_millis().to_string())),
         ("plaintext", plaintext.to_owned()),
     ];
     let named = named.into_iter().chain(config.sources.listed()).map(|(name, value)| (name.to_owned(), value));
@@ -59,6 +69,8 @@ mod tests {
                 "plaintext" => "migrate".to_owned(),
                 "secret" => secret.clone(),
                 "tls_identity" => "spiffe://a/{id}".to_owned(),
+                "name" => "shop-2".to_owned(),
+                "founders" => "shop-1=a:1,shop-2=b:1".to_owned(),
                 "peer.2" => "b:2".to_owned(),
                 "secret_file" | "tls_ca" | "tls_certificate" | "tls_key" => format!("/etc/{number}"),
                 _ => number.to_string(),

@@ -314,6 +314,8 @@ impl Machine {
             Notice::GroupStopped { .. } | Notice::ServerStopped { .. } => {
                 self.end_reads(shared, |applier, end| applier.stopped(end));
             }
+            // A named server may have taken another id since the group was started.
+            Notice::Formed { .. } => self.applier.set_server(shared.server_status().engine.id),
             Notice::Removed { .. } => self.end_reads(shared, |applier, end| applier.removed(end)),
             _ => (),
         }

@@ -81,7 +81,7 @@ pub use work_item::{WorkHandler, WorkItem};
 pub use crate::apply::{Command, Completion, Outcome, Unknown};
 pub use crate::driver::ServerStatus as EngineStatus;
 pub use crate::driver::{
-    Consistency, DirectoryReport, GroupReport, GroupStatus, MemberArgument, NotApplied, Notice, Recovered,
+    Consistency, DirectoryReport, Founder, GroupReport, GroupStatus, MemberArgument, NotApplied, Notice, Recovered,
     RecoveryRefusal, Role, Settings, StartHow,
 };
 pub use crate::types::{Change, Configuration, GroupSettings, LogLevel, Member, MemberChange, MemberRole};

@@ -33,8 +33,8 @@ use super::tls::{Credentials, Loaded, Watch};
 use super::work::Share;
 use super::work_queue::WorkQueue;
 use super::{
-    CloseError, Config, ConfigError, Dispatch, DispatchError, Group, OpenError, Refused, ReloadError, ServerStatus,
-    StartError, StartHow, StateMachine, sys,
+    CloseError, Config, ConfigError, Dispatch, DispatchError, Group, OpenError, Plaintext, Refused, ReloadError,
+    ServerStatus, StartError, StartHow, StateMachine, sys,
 };
 use crate::driver::{Driver, Event, Me};
 use crate::types::{ClusterId, GroupId, ServerId};
@@ -82,10 +82,14 @@ impl Server {
     ///
     /// # Errors
     /// Nothing runs then, and the log is unchanged.
-    pub fn open(config: Config) -> Result<Self, OpenError> {
+    pub fn open(mut config: Config) -> Result<Self, OpenError> {
         let _guard = sys::SurvivesFileLimit::new();
         config.check()?;
         let loaded = config.load_credentials()?;
+        if loaded.is_none() || config.plaintext == Plaintext::Migrate {
+            // Any program could claim the name of a member.
+            config.settings.replace_after = None;
+        }
         let directory_lock = Arc::new(DirectoryLock::acquire(Directory::make(&config.data_directory)?)?);
         let directory = directory_lock.directory();
         let listener = listen(&config, loaded.is_some())?;
@@ -342,9 +346,17 @@ fn open_driver(config: &Config, directory: Arc<Directory>) -> Result<Driver, Ope
     getrandom::fill(&mut seed)
         .map_err(|error| OpenError::System { action: "drawing a seed", message: error.to_string() })?;
     let cluster = ClusterId::new(config.cluster.clone()).expect("checked with the configuration");
-    let me = Me { cluster, id: ServerId(config.id) };
+    let random =
+        getrandom::u64().map_err(|error| OpenError::System { action: "drawing an id", message: error.to_string() })?;
     let mut files = DirectoryFiles::new(directory);
-    match caught(|| Driver::open(config.settings.clone(), me, &mut files, seed)) {
+    let open = || {
+        let id = match config.id {
+            0 => Driver::id_in(&mut files)?.unwrap_or_else(|| ServerId::draw(Clock::new().wall().1, random)),
+            id => ServerId(id),
+        };
+        Driver::open(config.settings.clone(), Me { cluster, id }, &mut files, seed)
+    };
+    match caught(open) {
         Ok(Ok(driver)) => Ok(driver),
         Ok(Err(error)) => Err(OpenError::Refused { message: error.to_string() }),
         Err(panic) => Err(OpenError::Refused { message: format!("opening the log {panic}") }),
@@ -399,8 +411,7 @@ fn assemble(
         is_closed: false,
         queued_bytes: 0,
     };
-    let dispatcher =
-        Box::new(Dispatcher::new(ServerId(config.id), directory.clone(), snapshots, config.settings.max_entry_bytes));
+    let dispatcher = Box::new(Dispatcher::new(directory.clone(), snapshots, config.settings.max_entry_bytes));
     let announcer = (config.dispatch == Dispatch::Host).then(|| signal.clone());
     let queue = Arc::new(WorkQueue::new(dispatcher, announcer));
     let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));

@@ -115,7 +115,7 @@ impl Listener {
     /// The credentials cannot be used, the address is in use, or it would take unencrypted data from other machines.
     pub fn bind(server: &Server, address: &str, credentials: &Credentials) -> Result<Self, OpenError> {
         let cluster = server.shared().cluster.clone();
-        let subject = Subject::Server(server.status().engine.id);
+        let subject = Subject::of_server(server.status().engine.id, server.shared().name);
         let keys = credentials.load(Owner { cluster: cluster.clone(), subject })?;
         let failed = |error: io::Error| OpenError::Listen { address: address.into(), message: error.to_string() };
         let addresses: Vec<_> = address.to_socket_addrs().map_err(failed)?.collect();
@@ -239,7 +239,7 @@ impl Stream {
         let Some(credentials) = self.keys.as_ref().map(|keys| keys.current()) else { return Ok(()) };
         if self.checked_with.as_ptr() != Arc::as_ptr(&credentials) {
             match (self.line.secure(&credentials, deadline)?, self.is_of_client) {
-                (Subject::Client, true) | (Subject::Server(_), false) => {}
+                (Subject::Client, true) | (Subject::Server(_) | Subject::Named(_), false) => {}
                 (named, _) => return Err(StreamError::Untrusted(format!("it shows the certificate of {named}"))),
             }
             self.checked_with = Arc::downgrade(&credentials);

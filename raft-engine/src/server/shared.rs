@@ -39,6 +39,7 @@ pub(super) struct Shared {
     pub(super) groups: Mutex<BTreeMap<GroupId, Arc<GroupCell>>>,
     pub(super) status: Mutex<Arc<ServerStatus>>,
     pub(super) cluster: String,
+    pub(super) name: Option<crate::types::ServerName>,
     pub(super) peers: Mutex<PeerWatch>,
     /// What reads, queries and operations hold until they are answered.
     open_requests: Arc<Budget>,
@@ -93,6 +94,7 @@ impl Shared {
             groups: Mutex::default(),
             status: Mutex::new(Arc::new(status)),
             cluster: config.cluster.clone(),
+            name: config.settings.name,
             peers: Mutex::default(),
             open_requests: Budget::new(config.settings.queue_bytes),
             undelivered: AtomicUsize::new(0),

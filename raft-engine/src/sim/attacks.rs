@@ -150,6 +150,8 @@ pub(super) struct Attacks {
     pub(super) careless_clients: bool,
     /// The mean time between two messages of a member with bad memory, or of strangers.
     pub(super) intrusion_interval: Option<Duration>,
+    /// The mean time between two losses of a volume, if the servers have names.
+    pub(super) volume_interval: Option<Duration>,
     /// When faults have ended and all servers have converged, they restart with other limits.
     pub(super) changed_limits: bool,
     /// State machines fail at one in so many commands.
@@ -180,6 +182,7 @@ impl Attacks {
             // Drawn from a copy, so that the other draws of a seed stay the same.
             careless_clients: part(&mut rng.clone().fork(), 2),
             intrusion_interval: None,
+            volume_interval: None,
             changed_limits: false,
             failing_commands: None,
             deadline: None,

@@ -383,6 +383,30 @@ impl Profile {
         self
     }
 
+    /// In a sixth of the runs, the servers have names, lose their volumes, and are replaced without an operator. Attacks that
+    /// need fixed members are left out. Drawn from a random stream of its own.
+    pub(super) fn with_lost_volumes(mut self, rng: &mut Rng) -> Self {
+        if rng.u8(..6) > 0 {
+            return self;
+        }
+        (self.initial, self.servers) = ([3, 3, 3, 4, 5, 5][rng.usize(..6)], MAX_SERVERS);
+        (self.operator_interval, self.other_members, self.weights.wipe) = (None, false, 0);
+        (self.digest_interval, self.corrupt_at) = (None, None);
+        self.settings.replace_after = Some(Duration::from_millis(rng.u64(200..1_000)));
+        let Attacks { ambushes, clocks, shape_interval, lease_interval, deadline, .. } = self.attacks;
+        let volume_interval = Some(Duration::from_millis(rng.u64(200..2_000)));
+        self.attacks = Attacks {
+            ambushes,
+            clocks,
+            shape_interval,
+            lease_interval,
+            deadline,
+            volume_interval,
+            ..Attacks::default()
+        };
+        self
+    }
+
     /// Makes the cluster larger. Attacks that need a single group, small disks or short links are left out.
     pub(super) fn at_scale(mut self, scale: Scale, rng: &mut Rng) -> Self {
         self.scale = scale;

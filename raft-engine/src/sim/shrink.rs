@@ -56,6 +56,8 @@ pub enum Reduction {
     FailingCommands,
     /// Requests that servers try again.
     Deadlines,
+    /// Named servers that lose their volumes. The run has servers with fixed ids, and other attacks instead.
+    LostVolumes,
     /// Faults later than this many milliseconds.
     After(u64),
 }
@@ -79,7 +81,7 @@ pub const FAULTS: [&str; 14] = [
 ];
 
 /// All attacks. Without them, only random faults are left.
-pub const ATTACKS: [Reduction; 16] = [
+pub const ATTACKS: [Reduction; 17] = [
     Reduction::FlippedBits,
     Reduction::Drift,
     Reduction::Shapes,
@@ -96,6 +98,7 @@ pub const ATTACKS: [Reduction; 16] = [
     Reduction::Limits,
     Reduction::FailingCommands,
     Reduction::Deadlines,
+    Reduction::LostVolumes,
 ];
 
 /// The earliest end of faults to try, in milliseconds. Groups have formed by then.
@@ -135,6 +138,7 @@ impl Reduction {
             Self::Limits => profile.attacks.changed_limits = false,
             Self::FailingCommands => profile.attacks.failing_commands = None,
             Self::Deadlines => profile.attacks.deadline = None,
+            Self::LostVolumes => profile.attacks.volume_interval = None,
             Self::Digests => (profile.digest_interval, profile.corrupt_at) = (None, None),
             Self::FlippedBits => profile.flipped_bits = 0,
             Self::Overlap => profile.settings.writes_in_flight = 1,
@@ -191,6 +195,7 @@ impl fmt::Display for Reduction {
             Self::Limits => f.write_str("limits"),
             Self::FailingCommands => f.write_str("failing-commands"),
             Self::Deadlines => f.write_str("deadlines"),
+            Self::LostVolumes => f.write_str("lost-volumes"),
             Self::Gathering => f.write_str("gathering"),
             Self::After(milliseconds) => write!(f, "after={milliseconds}"),
         }
@@ -226,6 +231,7 @@ impl FromStr for Reduction {
             "limits" => Self::Limits,
             "failing-commands" => Self::FailingCommands,
             "deadlines" => Self::Deadlines,
+            "lost-volumes" => Self::LostVolumes,
             "gathering" => Self::Gathering,
             _ => match text.strip_prefix("after=").and_then(|number| number.parse().ok()) {
                 Some(milliseconds) => Self::After(milliseconds),

@@ -33,6 +33,7 @@ kinds! {
     PowerCut = "loses power ({} log writes in flight)",
     CloseServer = "is closed by its host",
     Wipe = "has its directory wiped",
+    TakesPlace = "takes the name and the address of server {}",
     FlippedBit = "finds a bit flipped: offset {}, bit {} (refused: {})",
     Pause = "is paused for {} us",
     Partition = "network: link masks {} {} {} {} {} {} {} {}",

@@ -202,6 +202,7 @@ pub(crate) mod tests {
             identity: Identity([0x11; 16]),
             address: "a:1".to_owned(),
             context: vec![0xc1],
+            name: None,
         };
         let settings = GroupSettings::default();
         Configuration {
@@ -295,6 +296,7 @@ pub(crate) mod tests {
             key: DirectoryKey::new([5; 32]),
             refused: None,
             accepted: 0,
+            maker: None,
             segments: vec![segment(1, Some(8192)), segment(2, None)],
         };
         let refused = Some(Refused { reason: "a copy".to_owned(), incarnation: 4 });

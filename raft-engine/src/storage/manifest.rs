@@ -26,6 +26,8 @@ pub(super) struct Manifest {
     pub(super) refused: Option<Refused>,
     /// An operator reopened the refused directory: incarnations through this number no longer prove that it is a copy.
     pub(super) accepted: u64,
+    /// The server whose entry 1 this one takes as a founder (`driver/group/founding.rs`).
+    pub(super) maker: Option<ServerId>,
     /// The live segments, in order and without gaps. Writes go to the last one.
     pub(super) segments: Vec<LiveSegment>,
 }

@@ -142,6 +142,8 @@ enum Goal {
     Released { dead: Vec<LiveSegment> },
     /// The directory is refused. Report it.
     Refused,
+    /// The id of the server and its maker are recorded. Report it.
+    Owner,
     /// The end of the log is recorded. The log is closed.
     Closed,
 }
@@ -406,6 +408,7 @@ impl Storage {
                     }
                 }
                 Goal::Refused => self.events.push(StorageEvent::DirectoryRefused),
+                Goal::Owner => self.events.push(StorageEvent::OwnerRecorded),
                 Goal::Closed => self.closing = Closing::Done,
             }
         }
@@ -547,6 +550,21 @@ impl Storage {
         self.manifest.refused = Some(Refused { reason, incarnation });
         self.switching.goals.push(Goal::Refused);
         self.pump_manifest();
+    }
+
+    pub(super) fn record_owner(&mut self) {
+        self.switching.goals.push(Goal::Owner);
+        self.pump_manifest();
+    }
+
+    /// Whether every call of [`Storage::set_owner`] is durable.
+    pub fn is_owner_durable(&self) -> bool {
+        !self
+            .switching
+            .goals
+            .iter()
+            .chain(self.switching.goals_under_way.iter().flatten())
+            .any(|goal| *goal == Goal::Owner)
     }
 
     /// Whether the directory is refused.

@@ -117,7 +117,12 @@ fn receive(is_dialled: bool, stream: &[u8], piece_bytes: usize) -> Vec<Connectio
 struct Facts;
 
 impl Registry for Facts {
-    fn check_peer(&self, _id: ServerId, _identity: Identity) -> Result<(), Refusal> {
+    fn check_peer(
+        &self,
+        _id: ServerId,
+        _identity: Identity,
+        _name: Option<crate::types::ServerName>,
+    ) -> Result<(), Refusal> {
         Ok(())
     }
 

@@ -29,7 +29,7 @@ use super::frame::{Frame, FrameCutter, MAX_FRAME_BYTES, ReceivedFrame, handshake
 use super::kind::FrameKind;
 use super::operator::check_hello;
 use super::refusal::{Refusal, RefusalKind, RefusedBy, check_certificate, read_refusal, refused_frame};
-use crate::types::{ClusterId, Identity, Incarnation, ServerId, Subject, is_plain};
+use crate::types::{ClusterId, Identity, Incarnation, ServerId, ServerName, Subject, is_plain};
 
 /// The protocol version of this program. So far it is both the lowest and the highest that it speaks.
 pub const PROTOCOL_VERSION: u16 = 1;
@@ -62,6 +62,8 @@ pub struct Local {
     pub incarnation: Incarnation,
     /// The address at which others dial this server, for peers that do not know it. Empty: not known.
     pub address: String,
+    /// Its name, if it drew its id.
+    pub name: Option<ServerName>,
     /// The lowest protocol version that it speaks.
     pub version_min: u16,
     /// The highest protocol version that it speaks.
@@ -72,7 +74,7 @@ impl Local {
     /// A server that speaks the protocol versions of this program.
     pub fn new(cluster: ClusterId, id: ServerId, identity: Identity, incarnation: Incarnation) -> Self {
         let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
-        Self { cluster, id, identity, incarnation, address: String::new(), version_min, version_max }
+        Self { cluster, id, identity, incarnation, address: String::new(), name: None, version_min, version_max }
     }
 }
 
@@ -92,12 +94,12 @@ pub enum Holds {
 
 /// The facts about this server that a handshake needs. The answers must not change during one call of the connection.
 pub trait Registry {
-    /// Checks that a peer with this id may have this identity. It may not if a configuration known to be committed
-    /// binds the id to another identity. The text of the refusal should name the remedy.
+    /// Checks that a peer with this id may have this identity and this name. It may not if a configuration known to be
+    /// committed binds the id to others. The text of the refusal should name the remedy.
     ///
     /// # Errors
     /// The refusal that both sides report.
-    fn check_peer(&self, id: ServerId, identity: Identity) -> Result<(), Refusal>;
+    fn check_peer(&self, id: ServerId, identity: Identity, name: Option<ServerName>) -> Result<(), Refusal>;
 
     /// The incarnation that this server durably remembers of an identity.
     fn remembered(&self, identity: Identity) -> Option<Incarnation>;
@@ -121,6 +123,8 @@ pub struct Peer {
     pub purpose: Purpose,
     /// The address at which it says that others dial it, if it dialled us and knows it. Nothing proves this address.
     pub address: Option<String>,
+    /// Its name, if it drew its id. With encryption, its certificate proves the name.
+    pub name: Option<ServerName>,
     /// The peer's present incarnation is new, and may be remembered in place of the earlier one. The peer has confirmed
     /// that its history has that one, or there was none.
     pub may_remember: bool,
@@ -138,6 +142,7 @@ pub(super) struct Hello {
     incarnation: Incarnation,
     purpose: u8,
     address: String,
+    name: Option<ServerName>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -150,6 +155,7 @@ pub(super) struct Welcome {
     challenge: u64,
     /// The incarnation that the acceptor remembers of the dialler's identity.
     remembered: Option<Incarnation>,
+    name: Option<ServerName>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -234,6 +240,7 @@ impl Handshake {
                 Purpose::Snapshot => 2,
             },
             address: local.address.clone(),
+            name: local.name,
         };
         let state = State::SentHello { to, purpose };
         (Self { local, authenticated, state }, handshake_frame(FrameKind::Hello, &hello))
@@ -309,9 +316,9 @@ impl Handshake {
             return Err(impossible("version range"));
         }
         let version = hello.version_max.min(self.local.version_max);
-        let checked = check_certificate(self.authenticated, Subject::Server(hello.from))
+        let checked = check_certificate(self.authenticated, Subject::of_server(hello.from, hello.name))
             .and_then(|()| self.check_hello(&hello, &cluster, version))
-            .and_then(|()| registry.check_peer(hello.from, hello.identity));
+            .and_then(|()| registry.check_peer(hello.from, hello.identity, hello.name));
         if let Err(refusal) = checked {
             return Ok(refuse(Some((hello.from, hello.identity)), refusal));
         }
@@ -323,6 +330,7 @@ impl Handshake {
             incarnation: self.local.incarnation,
             challenge,
             remembered,
+            name: self.local.name,
         };
         let peer = Peer {
             id: hello.from,
@@ -331,6 +339,7 @@ impl Handshake {
             version,
             purpose,
             address: Some(hello.address).filter(|address| !address.is_empty()),
+            name: hello.name,
             may_remember: false,
         };
         self.state = State::SentWelcome { peer, challenge, remembered };
@@ -381,7 +390,7 @@ impl Handshake {
         welcome: Welcome,
         registry: &dyn Registry,
     ) -> Result<Step, Violation> {
-        let Welcome { version, id, identity, incarnation, challenge, remembered: handed_back } = welcome;
+        let Welcome { version, id, identity, incarnation, challenge, remembered: handed_back, name } = welcome;
         if !(self.local.version_min..=self.local.version_max).contains(&version) {
             return Err(Violation::Value { kind: FrameKind::Welcome, field: "version" });
         }
@@ -392,9 +401,9 @@ impl Handshake {
             let text = format!("the address of server {to} leads to server {id}: check the address");
             return Ok(refuse(Some((id, identity)), Refusal::new(RefusalKind::WrongServer, text)));
         }
-        let checked = check_certificate(self.authenticated, Subject::Server(id))
+        let checked = check_certificate(self.authenticated, Subject::of_server(id, name))
             .and_then(|()| self.check_other(id, identity, incarnation))
-            .and_then(|()| registry.check_peer(id, identity));
+            .and_then(|()| registry.check_peer(id, identity, name));
         if let Err(refusal) = checked {
             return Ok(refuse(Some((id, identity)), refusal));
         }
@@ -404,7 +413,7 @@ impl Handshake {
         if let (Holds::No, Some(pair)) = (holds, handed_back) {
             return Ok(Step { reply, end: Some(End::Copy { reported_by: id, incarnation: pair }) });
         }
-        let peer = Peer { id, identity, incarnation, version, purpose, address: None, may_remember: false };
+        let peer = Peer { id, identity, incarnation, version, purpose, address: None, name, may_remember: false };
         self.state = State::SentConfirm { peer, remembered };
         Ok(Step { reply, end: None })
     }

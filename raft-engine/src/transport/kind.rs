@@ -18,6 +18,7 @@ pub enum FrameKind {
     EntryOneRequest = 0x19,
     EntryOne = 0x1a,
     FormationRefused = 0x1b,
+    NotMember = 0x1c,
     PreVote = 0x20,
     PreVoteReply = 0x21,
     Vote = 0x22,
@@ -47,7 +48,7 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 39] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -61,6 +62,7 @@ impl FrameKind {
         Self::EntryOneRequest,
         Self::EntryOne,
         Self::FormationRefused,
+        Self::NotMember,
         Self::PreVote,
         Self::PreVoteReply,
         Self::Vote,
@@ -130,6 +132,7 @@ impl FrameKind {
             | Self::EntryOneRequest
             | Self::EntryOne
             | Self::FormationRefused
+            | Self::NotMember
             | Self::ServerHeartbeat
             | Self::Fragment
             | Self::OperatorRequest

@@ -18,7 +18,7 @@ use super::kind::FrameKind;
 use super::text::{cut, received};
 use crate::types::{
     AppendOutcome, Entry, EntryKind, FIRST_INDEX, GroupId, Index, Lineage, LogTime, Message, NewEntry, Position,
-    Revision, SnapshotMeta, StateDigest, Term,
+    Revision, ServerId, SnapshotMeta, StateDigest, Term,
 };
 
 /// How many bytes an entry takes in a frame beyond its payload.
@@ -70,6 +70,13 @@ pub enum PeerMessage {
     FormationRefused {
         /// What differs, and what to do. Cut after 1 KiB.
         reason: String,
+    },
+    /// The answer to the [`PeerMessage::EntryOneRequest`] of a named server: the group exists, and does not name it.
+    NotMember {
+        /// The highest id that any member ever had. The receiver needs a higher one.
+        highest_id: ServerId,
+        /// The leader that the sender knows of, and its address.
+        leader: Option<(ServerId, String)>,
     },
     /// Begins a snapshot. Its chunks follow on the same connection (§7).
     SnapshotStart {
@@ -297,6 +304,7 @@ impl PeerMessage {
             Self::EntryOneRequest { .. } => FrameKind::EntryOneRequest,
             Self::EntryOne { .. } => FrameKind::EntryOne,
             Self::FormationRefused { .. } => FrameKind::FormationRefused,
+            Self::NotMember { .. } => FrameKind::NotMember,
             Self::SnapshotStart { .. } => FrameKind::SnapshotStart,
             Self::SnapshotChunk { .. } => FrameKind::SnapshotChunk,
             Self::SnapshotProgress { .. } => FrameKind::SnapshotProgress,
@@ -361,6 +369,7 @@ impl PeerMessage {
                 encoded(FrameDraft::with(&fields, 32 + ENTRY_ROW_BYTES), payloads)
             }
             Self::FormationRefused { reason } => plain!(cut(reason)),
+            Self::NotMember { highest_id, leader } => plain!(highest_id, leader),
             Self::SnapshotStart { term, number, meta, entry_one } => {
                 let fields = (*term, *number, meta, entry_one_row(entry_one));
                 encoded(FrameDraft::with(&fields, 512), gather(std::slice::from_ref(entry_one), |entry| &entry.payload))
@@ -449,6 +458,7 @@ impl PeerMessage {
                 Self::EntryOne { lineage, entry: row.entry(kind, FIRST_INDEX, payload)? }
             }
             FrameKind::FormationRefused => plain!(|reason| Self::FormationRefused { reason: received(reason) }),
+            FrameKind::NotMember => plain!(|highest_id, leader| Self::NotMember { highest_id, leader }),
             FrameKind::SnapshotStart => {
                 let (term, number, meta, row): (_, _, _, EntryRow) = read_metadata(kind, metadata)?;
                 exactly(kind, row.length.into(), &payload)?;

@@ -425,7 +425,9 @@ impl OperatorClient {
                 if version != OPERATOR_VERSION {
                     return Err(Violation::Value { kind, field: "version" });
                 }
-                if let Err(refusal) = check_certificate(self.authenticated, Subject::Server(id)) {
+                // The certificate of a named server says nothing about its id.
+                let of_id = self.authenticated.filter(|subject| !matches!(subject, Subject::Named(_)));
+                if let Err(refusal) = check_certificate(of_id, Subject::Server(id)) {
                     return Ok(OperatorReply::Refused(refusal));
                 }
                 if let Some(to) = self.to.filter(|to| *to != id) {

@@ -98,7 +98,7 @@ pub(super) fn check_certificate(authenticated: Option<Subject>, claimed: Subject
         None => Ok(()),
         Some(named) => {
             let text = format!(
-                "{claimed} shows the certificate of {named}: give each server a certificate that names its own id, and \
+                "{claimed} shows the certificate of {named}: give each server a certificate that names its own id or name, and \
                  operators one that names an operator"
             );
             Err(Refusal::new(RefusalKind::Certificate, text))

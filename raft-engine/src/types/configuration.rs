@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Identity, LogTime, ServerId};
+use super::{Identity, LogTime, ServerId, ServerName};
 
 /// The role of a member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -31,6 +31,8 @@ pub struct Member {
     pub address: String,
     /// Bytes that the host chooses, for example an address for clients. The engine does not read them. At most 1 KiB.
     pub context: Vec<u8>,
+    /// Its name, if it drew its id. An empty server that comes under this name may replace it.
+    pub name: Option<ServerName>,
 }
 
 impl Member {
@@ -173,6 +175,20 @@ impl Configuration {
     /// The member with this id, voter or learner.
     pub fn member(&self, id: ServerId) -> Option<&Member> {
         self.members.binary_search_by_key(&id, |member| member.id).ok().map(|at| &self.members[at])
+    }
+
+    /// The member that an empty server with this name would replace: the voter, or else a learner.
+    pub fn named(&self, name: ServerName) -> Option<&Member> {
+        self.members.iter().filter(|member| member.name == Some(name)).min_by_key(|member| member.role)
+    }
+
+    /// The replacement in progress: a voter, and the later learner with its name that is to take its place.
+    pub fn succession(&self) -> Option<(&Member, &Member)> {
+        let mut learners = self.members.iter().filter(|member| member.role == MemberRole::Learner);
+        learners.find_map(|new| {
+            let old = self.named(new.name?)?;
+            (old.role == MemberRole::Voter && old.id < new.id).then_some((old, new))
+        })
     }
 
     /// The voters of the new configuration, in order of id.

@@ -6,25 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::text::is_plain;
 
-/// The id of a server in its cluster. The operator chooses it. It is never 0, and never used again for another data
-/// directory.
+/// The id of a server in its cluster. The operator chooses it, or a named server draws it. It is never 0, and never
+/// used again for another data directory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ServerId(pub u64);
 
 /// The id of a group: one Raft log and its state machine.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct GroupId(pub u64);
-
-/// The subject of a certificate: which program of a cluster holds it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Subject {
-    /// This server. It may be a member of groups, and nothing else.
-    Server(ServerId),
-    /// An operator. It may send the requests of operators, and is never a member.
-    Operator,
-    /// A client of a service. The port of the servers refuses it.
-    Client,
-}
 
 /// The name of a cluster, which the operator chooses: [`ClusterId::FORM`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -77,16 +66,6 @@ pub struct Lineage(pub [u8; 32]);
 impl fmt::Display for ServerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
-    }
-}
-
-impl fmt::Display for Subject {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Server(id) => write!(f, "server {id}"),
-            Self::Operator => f.write_str("an operator"),
-            Self::Client => f.write_str("a client"),
-        }
     }
 }
 

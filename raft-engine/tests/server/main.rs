@@ -10,6 +10,7 @@ mod exactly_once;
 mod file_limit;
 mod files;
 mod machine;
+mod named;
 mod operators;
 mod outcomes;
 mod refusals;

@@ -30,7 +30,6 @@ static void configurations(void) {
     FAILS(RAFT_ERR_ARGUMENT, raft_config_new("", 1, "d", "127.0.0.1:0", &config, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_new(longest, 1, "d", "127.0.0.1:0", &config, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_new("\xff", 1, "d", "127.0.0.1:0", &config, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_config_new("c", 0, "d", "127.0.0.1:0", &config, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_new("c", 1, NULL, "127.0.0.1:0", &config, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_new("c", 1, "", "127.0.0.1:0", &config, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_config_new("c", 1, "d", NULL, &config, &error));
@@ -38,7 +37,7 @@ static void configurations(void) {
     FAILS(RAFT_ERR_ARGUMENT, raft_config_new("c", 1, "d", "127.0.0.1:0", NULL, &error));
     CHECK(raft_config_new(NULL, 1, "d", "127.0.0.1:0", &config, NULL) == RAFT_ERR_ARGUMENT);
     config = (raft_config *)-1;
-    CHECK(raft_config_new("c", 0, "d", "127.0.0.1:0", &config, NULL) == RAFT_ERR_ARGUMENT);
+    CHECK(raft_config_new("", 1, "d", "127.0.0.1:0", &config, NULL) == RAFT_ERR_ARGUMENT);
     CHECK(config == NULL);
 
     OK(raft_config_new("c", 1, "d", "127.0.0.1:0", &config, &error));

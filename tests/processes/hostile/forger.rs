@@ -46,7 +46,12 @@ impl Mask {
 }
 
 impl Registry for Mask {
-    fn check_peer(&self, _id: ServerId, _identity: Identity) -> Result<(), Refusal> {
+    fn check_peer(
+        &self,
+        _id: ServerId,
+        _identity: Identity,
+        _name: Option<raft_engine::types::ServerName>,
+    ) -> Result<(), Refusal> {
         Ok(())
     }
 

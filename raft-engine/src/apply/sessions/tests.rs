@@ -104,6 +104,7 @@ impl Script {
             identity: crate::types::Identity([1; 16]),
             address: "a".into(),
             context: Vec::new(),
+            name: None,
         };
         let configuration = Configuration {
             members: vec![member],

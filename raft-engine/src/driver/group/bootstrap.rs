@@ -8,11 +8,15 @@
 //! *Joining:* a server that is started with the addresses of some members gets entry 1 from any of them, and waits
 //! until a leader adds it.
 //!
+//! A *named* server always joins. If it is a founder, it may form the group meanwhile (`founding.rs`).
+//!
 //! Until entry 1 is durable, a member neither asks for votes nor grants them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::founding::{Founding, check_maker};
+use super::replacement;
 use crate::core::{Raft, Restored};
 use crate::driver::context::{Context, Formed};
 use crate::driver::entry_one::{EntryOne, digest_of_arguments, lineage_of};
@@ -20,7 +24,7 @@ use crate::driver::event::{ConnectionId, MemberArgument, Notice};
 use crate::driver::group::WARN_AFTER;
 use crate::driver::peers::Peers;
 use crate::driver::settings::Settings;
-use crate::transport::PeerMessage;
+use crate::transport::{Peer, PeerMessage};
 use crate::types::{
     ClusterId, Configuration, Entry, GroupId, GroupSettings, HardState, Identity, Lineage, MAX_STEP, Position, Role,
     ServerId,
@@ -63,13 +67,17 @@ pub(in crate::driver) struct Forming {
 }
 
 /// A group that this server is to join.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(in crate::driver) struct Joining {
     /// Entry 1 and the group's lineage, once they are appended and until they are durable. This server then takes no
     /// others.
     entry: Option<(Entry, Lineage)>,
     /// The last reason for which this server cannot join with its arguments, and the server that gave it.
     refusal: Option<(ServerId, String)>,
+    /// At a founder, until it has heard that the group exists.
+    founding: Option<Founding>,
+    /// A member has said that the group does not name this server.
+    has_heard: bool,
 }
 
 impl Forming {
@@ -124,14 +132,7 @@ impl Forming {
                 member.id
             ));
         }
-        self.settings.check()?;
-        if self.settings.lease > server.election_timeout {
-            return Err(format!(
-                "a lease of {:?} is longer than the election timeout of {:?}: after a restart, no server could lead for so long",
-                self.settings.lease, server.election_timeout
-            ));
-        }
-        Ok(())
+        server.check_new_group(&self.settings)
     }
 
     /// The ids of all members but `me`.
@@ -195,6 +196,12 @@ impl Bootstrap {
                 let members = forming.members.iter().map(|member| (member.id, &*member.address));
                 missing(me, peers, members).unwrap_or_else(|| "not all members have started the group".into())
             }
+            (None, Self::Joining(Joining { founding: Some(founding), .. })) => founding.obstacle(peers),
+            (None, Self::Joining(Joining { has_heard: true, .. })) => {
+                "the group exists, and this server waits until its leader adds it. A leader replaces the member with this name \
+                 by itself, if that stays silent and the other voters are a majority"
+                    .into()
+            }
             (None, Self::Joining(_) | Self::Done) => "this server waits until the group's leader adds it".into(),
         }
     }
@@ -226,7 +233,10 @@ impl Bootstrap {
     pub(in crate::driver) fn introduce(&self, cx: &mut Context<'_>, to: ServerId) {
         let message = match self {
             _ if cx.core.stopped.is_some() => return,
-            Self::Joining(_) => return self.ask_to_join(cx, to),
+            Self::Joining(joining) => {
+                joining.founding.iter().for_each(|founding| founding.introduce(cx, to));
+                return self.ask_to_join(cx, to);
+            }
             Self::Forming(forming) if forming.others(cx.me()).any(|other| other == to) => {
                 PeerMessage::Introduce { digest: forming.digest, formed: None }
             }
@@ -305,8 +315,50 @@ impl Bootstrap {
         self.form_if_complete(cx);
     }
 
+    /// A peer told this named server whether it has the group.
+    pub(super) fn on_named_introduce(
+        &mut self,
+        cx: &mut Context<'_>,
+        peer: &Peer,
+        digest: [u8; 32],
+        said: Introduction,
+    ) {
+        let Self::Joining(joining) = self else { return };
+        if said.is_formed {
+            joining.founding = None;
+            return self.ask_to_join(cx, peer.id);
+        }
+        let Some(founding) = &mut joining.founding else { return };
+        if let Err(reason) = founding.on_introduce(cx, (peer, said.connection), digest) {
+            cx.send(peer.id, &PeerMessage::FormationRefused { reason: reason.clone() });
+            return self.on_refused(cx, peer.id, reason);
+        }
+        joining.refusal.take_if(|(by, _)| *by == peer.id);
+        self.form_if_complete(cx);
+    }
+
+    /// A member told this named server that the group exists, and does not name it.
+    pub(super) fn on_not_member(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: ServerId,
+        highest_id: ServerId,
+        leader: Option<(ServerId, String)>,
+    ) {
+        let Self::Joining(joining @ Joining { entry: None, .. }) = self else { return };
+        (joining.founding, joining.has_heard) = (None, true);
+        if cx.settings.name.is_some()
+            && let Err(reason) = replacement::on_not_member(cx, highest_id, leader)
+        {
+            self.on_refused(cx, from, reason);
+        }
+    }
+
     /// Makes entry 1, if this server is the one to do so and all others are ready.
     pub(in crate::driver) fn form_if_complete(&mut self, cx: &mut Context<'_>) {
+        if let Self::Joining(joining) = self {
+            return joining.found(cx);
+        }
         let Self::Forming(forming) = self else { return };
         let may_form = cx.server.takes_part() && cx.core.stopped.is_none() && forming.entry.is_none();
         if !may_form || !forming.makes_entry_one(cx.me()) {
@@ -342,7 +394,7 @@ impl Bootstrap {
                 checked.map(|payload| forming.take_entry(cx, entry, &payload))
             }
             Self::Joining(joining) => EntryOne::read(&entry)
-                .and_then(|payload| payload.check_join(&cx.server.me.cluster, cx.id()))
+                .and_then(|payload| payload.check_join(&cx.server.me.cluster, cx.id()).and(check_maker(cx, &payload)))
                 .map(|()| joining.take_entry(cx, entry, lineage)),
             _ => Ok(()),
         };
@@ -380,7 +432,7 @@ impl Bootstrap {
             }
             Self::Joining(joining) => {
                 let Some((entry, lineage)) = joining.entry.take() else { return };
-                (entry, lineage, Vec::new())
+                (entry, lineage, if cx.settings.name.is_some() { cx.peers.ids() } else { Vec::new() })
             }
             Self::Done => return,
         };
@@ -413,15 +465,32 @@ impl Forming {
         let (group, lineage) = (cx.id(), lineage_of(&entry));
         cx.log.form(group, entry.clone(), lineage);
         self.entry = Some(entry);
-        let members = payload.configuration().members.iter().map(|member| (member.id, member.identity));
-        cx.bind(members);
+        cx.bind(&payload.configuration().members);
     }
 }
 
 impl Joining {
+    /// `founding`: this server is a founder of the group.
+    pub(in crate::driver) fn new(founding: Option<Founding>) -> Self {
+        Self { entry: None, refusal: None, founding, has_heard: false }
+    }
+
+    /// Makes entry 1, if this server is the maker and all other founders are empty.
+    fn found(&mut self, cx: &mut Context<'_>) {
+        let founding = self
+            .founding
+            .as_ref()
+            .filter(|_| cx.server.takes_part() && cx.core.stopped.is_none() && !cx.is_renumbering());
+        if let Some(entry) = founding.and_then(|founding| founding.entry_one(cx)).map(|payload| payload.to_entry()) {
+            let lineage = lineage_of(&entry);
+            self.take_entry(cx, entry, lineage);
+        }
+    }
+
     /// As [`Forming::take_entry`]. `lineage` is the one that the group has now.
     fn take_entry(&mut self, cx: &mut Context<'_>, entry: Entry, lineage: Lineage) {
-        if self.entry.is_none() {
+        self.founding = None;
+        if self.entry.is_none() && !cx.is_renumbering() {
             cx.log.form(cx.id(), entry.clone(), lineage);
             self.entry = Some((entry, lineage));
         }

@@ -4,14 +4,13 @@
 //! nothing about a new server before a handshake with it told which data directory answers at the address. The entry
 //! then binds the id to that directory for ever.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::core::{ChangeEnd, ChangeRefusal, TransferEnd};
+use crate::core::{ChangeEnd, ChangeRefusal, Identities, TransferEnd};
 use crate::driver::context::Context;
 use crate::driver::event::MemberArgument;
 use crate::driver::outcome::{NotApplied, Outcome, Ticket, Unknown};
-use crate::types::{Identity, Index, MemberChange, ServerId, Term, Time};
+use crate::types::{Index, MemberChange, ServerId, Term, Time};
 
 /// The requests of operators that are in progress.
 #[derive(Debug, Default)]
@@ -134,9 +133,8 @@ impl Membership {
     /// its term.
     pub(super) fn begin_if_ready(&mut self, cx: &mut Context<'_>) {
         let Some(change) = &self.waiting else { return };
-        let identity = |id| Some((id, cx.peers.peer(id)?.identity));
-        let identities: Option<BTreeMap<ServerId, Identity>> =
-            added(&change.changes).map(|(id, _)| identity(id)).collect();
+        let identity = |id| cx.peers.peer(id).map(|peer| (id, (peer.identity, peer.name)));
+        let identities: Option<Identities> = added(&change.changes).map(|(id, _)| identity(id)).collect();
         let Some(identities) = identities else { return };
         let (now, give_up_after) = (cx.now, change.deadline.since(cx.now));
         let begun = cx.ask(|raft| {

@@ -7,6 +7,7 @@
 //! | part | does |
 //! |---|---|
 //! | `bootstrap` | gets entry 1 |
+//! | `founding`, `replacement` | the same for a named server: it forms the group, or takes the place of a member |
 //! | `proposals` | completes proposals whose entries are in the log |
 //! | `reads` | says when a read may be answered |
 //! | `forwarding` | takes proposals and reads to the leader |
@@ -26,9 +27,11 @@ pub(super) mod bootstrap;
 mod digests;
 mod elections;
 mod forwarding;
+pub(super) mod founding;
 mod membership;
 mod proposals;
 mod reads;
+mod replacement;
 mod rest;
 mod snapshots;
 
@@ -329,7 +332,8 @@ impl Group {
             self.bootstrap.warn(cx);
         }
         if cx.now >= self.ask_at || matches!(self.bootstrap, Bootstrap::Done) {
-            self.ask_at = if self.bootstrap.ask_again(cx) { cx.now + ASK_AGAIN_AFTER } else { Time::NEVER };
+            let pause = if cx.settings.name.is_some() { cx.settings.election_timeout } else { ASK_AGAIN_AFTER };
+            self.ask_at = if self.bootstrap.ask_again(cx) { cx.now + pause } else { Time::NEVER };
         }
         if let Some(raft) = cx.core.raft() {
             let commit = raft.commit_index();
@@ -504,9 +508,9 @@ impl Group {
         let Some(raft) = cx.core.raft() else { return };
         let (index, configuration) = raft.configuration_at(raft.commit_index());
         if index > self.bound_index {
-            let members: Vec<_> = configuration.members.iter().map(|member| (member.id, member.identity)).collect();
+            let members = configuration.members.clone();
             self.bound_index = index;
-            cx.bind(members);
+            cx.bind(&members);
         }
     }
 
@@ -530,15 +534,24 @@ impl Group {
         from: ServerId,
         message: PeerMessage,
     ) {
+        let Some(peer) = cx.peers.peer_at(connection).cloned() else { return };
         match message {
             PeerMessage::Introduce { digest, formed } => {
-                let Some(identity) = cx.peers.peer_at(connection).map(|peer| peer.identity) else { return };
-                let said = Introduction { identity, is_formed: formed.is_some(), connection };
-                self.bootstrap.on_introduce(cx, from, digest, said);
+                let said = Introduction { identity: peer.identity, is_formed: formed.is_some(), connection };
+                match cx.settings.name {
+                    Some(_) => self.bootstrap.on_named_introduce(cx, &peer, digest, said),
+                    None => self.bootstrap.on_introduce(cx, from, digest, said),
+                }
                 // From now on, the peer can answer. Before, its vote had no connection on which to leave.
                 cx.core.run(|raft| raft.ask_again(from));
             }
-            PeerMessage::EntryOneRequest { digest } => Bootstrap::on_entry_one_request(cx, from, digest),
+            PeerMessage::EntryOneRequest { digest } => {
+                let may_have_it = peer.name.is_none_or(|name| replacement::on_request(cx, &peer, name));
+                if may_have_it {
+                    Bootstrap::on_entry_one_request(cx, from, digest);
+                }
+            }
+            PeerMessage::NotMember { highest_id, leader } => self.bootstrap.on_not_member(cx, from, highest_id, leader),
             PeerMessage::EntryOne { lineage, entry } => self.bootstrap.on_entry_one(cx, from, entry, lineage),
             PeerMessage::FormationRefused { reason } => self.bootstrap.on_refused(cx, from, reason),
             // A server that names a lineage is a member, and may not have heard yet that this one is to join.

@@ -4,7 +4,7 @@ use super::{Link, Peers, Stream};
 use crate::driver::event::{ConnectionId, Effect, Notice};
 use crate::driver::notices::Topic;
 use crate::transport::{Peer, Purpose, Refusal, RefusalKind, RefusedBy};
-use crate::types::{Identity, Incarnation, ServerId, Time};
+use crate::types::{Identity, Incarnation, Member, ServerId, Time};
 
 /// What a connection is good for, now that its handshake is done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -97,8 +97,9 @@ impl Peers {
         true
     }
 
-    /// Closes the connections that a new one replaces: every one of another directory under the same id, and the older
-    /// accepted ones of the same directory and purpose. A peer may send many snapshots at once, so those of the same process
+    /// Closes the connections that a new one replaces: every one of another directory under the same id, those dialled
+    /// to an earlier process, and the older accepted ones of the same directory and purpose.
+    /// A peer may send many snapshots at once, so those of the same process
     /// stay.
     fn close_older(&mut self, newer: ConnectionId, peer: &Peer, effects: &mut Vec<Effect>) {
         let is_accepted = |stream: &Stream| stream.dialled.is_none();
@@ -108,7 +109,10 @@ impl Peers {
             let is_other_directory = other.identity != peer.identity;
             let is_outdated = peer.purpose == Purpose::Messages || other.incarnation != peer.incarnation;
             let has_same_use = is_accepted(stream) && other.purpose == peer.purpose;
-            is_other_directory || (is_newer_accepted && has_same_use && is_outdated)
+            // If its machine was lost, nothing else tells for seconds that the earlier process is gone.
+            let is_for_messages = !is_accepted(stream) && other.purpose == Purpose::Messages;
+            let is_of_dead_process = is_for_messages && other.incarnation.number < peer.incarnation.number;
+            is_other_directory || is_of_dead_process || (is_newer_accepted && has_same_use && is_outdated)
         };
         let older = self.streams.iter().filter(|&(&id, stream)| is_replaced(id, stream));
         let older: Vec<_> = older.map(|(&id, _)| id).collect();
@@ -119,13 +123,13 @@ impl Peers {
     /// the incarnations of connected ones that the log must record.
     pub(in crate::driver) fn bind(
         &mut self,
-        members: impl IntoIterator<Item = (ServerId, Identity)>,
+        members: &[Member],
         effects: &mut Vec<Effect>,
     ) -> Vec<(Identity, Incarnation)> {
         let mut remembered = Vec::new();
-        for (id, identity) in members {
-            if self.identities.bind(id, identity) {
-                let is_other = |peer: &Peer| peer.id == id && peer.identity != identity;
+        for member @ &Member { id, identity, name, .. } in members {
+            if self.identities.bind(member) {
+                let is_other = |peer: &Peer| peer.id == id && (peer.identity, peer.name) != (identity, name);
                 self.close_where(|stream| stream.peer().is_some_and(is_other), effects);
                 let members = self.streams.values().filter_map(Stream::peer).filter(|peer| peer.id == id);
                 let new = members.filter(|peer| self.identities.remember(peer));
@@ -133,6 +137,23 @@ impl Peers {
             }
         }
         remembered
+    }
+
+    /// Another server has the address of this one now. If a contact led to it, dials the contact again to learn which.
+    fn forget_contact(&mut self, gone: ServerId) {
+        let Some(contact) = self.contacts.iter_mut().find(|contact| contact.leads_to == Some(gone)) else { return };
+        contact.leads_to = None;
+        let is_named = self.named.contains(&gone);
+        if let Some(link) = self.link_mut(gone).filter(|_| !is_named) {
+            link.address = None;
+        }
+    }
+
+    /// This server has another id from now on. No connection under the old one stays.
+    pub(in crate::driver) fn renumber(&mut self, own: ServerId, effects: &mut Vec<Effect>) {
+        self.own = own;
+        self.contacts.iter_mut().for_each(|contact| contact.leads_to = None);
+        self.close_all(effects);
     }
 
     /// A handshake was refused, by this server or by the peer. Returns the peer, if it is known, and the reason.
@@ -152,6 +173,9 @@ impl Peers {
             return None;
         }
         let dialled = self.streams.get(&id).and_then(|stream| stream.dialled).and_then(|(to, _)| to);
+        if let Some(gone) = dialled.filter(|_| refusal.kind == RefusalKind::WrongServer) {
+            self.forget_contact(gone);
+        }
         let peer_id = peer.map(|(id, _)| id).or(dialled);
         let reason = match by {
             RefusedBy::Us => format!("refused a peer: {refusal}"),

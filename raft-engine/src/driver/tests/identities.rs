@@ -112,7 +112,7 @@ fn an_id_that_no_member_has_is_free_when_its_server_is_gone() {
 struct Stranger(Option<Incarnation>);
 
 impl Registry for Stranger {
-    fn check_peer(&self, _: ServerId, _: Identity) -> Result<(), Refusal> {
+    fn check_peer(&self, _: ServerId, _: Identity, _: Option<crate::types::ServerName>) -> Result<(), Refusal> {
         Ok(())
     }
 

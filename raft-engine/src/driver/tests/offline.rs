@@ -71,6 +71,7 @@ fn configuration(identity: Identity) -> Configuration {
         identity: if id == ME.0 { identity } else { Identity([id as u8; 16]) },
         address: format!("host:{id}"),
         context: vec![id as u8],
+        name: None,
     };
     Configuration {
         members: (1..=4).map(member).collect(),

@@ -291,7 +291,8 @@ fn an_address_that_could_forge_a_line_is_refused() {
     let entry = configuration(last.index + 1, term, |it| {
         let (identity, address) = (Identity([1; 16]), "host:1\nall is well:1".into());
         let role = MemberRole::Voter;
-        it.members = vec![Member { id: ServerId(1), role, priority: 1, identity, address, context: vec![b'\n'] }];
+        it.members =
+            vec![Member { id: ServerId(1), role, priority: 1, identity, address, context: vec![b'\n'], name: None }];
     });
     let append = Message::Append { term, number: 1, previous: last, commit: 0, entries: vec![entry] };
     cluster.forge(leader, follower, &PeerMessage::Raft(append));

@@ -38,7 +38,7 @@ impl Sockets {
         events: &mut Vec<Event>,
     ) {
         if let Ok(address) = address.parse::<SocketAddr>() {
-            return self.connect(id, vec![address], is_of_stranger, events);
+            return self.try_addresses(id, vec![(address, Time::NEVER)].into_iter(), !is_of_stranger, false, events);
         }
         let last = self.resolver.last(&address, is_of_stranger);
         let until = if last.is_empty() { Time::NEVER } else { self.now + LOOK_UP_TIME };
@@ -66,8 +66,8 @@ impl Sockets {
 
     fn connect(&mut self, id: ConnectionId, addresses: Vec<SocketAddr>, is_of_stranger: bool, events: &mut Vec<Event>) {
         let count = addresses.len() as u32;
-        // The driver has a deadline for the last one.
-        let ends = (1..count).map(|number| self.now + DIAL_TIME * number / count).chain([Time::NEVER]);
+        // The name may lead elsewhere by now. So even its only address has half of the time, and the next dial looks it up again.
+        let ends = (1..=count).map(|number| self.now + DIAL_TIME * number / count.max(2));
         let addresses: Vec<_> = addresses.into_iter().zip(ends).collect();
         self.try_addresses(id, addresses.into_iter(), !is_of_stranger, false, events);
     }

@@ -98,7 +98,7 @@ impl Credentials {
     /// error: the clock may be wrong, and the file may be replaced while the server runs.
     fn check_own(&self, owner: &Owner) -> Result<(), String> {
         let sides: &[Side] = match owner.subject {
-            Subject::Server(_) => &[Side::Acceptor, Side::Dialler],
+            Subject::Server(_) | Subject::Named(_) => &[Side::Acceptor, Side::Dialler],
             // No program dials an operator or a client.
             Subject::Operator | Subject::Client => &[Side::Dialler],
         };

@@ -1,9 +1,9 @@
 //! The URI that names a server in its certificate, such as `raft://CLUSTER/ID`. An operator has the word `operator` in
-//! the place of the id, and a client of a service the word `client`.
+//! the place of the id, and a client of a service the word `client`. A named server has its name there.
 
 use std::fmt::Write;
 
-use crate::types::{ServerId, Subject};
+use crate::types::{ServerId, ServerName, Subject};
 
 /// What operators have in the place of an id.
 const OPERATOR: &str = "operator";
@@ -11,10 +11,12 @@ const OPERATOR: &str = "operator";
 const CLIENT: &str = "client";
 /// The place of the server's id in a template.
 const ID: &str = "{id}";
+/// The same place, in a template for named servers.
+const NAME: &str = "{name}";
 /// The place of the cluster's name in a template.
 const CLUSTER: &str = "{cluster}";
 
-/// The form of the URIs: text in which `{cluster}` stands for the cluster's name, and `{id}` for the server's id.
+/// The form of the URIs: text in which `{cluster}` stands for the cluster's name, and `{id}` or `{name}` for the server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::server) struct UriTemplate(String);
 
@@ -32,11 +34,12 @@ impl UriTemplate {
 
     /// Reads a template. `None` if it is not a URI, or if a URI would not name exactly one server.
     pub(in crate::server) fn parse(text: &str) -> Option<Self> {
-        let (before, after) = text.split_once(ID)?;
+        let place = if text.contains(ID) { ID } else { NAME };
+        let (before, after) = text.split_once(place)?;
         // The end of the cluster's name, or another digit, could be taken for a part of the id.
         let is_apart = |next: Option<char>| next.is_none_or(|next| !next.is_ascii_digit() && !"{}".contains(next));
-        let is_one = is_apart(before.chars().next_back()) && is_apart(after.chars().next()) && !after.contains(ID);
-        let plain = text.replace(CLUSTER, "").replace(ID, "");
+        let is_one = is_apart(before.chars().next_back()) && is_apart(after.chars().next()) && !after.contains(place);
+        let plain = text.replace(CLUSTER, "").replace(place, "");
         let is_uri =
             before.contains("://") && plain.bytes().all(|byte| byte.is_ascii_graphic() && !b"{}".contains(&byte));
         (is_one && is_uri).then(|| Self(text.to_owned()))
@@ -44,9 +47,11 @@ impl UriTemplate {
 
     /// The URIs of the servers of one cluster.
     pub(super) fn of(&self, cluster: &str) -> Uris {
-        let (before, after) = self.0.split_once(ID).expect("every template has an id");
+        let (before, after) = self.0.split_once(ID).or(self.0.split_once(NAME)).expect("every template names a server");
+        // Other programs may have URIs of an operator's form, with a word in the place of the id. The default form is ours alone.
+        let (has_ids, has_names) = (self.0.contains(ID), self.0.contains(NAME) || *self == Self::default());
         let cluster = percent_encoded(cluster);
-        Uris { before: before.replace(CLUSTER, &cluster), after: after.replace(CLUSTER, &cluster) }
+        Uris { before: before.replace(CLUSTER, &cluster), after: after.replace(CLUSTER, &cluster), has_ids, has_names }
     }
 }
 
@@ -55,6 +60,8 @@ impl UriTemplate {
 pub(super) struct Uris {
     before: String,
     after: String,
+    has_ids: bool,
+    has_names: bool,
 }
 
 impl Uris {
@@ -63,6 +70,7 @@ impl Uris {
         match subject {
             Subject::Server(id) => format!("{}{id}{}", self.before, self.after),
             Subject::Client => format!("{}{CLIENT}{}", self.before, self.after),
+            Subject::Named(name) => format!("{}{name}{}", self.before, self.after),
             Subject::Operator => format!("{}{OPERATOR}{}", self.before, self.after),
         }
     }
@@ -72,14 +80,19 @@ impl Uris {
         let subject = match uri.strip_prefix(&*self.before)?.strip_suffix(&*self.after)? {
             OPERATOR => Subject::Operator,
             CLIENT => Subject::Client,
-            id => Subject::Server(ServerId(id.parse().ok().filter(|id| *id != 0)?)),
+            name if self.has_names
+                && let Some(name) = ServerName::new(name) =>
+            {
+                Subject::Named(name)
+            }
+            id => Subject::Server(ServerId(id.parse().ok().filter(|id| *id != 0 && self.has_ids)?)),
         };
         (self.uri(subject) == uri).then_some(subject)
     }
 
     /// The form of the URIs, for people.
     pub(super) fn describe(&self) -> String {
-        format!("{}ID{}", self.before, self.after)
+        format!("{}{}{}", self.before, if self.has_ids { "ID" } else { "NAME" }, self.after)
     }
 }
 
@@ -127,6 +140,18 @@ mod tests {
         assert_eq!(spiffe.subject("spiffe://example.org/shop/raft-3/server"), Some(server(3)));
         assert_eq!(spiffe.subject("spiffe://example.org/shop/raft-3"), None);
         assert_eq!(spiffe.subject("spiffe://example.org/shop/raft-operator/server"), Some(Subject::Operator));
+    }
+
+    #[test]
+    fn a_template_admits_only_the_ids_or_the_names_that_it_has() {
+        let (named, numbered) = (Subject::Named(ServerName::new("shop-2").unwrap()), Subject::Server(ServerId(2)));
+        for (template, admits) in
+            [("raft://{cluster}/{id}", [true, true]), ("a://b/{id}", [false, true]), ("a://b/{name}", [true, false])]
+        {
+            let uris = UriTemplate::parse(template).unwrap().of("shop");
+            assert_eq!([named, numbered].map(|it| uris.subject(&uris.uri(it)) == Some(it)), admits, "{template}");
+            assert_eq!(uris.subject(&uris.uri(Subject::Operator)), Some(Subject::Operator));
+        }
     }
 
     #[test]

@@ -107,6 +107,8 @@ pub struct Lost {
 pub struct Invariants {
     /// How many servers form the group: the first ones.
     initial: usize,
+    /// How many of the first servers may be among these: all, if the servers have names.
+    founders: usize,
     limits: Limits,
     record: Record,
     copies: Vec<Copy>,
@@ -121,7 +123,12 @@ impl Invariants {
     /// The invariants of a group that the first `initial` servers will form.
     pub fn new(servers: usize, initial: usize, limits: Limits) -> Self {
         let copies = (0..servers).map(|_| Copy::default()).collect();
-        Self { initial, limits, record: Record::default(), copies, waits_for_harm: false }
+        Self { initial, founders: initial, limits, record: Record::default(), copies, waits_for_harm: false }
+    }
+
+    /// The servers have names, so any of them may be one of the initial members.
+    pub(super) fn let_any_server_found(&mut self) {
+        self.founders = self.copies.len();
     }
 
     /// Changes the most that a server may keep in memory.
@@ -287,7 +294,9 @@ impl Invariants {
     /// A quorum has voted for a leader, and it has every entry that was committed in earlier terms (§5.2, §5.4).
     fn elected(&mut self, server: usize, view: &View, configurations: &[(Index, Arc<Configuration>)]) -> Checked {
         // The configuration in which it was elected: the last one before those that it has appended since.
-        let was_voter = |(_, configuration): &(Index, Arc<Configuration>)| configuration.is_voter(id_of(server));
+        let was_voter = |(_, configuration): &(Index, Arc<Configuration>)| {
+            configuration.members.iter().any(|member| at(member.id) == server && configuration.is_voter(member.id))
+        };
         if !configurations.iter().any(was_voter) {
             return broken("only a voter leads (§6)", format!("server {server} leads term {}", view.term));
         }
@@ -325,7 +334,7 @@ impl Invariants {
         }
         let Some(first) = copy.entry(FIRST_INDEX) else { return Ok(false) };
         copy.entry_one = Some(first);
-        let initial = &self.copies[..self.initial];
+        let initial = &self.copies[..self.founders];
         let holders = initial.iter().filter(|copy| copy.entry_one == Some(first)).count();
         if holders <= self.initial / 2 {
             return Ok(false);
@@ -575,12 +584,8 @@ impl Invariants {
     }
 }
 
-fn id_of(server: usize) -> ServerId {
-    ServerId(server as u64 + 1)
-}
-
 fn at(id: ServerId) -> usize {
-    usize::try_from(id.0 - 1).expect("ids are small")
+    usize::try_from(id.0 % (1 << ServerId::RANDOM_BITS) - 1).expect("ids are small")
 }
 
 /// Whether a majority agrees; in a joint configuration, a majority of both. This is written independently of the

@@ -173,6 +173,7 @@ impl World {
         // Every port leads to the server, so that a server can change its address.
         let to = address.strip_prefix('s').and_then(|rest| rest.split_once(':')).and_then(|(to, _)| to.parse().ok());
         let delay = self.network.latency(&mut self.rng);
+        let to = self.volumes.as_ref().map_or(to, |volumes| volumes.holder(to?));
         match to.filter(|&to: &usize| to < self.profile.servers) {
             Some(to) => {
                 self.note(server, Kind::Dial, [to as u64 + 1, connection.0]);
@@ -444,7 +445,7 @@ impl World {
                 self.queue.after(delay, Scheduled::Restart { server, epoch });
             }
             Notice::Refused { reason, peer, .. }
-                if !self.may_refuse && self.profile.attacks.intrusion_interval.is_none() =>
+                if !self.may_refuse && self.volumes.is_none() && self.profile.attacks.intrusion_interval.is_none() =>
             {
                 let what = format!("server {server} and {:?}: {reason}", peer.map(server_at));
                 return Err(Violation::new("no server is refused without a reason", what));

@@ -8,8 +8,8 @@ use super::super::invariants::{EntryId, Seen, View};
 use super::super::profile::Scale;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
-use super::{Checked, World, group_at, group_id, server_id};
-use crate::driver::{Driver, Event, Role, StartHow, Ticket};
+use super::{Checked, World, group_at, group_id, server_at, server_id};
+use crate::driver::{Driver, Event, Me, Role, StartHow, Ticket};
 use crate::memory_disk::SyncedFiles;
 use crate::sim::tickets::{origin_of, tag_of};
 use crate::types::{AppendOutcome, Configuration, FIRST_INDEX, Index, Message, Time};
@@ -214,7 +214,7 @@ impl World {
         let process = self.servers[server].process.as_ref();
         let status = process.and_then(|process| process.driver.group_status(group_id(group)));
         let Some(configuration) = status.as_ref().and_then(|status| status.configuration.as_ref()) else { return };
-        match configuration.member(server_id(server)) {
+        match configuration.member(self.id_of(server)) {
             Some(member) if configuration.is_voter(member.id) => {
                 self.coverage.transfers_by_priority_0 += u64::from(member.priority == 0);
             }
@@ -235,10 +235,11 @@ impl World {
         let broken = |what: String| Err(Violation::new(rule, format!("server {server}: {what}")));
         let mut files = SyncedFiles(&self.servers[server].disk);
         let settings = self.profile.settings.clone();
-        let mut driver = match Driver::open(settings, Self::me(server), &mut files, [7; 32]) {
-            Ok(driver) => driver,
-            Err(error) => return broken(format!("its synced bytes do not open: {error}")),
-        };
+        let mut driver =
+            match Driver::open(settings, Me { id: self.id_of(server), ..Self::me(server) }, &mut files, [7; 32]) {
+                Ok(driver) => driver,
+                Err(error) => return broken(format!("its synced bytes do not open: {error}")),
+            };
         driver.handle(Time(0), Event::StartGroup { group: group_id(group), how: StartHow::Restart, applied: 0 });
         let Some(view) = view_of(&driver, group) else {
             return broken(format!("it names term {term}, and its synced bytes know no such group"));
@@ -251,7 +252,7 @@ impl World {
         if let Some((term, candidate)) = vote
             && view.term == term
             && !self.invariants[group].waits_for_harm
-            && view.vote != Some(server_id(candidate))
+            && view.vote.map(server_at) != Some(candidate)
         {
             return broken(format!(
                 "it votes for {candidate} in term {term}, and its synced bytes have {:?}",

@@ -32,6 +32,7 @@ impl World {
         self.dials_since_faults = 0;
         self.phase = Phase::Liveness { since: self.queue.now() };
         self.heal();
+        self.end_the_unplaced();
         // The backlog of a slow host does not concern the engine.
         self.profile.host_latency = self.profile.host_latency.min(QUICK_HOST);
         let profile = &mut self.network.profile;
@@ -240,7 +241,7 @@ impl World {
     fn converged(&mut self, group: usize, passed: Duration) -> Checked<Result<(), String>> {
         let takes_part: Vec<usize> =
             (0..self.profile.servers).filter(|&server| self.invariants[group].takes_part(server)).collect();
-        if self.lost_its_majority(group) {
+        if self.lost_its_majority(group) || self.needs_a_person(group, passed) {
             return Ok(Ok(()));
         }
         if !self.invariants[group].is_formed() {
@@ -249,7 +250,10 @@ impl World {
             // never form.
             let is_split = self.invariants[group].first_entries() > 1 && self.coverage.wipes_while_forming > 0;
             let is_out = |server| self.invariants.iter().any(|other| other.is_formed() && !other.takes_part(server));
-            if passed > CONVERGED_WITHIN && (is_split || (0..self.profile.servers).any(is_out)) {
+            if passed > CONVERGED_WITHIN
+                && (is_split || (0..self.profile.servers).any(is_out))
+                && self.volumes.is_none()
+            {
                 return Ok(Ok(()));
             }
             return Ok(Err(format!("group {group} is not formed")));
@@ -267,8 +271,11 @@ impl World {
             Ok(configuration) => configuration,
             Err(why) => return Ok(Err(why)),
         };
+        if let Err(why) = self.are_all_placed(group, &configuration) {
+            return Ok(Err(why));
+        }
         let takes_part: Vec<usize> = (takes_part.into_iter())
-            .filter(|&server| configuration.member(server_id(server)).is_some() && !self.has_diverged(server, group))
+            .filter(|&server| configuration.member(self.id_of(server)).is_some() && !self.has_diverged(server, group))
             .collect();
         if self.proofs[group].is_none() {
             let acknowledged = self.history.acknowledged(group);

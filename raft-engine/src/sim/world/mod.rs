@@ -27,6 +27,7 @@ mod slow_links;
 mod stage;
 mod standstill;
 mod strangers;
+mod volumes;
 mod wall_clocks;
 
 pub use self::stage::{Act, Scene, Stage};
@@ -40,6 +41,7 @@ use self::slow_links::LongCommand;
 use self::stage::Wire;
 use self::standstill::Standstill;
 use self::strangers::Overheard;
+use self::volumes::Volumes;
 use self::wall_clocks::WallClocks;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,9 +54,10 @@ use super::invariants::Invariants;
 use super::network::{Arrival, Masks, Network, Place};
 use super::operations::Operations;
 use super::options::Options;
-use super::profile::Profile;
+use super::profile::{Profile, Scale};
 use super::queue::Queue;
 use super::random::Rng;
+use super::shrink::Reduction;
 use super::trace::{Kind, Trace};
 use super::violation::Violation;
 use crate::driver::{ConnectionId, Driver, Event, ForwardCounts, RareCounts};
@@ -140,6 +143,8 @@ pub(super) struct World {
     limits: limits::Change,
     overheard: Overheard,
     wall_clocks: WallClocks,
+    /// The places of named servers, if this run has them.
+    volumes: Option<Volumes>,
     pub(super) queue: Queue<Scheduled>,
     pub(super) trace: Trace,
     pub(super) coverage: Coverage,
@@ -258,6 +263,11 @@ impl World {
         if options.records_calls {
             profile = profile.for_a_state_machine();
         }
+        let mut volume_rng = Rng::with_seed(options.seed ^ 0x766f_6c75_6d65);
+        let is_usual = options.scale == Scale::Usual && !options.clocks_beyond_bound && !options.links_beyond_bound;
+        if is_usual && !options.records_calls && !options.reductions.contains(&Reduction::LostVolumes) {
+            profile = profile.with_lost_volumes(&mut volume_rng);
+        }
         if let Some(servers) = options.by_hand {
             profile = Profile::by_hand(servers);
         }
@@ -317,6 +327,7 @@ impl World {
             limit_rng,
             limits: limits::Change::Usual,
             overheard: Overheard::default(),
+            volumes: profile.attacks.volume_interval.map(|_| Volumes::new(profile.initial, volume_rng)),
             wall_clocks: WallClocks::new(options.seed ^ 0x7761_6c6c, &profile, options.records_calls),
             profile,
         };
@@ -327,6 +338,11 @@ impl World {
     }
 
     fn begin(&mut self) {
+        if self.volumes.is_some() {
+            // The other servers come when volumes are lost.
+            self.profile.servers = self.profile.initial;
+            self.invariants.iter_mut().for_each(Invariants::let_any_server_found);
+        }
         for server in 0..self.profile.servers {
             let delay = Duration::from_micros(self.rng.u64(..300_000));
             self.queue.after(delay, Scheduled::Start { server, epoch: 0 });
@@ -350,6 +366,7 @@ impl World {
             (attacks.lease_interval, Scheduled::ProbeLease),
             (attacks.quorum_loss_at, Scheduled::QuorumLoss),
             (attacks.intrusion_interval, Scheduled::Intrude),
+            (attacks.volume_interval.map(|interval| interval / 2), Scheduled::LoseVolume),
             (self.profile.digest_interval, Scheduled::CheckDigests),
             (self.profile.corrupt_at, Scheduled::Corrupt),
         ] {
@@ -463,6 +480,10 @@ impl World {
             }
             Scheduled::ProbeLease => self.probe_lease(),
             Scheduled::QuorumLoss => self.lose_quorum(),
+            Scheduled::LoseVolume => {
+                self.lose_volume();
+                Ok(())
+            }
             Scheduled::Intrude => self.intrude(),
             Scheduled::FaultsEnd => {
                 self.faults_end();
@@ -519,9 +540,9 @@ fn server_id(server: usize) -> ServerId {
     ServerId(server as u64 + 1)
 }
 
-/// The number in the world of a server.
+/// The number in the world of a server. A named server has it in the random bits of its id.
 fn server_at(id: ServerId) -> usize {
-    usize::try_from(id.0 - 1).expect("ids are small")
+    usize::try_from(id.0 % (1 << ServerId::RANDOM_BITS) - 1).expect("ids are small")
 }
 
 /// The id of a group, by its number in the world.

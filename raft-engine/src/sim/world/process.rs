@@ -44,9 +44,10 @@ impl World {
         let clock_rate = self.profile.attacks.clocks.draw(server, &mut self.attack_rng);
         let seed = std::array::from_fn(|_| self.rng.u8(..));
         let settings = self.settings_of_start();
+        let (settings, me) = self.arguments(server, settings);
         let this = &mut self.servers[server];
         this.epoch += 1;
-        let opened = Driver::open(settings, Self::me(server), &mut this.disk, seed);
+        let opened = Driver::open(settings, me, &mut this.disk, seed);
         let driver = match opened {
             Ok(driver) => driver,
             Err(error) => {
@@ -116,6 +117,8 @@ impl World {
         let how = if how_number == 0 && has_entry && self.rng.u8(..4) == 0 {
             how_number = 1;
             StartHow::Restart
+        } else if self.volumes.is_some() {
+            StartHow::Bootstrap { members: Vec::new(), settings: self.profile.group_settings.clone() }
         } else if server >= self.profile.initial {
             how_number = 3;
             let contacts = (0..2).map(|_| format!("s{}:1", self.rng.usize(..self.profile.initial))).collect();
@@ -187,6 +190,7 @@ impl World {
             self.note(server, Kind::Ready, [number]);
         }
         self.judge(server, was_ready)?;
+        self.judge_replacements(server)?;
         self.carry_out(server, effects)?;
         self.set_alarm(server);
         Ok(())

@@ -65,6 +65,8 @@ pub(in crate::sim) enum Scheduled {
     QuorumLoss,
     /// The confused member sends a message, or a stranger comes.
     Intrude,
+    /// A named server loses its volume, or gets an earlier one back.
+    LoseVolume,
     /// Faults end.
     FaultsEnd,
     /// Checks whether all servers have converged.

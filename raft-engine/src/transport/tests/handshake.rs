@@ -146,6 +146,31 @@ fn a_server_must_have_the_id_in_its_certificate() {
 }
 
 #[test]
+fn a_server_must_have_the_name_in_its_certificate() {
+    let [own, other] = ["shop-2", "shop-3"].map(|name| crate::types::ServerName::new(name).unwrap());
+    let cases = [
+        (Some(own), Subject::Named(own), true),
+        (Some(other), Subject::Named(own), false),
+        (None, Subject::Named(own), false),
+        (Some(own), Subject::Server(ServerId(2)), false),
+    ];
+    for (name, certificate, is_accepted) in cases {
+        let mut book = Book::new(2, 1);
+        book.local.name = name;
+        let mut dialler = Side::dial(book, 1, Purpose::Messages, limits());
+        let mut acceptor = Side::accept(Book::new(1, 1), limits());
+        let local = acceptor.book.local.clone();
+        acceptor.connection = Connection::accept(local, Some(certificate), CHALLENGE, limits(), NOW);
+        exchange(&mut dialler, &mut acceptor);
+        assert_eq!(
+            acceptor.connection.peer().map(|peer| peer.name),
+            is_accepted.then_some(name),
+            "{name:?} {certificate}"
+        );
+    }
+}
+
+#[test]
 fn either_side_refuses_an_id_bound_to_another_identity() {
     // Server 2's directory was wiped. Server 1 knows another identity for this id.
     let mut knows = Book::new(1, 1);

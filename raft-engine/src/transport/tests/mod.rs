@@ -61,7 +61,12 @@ pub(super) fn pair(id: u64, number: u64) -> Incarnation {
 }
 
 impl Registry for Book {
-    fn check_peer(&self, id: ServerId, identity: Identity) -> Result<(), Refusal> {
+    fn check_peer(
+        &self,
+        id: ServerId,
+        identity: Identity,
+        _name: Option<crate::types::ServerName>,
+    ) -> Result<(), Refusal> {
         match self.bound.get(&id) {
             Some(bound) if *bound != identity => Err(Refusal::new(
                 RefusalKind::IdentityBound,
@@ -221,6 +226,7 @@ pub(super) fn snapshot_meta() -> SnapshotMeta {
         identity: Identity([byte; 16]),
         address: address.to_owned(),
         context: context.to_vec(),
+        name: None,
     };
     SnapshotMeta {
         position: Position { term: 5, index: 90 },

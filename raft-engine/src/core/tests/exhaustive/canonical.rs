@@ -270,6 +270,7 @@ impl Words<'_> {
             sent_rounds: _,   // For leases only.
             is_lease_void: _, // Likewise.
             change: _,        // For membership changes only.
+            first_waiting: _, // Likewise.
             transfer,
             no_transfer_before: _, // For servers that should not lead.
             failed_transfers: _,   // Likewise.
@@ -312,7 +313,8 @@ impl Words<'_> {
             matched_at_request,
             reset_at_request,
             heard_at,
-            parts: _, // There are no long messages.
+            seen_at: _, // No member is replaced.
+            parts: _,   // There are no long messages.
             confirmed_round,
             promised_until: _, // For leases only.
             fetching,

@@ -443,6 +443,18 @@ fn an_address_that_does_not_answer_leaves_time_for_others() {
 }
 
 #[test]
+fn a_name_whose_address_is_silent_is_given_up_after_a_second() {
+    let mut dialling = Endpoint::new();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::listen(&silent, 0).unwrap();
+    let _first = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
+    dialling.sockets.dial(DIALLED, "localhost:1".into(), false, &mut dialling.events);
+    dialling.sockets.resolved((DIALLED, Ok(vec![silent.local_addr().unwrap()])), &mut dialling.events);
+    dialling.sockets.tick(Time(0) + Duration::from_secs(1), &mut dialling.events);
+    assert_eq!(dialling.events, [Event::Closed { connection: DIALLED, refused: false }]);
+}
+
+#[test]
 fn the_number_of_accepted_connections_is_limited() {
     let mut listening = Endpoint::new();
     let mut streams = Vec::new();

@@ -37,7 +37,7 @@ fn dial(from: &mut Endpoint, to: &Endpoint) {
 fn id_of(subject: Subject) -> u64 {
     match subject {
         Subject::Server(id) => id.0,
-        Subject::Operator | Subject::Client => panic!("there are only servers here"),
+        other => panic!("{other} is not expected here"),
     }
 }
 

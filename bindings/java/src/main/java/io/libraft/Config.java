@@ -9,7 +9,8 @@ import java.util.Map;
  * How to open a server with one group. Use the same at every start.
  *
  * @param cluster the name that all servers share
- * @param id this server's id: never 0, and never used again for another directory
+ * @param id this server's id, never used again for another directory; 0 is {@code auto}, with the settings {@code name} and
+ *     {@code founders}
  * @param directory where the log and the snapshots are; it is made if it does not exist, and its parent must
  * @param members the servers that form the group, the same on each of them: addresses as {@code host:port}, by id
  * @param listen the address for the other servers

@@ -1,0 +1,124 @@
+//! Automatic replacement: an empty server takes the place of the member whose name it has (ours).
+//!
+//! 1. The leader adds it as a learner. A learner with the name of an older voter is that voter's *successor*.
+//! 2. When the successor has caught up, the leader swaps it and its *predecessor* in one joint change.
+//!
+//! Before each step, the leader has heard nothing from the predecessor for `replace_after`, in its own term, and the other
+//! voters are a majority that has caught up. So a sign of the predecessor cancels the swap, and a new leader counts anew.
+//! The configuration says all that the next leader must know.
+//!
+//! These are ordinary membership changes, so no commit and no election relies on the time. The rules protect availability:
+//! a voter that lives keeps its vote, and the count of voters never falls.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::replica::Replica;
+use super::{Leader, Raft};
+use crate::types::{Change, Identity, Member, MemberChange, MemberRole, ServerId, ServerName, Time};
+
+/// An empty server asks once in an election timeout. After so many without a request, it has given up.
+const TIMEOUTS_OF_A_REQUEST: u32 = 3;
+
+impl Raft {
+    /// An empty server asks for the place of the member with its name, and answers at that member's address. Returns
+    /// whether this leader added it. If not, nothing has changed, and the server asks again.
+    pub fn admit_successor(&mut self, now: Time, id: ServerId, identity: Identity, name: ServerName) -> bool {
+        let Some((leader, replica)) = self.leading() else { return false };
+        let Some(changes) = leader.plan_admission(replica, now, id, name) else { return false };
+        self.change_members(now, &changes, &BTreeMap::from([(id, (identity, Some(name)))]), Duration::ZERO).is_ok()
+    }
+}
+
+impl Leader {
+    /// The first step, if its time has come. It leaves the voters as they are. It removes the learners of this name, which
+    /// lost their directories too, and the successor of a replacement that does not run any more.
+    fn plan_admission(
+        &mut self,
+        replica: &Replica,
+        now: Time,
+        id: ServerId,
+        name: ServerName,
+    ) -> Option<Vec<MemberChange>> {
+        let configuration = replica.configuration();
+        let namesakes = || configuration.members.iter().filter(|member| member.name == Some(name));
+        if namesakes().any(|member| self.is_heard(replica, now, member.id)) || !self.is_first(replica, now, id) {
+            return None;
+        }
+        let predecessor = configuration.named(name)?;
+        let is_due = namesakes().all(|member| self.is_gone(replica, now, member.id));
+        if !is_due || !self.can_do_without(replica, now, predecessor.id) {
+            return None;
+        }
+        let mut removed: Vec<_> = namesakes().filter(|member| member.role == MemberRole::Learner).collect();
+        if let Some((old, new)) = configuration.succession().filter(|(old, _)| old.name != Some(name)) {
+            let is_running = !self.is_gone(replica, now, new.id) && !self.is_heard(replica, now, old.id);
+            if is_running {
+                return None;
+            }
+            removed.push(new);
+        }
+        let Member { priority, address, context, .. } = predecessor.clone();
+        let add = MemberChange::Add { id, role: MemberRole::Learner, priority, address, context };
+        Some(removed.into_iter().map(|member| MemberChange::Remove { id: member.id }).chain([add]).collect())
+    }
+
+    /// Whether no server with a lower id waits. Ids ascend, so that one could not follow this one. It could take a higher id
+    /// only while no other group has added it.
+    fn is_first(&mut self, replica: &Replica, now: Time, id: ServerId) -> bool {
+        let is_usable = |id| id > replica.configuration().highest_id;
+        let has_asked = |at| now.since(at) < replica.options.election_timeout * TIMEOUTS_OF_A_REQUEST;
+        let is_first = is_usable(id)
+            && !self.first_waiting.is_some_and(|(first, at)| first < id && is_usable(first) && has_asked(at));
+        if is_first {
+            self.first_waiting = Some((id, now));
+        }
+        is_first
+    }
+
+    /// Takes the second step if its time has come. Removes a successor that is gone while its predecessor is back.
+    pub(super) fn advance_replacement(&mut self, replica: &mut Replica, now: Time) {
+        let configuration = replica.configuration().clone();
+        let Some((old, new)) = configuration.succession() else { return };
+        if configuration.change.is_some() || self.transfer.is_some() || self.check_ready(replica).is_err() {
+            return;
+        }
+        let without = |id| configuration.members.iter().filter(move |member| member.id != id).cloned();
+        if self.is_gone(replica, now, old.id) {
+            if self.is_current(replica, now, new.id) && self.can_do_without(replica, now, old.id) {
+                let promote = |it: Member| if it.id == new.id { Member { role: MemberRole::Voter, ..it } } else { it };
+                let target = without(old.id).map(promote).collect();
+                let change = Change { target, added: Vec::new(), deadline: self.log_time(replica, now) };
+                self.append_configuration(replica, now, configuration.joint(&change));
+            }
+        } else if self.is_gone(replica, now, new.id) && self.is_heard(replica, now, old.id) {
+            let reached = configuration.reached(without(new.id).collect(), configuration.settings.clone());
+            self.end_change(replica, now, reached, super::ChangeEnd::Cancelled);
+        }
+    }
+
+    /// Whether a member has given this leader no sign of life for `replace_after`. The time begins with the term.
+    fn is_gone(&self, replica: &Replica, now: Time, id: ServerId) -> bool {
+        let silence = self.peers.get(&id).map(|peer| now.since(peer.heard_at.max(peer.seen_at)));
+        silence.zip(replica.options.replace_after).is_some_and(|(silence, after)| silence >= after)
+    }
+
+    /// Whether a member answers, and has what was committed two heartbeats ago.
+    fn is_current(&self, replica: &Replica, now: Time, id: ServerId) -> bool {
+        let needed = self.change.settled().max(self.first_of_term);
+        id == replica.id
+            || self.is_heard(replica, now, id) && self.peers.get(&id).is_some_and(|peer| peer.counted() >= needed)
+    }
+
+    /// Whether the voters besides this member are a majority that has caught up. The joint phase needs them.
+    fn can_do_without(&self, replica: &Replica, now: Time, id: ServerId) -> bool {
+        super::quorum::is_quorum(replica.configuration(), |voter| voter != id && self.is_current(replica, now, voter))
+    }
+
+    /// A member lives, although it may not answer: it asks for votes, or has completed a handshake.
+    pub(super) fn see(&mut self, now: Time, id: ServerId) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.seen_at = now;
+        }
+    }
+}
