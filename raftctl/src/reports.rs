@@ -27,9 +27,11 @@ pub(crate) fn members(target: &Target, output: Output) -> Result<Exit, Failure> 
     let mut json = Vec::new();
     for member in &configuration.members {
         let (Member { id, address, priority, .. }, role) = (member, role_of(member));
-        rows.push(vec![id.to_string(), address.clone(), role.into(), priority.to_string(), context(member)]);
+        let name = member.name.map(|name| name.to_string());
+        let server = name.as_ref().map_or(id.to_string(), |name| format!("{id} ({name})"));
+        rows.push(vec![server, address.clone(), role.into(), priority.to_string(), context(member)]);
         json.push(
-            json!({ "id": id.0, "address": address, "role": role, "priority": priority, "context": context(member) }),
+            json!({ "id": id.0, "name": name, "address": address, "role": role, "priority": priority, "context": context(member) }),
         );
     }
     let highest_id = configuration.highest_id.0;

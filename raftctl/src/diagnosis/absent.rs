@@ -15,9 +15,24 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
     let (name, Absence { cause, message }) = (asked.name(), absence);
     let place = if asked.id().is_some() { format!("{name} at {}", asked.address) } else { name.clone() };
     let if_lost = format!("If its machine or its disk is lost, {}.", replacement(survey, asked.id()));
+    let own_name = asked.member.as_ref().and_then(|member| member.name);
     let finding = match cause {
         _ if asked.id().is_some_and(|id| survey.is_heard(id)) => return heard_by_others(survey, asked, absence),
         ConnectFailure::NotListening if has_diverged(survey, asked) => diverged(survey, asked),
+        ConnectFailure::NotListening if own_name.is_some() => {
+            Finding::degraded("server-down", format!("{place} does not run: {message}"))
+                .step(format!(
+                    "Start {name}, with the same arguments as always. If it has lost its directory, it replaces itself."
+                ))
+                .step(VERIFY)
+        }
+        ConnectFailure::Refused if let Some(own) = own_name => {
+            Finding::degraded("wrong-server", format!("{place} is not accepted: {message}"))
+                .step(format!(
+                    "If {own} has lost its directory, wait: while there is a leader, the new server replaces it."
+                ))
+                .step("Otherwise correct the name of the cluster, or the host name.")
+        }
         ConnectFailure::NotListening => Finding::degraded("server-down", format!("{place} does not run: {message}"))
             .step(format!(
                 "Start {name}, with the same arguments as always, on its own data directory and never on an empty one."

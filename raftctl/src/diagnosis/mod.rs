@@ -83,6 +83,11 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
         let status = command(survey, "status");
         return format!("replace it by a server with a new id. {status} at the address of another member says how");
     };
+    if let Some(name) = configuration.member(old).and_then(|member| member.name) {
+        return format!(
+            "start {name} with the same arguments and an empty directory: it replaces server {old} by itself"
+        );
+    }
     // Each absent member gets advice, and no two new servers may have one id.
     let absent = survey.servers.iter().filter(|asked| asked.result.is_err()).filter_map(Asked::id);
     let new = configuration.highest_id.0.saturating_add(1 + absent.filter(|&id| id < old).count() as u64);

@@ -118,7 +118,16 @@ impl Present<'_> {
         let is_added = self.asked.member.is_some() && self.survey.leader().is_some();
         if let Some(reason) = status.not_formed.as_ref().filter(|_| !is_added) {
             let finding = Finding::degraded("not-formed", format!("group {group} is not formed on {name}: {reason}"))
-                .seen(self.latest(EventKind::Refused))
+                .seen(self.latest(EventKind::Refused));
+            if self.asked.result.as_ref().is_ok_and(|answer| answer.setting("id") == Some("auto")) {
+                let add = self.run("add ID HOST:PORT");
+                return Some(
+                    finding
+                        .step("A new group needs all its founders once. If the group exists, it replaces a lost member by itself.")
+                        .step(format!("If this server has a new name, add it: {add}.")),
+                );
+            }
+            let finding = finding
                 .step("A new group needs all its members once. Start them with the same list of members and secret.")
                 .step(format!("If this server joins a group that runs, add it: {}.", self.run("add ID HOST:PORT")));
             return Some(finding.step("If it was a member and has lost its directory, stop it: it needs a new id."));
