@@ -25,12 +25,13 @@ BUILT := $(TARGET)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 SEEDS ?= 10000
 KILLS ?= 200
 FAILOVERS ?= 50
+LOSSES ?= 1000
 ROUNDS ?= 10
 MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help test check demo build sim exhaustive bench bench-languages kills large-state fuzz hostile mutants fmt lint header library install uninstall abi \
+.PHONY: help test check demo build sim exhaustive bench bench-languages kills losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels pytests patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser runtimes tools clean
 
@@ -71,6 +72,12 @@ bench-languages: ## Measures proposals in Python, Go, Java and Node.js beside th
 kills: examples ## Kills random servers under load KILLS=200 times, with each disk back end
 	RAFT_TEST_KILLS=$(KILLS) RAFT_TEST_PAUSES=50 RAFT_TEST_LEADER_KILLS=100 $(CARGO) test $(CHECKED) --test kills -- \
 	    --test-threads=1 --nocapture
+
+kubernetes: kv-c $(VENV)/ready ## Checks the example for Kubernetes, and plays its life in network namespaces
+	@$(VENV_PYTHON) examples/kubernetes/life.py "$(BUILT)" build/kv-c
+
+losses: kv-c $(VENV)/ready ## The same with LOSSES=1000 random losses of processes, machines and volumes (about 40 minutes)
+	@$(VENV_PYTHON) examples/kubernetes/life.py "$(BUILT)" build/kv-c --losses $(LOSSES) --restarts 20
 
 large-state: library ## Sends a database of SQLite with MEGABYTES=4096 twice, with kills; needs ten times that in TMPDIR
 	@$(MAKE) --no-print-directory -C examples large-state LIBRARY="$(BUILT)/libraft.a"
@@ -201,6 +208,7 @@ $(VENV)/ready: tests/requirements.txt
 tools: ## Installs the programs that only tests need, if they are missing
 	@tests/tools.sh redis-cli redis-benchmark strace c++
 	@tests/tools.sh pkg-config cmake abidiff abidw sqlite3.h || echo "The tests that need them will say so."
+	@tests/tools.sh ip || echo "The tests that need it will say so."
 	@tests/tools.sh valkey-server || echo "The tests that need it will say so."
 	@tests/tools.sh chromium || echo "The tests that need it will say so."
 	@tests/tools.sh wasm32 || echo "The tests that need it will say so."

@@ -91,6 +91,7 @@ STEPS = [
     Step("kv-c", "the parts of the key-value server that need no library", make("-C", "examples/kv-c", "test"), ("examples",)),
     Step("small-examples", "the smaller examples in C lose nothing when they are killed", make("-C", "examples", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("examples",)),
     Step("valkey", "Valkey with the module loses nothing when leaders are killed", make("-C", "examples/valkey", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("tools", "examples")),
+    Step("kubernetes", "servers that lose pods and volumes come back by themselves", make("kubernetes", "PROFILE=checked"), ("tools", "examples")),
     Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build",), back=True),
     # The last one in the back lane, because it can use all processors when the front lane has ended.
     Step("sim", f"{SEEDS} seeds of the simulator", [PROGRAMS / "raft-sim", "--seeds", SEEDS, "--threads", CORES], ("build",), back=True),

@@ -21,6 +21,12 @@ static raft_group_info group_info(const struct server *server) {
     return info;
 }
 
+uint64_t server_id(const struct server *server) {
+    raft_server_info info = {.size = sizeof info};
+    raft_server_status(server->raft, &info, NULL);
+    return info.id;
+}
+
 bool address_split(struct bytes address, struct bytes *host, int64_t *port) {
     size_t colon = 0;
     for (size_t at = 0; at < address.length; at++) {
@@ -116,7 +122,7 @@ static void info(const struct call *call) {
 void reply_not_leader(const struct server *server, uint64_t leader, struct buffer *reply) {
     raft_members *members = NULL;
     raft_group_members(server->group, &members, NULL);
-    const raft_member *member = leader == server->id ? NULL : raft_members_find(members, leader);
+    const raft_member *member = leader == server_id(server) ? NULL : raft_members_find(members, leader);
     struct bytes host;
     int64_t port;
     if (member != NULL && address_split((struct bytes){member->context, member->context_length}, &host, &port)) {
@@ -153,7 +159,7 @@ static void cluster(const struct call *call) {
             node_count++;
             buffer_print(&lines, "%040" PRIx64 " %.*s:%" PRId64 "@0 %s%s %s 0 0 0 connected%s\n", member->id,
                          (int)host.length, (const char *)host.data, port,
-                         member->id == server_of(call)->id ? "myself," : "", others ? "slave" : "master",
+                         member->id == server_id(server_of(call)) ? "myself," : "", others ? "slave" : "master",
                          others ? master : "-", others ? "" : " 0-16383");
             resp_array(&nodes, 3);
             resp_string(&nodes, host);
@@ -185,7 +191,7 @@ static void status(const struct call *call) {
     const struct {
         const char *name;
         uint64_t value;
-    } numbers[] = {{"id", server_of(call)->id},
+    } numbers[] = {{"id", server_id(server_of(call))},
                    {"term", info.term},
                    {"leader", info.leader},
                    {"last", info.last_index},
@@ -335,6 +341,13 @@ static void transfer(const struct call *call) {
               &error, reply_ok);
 }
 
+/* A stale read passes through the loop of the engine, and needs no other server. */
+static void ping_engine(const struct call *call) {
+    raft_error *error;
+    raft_read read = {.tag = call->tag, .consistency = RAFT_READ_STALE};
+    submitted(call, raft_group_read_submit(server_of(call)->group, &read, 1, 0, &error), &error, reply_ok);
+}
+
 static void snapshot(const struct call *call) {
     raft_error *error;
     submitted(call, raft_group_snapshot_submit(server_of(call)->group, call->tag, &error), &error, reply_revision);
@@ -370,6 +383,7 @@ const struct command SERVER_COMMANDS[] = {
     {"raft.cancel", 1, ABOUT_SERVER, 0, 0, cancel},
     {"raft.digest", 1, ABOUT_SERVER, 0, 0, digest},
     {"raft.members", 1, ABOUT_SERVER, 0, 0, members},
+    {"raft.ping", 1, ABOUT_SERVER, 0, 0, ping_engine},
     {"raft.remove", 2, ABOUT_SERVER, 0, 0, remove_member},
     {"raft.session", -2, ABOUT_SERVER, 0, 0, session},
     {"raft.snapshot", 1, ABOUT_SERVER, 0, 0, snapshot},

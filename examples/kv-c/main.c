@@ -23,9 +23,12 @@ static const char USAGE[] =
     "usage: kv --cluster NAME --id N --data DIR --raft HOST:PORT --resp HOST:PORT\n"
     "          --member ID=RAFT_HOST:PORT/RESP_HOST:PORT ... | --join HOST:PORT ...\n"
     "          [--config KEY=VALUE ...]\n"
+    "       kv --cluster NAME --id auto --data DIR --raft HOST:PORT --resp HOST:PORT\n"
+    "          --config name=NAME --config founders=NAME=RAFT_HOST:PORT/RESP_HOST:PORT,...\n"
     "\n"
     "  --cluster NAME   the name that all servers of the cluster share\n"
-    "  --id N           this server's id, never used before for another directory\n"
+    "  --id N           this server's id, never used before for another directory;\n"
+    "                   auto: the directory draws one, and a server that lost it comes back by itself\n"
     "  --data DIR       where its log and snapshots are\n"
     "  --raft           where it listens for the other servers\n"
     "  --resp           where it listens for Redis clients\n"
@@ -56,6 +59,7 @@ static void check(int32_t status, raft_error **error, const char *what) {
 struct options {
     const char *cluster, *data, *raft, *resp;
     uint64_t id;
+    bool is_id_auto;
     raft_member *members;
     size_t member_count;
     const char **contacts;
@@ -87,6 +91,7 @@ static struct options parse(int count, char **words) {
             options.cluster = value;
         } else if (strcmp(name, "--id") == 0) {
             options.id = strtoull(value, NULL, 10);
+            options.is_id_auto = strcmp(value, "auto") == 0;
         } else if (strcmp(name, "--data") == 0) {
             options.data = value;
         } else if (strcmp(name, "--raft") == 0) {
@@ -101,8 +106,9 @@ static struct options parse(int count, char **words) {
             fail(2, "there is no option %s\n%s", name, USAGE);
         }
     }
-    if (options.cluster == NULL || options.id == 0 || options.data == NULL || options.raft == NULL ||
-        options.resp == NULL || (options.member_count == 0) == (options.contact_count == 0)) {
+    bool is_placed = options.is_id_auto || (options.id != 0 && (options.member_count > 0 || options.contact_count > 0));
+    if (options.cluster == NULL || !is_placed || options.data == NULL || options.raft == NULL ||
+        options.resp == NULL || (options.member_count > 0 && options.contact_count > 0)) {
         fail(2, "an option is missing, or --member and --join are mixed\n%s", USAGE);
     }
     return options;
@@ -170,7 +176,9 @@ static void notice(void *user, const raft_notice *notice) {
 static void start_group(struct server *server, const struct options *options) {
     raft_start start = {.size = sizeof start,
                         .group = GROUP,
-                        .how = options->contact_count > 0 ? RAFT_START_JOIN : RAFT_START_BOOTSTRAP,
+                        .how = options->contact_count > 0  ? RAFT_START_JOIN
+                               : options->member_count > 0 ? RAFT_START_BOOTSTRAP
+                                                           : RAFT_START_RESTART,
                         .members = options->member_count > 0 ? options->members : NULL,
                         .member_count = options->member_count,
                         .contacts = options->contact_count > 0 ? options->contacts : NULL,
@@ -305,7 +313,6 @@ int main(int count, char **words) {
     static struct server server;
     struct options options = parse(count, words);
     raft_config *config = configure(&options, count, words);
-    server.id = options.id;
     server.clients_max = clients_allowed();
     server.signals = catch_signals();
     server.listener = listen_at(options.resp);
@@ -315,7 +322,7 @@ int main(int count, char **words) {
     start_group(&server, &options);
     free(options.members);
     free(options.contacts);
-    printf("ready id=%" PRIu64 " resp=%s\n", options.id, options.resp);
+    printf("ready id=%" PRIu64 " resp=%s\n", server_id(&server), options.resp);
     fflush(stdout);
     run(&server);
     /* This completes every open request. The clients get the replies that their sockets take at once. */

@@ -16,7 +16,6 @@ struct batch {
 
 struct server {
     struct machine machine; /* the first field, as machine_callbacks() demands */
-    uint64_t id;
     raft_server *raft;
     raft_group *group;
     int signals; /* a descriptor that is readable after a signal */
@@ -31,6 +30,9 @@ struct server {
 
 /* Submits the batch. True if requests can be answered or taken now. */
 bool submit_batch(struct server *server);
+
+/* The id of this server. One that was drawn may change until the group has added the server. */
+uint64_t server_id(const struct server *server);
 
 /* Names the leader, to which a client must go. */
 void reply_not_leader(const struct server *server, uint64_t leader, struct buffer *reply);

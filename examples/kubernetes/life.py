@@ -1,0 +1,207 @@
+"""Checks shop.yaml, and plays its life with real servers: deleted pods, lost machines and volumes, new addresses, rolling restarts.
+
+    life.py FOLDER_WITH_RAFTCTL KV_C                 each kind of loss once, as `make test` does
+    life.py FOLDER_WITH_RAFTCTL KV_C --losses 1000   so many random losses; this also demands the times below
+
+A client writes all the time. No step needs a person, and no acknowledged write may be lost.
+"""
+
+import argparse
+import random
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+from pods import MANIFEST, Cluster, Connection, Refused, isolate, until
+
+# The service is back so soon after the names resolve, and a rolling restart delays no write for longer. On a machine that has
+# other work, times say little. So a sample only prints them.
+BACK_WITHIN_SECONDS = 2
+PAUSE_SECONDS = 0.05
+
+
+class Writer(threading.Thread):
+    """Writes one number after the other to a key, through any pod. Each write returns the number before it."""
+
+    def __init__(self, cluster):
+        super().__init__(daemon=True)
+        self.endpoints = list(cluster.pods)
+        self.interval = 0.02
+        self.acknowledged = []  # when each write began and ended
+        self.lost = []
+        self.last, self.unknown = None, set()
+
+    def run(self):
+        connection = None
+        for number in map(str, range(sys.maxsize)):
+            began = time.monotonic()
+            try:
+                connection = connection or Connection(random.choice(self.endpoints).address, 0.2)
+                self.unknown.add(number)
+                before = connection.call("SET", "chain", number, "GET")
+            except (OSError, Refused):
+                connection = connection and connection.close()
+                time.sleep(self.interval)
+                continue
+            self.unknown.remove(number)
+            if before != self.last and before not in self.unknown:
+                self.lost.append(f"write {number} found {before}, and {self.last} was acknowledged")
+            self.last = number
+            self.acknowledged.append((began, time.monotonic()))
+            time.sleep(self.interval)
+
+    def wait(self):
+        """The seconds until a write is acknowledged that begins from now on."""
+        now, count = time.monotonic(), len(self.acknowledged)
+        ends = lambda: [ended for began, ended in self.acknowledged[count:] if began >= now]
+        until("a write is acknowledged", ends)
+        return ends()[0] - now
+
+
+class Life:
+    def __init__(self, cluster, seed):
+        self.cluster, self.pods, self.random = cluster, cluster.pods, random.Random(seed)
+        self.writer = Writer(cluster)
+        self.marks, self.back, self.pauses = [], [], []
+
+    def found(self):
+        """The pods come one after the other, and their names later."""
+        for pod in self.pods:
+            pod.create()
+            until(f"{pod.name} is alive", pod.is_alive)
+            assert not pod.is_ready()
+        self.writer.start()
+        self.cluster.publish()
+        self.settle()
+
+    def settle(self):
+        until("all pods are voters", self.cluster.is_whole)
+        mark = f"mark-{len(self.marks)}"
+        until("a mark is written", lambda: self.random.choice(self.pods).call("SET", mark, mark))
+        self.marks.append(mark)
+        assert not self.writer.lost, self.writer.lost
+
+    def lose(self, how, count, has_lost_volume):
+        """So many pods lose their process, or their machine too. One of them may lose its volume."""
+        lost = self.random.sample(self.pods, count)
+        for pod in lost:
+            pod.kill() if how == "process" else pod.vanish()
+        if has_lost_volume:
+            lost[0].lose_volume()
+        if how == "machine" and self.random.random() < 0.5:
+            # Otherwise the names lead to the old addresses for a while.
+            self.cluster.publish([pod for pod in self.pods if pod not in lost])
+        for pod in lost:
+            pod.start() if how == "process" else pod.create()
+        if how == "machine":
+            time.sleep(self.random.uniform(0, 1))
+            self.cluster.publish()
+        self.back.append((self.writer.wait(), how, count, has_lost_volume))
+        self.settle()
+
+    def restart_in_turn(self):
+        """As `kubectl rollout restart`."""
+        self.writer.interval = 0.001
+        self.writer.wait()
+        first = len(self.writer.acknowledged)
+        for pod in reversed(self.pods):
+            self.writer.endpoints = [other for other in self.pods if other is not pod]
+            pod.delete()
+            pod.create()
+            self.cluster.publish()
+            until(f"{pod.name} is ready", pod.is_ready)
+            time.sleep(self.cluster.min_ready_seconds)
+        self.writer.wait()
+        ends = [ended for _, ended in self.writer.acknowledged[first:]]
+        self.pauses.append(max(later - earlier for earlier, later in zip(ends, ends[1:])))
+        self.writer.endpoints, self.writer.interval = list(self.pods), 0.02
+        self.settle()
+
+    def check_data(self):
+        for pod in self.pods:
+            until(f"{pod.name} has every mark", lambda: pod.call("MGET", *self.marks) == self.marks)
+        is_agreed = lambda reply: reply and reply[1] == "agreed" and all(it[1] == "given" for it in reply[2:])
+        until("all replicas agree", lambda: any(is_agreed(pod.call("RAFT.DIGEST")) for pod in self.pods))
+
+    def lose_the_majority(self):
+        """Two empty servers reach each other and the third one. They form no group, and replace no member."""
+        for pod in self.pods[:2]:
+            pod.kill()
+        for pod in self.pods[:2]:
+            pod.lose_volume()
+            (self.cluster.folder / f"{pod.name}.log").write_text("")
+            pod.start()
+        for pod in self.pods[:2]:
+            log = self.cluster.folder / f"{pod.name}.log"
+            until(f"{pod.name} says why it waits", lambda: "the group exists" in log.read_text())
+            assert pod.status()["role"] == "forming" and pod.is_alive() and not pod.is_ready()
+        assert len(self.pods[2].call("RAFT.MEMBERS")) == 3
+
+
+def play(life, losses, restarts):
+    life.found()
+    kinds = [(how, count, volume) for how in ("process", "machine") for count in (1, 2, 3) for volume in (False, True)]
+    sample = [("process", 1, True), ("machine", 1, False), ("machine", 3, True)]
+    for at, kind in enumerate(life.random.choices(kinds, k=losses) if losses is not None else sample, 1):
+        life.lose(*kind)
+        if at % 100 == 0:
+            print(f"{at} losses", flush=True)
+    for _ in range(restarts):
+        life.restart_in_turn()
+    life.check_data()
+    life.lose_the_majority()
+
+
+def report(life):
+    """Prints the times, and returns whether they are within their bounds."""
+    times, volumes = [it[0] for it in life.back], sum(it[3] for it in life.back)
+    print(f"{len(times)} losses, {volumes} with a volume; {len(life.writer.acknowledged)} writes acknowledged, none lost")
+    if times:
+        print(f"service back after the names resolve: median {statistics.median(times):.2f} s, longest {max(times):.2f} s")
+    late = [it for it in life.back if it[0] > BACK_WITHIN_SECONDS]
+    for seconds, how, count, volume in late:
+        print(f"  late: {seconds:.2f} s after {count} lost their {how}{', and one its volume' if volume else ''}")
+    print("longest pause of writes in each rolling restart:", ", ".join(f"{1000 * it:.0f} ms" for it in life.pauses) or "none")
+    return not late and all(pause < PAUSE_SECONDS for pause in life.pauses)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("built", type=Path)
+    parser.add_argument("program", type=Path)
+    parser.add_argument("--losses", type=int)
+    parser.add_argument("--restarts", type=int, default=1, help="how many rolling restarts follow")
+    parser.add_argument("--seed", type=int, default=1)
+    arguments = parser.parse_args()
+    obstacle = isolate()
+    validator = Path(sys.executable).with_name("kubernetes-validate")
+    subprocess.run([validator, "--strict", MANIFEST], check=True)
+    if obstacle:
+        print(f"not run: the life of the example for Kubernetes, because {obstacle}\n1 passed, 0 failed")
+        return 0
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        subprocess.run([arguments.built / "raftctl", "secret", folder / "new"], check=True, capture_output=True)
+        life = Life(Cluster(folder, arguments.program.resolve(), (folder / "new").read_text()), arguments.seed)
+        try:
+            play(life, arguments.losses, arguments.restarts)
+        except BaseException:
+            for log in sorted(folder.glob("*.log")):
+                print(f"--- {log.name}", *log.read_text().splitlines()[-30:], sep="\n")
+            raise
+        finally:
+            for pod in life.pods:
+                if pod.process:
+                    pod.process.kill()
+                    pod.process.wait()
+    is_in_time = report(life) or arguments.losses is None
+    print("2 passed, 0 failed" if is_in_time else "1 passed, 1 failed")
+    return 0 if is_in_time else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,204 @@
+"""The pods of shop.yaml without Kubernetes: each is a process in a network namespace of its own, on one bridge.
+
+The arguments, the probes and the hook are those in shop.yaml. Host names come from a file that stands in for /etc/hosts. All of
+this exists only in the namespaces that `isolate` makes, and ends with the program.
+"""
+
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import yaml
+
+MANIFEST = Path(__file__).with_name("shop.yaml")
+# Short files, frequent snapshots, and a replacement after one second.
+SETTINGS = ["segment_bytes=1048576", "snapshot_log_bytes=262144", "replace_after_ms=1000"]
+PORT = 6379
+
+
+def isolate():
+    """Starts this program again in namespaces of its own. Returns None there, and the reason if that is impossible."""
+    if os.environ.get("RAFT_TEST_ISOLATED"):
+        return None
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    for tool in ["unshare", "nsenter", "ip", "redis-cli"]:
+        if not shutil.which(tool):
+            return f"{tool} is missing"
+    user = [] if os.geteuid() == 0 else ["--map-root-user"]
+    unshare = ["unshare", *user, "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
+    pair = ["sh", "-c", "ip link add name br0 type bridge && ip link add type veth"]
+    tried = subprocess.run([*unshare, *pair], capture_output=True, text=True)
+    if tried.returncode != 0:
+        return f"network namespaces cannot be used here: {tried.stderr.strip()}"
+    os.environ["RAFT_TEST_ISOLATED"] = "1"
+    os.execvp("unshare", [*unshare, sys.executable, *sys.argv])
+
+
+def ip(*commands, within=()):
+    subprocess.run([*within, "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
+
+
+def until(what, condition, seconds=60):
+    deadline = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
+        time.sleep(0.05)
+
+
+class Refused(Exception):
+    """A server answered with an error."""
+
+
+class Connection:
+    """A client of one server."""
+
+    def __init__(self, address, seconds):
+        self.socket = socket.create_connection((address, PORT), seconds)
+        self.replies = self.socket.makefile("rb")
+
+    def call(self, *words):
+        self.socket.sendall(f"*{len(words)}\r\n".encode() + b"".join(f"${len(it)}\r\n{it}\r\n".encode() for it in words))
+        return self.reply()
+
+    def reply(self):
+        line = self.replies.readline().decode()
+        if not line:
+            raise ConnectionError("closed")
+        kind, text = line[0], line[1:-2]
+        if kind == "-":
+            raise Refused(text)
+        if kind == "*":
+            return [self.reply() for _ in range(int(text))]
+        if kind == "$":
+            return None if text == "-1" else self.replies.read(int(text) + 2)[:-2].decode()
+        return text
+
+    def close(self):
+        self.replies.close()
+        self.socket.close()
+
+
+class Pod:
+    """One name of the StatefulSet. Its volume outlives its processes and addresses."""
+
+    def __init__(self, cluster, name):
+        self.cluster, self.name = cluster, name
+        self.volume = cluster.folder / name
+        self.process = self.address = self.namespace = None
+
+    def within(self):
+        return ["nsenter", f"--net=/run/netns/{self.namespace}"]
+
+    def create(self):
+        """A new pod, at an address that no pod had for a long time."""
+        self.cluster.pods_made += 1
+        number = self.cluster.pods_made % 60_000
+        self.namespace, self.address = f"pod{number}", f"10.77.{1 + number // 250}.{1 + number % 250}"
+        link = self.namespace
+        ip(f"netns add {link}", f"link add {link} type veth peer name eth0 netns {link}", f"link set {link} master br0 up")
+        ip("link set lo up", f"address add {self.address}/16 dev eth0", "link set eth0 up", within=self.within())
+        self.start()
+
+    def start(self):
+        self.volume.mkdir(exist_ok=True)
+        values = {"$(POD_NAME)": self.name, "/data": self.volume, "/etc/shop": self.cluster.folder}
+        words = self.cluster.container["args"] + [word for setting in SETTINGS for word in ("--config", setting)]
+        for old, new in values.items():
+            words = [word.replace(old, str(new)) for word in words]
+        with (self.cluster.folder / f"{self.name}.log").open("a") as log:
+            self.process = subprocess.Popen([*self.within(), self.cluster.program, *words], stdout=log, stderr=log)
+
+    def run(self, action):
+        """Whether a probe or a hook succeeds."""
+        try:
+            command = [*self.within(), *action["exec"]["command"]]
+            return subprocess.run(command, capture_output=True, timeout=action.get("timeoutSeconds", 30)).returncode == 0
+        except subprocess.TimeoutExpired:
+            return False
+
+    def is_alive(self):
+        return self.run(self.cluster.container["livenessProbe"])
+
+    def is_ready(self):
+        return self.run(self.cluster.container["readinessProbe"])
+
+    def kill(self):
+        assert self.process.poll() is None, f"{self.name} has ended by itself"
+        self.process.kill()
+        self.process.wait()
+
+    def delete(self):
+        """As `kubectl delete pod`."""
+        self.run(self.cluster.container["lifecycle"]["preStop"])
+        self.process.send_signal(signal.SIGTERM)
+        assert self.process.wait(30) == 0, f"{self.name} ended with an error"
+        ip(f"link delete {self.namespace}", f"netns delete {self.namespace}")
+
+    def vanish(self):
+        """Its machine is lost: no peer gets the end of a connection."""
+        ip(f"link delete {self.namespace}")
+        self.kill()
+        ip(f"netns delete {self.namespace}")
+
+    def lose_volume(self):
+        shutil.rmtree(self.volume)
+
+    def call(self, *words):
+        """The reply; None if there is none, or an error."""
+        try:
+            connection = Connection(self.address, 10)
+            try:
+                return connection.call(*words)
+            finally:
+                connection.close()
+        except (OSError, Refused):
+            return None
+
+    def status(self):
+        return fields(self.call("RAFT.STATUS") or [])
+
+
+def fields(reply):
+    return dict(zip(reply[::2], reply[1::2]))
+
+
+class Cluster:
+    """The StatefulSet and its host names."""
+
+    def __init__(self, folder, program, secret):
+        self.folder, self.program, self.pods_made = folder, program, 0
+        stateful = next(it for it in yaml.safe_load_all(MANIFEST.read_text()) if it["kind"] == "StatefulSet")
+        self.container = stateful["spec"]["template"]["spec"]["containers"][0]
+        self.service, self.min_ready_seconds = stateful["spec"]["serviceName"], stateful["spec"]["minReadySeconds"]
+        self.pods = [Pod(self, f"{stateful['metadata']['name']}-{at}") for at in range(stateful["spec"]["replicas"])]
+        (folder / "secret").touch(0o600)
+        (folder / "secret").write_text(secret)
+        (folder / "hosts").touch()
+        # No name server answers there, and that is known at once.
+        (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        for name in ["hosts", "resolv.conf"]:
+            subprocess.run(["mount", "--bind", folder / name, f"/etc/{name}"], check=True)
+        subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
+        ip("link set lo up", "link add name br0 address 02:00:00:00:00:01 type bridge")
+        ip("address add 10.77.0.1/16 dev br0", "link set br0 up")
+        self.publish([])
+
+    def publish(self, pods=None):
+        """From now on, only the names of these pods resolve, to their present addresses."""
+        lines = "".join(f"{pod.address} {pod.name}.{self.service}\n" for pod in (self.pods if pods is None else pods))
+        with (self.folder / "hosts").open("r+") as hosts:
+            hosts.write(f"127.0.0.1 localhost\n{lines}".ljust(500) + "\n")
+
+    def is_whole(self):
+        """Whether every pod knows exactly the present pods as the voters, and has caught up."""
+        ids = sorted(pod.status().get("id", "") for pod in self.pods)
+        for pod in self.pods:
+            members = [fields(member) for member in pod.call("RAFT.MEMBERS") or []]
+            if sorted(it["id"] for it in members) != ids or any(it["role"] != "voter" for it in members):
+                return False
+        return all(pod.call("EXISTS", "ready") is not None for pod in self.pods)
