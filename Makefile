@@ -31,7 +31,7 @@ MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help test check demo build sim exhaustive bench bench-languages kills losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
+.PHONY: help test check demo build sim exhaustive torture bench bench-languages kills losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels pytests patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser runtimes tools clean
 
@@ -61,6 +61,9 @@ sim: ## Runs SEEDS=10000 seeds of the simulator; FLAGS go to raft-sim
 exhaustive: ## Visits every state of some small worlds, or STATES=n of each (docs/exhaustive.md)
 	RAFT_EXHAUSTIVE=$(or $(STATES),all) $(CARGO) test --quiet $(CHECKED) --lib exhaustive -- \
 	    --test-threads=$(shell nproc) --nocapture
+
+torture: ## Damages small directories at every place, or at one in STEP=n, and starts their group
+	RAFT_TORTURE=$(or $(STEP),1) $(CARGO) test --quiet $(CHECKED) --lib torture -- --nocapture
 
 bench: ## Measures against the floor; ARGS go to bench/run.py
 	@$(MAKE) --no-print-directory -C bench run ARGS="$(ARGS)"

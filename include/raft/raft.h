@@ -445,6 +445,7 @@ int32_t raft_config_new(const char *cluster,
  * | election_timeout_ms       | 300        | without a leader, an election begins after once to twice this           |
  * | heartbeat_ms              | 100        | time between heartbeats; at most a third of election_timeout_ms         |
  * | disk_stall_timeout_ms     | 1000       | when the disk stalls for so long, the server takes no requests          |
+ * | scrub_interval_ms         | 604800000  | how often the log is read again, slowly, to find damage; 0 is never     |
  * | max_entry_bytes           | 8388608    | longest proposal: at most 64 MiB, uncommitted_bytes, queue_bytes - 4096 |
  * | queue_bytes               | 16777216   | proposals not yet started, or other requests not yet answered           |
  * | uncommitted_bytes         | 67108864   | entries that are not committed yet; more are refused                    |

@@ -128,6 +128,8 @@ class GroupState:
         removed: The entry that removed this server from the group, as far as it knows.
         leader_silence_ms: For how many milliseconds this server has heard from no leader; 0 at the leader. If it
             never heard from one, since the server was opened.
+        damage: If the disk has damaged entries of the log: which one this server waits for, and what the other
+            members answered.
     """
 
     role: Role
@@ -146,6 +148,7 @@ class GroupState:
     transferring_to: Optional[int]
     removed: Optional[int]
     leader_silence_ms: int
+    damage: Optional[str]
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
     fields.set_item("transferring_to", status.transferring_to.map(|id| id.0))?;
     fields.set_item("removed", status.removed)?;
     fields.set_item("leader_silence_ms", status.leader_silence_ms)?;
+    fields.set_item("damage", &status.damage)?;
     Ok(fields)
 }
 

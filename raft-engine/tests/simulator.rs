@@ -45,6 +45,7 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
         "copies of old entries waited for room on a full disk, and the mark of the snapshot that frees it behind them",
     ),
     (220, "the last spare file became a segment, and none was left to give its room to a snapshot"),
+    (143, "a lost batch was cut as torn, because a bit had flipped in the only header that named it as synced"),
     // The rest were mistakes of the simulator. They show what is no defect of the engine.
     (7215116, "a paused process without connections never woke up again"),
     (34622, "a server with pre-votes from a majority is in a later term, and deposes the leader"),

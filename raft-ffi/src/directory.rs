@@ -195,7 +195,9 @@ impl From<OfflineError> for Failure {
             OfflineError::Directory(error) => error.into(),
             OfflineError::Refused { refusal, .. } => Self::new(
                 match refusal {
-                    RecoveryRefusal::Directory(_) | RecoveryRefusal::Unreadable { .. } => RAFT_ERR_STORAGE,
+                    RecoveryRefusal::Directory(_)
+                    | RecoveryRefusal::Damaged { .. }
+                    | RecoveryRefusal::Unreadable { .. } => RAFT_ERR_STORAGE,
                     RecoveryRefusal::Lacking { what: Lack::Room, .. } => RAFT_ERR_DISK_FULL,
                     RecoveryRefusal::Log(_) | RecoveryRefusal::Lacking { .. } => RAFT_ERR_IO,
                     RecoveryRefusal::NoServer

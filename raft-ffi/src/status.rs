@@ -250,6 +250,7 @@ pub unsafe extern "C" fn raft_group_status(
             digest_check,
             divergence,
             leader_silence_ms,
+            damage: _, // A warning has it
             contact: _,
         } = status;
         let configuration = configuration.as_deref();

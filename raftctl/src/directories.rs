@@ -31,7 +31,16 @@ impl<'a> Read<'a> {
     fn problem(&self) -> Option<Finding> {
         let path = quoted(self.path.display());
         let error = match &self.result {
-            Ok(report) => return Some(refused(&path, report.refused.as_ref()?)),
+            Ok(DirectoryReport { refused: Some(reason), .. }) => return Some(refused(&path, reason)),
+            Ok(report) if report.repairable.is_empty() => return None,
+            Ok(report) => {
+                let finding =
+                    Finding::degraded("directory-repairable", format!("{path} has damage that its server repairs"))
+                        .seen(report.repairable.iter().map(plain))
+                        .step("Start the server. It gets damaged entries from the other members.")
+                        .step("Look for errors of this disk in the system's log. Do not change or delete files.");
+                return Some(finding);
+            }
             Err(error) => error,
         };
         let finding = match error {
@@ -121,7 +130,8 @@ pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure>
     let directories = Read::all(paths);
     let mut text = String::new();
     for Read { path, result } in &directories {
-        let Some(DirectoryReport { server, cluster, .. }) = result.as_ref().ok().filter(|it| it.refused.is_none())
+        let Some(DirectoryReport { server, cluster, .. }) =
+            result.as_ref().ok().filter(|it| it.refused.is_none() && it.repairable.is_empty())
         else {
             continue;
         };

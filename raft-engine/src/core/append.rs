@@ -83,7 +83,7 @@ impl Replica {
 
     /// Acknowledges that the log equals the leader's up to `through`, once the disk has it up to that index.
     pub(super) fn acknowledge(&mut self, to: ServerId, number: u64, through: Index) {
-        let outcome = AppendOutcome::Matched { through };
+        let outcome = AppendOutcome::Matched { through: self.before_damage(through) };
         let message = Message::AppendReply { term: self.hard_state.term, number, outcome };
         self.send_after(self.durability.mark_of(through), to, message);
     }

@@ -11,7 +11,7 @@ impl Raft {
     /// The next entries are no longer in memory: read this range (first and last index) from the log first.
     pub fn deliverable(&self, max_bytes: usize) -> Result<Vec<Entry>, (Index, Index)> {
         let replica = &self.replica;
-        let through = replica.commit.min(replica.durability.durable());
+        let through = replica.before_damage(replica.commit.min(replica.durability.durable()));
         if replica.delivered >= through || replica.pending_restore.is_some() {
             return Ok(Vec::new());
         }

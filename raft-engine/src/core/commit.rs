@@ -18,7 +18,7 @@ impl Leader {
     /// what is lost otherwise.
     pub(super) fn count_commit(&mut self, replica: &mut Replica) -> bool {
         self.free_budget(replica);
-        let own = replica.durability.durable();
+        let own = replica.before_damage(replica.durability.durable());
         let agreed: Index = self.agreed(replica, own, |peer| peer.matched);
         if agreed <= replica.commit || replica.log.term_at(agreed) != Some(replica.hard_state.term) {
             return false;

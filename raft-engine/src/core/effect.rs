@@ -91,7 +91,8 @@ pub enum Persist {
         /// The first index to remove.
         from: Index,
     },
-    /// Remove every entry. The log now begins after this snapshot.
+    /// The log now begins after this snapshot. Remove every entry, unless the log holds the snapshot's last one: then those
+    /// behind it stay.
     Snapshot(SnapshotMeta),
 }
 

@@ -58,8 +58,9 @@ impl Raft {
         Duration::from_nanos(self.random.u64(0..bound.max(1)))
     }
 
-    /// Whether this server may campaign: a term is left, it has a vote, and enough voters have not reported that it was
-    /// removed. Without those that have, it can win no election. One wrong report does not keep it from campaigning.
+    /// Whether this server may campaign: a term is left, its log is intact, it has a vote, and enough voters have not
+    /// reported that it was removed. Without those that have, it can win no election. One wrong report does not keep it from
+    /// campaigning.
     ///
     /// It has a vote if the last committed configuration or any later one gives it one. So a server that its own log
     /// removes can still campaign until that is committed. It may be the only one that can bring that entry to the
@@ -68,7 +69,10 @@ impl Raft {
         let (id, configurations) = (self.replica.id, &self.replica.configurations);
         let committed = configurations.partition_point(|&(at, _)| at <= self.replica.commit).saturating_sub(1);
         let votes = configurations[committed..].iter().any(|(_, configuration)| configuration.is_voter(id));
-        votes && self.has_quorum_without_reports() && self.replica.hard_state.term + 1 < MAX_TERM
+        votes
+            && self.replica.damaged.is_empty()
+            && self.has_quorum_without_reports()
+            && self.replica.hard_state.term + 1 < MAX_TERM
     }
 
     /// Whether this server leads, or heard from a leader within the shortest election timeout. Then it grants no vote:

@@ -3,7 +3,7 @@
 //! A leader steps down
 //! - when it hears of a higher term (§5.1),
 //! - when no quorum answers it (dissertation §6.2),
-//! - when its own disk is stuck, and no voter takes over from it (`transfer.rs`),
+//! - when its own disk is stuck or a damaged entry blocks it, and no voter takes over from it (`transfer.rs`),
 //! - when the group takes its vote away (§6), and
 //! - when the state of its state machine differs from the majority's (`Raft::resign` in `transfer.rs`).
 

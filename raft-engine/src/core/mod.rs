@@ -34,6 +34,7 @@
 //! | what a server believes of its own removal | `removal.rs` |
 //! | leadership transfer (dissertation §3.10) | `transfer.rs` |
 //! | snapshots and compaction (§7) | `snapshot.rs` |
+//! | a log with damaged entries (Alagappan et al., FAST 2018) | `repair.rs` |
 //! | majorities, simple and joint (§5.1, §6) | `quorum.rs` |
 //! | an early election when the leader is known to be dead (ours) | `suspicion.rs` |
 //! | an idle group needs no heartbeats of its own (ours) | `rest.rs` |
@@ -61,6 +62,7 @@ mod progress;
 mod quorum;
 mod read;
 mod removal;
+mod repair;
 mod replacement;
 mod replica;
 mod replication;
@@ -83,7 +85,7 @@ pub use membership::ChangeRefusal;
 pub use options::{Options, Restored};
 pub use progress::Room;
 pub use replica::configuration_in;
-pub use snapshot::{Offer, TIMEOUTS_OF_A_SNAPSHOT};
+pub use snapshot::{FOR_REPAIR, Offer, TIMEOUTS_OF_A_SNAPSHOT};
 pub use status::RoleName;
 pub use transfer::TransferRefusal;
 
@@ -219,6 +221,7 @@ impl Raft {
             has_room: true,
             clocks: clocks::Clocks::default(),
             is_disk_stuck: false,
+            damaged: BTreeSet::new(),
             effects: Vec::new(),
         };
         let mut raft = Self {

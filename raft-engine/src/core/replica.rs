@@ -3,6 +3,7 @@
 //! The rules of the other files change it through the methods here. Each change to the log, the term or the vote goes
 //! to memory at once and to the disk as a record ([`Effect::Persist`]).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::clocks::Clocks;
@@ -45,6 +46,8 @@ pub(super) struct Replica {
     pub(super) has_room: bool,
     /// Whether the disk makes no progress. Such a server leads only if there is no other voter.
     pub(super) is_disk_stuck: bool,
+    /// The entries of the log whose bytes the disk has damaged (`repair.rs`).
+    pub(super) damaged: BTreeSet<Index>,
     /// This server's wall clock, and what peers reported of theirs.
     pub(super) clocks: Clocks,
     /// What the caller must do, in order.
@@ -126,6 +129,7 @@ impl Replica {
     pub(super) fn record_truncation(&mut self, from: Index) {
         assert!(from > self.commit, "a committed entry is never removed");
         self.truncations += 1;
+        self.damaged.split_off(&from);
         self.configurations.retain(|&(at, _)| at < from);
         assert!(!self.configurations.is_empty(), "the first configuration is committed from the start");
         let mark = self.durability.record_truncation(from);
@@ -146,10 +150,15 @@ impl Replica {
         self.log.evict(through, budget_bytes);
         let base = self.compacted.min(self.log.cache_start() - 1);
         if let Some(term) = self.log.term_at(base).filter(|_| base > self.log.base().index) {
-            self.log.forget(Position { term, index: base });
-            let in_force = self.configurations.partition_point(|&(at, _)| at <= base);
-            self.configurations.drain(..in_force.saturating_sub(1));
+            self.forget(Position { term, index: base });
         }
+    }
+
+    /// Forgets the entries through `base`, and the configurations among them that are no longer in force there.
+    pub(super) fn forget(&mut self, base: Position) {
+        self.log.forget(base);
+        let in_force = self.configurations.partition_point(|&(at, _)| at <= base.index);
+        self.configurations.drain(..in_force.saturating_sub(1));
     }
 
     /// The configuration in force: the last one appended (§6).

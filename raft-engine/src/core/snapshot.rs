@@ -10,6 +10,9 @@ use crate::types::{Index, Position, ServerId, SnapshotMeta, Term, Time};
 /// A leader probes a peer again if the snapshot for it makes no progress for this many election timeouts.
 pub const TIMEOUTS_OF_A_SNAPSHOT: u32 = 10;
 
+/// The number of a snapshot that is sent for a repair. Its sender need not lead. Leaders number their requests from 1.
+pub const FOR_REPAIR: u64 = 0;
+
 /// A follower's answer to the offer of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Offer {
@@ -102,6 +105,8 @@ impl Raft {
     /// A leader of `term` offers a snapshot that ends at `position`. An older state never replaces what is committed
     /// here (§7). If the snapshot is stale, this server acknowledges what it has committed. A server of an earlier term
     /// is not answered.
+    ///
+    /// A snapshot [`FOR_REPAIR`] is wanted if it includes the entry that blocks this server. It gets no answer.
     pub fn snapshot_offered(
         &mut self,
         now: Time,
@@ -110,15 +115,19 @@ impl Raft {
         number: u64,
         position: Position,
     ) -> Offer {
-        if term < self.replica.hard_state.term {
-            return Offer::Stale;
-        }
         if term > self.replica.hard_state.term {
             self.follow(now, term, None);
         }
+        let is_repair = !self.is_leader() && self.replica.is_unblocked_by(position.index);
+        if number == FOR_REPAIR {
+            return if is_repair && self.replica.pending_restore.is_none() { Offer::Wanted } else { Offer::Stale };
+        }
+        if term < self.replica.hard_state.term {
+            return Offer::Stale;
+        }
         self.hear_leader(now, from);
         let replica = &mut self.replica;
-        if position.index <= replica.commit || replica.pending_restore.is_some() {
+        if (position.index <= replica.commit && !is_repair) || replica.pending_restore.is_some() {
             replica.acknowledge(from, number, replica.commit);
             return Offer::Stale;
         }
@@ -126,18 +135,22 @@ impl Raft {
     }
 
     /// Installs a snapshot that was [`Offer::Wanted`], and is now complete, verified and durable. `from`, `term` and
-    /// `number` are those of the offer. Returns whether it replaced the log.
+    /// `number` are those of the offer. Returns whether it replaces the state machine.
     ///
     /// If the log holds the last entry of the snapshot, the log stays, and is committed up to that entry. Otherwise all
     /// of it is removed (§7, InstallSnapshot receiver 6 and 7), and [`Effect::Restore`] replaces the state machine once
-    /// that is durable. A snapshot that has become stale changes nothing.
+    /// that is durable. A snapshot that has become stale changes nothing. One that includes the entry which blocks this
+    /// server replaces the state machine also if the log stays.
     pub fn install_snapshot(&mut self, now: Time, from: ServerId, term: Term, number: u64, meta: SnapshotMeta) -> bool {
         let is_leader = self.is_leader();
         let replica = &mut self.replica;
         let position = meta.position;
-        let is_current = term == replica.hard_state.term && !is_leader;
-        let is_wanted = position.index > replica.commit && replica.pending_restore.is_none();
-        if is_wanted && replica.log.holds(position) {
+        let is_current = term == replica.hard_state.term && !is_leader && number != FOR_REPAIR;
+        let is_repair = !is_leader && replica.is_unblocked_by(position.index);
+        let is_wanted = (position.index > replica.commit || is_repair) && replica.pending_restore.is_none();
+        if is_wanted && is_repair && replica.log.holds(position) {
+            replica.skip_to(meta);
+        } else if is_wanted && replica.log.holds(position) {
             replica.commit = position.index;
         } else if is_wanted {
             assert!(!is_leader, "a leader holds every committed entry");
@@ -152,6 +165,16 @@ impl Raft {
 }
 
 impl Replica {
+    /// Removes the entries that the snapshot includes. Those behind it stay: this server may have acknowledged them.
+    fn skip_to(&mut self, meta: SnapshotMeta) {
+        let mark = self.durability.next_mark();
+        self.forget(meta.position);
+        self.commit = self.commit.max(meta.position.index);
+        self.compacted = meta.position.index;
+        self.effects.push(Effect::Persist { mark, record: Persist::Snapshot(meta.clone()) });
+        self.pending_restore = Some((mark, meta));
+    }
+
     /// Removes the whole log. It now begins after the snapshot.
     fn replace_log(&mut self, meta: SnapshotMeta) {
         let position = meta.position;

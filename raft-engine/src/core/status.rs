@@ -48,10 +48,11 @@ impl Raft {
         matches!(self.role, Role::Candidate { is_transfer: true, .. })
     }
 
-    /// Whether it could lead: it is a voter with a priority above 0, and its disk has room and is not stuck.
+    /// Whether it could lead: it is a voter with a priority above 0, and its disk has room, is not stuck and has no damage.
     pub fn is_fit_to_lead(&self) -> bool {
         let replica = &self.replica;
-        replica.can_write() && replica.priority_of(replica.id) > 0 && self.configuration().is_voter(replica.id)
+        let is_sound = replica.can_write() && replica.damaged.is_empty();
+        is_sound && replica.priority_of(replica.id) > 0 && self.configuration().is_voter(replica.id)
     }
 
     /// The leader of its term, if it knows one.

@@ -217,12 +217,13 @@ impl Leader {
     ///
     /// - A server of priority 0 leads only while no voter of a higher priority can.
     /// - A server whose disk is full refuses proposals.
+    /// - A server with damaged entries cannot send them to a peer.
     ///
     /// A voter whose disk is full does not take over, and this server does not know whose disk has room. So it tries one after
     /// the other, the best one first.
     pub(super) fn transfer_if_unfit(&mut self, replica: &mut Replica, now: Time) {
         let is_busy = self.transfer.is_some() || replica.configuration().change.is_some();
-        let is_fit = replica.has_room && replica.priority_of(replica.id) > 0;
+        let is_fit = replica.has_room && replica.damaged.is_empty() && replica.priority_of(replica.id) > 0;
         if is_fit || is_busy || now < self.no_transfer_before {
             return;
         }
@@ -238,10 +239,12 @@ impl Leader {
     }
 
     /// A leader whose disk is stuck applies nothing, so its clients get no answers. It transfers leadership. If no voter
-    /// takes over, it steps down, so that the others elect a leader.
+    /// takes over, it steps down, so that the others elect a leader. So does a leader that a damaged entry blocks, even the
+    /// only voter: a leader takes no snapshot from a peer.
     pub(super) fn check_disk(&mut self, replica: &mut Replica, now: Time) -> Result<(), StepDown> {
         let is_alone = quorum::is_quorum(replica.configuration(), |id| id == replica.id);
-        if !replica.is_disk_stuck || is_alone || self.transfer.is_some() {
+        let is_stuck = (replica.is_disk_stuck && !is_alone) || replica.blocked_at().is_some();
+        if !is_stuck || self.transfer.is_some() {
             return Ok(());
         }
         match self.best_successor(replica, now).filter(|_| now >= self.no_transfer_before) {

@@ -20,8 +20,8 @@ use crate::core::{self, Raft};
 use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
-    ClusterId, Entry, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Member, Reached, ReadPoint,
-    Revision, Role, ServerId, Time, WallTime,
+    ClusterId, Entry, FileName, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Member, Reached,
+    ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, WallTime,
 };
 
 /// Which server this is.
@@ -88,6 +88,18 @@ pub(super) struct Machine {
     pub(super) is_restoring: bool,
     /// It has so much to apply that the group takes no more entries for now (`budgets/backlog.rs`).
     pub(super) is_far_behind: bool,
+}
+
+impl Machine {
+    /// Begins to restore a snapshot. A state of the host's own that includes all of it stays: only the sessions are restored.
+    pub(super) fn restore(&mut self, group: GroupId, file: FileName, meta: SnapshotMeta) -> Effect {
+        self.is_restoring = true;
+        self.given = Given { log_time: meta.log_time, last_revision: meta.last_revision };
+        match self.included == 0 || meta.last_revision > self.included {
+            true => Effect::Restore { group, file, meta },
+            false => Effect::RestoreSessions { group, file, meta },
+        }
+    }
 }
 
 /// The Raft core of a group, and what several parts of the group must know.

@@ -15,6 +15,14 @@ pub(super) struct Counts {
 pub struct RareCounts {
     /// 1 if the log ended in a torn write when the server started; otherwise 0.
     pub torn_tails: u64,
+    /// Batches whose tables were taken from their copies when the server started.
+    pub tables_repaired: u64,
+    /// Damaged entries of which another member sent a copy.
+    pub entries_repaired: u64,
+    /// Groups whose last damaged entry was repaired or removed.
+    pub logs_repaired: u64,
+    /// Snapshots that were installed for a repair, and that no leader had offered.
+    pub snapshots_for_repair: u64,
     /// Groups whose entries were copied to the end of the log, to free its oldest segment.
     pub relocations: u64,
     /// Leadership transfers that spread the leaders over the servers.

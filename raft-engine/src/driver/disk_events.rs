@@ -4,7 +4,7 @@ use super::Driver;
 use super::context::Shared;
 use super::log::ReadPurpose;
 use crate::storage::{RecordNumber, StorageEvent};
-use crate::types::{Lack, Time};
+use crate::types::{GroupId, Lack, Time};
 
 impl Driver {
     pub(super) fn on_storage_events(&mut self, now: Time) {
@@ -43,6 +43,20 @@ impl Driver {
                     if let Some((group, mut cx)) = self.enter(now, group) {
                         group.snapshots.on_not_stored(&mut cx, origin, error.to_string());
                     }
+                }
+                StorageEvent::Damage { group } => self.report_damage(now, group),
+                StorageEvent::SnapshotDamaged { group, index, file } => {
+                    self.shared.warn(format!(
+                        "group {group}: the disk has damaged {}. This server takes a new snapshot once the group runs and \
+                         has a new entry, and would not start before that. Look for errors of this disk in the system's log",
+                        file.0
+                    ));
+                    if let Some((group, _)) = self.enter(now, group) {
+                        group.snapshots.cover(index + 1);
+                    }
+                }
+                StorageEvent::Unreadable { error } => {
+                    self.shared.warn(format!("{error}: a part of the log cannot be read. Replace this disk"));
                 }
                 StorageEvent::DirectoryRefused => {}
                 StorageEvent::OwnerRecorded => self.on_owner_recorded(now),
@@ -96,6 +110,13 @@ impl Driver {
             peers.renumber(server.me.id, effects);
         }
         self.for_each_group(now, |group, _| group.ask_at = now);
+    }
+
+    /// Tells a group that runs which of its entries are damaged, and the host what recovery has repaired.
+    pub(super) fn report_damage(&mut self, now: Time, id: GroupId) {
+        let Some((group, mut cx)) = self.enter(now, id) else { return };
+        group.repair.update(&mut cx);
+        self.damaged_tables.take().into_iter().for_each(|message| self.shared.warn(message));
     }
 
     /// Tells the groups when the log stalls, and when the disk answers again.

@@ -26,6 +26,8 @@ pub(super) enum ReadPurpose {
     Apply,
     /// Entries for a peer.
     Replicate(ServerId),
+    /// Entries from this index on, for a peer whose own copies are damaged.
+    Repair(ServerId, Index),
     /// A chunk of a snapshot file for a peer, in the stream of this number.
     SendSnapshot(ServerId, u64),
 }

@@ -19,6 +19,7 @@
 //! | `attempts` | which requests are tried again, and until when |
 //! | `budgets/` | memory for recent entries, length of the log |
 //! | `campaigns`, `balance` | how many groups campaign at once, and how many this server leads |
+//! | `scrub` | when the log is read again, to find damage |
 //! | `start`, `entry_one` | how a group comes to be at this server |
 //! | `disk_events`, `peer_events` | how what storage and peers say finds its group |
 //! | `operators` | what operators may ask of a running server, over the network |
@@ -53,6 +54,7 @@ mod operators;
 mod outcome;
 mod peer_events;
 mod peers;
+mod scrub;
 mod settings;
 mod start;
 mod status;
@@ -68,6 +70,7 @@ pub use self::event::{
     ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Question, Report, Request, StartHow,
 };
 pub(crate) use self::notices::{About, NoticeLimit, Topic};
+pub(crate) use self::observe::observe_disk;
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, core_messages, frame_of};
 pub use self::offline::{
     DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, check_directory, inspect,
@@ -93,6 +96,7 @@ use self::identity::Identities;
 use self::log::Log;
 use self::operators::Operators;
 use self::peers::Peers;
+use self::scrub::Scrub;
 use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
 use crate::types::{GroupId, ReadFiles, ServerId, Time, WallTime};
 
@@ -128,9 +132,12 @@ pub struct Driver {
     log_length: LogLength,
     balance: Balance,
     slowness: Slowness,
+    scrub: Scrub,
     operators: Operators,
     /// The torn write that recovery truncated. The host gets notices only once it has started a group.
     truncation: Option<String>,
+    /// The same for tables that recovery took from their copies.
+    damaged_tables: Option<String>,
     /// Nothing has happened since the last flush that calls for another one.
     is_settled: bool,
 }
@@ -161,6 +168,14 @@ impl Driver {
                 "{}: the log was truncated at offset {offset}, where a crash had interrupted writes of {bytes} bytes. \
                  Nothing in them was acknowledged",
                 file.0
+            )
+        });
+        counts.rare.tables_repaired = recovered.damaged_tables.len() as u64;
+        let damaged_tables = recovered.damaged_tables.first().map(|(file, offset)| {
+            format!(
+                "{} at offset {offset}: the disk has damaged the tables of a batch ({} damaged in all). They were repaired \
+                 from their copies. Look for errors of this disk in the system's log",
+                file.0, counts.rare.tables_repaired
             )
         });
         let identities = Identities::new(recovered.history, (recovered.key, recovered.accepted), recovered.peers);
@@ -194,8 +209,10 @@ impl Driver {
             log_length: LogLength::default(),
             balance: Balance::default(),
             slowness: Slowness::default(),
+            scrub: Scrub::default(),
             operators: Operators::default(),
             truncation,
+            damaged_tables,
             is_settled: false,
         })
     }
@@ -241,6 +258,7 @@ impl Driver {
                 let truncation = if result.is_ok() { self.truncation.take() } else { None };
                 self.shared.effects.push(Effect::Started { group, result });
                 truncation.into_iter().for_each(|message| self.shared.warn(message));
+                self.report_damage(now, group);
             }
             Event::Propose { group, entries, deadline } => match self.enter(now, group) {
                 Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline),
@@ -300,6 +318,7 @@ impl Driver {
             }
         }
         self.balance.advance(now, &mut self.groups, &mut self.shared);
+        self.scrub.advance(now, &mut self.shared);
         let touched = self.groups.take_touched();
         let (others, last) = touched.split_at(touched.len().saturating_sub(GROUPS_AT_ONCE));
         for ids in others.chunks(GROUPS_AT_ONCE) {
@@ -384,6 +403,7 @@ impl Driver {
             .min(campaigns.deadline())
             .min(peers.deadline())
             .min(log.deadline())
+            .min(self.scrub.deadline())
             .min(self.operators.deadline())
     }
 

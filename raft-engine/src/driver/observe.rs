@@ -1,5 +1,6 @@
 //! What the simulator reads from a driver after every step. Reading is cheap, and changes nothing.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,10 +10,11 @@ use super::context::Formed;
 use super::counts::{ForwardCounts, RareCounts};
 use super::event::ConnectionId;
 use super::peers::challenge;
+use crate::storage::{Owner, Storage, StorageOptions};
 use crate::transport::{self, Frame, PeerMessage};
 use crate::types::{
-    Configuration, Entry, EntryKind, GroupId, Incarnation, Index, LogTime, Message, Position, Revision, Role, ServerId,
-    Term, Time,
+    Configuration, Entry, EntryKind, GroupId, Incarnation, Index, LogTime, Message, Position, ReadFiles, Revision,
+    Role, ServerId, Term, Time,
 };
 
 /// The state of one group between two events.
@@ -128,6 +130,11 @@ impl Driver {
         self.formed(id).map_or(&[], |formed| formed.raft.configurations())
     }
 
+    /// The entries of a group that this server knows to be damaged, and the first one that it still has to apply.
+    pub fn observe_damage(&self, id: GroupId) -> Option<(&BTreeSet<Index>, Option<Index>)> {
+        self.formed(id).map(|formed| (formed.raft.damaged(), formed.raft.blocked_at()))
+    }
+
     /// Whether a group rests at this server.
     pub fn observe_rest(&self, id: GroupId) -> bool {
         self.groups.get(id).is_some_and(|slot| slot.is_resting())
@@ -146,6 +153,13 @@ impl Driver {
     /// The bytes queued for the connection with the longest queue, and for all connections together.
     pub fn observe_queues(&self) -> (usize, usize) {
         self.shared.peers.pending_bytes()
+    }
+
+    /// The one thing here that changes a driver: gives it intact copies of damaged entries, as a member would. Returns how
+    /// many it takes.
+    pub(crate) fn repair_from_backup(&mut self, id: GroupId, entries: Vec<Entry>) -> usize {
+        self.is_settled = false;
+        self.shared.log.storage.repair(id, entries)
     }
 
     fn formed(&self, id: GroupId) -> Option<&Formed> {
@@ -168,4 +182,32 @@ pub fn frame_of(group: GroupId, message: &Message) -> Frame {
 /// duplicated, delayed or reordered. It has several messages if it carries the heartbeats of several groups.
 pub fn core_messages(frame: &Frame) -> Vec<(GroupId, Message)> {
     transport::core_messages(frame)
+}
+
+/// What a server would find on its disk if it started.
+pub(crate) struct ObservedDisk {
+    /// The intact entries at the end of each log.
+    pub(crate) entries: Vec<(GroupId, Entry)>,
+    pub(crate) damaged: Vec<(GroupId, Index)>,
+}
+
+/// Reads these files as a start does, and keeps `tail_bytes` of entries. `None` if the server would not start.
+pub(crate) fn observe_disk(files: &mut dyn ReadFiles, tail_bytes: usize) -> Option<ObservedDisk> {
+    let Owner { cluster, server, .. } = Storage::owner(files).ok()??;
+    let options = StorageOptions {
+        cluster,
+        server,
+        segment_bytes: 64 << 10,
+        planned_bytes: u64::MAX,
+        batch_bytes: 1,
+        ignores_refusal: false,
+        tail_bytes,
+    };
+    let (storage, recovered) = Storage::open(options, files, [7; 32]).ok()?;
+    let mut disk = ObservedDisk { entries: Vec::new(), damaged: Vec::new() };
+    for found in recovered.groups {
+        disk.damaged.extend(storage.damaged(found.group).map(|index| (found.group, index)));
+        disk.entries.extend(found.tail.into_iter().map(|entry| (found.group, entry)));
+    }
+    Some(disk)
 }

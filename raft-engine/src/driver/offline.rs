@@ -39,6 +39,8 @@ pub struct DirectoryReport {
     pub refused: Option<String>,
     /// The groups that it holds, in order of id.
     pub groups: Vec<GroupReport>,
+    /// The damage that a server repairs when it starts on the directory, each with file and offset.
+    pub repairable: Vec<String>,
 }
 
 /// What a data directory holds of one group.
@@ -109,6 +111,17 @@ pub enum RecoveryRefusal {
         group: GroupId,
         /// Which entry, and what is wrong.
         what: String,
+    },
+    /// The log has an entry whose bytes are lost. Without other members, nothing could repair it.
+    #[error(
+        "entry {index} of group {group} is damaged. Start this server together with a member that has the entry, so that \
+         it repairs its log; that needs no quorum. Or recover the group on another server"
+    )]
+    Damaged {
+        /// The group.
+        group: GroupId,
+        /// The first such entry.
+        index: Index,
     },
     /// The directory does not hold the group, or it was never formed there.
     #[error(
@@ -193,9 +206,17 @@ pub enum RecoveryRefusal {
 pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRefusal> {
     let Owner { cluster, server, refused, segment_bytes } = owner(files)?;
     // The random bytes only go into what is written, and nothing is written here.
-    let (_, recovered) = open(files, cluster.clone(), server, segment_bytes, true, [0; 32])?;
+    let (storage, recovered) = open(files, cluster.clone(), server, segment_bytes, true, [0; 32])?;
     let formed = recovered.groups.iter().filter(|group| group.entry_one.is_some());
+    let tables = recovered.damaged_tables.iter();
+    let tables = tables.map(|(file, offset)| format!("{} at offset {offset}: the tables of a batch", file.0));
+    let entries = recovered.groups.iter().filter_map(|&RecoveredGroup { group, .. }| {
+        let (index, count) = (storage.damaged(group).next()?, storage.damaged(group).count());
+        let (file, offset) = storage.location(group, index)?;
+        Some(format!("{} at offset {offset}: entry {index} of group {group} ({count} damaged in all)", file.0))
+    });
     Ok(DirectoryReport {
+        repairable: tables.chain(entries).collect(),
         cluster,
         server,
         identity: recovered.identity,
@@ -325,6 +346,9 @@ impl Recovery {
         }
         if report.last != last {
             return Err(RecoveryRefusal::OtherPosition { group, given: last, found: report.last });
+        }
+        if let Some(index) = storage.damaged(group).next() {
+            return Err(RecoveryRefusal::Damaged { group, index });
         }
         let Some(term) = next_age(&report) else { return Err(RecoveryRefusal::NoTerm { group, last }) };
         let configuration = alone(&report.configuration, member);

@@ -1,9 +1,9 @@
 //! Starting a group at this server: a new one, one that runs elsewhere, or one that the data directory holds.
 
 use super::Driver;
-use super::context::{Core, Formed, Given, Machine};
+use super::context::{Core, Formed, Machine};
 use super::entry_one::{EntryOne, lineage_of};
-use super::event::{Effect, MemberArgument, StartHow};
+use super::event::{MemberArgument, StartHow};
 use super::group::Group;
 use super::group::bootstrap::{Bootstrap, Forming, Joining};
 use super::group::founding::Founding;
@@ -168,13 +168,8 @@ impl Driver {
         // The host may hold its own state already, but its sessions do not: they begin at the snapshot or at entry 1,
         // and take every entry from there on.
         if let Some((meta, file)) = recovered.snapshot {
-            core.machine.is_restoring = true;
-            core.machine.given = Given { log_time: meta.log_time, last_revision: meta.last_revision };
             group.snapshots.starts_from(meta.file_bytes);
-            self.shared.effects.push(match applied == 0 || meta.last_revision > applied {
-                true => Effect::Restore { group: id, file, meta },
-                false => Effect::RestoreSessions { group: id, file, meta },
-            });
+            self.shared.effects.push(core.machine.restore(id, file, meta));
         }
         self.groups.insert(core, group);
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };

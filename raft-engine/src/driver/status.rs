@@ -54,6 +54,7 @@ impl Driver {
             digest_check: group.digests.latest.clone(),
             divergence: group.digests.divergence.clone(),
             leader_silence_ms,
+            damage: group.repair.describe(raft),
             contact: contact.clone(),
         };
         true

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::event::MemberArgument;
 use crate::apply::digest_check;
-use crate::core::{MAX_PAUSE, Raft, configuration_in};
+use crate::core::{FOR_REPAIR, MAX_PAUSE, Raft, configuration_in};
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
     AppendOutcome, Configuration, Entry, EntryKind, FIRST_INDEX, Index, LogTime, MAX_INDEX, MAX_STEP, MAX_TERM,
@@ -63,12 +63,18 @@ pub(super) enum GroupViolation {
 
 /// Whether a group listens to what a peer says. An answer counts only from a member. A request counts from every server
 /// that no committed configuration has removed: if this server lags behind, it does not know the latest members. A server
-/// that was removed may still ask for votes. The answer tells it that it was removed.
+/// that was removed may still ask for votes or for a repair. The answer tells it that it was removed.
 pub(super) fn may_say(raft: &Raft, peer: &Peer, message: &PeerMessage) -> bool {
     let named = raft.identity_of(peer.id);
     let may_be_member = named.is_none_or(|identity| identity == peer.identity);
     match message {
-        PeerMessage::Raft(Message::PreVote { .. } | Message::Vote { .. }) => may_be_member,
+        PeerMessage::Raft(Message::PreVote { .. } | Message::Vote { .. }) | PeerMessage::RepairRequest { .. } => {
+            may_be_member
+        }
+        PeerMessage::RepairReply { .. } if raft.leader() == Some(peer.id) => may_be_member,
+        PeerMessage::SnapshotStart { number: FOR_REPAIR, .. } if raft.leader() != Some(peer.id) => {
+            named == Some(peer.identity)
+        }
         // A leader that a change removes leads until its removal is committed.
         PeerMessage::Raft(
             Message::Append { .. } | Message::Heartbeat { .. } | Message::TimeoutNow { .. } | Message::Removed { .. },
@@ -94,7 +100,12 @@ pub(super) fn term_of(message: &PeerMessage) -> Option<Term> {
 pub(super) fn check(raft: &Raft, from: ServerId, message: &PeerMessage) -> Result<(), GroupViolation> {
     match message {
         PeerMessage::Raft(message) => check_core(raft, from, message),
-        PeerMessage::SnapshotStart { term, meta, .. } => check_snapshot(raft, from, *term, meta),
+        PeerMessage::SnapshotStart { term, number, meta, .. } => check_snapshot(raft, from, (*term, *number), meta),
+        PeerMessage::RepairRequest { through, .. } => counter("index", *through),
+        PeerMessage::RepairReply { entries, .. } => entries.iter().flatten().try_for_each(|entry| {
+            check_entry(&Before::default(), MAX_TERM, entry)
+                .map_err(|what| GroupViolation::Entry { index: entry.index, what })
+        }),
         _ => Ok(()),
     }
 }
@@ -137,11 +148,18 @@ fn check_core(raft: &Raft, from: ServerId, message: &Message) -> Result<(), Grou
     }
 }
 
-/// Checks the snapshot that `from` offers as the leader of `term`.
-fn check_snapshot(raft: &Raft, from: ServerId, term: Term, meta: &SnapshotMeta) -> Result<(), GroupViolation> {
+/// Checks the snapshot that `from` offers as the leader of `term`, or for a repair.
+fn check_snapshot(
+    raft: &Raft,
+    from: ServerId,
+    (term, number): (Term, u64),
+    meta: &SnapshotMeta,
+) -> Result<(), GroupViolation> {
     let Position { term: last_term, index } = meta.position;
     term_is_possible(term)?;
-    check_leader(raft, from, term)?;
+    if number != FOR_REPAIR {
+        check_leader(raft, from, term)?;
+    }
     counter("log time", meta.log_time.0)?;
     for (what, value, known) in
         [("index", index, raft.last().index), ("revision", meta.last_revision, raft.last_revision())]
@@ -166,14 +184,14 @@ fn check_snapshot(raft: &Raft, from: ServerId, term: Term, meta: &SnapshotMeta) 
 pub(super) fn check_received(
     raft: &Raft,
     from: ServerId,
-    term: Term,
+    (term, number): (Term, u64),
     position: Position,
 ) -> Result<(), GroupViolation> {
     let is_missing = position.index > raft.commit_index() && raft.term_at(position.index) != Some(position.term);
     if raft.is_leader() && is_missing {
         return Err(GroupViolation::Committed(position.index));
     }
-    if raft.is_leader() { Ok(()) } else { check_leader(raft, from, term) }
+    if raft.is_leader() || number == FOR_REPAIR { Ok(()) } else { check_leader(raft, from, term) }
 }
 
 /// Checks a configuration that another server sends. People read its addresses. This is no part of [`check_configuration`],

@@ -97,13 +97,11 @@ impl Inode {
         }
     }
 
-    /// Changes one bit of what is visible and of what is synced.
-    pub(super) fn flip(&mut self, offset: u64, bit: u8) {
+    /// Changes bits of what is visible and of what is synced.
+    pub(super) fn flip_bits(&mut self, offset: u64, bits: &[u8]) {
         let at = usize::try_from(offset).expect("offsets of a simulated disk are small");
         for content in [&mut self.visible, &mut self.synced] {
-            if let Some(byte) = content.get_mut(at) {
-                *byte ^= 1 << bit;
-            }
+            content.iter_mut().skip(at).zip(bits).for_each(|(byte, bits)| *byte ^= bits);
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use fastrand::Rng;
 
 use super::{Disk, Ending, Inode, Kept, SECTOR_BYTES, error};
-use crate::types::{DiskDone, DiskStep, DiskWork, DiskWorkId, FileName, LogData, ReadFiles};
+use crate::types::{DiskDone, DiskStep, DiskWork, DiskWorkId, FileName, LogData};
 
 /// The lane that took a submission. The caller schedules its completion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,7 +53,7 @@ struct Job {
 pub struct Lanes {
     log_writes: VecDeque<LogWrite>,
     jobs: VecDeque<Job>,
-    reads: BTreeMap<DiskWorkId, (FileName, u64, usize)>,
+    reads: BTreeMap<DiskWorkId, DiskWork>,
     /// Log writes go around the page cache (O_DIRECT). Otherwise a killed process may leave them in it.
     is_direct: bool,
     /// A log write failed: no later one of this process completes, as the contract of the lane says.
@@ -85,8 +85,8 @@ impl Lanes {
                 self.jobs.push_back(Job { id, steps, next: 0 });
                 Lane::Job { was_idle }
             }
-            DiskWork::Read { file, offset, length } => {
-                self.reads.insert(id, (file, offset, length));
+            read @ DiskWork::Read { .. } => {
+                self.reads.insert(id, read);
                 Lane::Read
             }
         }
@@ -150,11 +150,7 @@ impl Lanes {
 
     /// Does a read.
     pub fn complete_read(&mut self, disk: &mut Disk, id: DiskWorkId) -> Option<Ending> {
-        let (file, offset, length) = self.reads.remove(&id)?;
-        if let Err(failure) = disk.open(&file) {
-            return Some(failure.ending(|| DiskWork::Read { file, offset, length }));
-        }
-        Some(disk.read(&file, offset, length).map(DiskDone::Read))
+        Some(disk.perform(self.reads.remove(&id)?))
     }
 
     /// Whether a log write is under way.

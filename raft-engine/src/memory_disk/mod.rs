@@ -187,9 +187,9 @@ impl Disk {
                 }
                 Ok(DiskDone::Done)
             }
-            DiskWork::Read { file, offset, length } => match self.open(&file) {
-                Ok(()) => self.read(&file, offset, length).map(DiskDone::Read),
-                Err(failure) => failure.ending(|| DiskWork::Read { file, offset, length }),
+            DiskWork::Read { ref file, offset, length, .. } => match self.open(file) {
+                Ok(()) => self.read(file, offset, length).map(DiskDone::Read),
+                Err(failure) => failure.ending(|| work),
             },
         }
     }
@@ -209,10 +209,10 @@ impl Disk {
         self.existing("sync", file).expect("the file exists").abandon();
     }
 
-    /// Flips one bit of a file, on the disk itself.
-    pub fn flip(&mut self, file: &FileName, offset: u64, bit: u8) {
+    /// Flips the bits of a file that are set in `bits`, from `offset` on, on the disk itself.
+    pub fn flip_bits(&mut self, file: &FileName, offset: u64, bits: &[u8]) {
         if let Ok(inode) = self.existing("flip", file) {
-            inode.flip(offset, bit);
+            inode.flip_bits(offset, bits);
         }
     }
 

@@ -98,10 +98,11 @@ pub struct Config {
 }
 
 /// The settings that [`Config::set`] knows, except `peer.ID`.
-pub(super) const NAMES: [&str; 27] = [
+pub(super) const NAMES: [&str; 28] = [
     "election_timeout_ms",
     "heartbeat_ms",
     "disk_stall_timeout_ms",
+    "scrub_interval_ms",
     "max_entry_bytes",
     "in_flight_bytes",
     "uncommitted_bytes",
@@ -158,6 +159,7 @@ impl Config {
     /// | names | values |
     /// |---|---|
     /// | `election_timeout_ms`, `heartbeat_ms`, `disk_stall_timeout_ms` | times |
+    /// | `scrub_interval_ms` | a time from a second to a year; 0 is never |
     /// | `max_entry_bytes`, `queue_bytes`, `uncommitted_bytes`, `in_flight_bytes`, `forward_bytes` | sizes |
     /// | `connection_bytes`, `cache_bytes`, `segment_bytes`, `log_bytes`, `snapshot_log_bytes` | sizes |
     /// | `snapshot_bytes_per_second` | a size; 0 is no limit |
@@ -188,6 +190,7 @@ impl Config {
             "election_timeout_ms" => settings.election_timeout = milliseconds(key, value)?,
             "heartbeat_ms" => settings.heartbeat_interval = milliseconds(key, value)?,
             "disk_stall_timeout_ms" => settings.disk_stall_timeout = milliseconds(key, value)?,
+            "scrub_interval_ms" => settings.scrub_interval = interval(key, value)?,
             "max_entry_bytes" => settings.max_entry_bytes = size(key, value)?,
             "in_flight_bytes" => settings.in_flight_bytes = size(key, value)?,
             "uncommitted_bytes" => settings.uncommitted_bytes = size(key, value)?,
@@ -410,6 +413,15 @@ fn milliseconds(key: &str, value: &str) -> Result<Duration, ConfigError> {
         return Err(bad(key, "milliseconds, at most a day"));
     }
     Ok(Duration::from_millis(number))
+}
+
+/// The time between two runs of something slow; `None` if it never runs.
+fn interval(key: &str, value: &str) -> Result<Option<Duration>, ConfigError> {
+    match value.parse() {
+        Ok(0) => Ok(None),
+        Ok(number @ 1_000..=31_622_400_000) => Ok(Some(Duration::from_millis(number))),
+        _ => Err(bad(key, "milliseconds, from a second to a year, or 0 for never")),
+    }
 }
 
 /// Whether this has the form `host:port` (`[v6]:port`).

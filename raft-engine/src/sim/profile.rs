@@ -103,8 +103,10 @@ pub(super) struct Profile {
     pub(super) digest_interval: Option<Duration>,
     /// When the state of one replica is corrupted, if it is.
     pub(super) corrupt_at: Option<Duration>,
-    /// Of sixteen starts, how many find a flipped bit at the end of the log.
+    /// Of sixteen starts, how many find flipped bits or lost blocks.
     pub(super) flipped_bits: u8,
+    /// Whether such damage also comes while servers run.
+    pub(super) rots: bool,
 }
 
 impl Profile {
@@ -191,6 +193,7 @@ impl Profile {
             digest_interval: None,
             corrupt_at: None,
             flipped_bits: 0,
+            rots: false,
         }
         .with_batches(rng.clone())
         .with_operators(rng.clone())
@@ -209,6 +212,7 @@ impl Profile {
             segment_bytes: 64 << 10,
             snapshot_log_bytes: 32 << 10,
             log_bytes: 1 << 20,
+            scrub_interval: None,
             ..Settings::default()
         };
         Self {
@@ -239,6 +243,7 @@ impl Profile {
             digest_interval: None,
             corrupt_at: None,
             flipped_bits: 0,
+            rots: false,
         }
     }
 
@@ -473,6 +478,15 @@ impl Profile {
     /// In half of the runs, bits flip on disks. Drawn from a random stream of its own.
     pub(super) fn with_flipped_bits(mut self, rng: &mut Rng) -> Self {
         self.flipped_bits = if rng.bool() { rng.u8(1..=16) } else { 0 };
+        self
+    }
+
+    /// In half of these runs, that also happens while servers run, and they read their logs again every second or so. Not
+    /// with hundreds of groups, which would take long to read, and not before the loss of a quorum.
+    pub(super) fn with_rot(mut self, rng: &mut Rng) -> Self {
+        let is_fit = self.scale != Scale::ManyGroups && self.attacks.quorum_loss_at.is_none();
+        self.rots = self.flipped_bits > 0 && is_fit && rng.bool();
+        self.settings.scrub_interval = self.rots.then(|| Duration::from_millis(rng.u64(200..2_000)));
         self
     }
 

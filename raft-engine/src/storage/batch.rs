@@ -1,8 +1,10 @@
 //! The bytes of a batch. One write to the log is one batch.
 //!
 //! ```text
-//! header (96 bytes) | displaced bytes | a row of 56 bytes for each entry | control area | payloads | zeros to 4 KiB
+//! header (96 bytes) | displaced bytes | a row of 56 bytes for each entry | control area | payloads | copies | zeros
 //! ```
+//!
+//! Header, rows and control area are the *tables* of the batch. A later batch has a copy of them ([`super::salvage`]).
 //!
 //! The header has a CRC of itself and one of the rows and the control area. A row has the CRC of its payload. On the
 //! disk, every sector ends in a mark, which displaces the bytes there ([`super::marks`]). docs/disk-format.md has every
@@ -24,6 +26,9 @@ pub(super) const ROW_BYTES: usize = 56;
 pub(super) const FRAME_BYTES: usize = 8;
 
 const MAGIC: [u8; 8] = *b"raftbtch";
+
+/// The length of the header in a copy of tables, in bytes. It lacks the magic, so a copy is never taken for a batch.
+const COPIED_HEADER_BYTES: usize = HEADER_BYTES - MAGIC.len();
 
 /// The flag of a moved copy: the entry is in the log already, and this copy replaces the other one.
 const MOVED: u8 = 1;
@@ -102,103 +107,128 @@ pub(super) fn rows_at(total_bytes: u64) -> usize {
     HEADER_BYTES + (total_bytes / BLOCK_BYTES) as usize * DISPLACED_BYTES
 }
 
+/// The tables of a batch, as a later batch holds their copy: the header without its magic, the rows, the control area.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Tables(Bytes);
+
+impl Tables {
+    /// The length of these copies in a batch, in bytes.
+    pub(super) fn bytes_of(copies: &[Self]) -> usize {
+        copies.iter().map(|copy| copy.0.len()).sum()
+    }
+
+    /// Puts the tables into their places in a batch without marks. Returns where they end.
+    pub(super) fn put(&self, batch: &mut [u8]) -> usize {
+        let (header, records) = self.0.split_at(COPIED_HEADER_BYTES);
+        let rows_at = rows_at(batch.len() as u64);
+        batch[..MAGIC.len()].copy_from_slice(&MAGIC);
+        batch[MAGIC.len()..HEADER_BYTES].copy_from_slice(header);
+        batch[rows_at..][..records.len()].copy_from_slice(records);
+        rows_at + records.len()
+    }
+}
+
 /// A batch in parts. Its bytes are put together when it is written.
 #[derive(Debug)]
 pub(super) struct BatchDraft {
-    head: BatchHead,
-    /// Each entry with its group, and whether it is a moved copy.
-    entries: Vec<(GroupId, Entry, bool)>,
-    frames: Vec<Frame>,
-    control_bytes: usize,
-    payload_bytes: usize,
+    mark: Mark,
+    pub(super) tables: Tables,
+    payloads: Vec<Bytes>,
+    copies: Vec<Tables>,
+    /// The length of the batch in bytes, including its padding.
+    pub(super) total_bytes: u64,
 }
 
 impl BatchDraft {
-    pub(super) fn new(head: BatchHead, entries: Vec<(GroupId, Entry, bool)>, frames: Vec<Frame>) -> Self {
-        let control_bytes = frames.iter().map(|frame| FRAME_BYTES + frame.body.len()).sum();
-        let payload_bytes = entries.iter().map(|(_, entry, _)| entry.payload.len()).sum();
-        Self { head, entries, frames, control_bytes, payload_bytes }
-    }
+    /// Each entry comes with its group, and whether it is a moved copy. `copies` are the tables of earlier batches.
+    pub(super) fn new<'a>(
+        head: &BatchHead,
+        entries: impl Iterator<Item = (GroupId, &'a Entry, bool)>,
+        frames: &[Frame],
+        copies: Vec<Tables>,
+    ) -> Self {
+        let most_rows = entries.size_hint().1.unwrap_or(0);
+        let control_bytes: usize = frames.iter().map(|frame| FRAME_BYTES + frame.body.len()).sum();
+        let mut tables = Vec::with_capacity(HEADER_BYTES + most_rows * ROW_BYTES + control_bytes);
+        tables.resize(HEADER_BYTES, 0);
+        let mut payloads = Vec::with_capacity(most_rows);
+        for (group, entry, is_moved) in entries {
+            tables.put_slice(&encode_row(group, entry, is_moved));
+            payloads.push(entry.payload.clone());
+        }
+        for frame in frames {
+            tables.put_u32_le(frame.rows_before);
+            tables.put_u32_le(length(frame.body.len()));
+            tables.put_slice(&frame.body);
+        }
+        let (payload_bytes, copy_bytes) = (payloads.iter().map(Bytes::len).sum(), Tables::bytes_of(&copies));
 
-    /// The length of the batch in bytes, including its padding.
-    pub(super) fn total_bytes(&self) -> u64 {
-        batch_bytes(self.entries.len(), self.control_bytes, self.payload_bytes)
-    }
-
-    /// Everything in the header but the two checksums.
-    fn header(&self) -> [u8; HEADER_BYTES] {
-        let Self { head, entries, control_bytes, payload_bytes, .. } = self;
-        let mut header = [0; HEADER_BYTES];
-        header[0..8].copy_from_slice(&MAGIC);
+        let (header, records) = tables.split_at_mut(HEADER_BYTES);
         header[8..10].copy_from_slice(&(VERSION as u16).to_le_bytes());
         header[10..12].copy_from_slice(&(head.kind as u16).to_le_bytes());
-        header[16..20].copy_from_slice(&length(entries.len()).to_le_bytes());
-        header[20..24].copy_from_slice(&length(*control_bytes).to_le_bytes());
-        header[24..28].copy_from_slice(&length(*payload_bytes).to_le_bytes());
+        header[16..20].copy_from_slice(&length(payloads.len()).to_le_bytes());
+        header[20..24].copy_from_slice(&length(control_bytes).to_le_bytes());
+        header[24..28].copy_from_slice(&length(payload_bytes).to_le_bytes());
         header[28..32].copy_from_slice(&head.segment.number.to_le_bytes());
         header[32..40].copy_from_slice(&head.sequence.to_le_bytes());
         header[40..56].copy_from_slice(&head.segment.nonce);
         header[56..64].copy_from_slice(&u64::from(head.synced_segment).to_le_bytes());
         header[64..72].copy_from_slice(&head.synced_offset.to_le_bytes());
         header[72..80].copy_from_slice(&head.incarnation.to_le_bytes());
-        header
+        header[80..84].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
+        header[84..88].copy_from_slice(&length(copy_bytes).to_le_bytes());
+        header[0..8].copy_from_slice(&MAGIC);
+        let crc = crc32c::crc32c(header);
+        header[12..16].copy_from_slice(&crc.to_le_bytes());
+
+        Self {
+            mark: Mark::new(head.segment, head.sequence),
+            tables: Tables(Bytes::from(tables).split_off(MAGIC.len())),
+            total_bytes: batch_bytes(payloads.len(), control_bytes, payload_bytes + copy_bytes),
+            payloads,
+            copies,
+        }
     }
+}
+
+fn encode_row(group: GroupId, entry: &Entry, is_moved: bool) -> [u8; ROW_BYTES] {
+    let mut row = [0; ROW_BYTES];
+    row[0] = entry.kind as u8;
+    row[1] = if is_moved { MOVED } else { 0 };
+    row[4..8].copy_from_slice(&length(entry.payload.len()).to_le_bytes());
+    row[8..16].copy_from_slice(&group.0.to_le_bytes());
+    row[16..24].copy_from_slice(&entry.index.to_le_bytes());
+    row[24..32].copy_from_slice(&entry.term.to_le_bytes());
+    row[32..40].copy_from_slice(&entry.log_time.0.to_le_bytes());
+    row[40..44].copy_from_slice(&entry.payload_crc.to_le_bytes());
+    row[44..48].copy_from_slice(&entry.count.to_le_bytes());
+    row[48..56].copy_from_slice(&entry.last_revision.to_le_bytes());
+    row
 }
 
 impl LogContent for BatchDraft {
     fn length(&self) -> usize {
-        self.total_bytes() as usize
+        self.total_bytes as usize
     }
 
     fn write_to(&self, batch: &mut [u8]) {
-        let rows_at = rows_at(batch.len() as u64);
-        let payloads_at = rows_at + self.entries.len() * ROW_BYTES + self.control_bytes;
-        let (front, mut rest) = batch.split_at_mut(payloads_at);
-        let (header, records) = front.split_at_mut(rows_at);
-
-        let mut left = &mut *records;
-        for (group, entry, is_moved) in &self.entries {
-            let mut row = [0; ROW_BYTES];
-            row[0] = entry.kind as u8;
-            row[1] = if *is_moved { MOVED } else { 0 };
-            row[4..8].copy_from_slice(&length(entry.payload.len()).to_le_bytes());
-            row[8..16].copy_from_slice(&group.0.to_le_bytes());
-            row[16..24].copy_from_slice(&entry.index.to_le_bytes());
-            row[24..32].copy_from_slice(&entry.term.to_le_bytes());
-            row[32..40].copy_from_slice(&entry.log_time.0.to_le_bytes());
-            row[40..44].copy_from_slice(&entry.payload_crc.to_le_bytes());
-            row[44..48].copy_from_slice(&entry.count.to_le_bytes());
-            row[48..56].copy_from_slice(&entry.last_revision.to_le_bytes());
-            left.put_slice(&row);
-        }
-        for frame in &self.frames {
-            left.put_u32_le(frame.rows_before);
-            left.put_u32_le(length(frame.body.len()));
-            left.put_slice(&frame.body);
-        }
-
-        header.fill(0);
-        header[..HEADER_BYTES].copy_from_slice(&self.header());
-        header[80..84].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
-        let crc = crc32c::crc32c(&header[..HEADER_BYTES]);
-        header[12..16].copy_from_slice(&crc.to_le_bytes());
-
-        for (_, entry, _) in &self.entries {
-            rest.put_slice(&entry.payload);
-        }
+        let payloads_at = self.tables.put(batch);
+        let mut rest = &mut batch[payloads_at..];
+        self.payloads.iter().for_each(|payload| rest.put_slice(payload));
+        self.copies.iter().for_each(|copy| rest.put_slice(&copy.0));
         rest.fill(0);
-        Mark::new(self.head.segment, self.head.sequence).put(batch);
+        // This fills the room of the displaced bytes, too.
+        self.mark.put(batch);
     }
 }
 
-/// The bytes of a batch. Each entry comes with its group and whether it is a moved copy.
+/// The bytes of a batch without copies. Each entry comes with its group and whether it is a moved copy.
 pub(super) fn encode<'a>(
     head: &BatchHead,
     entries: impl Iterator<Item = (GroupId, &'a Entry, bool)>,
     frames: &[Frame],
 ) -> Vec<u8> {
-    let entries = entries.map(|(group, entry, is_moved)| (group, entry.clone(), is_moved)).collect();
-    LogData::new(BatchDraft::new(*head, entries, frames.to_vec())).to_vec()
+    LogData::new(BatchDraft::new(head, entries, frames, Vec::new())).to_vec()
 }
 
 fn length(bytes: usize) -> u32 {
@@ -225,8 +255,32 @@ pub(super) struct Header {
     rows: usize,
     control_bytes: usize,
     payload_bytes: usize,
+    copy_bytes: usize,
     /// The CRC of rows and control area.
     records_crc: u32,
+}
+
+impl Header {
+    /// The length of rows and control area in bytes.
+    fn records_bytes(&self) -> usize {
+        self.rows * ROW_BYTES + self.control_bytes
+    }
+
+    /// The intact copy of a batch's tables among the copies in the batch of this header, and the header in it. `holder`
+    /// is that whole batch, without marks.
+    pub(super) fn copy_in(&self, holder: &[u8], segment: SegmentId, sequence: u64) -> Option<(Self, Tables)> {
+        let copies_at = rows_at(self.total_bytes) + self.records_bytes() + self.payload_bytes;
+        let mut copies = holder.get(copies_at..copies_at + self.copy_bytes)?;
+        loop {
+            let copied = header(&[&MAGIC, copies.get(..COPIED_HEADER_BYTES)?].concat(), segment).ok()?;
+            let (copy, behind) = copies.split_at_checked(COPIED_HEADER_BYTES + copied.records_bytes())?;
+            if copied.head.sequence == sequence {
+                let is_intact = crc32c::crc32c(&copy[COPIED_HEADER_BYTES..]) == copied.records_crc;
+                return is_intact.then(|| (copied, Tables(Bytes::copy_from_slice(copy))));
+            }
+            copies = behind;
+        }
+    }
 }
 
 /// Reads the batch header at the start of `bytes`.
@@ -248,7 +302,7 @@ pub(super) fn header(bytes: &[u8], segment: SegmentId) -> Result<Header, Fault> 
         2 => BatchKind::Checkpoint,
         _ => return Err(Fault::Unknown(version)),
     };
-    let [rows, control_bytes, payload_bytes] = [16, 20, 24].map(|at| u32_at(bytes, at) as usize);
+    let [rows, control_bytes, payload_bytes, copy_bytes] = [16, 20, 24, 84].map(|at| u32_at(bytes, at) as usize);
     Ok(Header {
         head: BatchHead {
             kind,
@@ -258,12 +312,21 @@ pub(super) fn header(bytes: &[u8], segment: SegmentId) -> Result<Header, Fault> 
             synced_offset: u64_at(bytes, 64),
             incarnation: u64_at(bytes, 72),
         },
-        total_bytes: batch_bytes(rows, control_bytes, payload_bytes),
+        total_bytes: batch_bytes(rows, control_bytes, payload_bytes + copy_bytes),
         rows,
         control_bytes,
         payload_bytes,
+        copy_bytes,
         records_crc: u32_at(bytes, 80),
     })
+}
+
+/// Whether a sector is the first one of the batch with this sequence number, even if its header is damaged. One flipped bit
+/// does not change the answer. No payload looks like this: hosts do not know the segment's identity.
+pub(super) fn is_first_sector(sector: &[u8], segment: SegmentId, sequence: u64) -> bool {
+    let expected = MAGIC.into_iter().chain(sequence.to_le_bytes()).chain(segment.nonce);
+    let found = sector[..8].iter().chain(&sector[32..56]);
+    found.zip(expected).map(|(found, expected)| (found ^ expected).count_ones()).sum::<u32>() <= 1
 }
 
 /// A batch with an intact header, rows and control area. The displaced bytes are back in their places.
@@ -286,7 +349,7 @@ pub(super) fn parse(bytes: Bytes, segment: SegmentId) -> Result<Batch, Fault> {
 
 /// The same, without a copy.
 pub(super) fn parse_in_place(mut bytes: BytesMut, segment: SegmentId) -> Result<Batch, Fault> {
-    let Header { head, total_bytes, rows, control_bytes, payload_bytes, records_crc } = header(&bytes, segment)?;
+    let Header { head, total_bytes, rows, control_bytes, payload_bytes, records_crc, .. } = header(&bytes, segment)?;
     if total_bytes > bytes.len() as u64 {
         return Err(Fault::Header("the batch is longer than the bytes that are left"));
     }
@@ -333,6 +396,11 @@ impl Batch {
             end += row.payload_bytes as usize;
             (row, start..end)
         })
+    }
+
+    /// The tables, for a copy.
+    pub(super) fn tables(&self) -> Tables {
+        Tables([&self.bytes[MAGIC.len()..HEADER_BYTES], &self.bytes[self.rows_at..self.control_end]].concat().into())
     }
 
     /// The payload at this range.

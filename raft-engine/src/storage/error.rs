@@ -94,7 +94,15 @@ pub enum ReadError {
         /// The group.
         group: GroupId,
     },
-    /// The disk returned an error or damaged bytes.
+    /// The first entry to read is damaged ([`super::Storage::damaged`]).
+    #[error("entry {index} of group {group} is damaged")]
+    Damaged {
+        /// The group.
+        group: GroupId,
+        /// The entry.
+        index: Index,
+    },
+    /// The disk returned an error.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }

@@ -49,6 +49,8 @@ pub struct Recovered {
     pub groups: Vec<RecoveredGroup>,
     /// The torn writes that recovery removed, if there were any.
     pub torn_tail: Option<TornTail>,
+    /// The batches whose tables are damaged, and were taken from their copies: file and offset.
+    pub damaged_tables: Vec<(FileName, u64)>,
 }
 
 /// Torn writes that recovery removed from the end of the log. Nothing in them was acknowledged.
@@ -90,7 +92,7 @@ pub struct RecoveredGroup {
     pub configurations: Vec<Entry>,
     /// The longest lease of any configuration that was ever in the log, except that of entry 1.
     pub longest_lease: Duration,
-    /// The latest entries, without a gap through `last`.
+    /// The latest entries, without a gap through `last`. All are intact.
     pub tail: Vec<Entry>,
 }
 
@@ -207,6 +209,25 @@ pub enum StorageEvent {
         origin: SnapshotOrigin,
         /// Why.
         error: SnapshotError,
+    },
+    /// A read found damaged entries, or a repair is durable ([`super::Storage::damaged`]).
+    Damage {
+        /// The group.
+        group: GroupId,
+    },
+    /// [`super::Storage::scrub`] found that the latest snapshot of a group is damaged.
+    SnapshotDamaged {
+        /// The group.
+        group: GroupId,
+        /// The last entry that the snapshot includes.
+        index: Index,
+        /// Its file.
+        file: FileName,
+    },
+    /// [`super::Storage::scrub`] could not read a part of the log.
+    Unreadable {
+        /// Why.
+        error: DiskError,
     },
     /// The refusal of [`super::Storage::refuse_directory`] is durable.
     DirectoryRefused,

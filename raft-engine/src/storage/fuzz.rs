@@ -44,6 +44,9 @@ pub fn batch(input: &[u8]) -> bool {
     seal(&mut header, 12);
     // With these lengths, the batch may be longer than what is left of the segment.
     let _ = batch::parse([&header[..], parts].concat().into(), id);
+    if let Ok(holder) = batch::header(&header, id) {
+        let _ = holder.copy_in(input, id, holder.head.sequence.wrapping_sub(1));
+    }
 
     let bytes = laid_out(header, parts.to_vec(), id);
     let Ok(batch) = batch::parse(bytes.clone(), id) else { return false };
@@ -61,7 +64,7 @@ pub fn batch(input: &[u8]) -> bool {
     let again =
         batch::encode(&batch.head, entries.iter().map(|(group, entry, moved)| (*group, entry, *moved)), &frames);
     assert!(again.as_slice() == &bytes[..], "a batch is written as other bytes than it was read from: {batch:?}");
-    ReplayedLog::default().replay(&batch, id.number, BLOCK_BYTES).is_ok()
+    ReplayedLog::default().replay(&batch, id.number, BLOCK_BYTES, true).is_ok()
 }
 
 /// Puts the parts of a batch where they belong, with the lengths that they have, zeros where the format has them, and

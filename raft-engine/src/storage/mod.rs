@@ -17,6 +17,7 @@
 //! |---|---|
 //! | opening a directory, and recovery of its log | `opening.rs`, `recovery.rs`, `replay.rs` |
 //! | **the end of the log after a crash: torn or damaged?** | `torn_or_damaged.rs` |
+//! | damage: batches that recovery keeps, entries that are repaired, and the search for it | `salvage.rs`, `damaged_entries.rs`, `damage.rs`, `scrub.rs` |
 //! | segments that the manifest does not name | `lost_names.rs` |
 //! | records in, numbered writes out, and what is durable | `record.rs`, `append.rs`, `write.rs`, `group.rs` |
 //! | the next segment, spare files, the manifest, a full disk | `switch.rs`, `retries.rs` |
@@ -32,6 +33,8 @@
 mod append;
 mod batch;
 mod closing;
+mod damage;
+mod damaged_entries;
 mod error;
 mod events;
 pub mod fuzz;
@@ -51,6 +54,8 @@ mod record;
 mod recovery;
 mod replay;
 mod retries;
+mod salvage;
+mod scrub;
 mod segment;
 mod snapshot_file;
 mod snapshots;
@@ -78,12 +83,14 @@ pub use self::record::{Record, RecordNumber, WriteNumber};
 pub use self::snapshot_file::SnapshotReader;
 
 use self::append::Pending;
+use self::batch::Tables;
 use self::closing::Closing;
 use self::group::GroupLog;
 use self::manifest::Manifest;
 use self::places::LiveEntries;
 use self::reads::Reads;
 use self::retries::Retries;
+use self::scrub::Scrub;
 use self::snapshots::Snapshots;
 use self::state::State;
 use self::switch::{ActiveSegment, Switching};
@@ -116,6 +123,8 @@ pub struct Storage {
     next_sequence: u64,
     active: ActiveSegment,
     in_flight: VecDeque<WriteInFlight>,
+    /// The tables of durable batches of the active segment that have no copy yet.
+    uncopied: Vec<Tables>,
     /// The number of this open.
     incarnation: u64,
     is_ready: bool,
@@ -124,6 +133,7 @@ pub struct Storage {
     failure: Option<StorageError>,
     retries: Retries,
     reads: Reads,
+    scrub: Scrub,
     snapshots: Snapshots,
     has_room: bool,
     /// Files that recovery found and that nothing refers to. They are removed once what recovery kept is durable.
@@ -150,6 +160,7 @@ impl Storage {
             next_sequence: 1,
             active: ActiveSegment::none(),
             in_flight: VecDeque::new(),
+            uncopied: Vec::new(),
             incarnation: 0,
             is_ready: false,
             switching: Switching::default(),
@@ -157,6 +168,7 @@ impl Storage {
             failure: None,
             retries: Retries::default(),
             reads: Reads::default(),
+            scrub: Scrub::default(),
             snapshots: Snapshots::default(),
             has_room: true,
             leftovers: Vec::new(),
@@ -197,6 +209,7 @@ impl Storage {
             Purpose::Fill => self.complete_fill(result.map(drop)),
             Purpose::Recycle => self.complete_recycle(result.map(drop)),
             Purpose::CleanUp => {}
+            Purpose::Scrub => self.complete_scrub(result),
             Purpose::ReadPiece { read, piece } => self.complete_read(read, piece, result),
             Purpose::SnapshotRead { token, group, key, offset } => {
                 self.complete_snapshot_read(token, group, key, offset, result);

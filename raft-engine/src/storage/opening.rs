@@ -8,14 +8,15 @@ use super::key::{DirectoryKey, draw};
 use super::manifest::Manifest;
 use super::names::{SnapshotKey, incoming, is_scratch, manifest_name, segment_name, snapshot_name};
 use super::places::Run;
-use super::reads::pieces;
+use super::reads::{self, pieces};
 use super::record::{Control, StoredEntry};
 use super::recovery::{Directory, Found, recover};
+use super::salvage::{Patch, patched};
 use super::segment::BLOCK_BYTES;
 use super::state::{GroupState, KEPT_INCARNATIONS};
 use super::switch::ActiveSegment;
 use super::work::Purpose;
-use super::{Recovered, RecoveredGroup, Storage, StorageError, StorageOptions, TornTail};
+use super::{Recovered, RecoveredGroup, Storage, StorageError, StorageOptions};
 use crate::types::{
     ClusterId, DiskError, DiskStep, DiskWork, Entry, FileName, GroupId, Identity, Incarnation, Index, LogTime,
     ReadFiles, ServerId,
@@ -110,15 +111,16 @@ impl Storage {
                 storage.work.remove(leftovers);
                 let incarnation = storage.begin_incarnation(nonce);
                 storage.create_first_segment();
-                let recovered = storage.report(files, incarnation, None)?;
+                let recovered = storage.report(files, incarnation, &[])?;
                 return Ok((storage, recovered));
             }
         };
-        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received } = *found;
+        let Found { manifest, log, end, torn_tail, tail, uncopied, spares, mut leftovers, incoming: received } = *found;
         let mut storage = Self::new(options, random, manifest);
         storage.state = log.state;
         storage.live = log.live;
         storage.next_sequence = log.next_sequence;
+        storage.uncopied = uncopied;
         let mut places = log.places;
         for (&group, state) in &storage.state.groups {
             let places = places.remove(&group).unwrap_or_default();
@@ -151,9 +153,9 @@ impl Storage {
         storage.work.remove(leftovers.extract_if(.., |file| is_scratch(file)));
         let incarnation = storage.begin_incarnation(nonce);
         let torn_bytes = torn_tail.as_ref().map_or(0, |torn| torn.bytes);
-        storage.submit_recovery(tail, torn_bytes, leftovers);
-        let recovered = storage.report(files, incarnation, torn_tail)?;
-        Ok((storage, recovered))
+        storage.submit_recovery(&log.patches, tail, torn_bytes, leftovers);
+        let recovered = storage.report(files, incarnation, &log.patches)?;
+        Ok((storage, Recovered { torn_tail, damaged_tables: log.damaged_tables, ..recovered }))
     }
 
     /// Appends the record of this open. It is the first record of the incarnation. Its number is higher than any that the
@@ -167,17 +169,31 @@ impl Storage {
         incarnation
     }
 
-    /// Makes durable what recovery kept: some of it may only be in the system's cache. Writes the tail again in place,
-    /// writes zeros over the `torn_bytes` behind it, and syncs the file and the directory. A crash on the way does no
+    /// Makes durable what recovery kept: some of it may only be in the system's cache. Writes the patches and the tail in
+    /// place, writes zeros over the `torn_bytes` behind it, and syncs the file and the directory. A crash on the way does no
     /// harm: the next open does the same again.
     ///
     /// Batches that a crash interrupted must not stay: the next ones have the same sequence numbers, and may end right
     /// before them. Nothing else behind the end can be taken for a batch of this segment, so the rest stays as it is.
-    fn submit_recovery(&mut self, (from, tail): (u64, Bytes), torn_bytes: u64, leftovers: Vec<FileName>) {
-        let file = segment_name(self.active.id.number);
+    fn submit_recovery(
+        &mut self,
+        patches: &[Patch],
+        (from, tail): (u64, Bytes),
+        torn_bytes: u64,
+        leftovers: Vec<FileName>,
+    ) {
         let mut steps = Vec::new();
+        for patches in patches.chunk_by(|one, other| one.segment == other.segment) {
+            let file = segment_name(patches[0].segment);
+            let write = |it: &Patch| DiskStep::Write { file: file.clone(), offset: it.offset, data: it.block.clone() };
+            steps.extend(patches.iter().map(write));
+            steps.push(DiskStep::Sync { file });
+        }
+        let file = segment_name(self.active.id.number);
         if !tail.is_empty() {
             steps.push(DiskStep::Write { file: file.clone(), offset: from, data: tail });
+            // A torn batch may hold the only proof that the tail was durable, and the only copy of its tables.
+            steps.extend((torn_bytes > 0).then(|| DiskStep::Sync { file: file.clone() }));
         }
         let offset = self.active.offset;
         let length = torn_bytes.max(LEAST_CLEARED_BYTES).next_multiple_of(BLOCK_BYTES).min(self.active.bytes - offset);
@@ -202,7 +218,7 @@ impl Storage {
         &self,
         files: &mut dyn ReadFiles,
         incarnation: Incarnation,
-        torn_tail: Option<TornTail>,
+        patches: &[Patch],
     ) -> Result<Recovered, StorageError> {
         let mut history = self.state.server.incarnations.clone();
         history.push(incarnation);
@@ -210,7 +226,7 @@ impl Storage {
         let budget = self.options.tail_bytes / self.state.groups.len().max(1);
         let mut groups = Vec::with_capacity(self.state.groups.len());
         for (&group, state) in &self.state.groups {
-            groups.push(self.report_group(files, group, state, budget)?);
+            groups.push(self.report_group(group, state, self.read_tail(files, group, budget, patches)?)?);
         }
         Ok(Recovered {
             identity: self.manifest.identity,
@@ -220,18 +236,17 @@ impl Storage {
             accepted: self.manifest.accepted,
             peers: self.state.server.peers.clone(),
             groups,
-            torn_tail,
+            torn_tail: None,
+            damaged_tables: Vec::new(),
         })
     }
 
     fn report_group(
         &self,
-        files: &mut dyn ReadFiles,
         group: GroupId,
         state: &GroupState,
-        budget: usize,
+        mut tail: Vec<Entry>,
     ) -> Result<RecoveredGroup, StorageError> {
-        let tail = self.read_tail(files, group, budget)?;
         let snapshot = state.snapshot.as_ref();
         let last = state.outline.last_position();
         let (last_log_time, last_revision) = match (tail.last(), snapshot) {
@@ -239,6 +254,8 @@ impl Storage {
             (None, Some(meta)) => (meta.log_time, meta.last_revision),
             (None, None) => (LogTime(0), 0),
         };
+        let last_damaged = self.damaged(group).last().unwrap_or(0);
+        tail.retain(|entry| entry.index > last_damaged);
         let entries = |stored: &StoredEntry| {
             let what = format!("entry {} of group {group} in the checkpoint is damaged", stored.index);
             stored.entry().ok_or_else(|| corrupt(&segment_name(self.active.id.number), BLOCK_BYTES, what))
@@ -260,8 +277,15 @@ impl Storage {
         })
     }
 
-    /// The latest entries of a group: at least one if the log has any, and as many as fit `budget` bytes.
-    fn read_tail(&self, files: &mut dyn ReadFiles, group: GroupId, budget: usize) -> Result<Vec<Entry>, StorageError> {
+    /// The latest entries of a group: at least one if the log has any, and as many as fit `budget` bytes. Those that
+    /// recovery found damaged are among them.
+    fn read_tail(
+        &self,
+        files: &mut dyn ReadFiles,
+        group: GroupId,
+        budget: usize,
+        patches: &[Patch],
+    ) -> Result<Vec<Entry>, StorageError> {
         let Some(log) = self.groups.get(&group) else { return Ok(Vec::new()) };
         let mut runs: Vec<Run> = Vec::new();
         let mut bytes = 0;
@@ -273,15 +297,22 @@ impl Storage {
             runs.push(*run);
         }
         runs.reverse();
-        let mut entries = Vec::new();
+        let mut found = reads::Found::default();
         for piece in pieces(runs) {
             let file = segment_name(piece.segment);
             let id = self.manifest.segments.iter().find(|segment| segment.number == piece.segment);
             let Some(id) = id.map(|segment| segment.id()) else { continue };
             let data = files.read(&file, piece.offset, piece.length)?;
-            piece.entries(group, id, data, &mut entries)?;
+            piece.entries(group, id, patched(data, piece.segment, piece.offset, patches).into(), &mut found);
         }
-        Ok(entries.into_iter().map(|(entry, _)| entry).collect())
+        let mut entries: Vec<Entry> = found.entries.into_iter().map(|(entry, _)| entry).collect();
+        for (index, place, entry) in found.damaged {
+            let what = format!("entry {index} of group {group} was read twice, with different results");
+            let entry = entry.filter(|_| log.places.damaged.contains(index));
+            entries.push(entry.ok_or_else(|| corrupt(&segment_name(place.segment), place.offset(), what))?);
+        }
+        entries.sort_by_key(|entry| entry.index);
+        Ok(entries)
     }
 }
 

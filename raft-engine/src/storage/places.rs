@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::damaged_entries::DamagedEntries;
 use super::segment::BLOCK_BYTES;
 use crate::types::Index;
 
@@ -55,7 +56,7 @@ impl Run {
     }
 
     /// The place of the entry at `index`, which must be in the run.
-    fn place_of(&self, index: Index) -> Place {
+    pub(super) fn place_of(&self, index: Index) -> Place {
         Place { row: self.place.row + (index - self.first) as u32, ..self.place }
     }
 
@@ -96,6 +97,8 @@ impl LiveEntries {
 pub(super) struct Places {
     runs: VecDeque<Run>,
     bytes: u64,
+    /// The entries whose bytes in these places are not what was written.
+    pub(super) damaged: DamagedEntries,
 }
 
 impl Places {
@@ -141,6 +144,7 @@ impl Places {
 
     /// Forgets the entries from `from` on.
     pub(super) fn truncate(&mut self, from: Index, live: &mut LiveEntries) {
+        self.damaged.retain(|index| index < from);
         while let Some(run) = self.runs.pop_back_if(|run| run.last() >= from) {
             self.forget(&run, live);
             if run.first < from {
@@ -153,6 +157,7 @@ impl Places {
 
     /// Forgets the entries through `through`.
     pub(super) fn compact(&mut self, through: Index, live: &mut LiveEntries) {
+        self.damaged.retain(|index| index > through);
         while let Some(run) = self.runs.pop_front_if(|run| run.first <= through) {
             self.forget(&run, live);
             if run.last() > through {

@@ -1,5 +1,5 @@
 //! Reads entries back from the log: for followers that are far behind, and to copy live entries out of the oldest
-//! segment, so that it can be removed.
+//! segment, so that it can be removed. Every read verifies what it reads, and notes damaged entries (`damage.rs`).
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use super::append::Pending;
 use super::batch::{self, Batch};
-use super::error::corrupt;
 use super::group::GroupLog;
 use super::names::segment_name;
 use super::places::{Place, Run};
@@ -46,11 +45,22 @@ struct Read {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ReadPurpose {
+pub(super) enum ReadPurpose {
     /// The driver wants the entries.
     Entries { token: ReadToken, max_bytes: usize },
     /// The entries are to be moved.
     Move,
+    /// The entries are only verified.
+    Scrub,
+}
+
+/// What a read found.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    /// The intact entries, ascending.
+    pub(super) entries: Vec<(Entry, Place)>,
+    /// The others, ascending. Each comes with what its batch holds of it, unless its row cannot be read.
+    pub(super) damaged: Vec<(Index, Place, Option<Entry>)>,
 }
 
 /// Neighbouring batches of one segment, which are read at once.
@@ -86,57 +96,38 @@ pub(super) fn pieces(runs: impl IntoIterator<Item = Run>) -> Vec<Piece> {
 }
 
 impl Piece {
-    /// Adds the entries of the piece and their places to `into`.
-    ///
-    /// # Errors
-    /// The bytes in `data` are damaged.
-    pub(super) fn entries(
-        &self,
-        group: GroupId,
-        id: SegmentId,
-        mut data: Bytes,
-        into: &mut Vec<(Entry, Place)>,
-    ) -> Result<(), StorageError> {
-        let file = segment_name(self.segment);
-        let (first, held_bytes) = (into.len(), data.len());
+    /// Adds the entries of the piece to `found`. `data` is what was read.
+    pub(super) fn entries(&self, group: GroupId, id: SegmentId, mut data: Bytes, found: &mut Found) {
+        let (first, held_bytes) = (found.entries.len(), data.len());
         // The runs of one batch follow each other, so a batch is parsed once.
-        let mut last: Option<(u64, Batch)> = None;
+        let mut last: Option<(u64, Option<Batch>)> = None;
         for run in &self.runs {
             let offset = run.place.offset();
             let start = (offset - self.offset) as usize;
             let end = start + run.place.batch_bytes();
             let (_, batch) = match last.take_if(|(at, _)| *at == offset) {
                 Some(read) => last.insert(read),
-                None if data.len() < end => return Err(corrupt(&file, offset, "the file ends before the batch")),
+                None if data.len() < end => last.insert((offset, None)),
                 None => {
                     // A long batch is the only one in its piece, and need not be copied.
                     let is_alone = end - start == data.len();
                     let bytes = if is_alone { std::mem::take(&mut data) } else { data.slice(start..end) };
-                    let batch = batch::parse(bytes, id)
-                        .map_err(|fault| corrupt(&file, offset, format!("the batch is damaged: {fault:?}")))?;
-                    last.insert((offset, batch))
+                    last.insert((offset, batch::parse(bytes, id).ok()))
                 }
             };
-            let rows = batch.entries().skip(run.place.row as usize).take(run.count as usize);
-            let before = into.len();
-            for (index, (row, range)) in (run.first..).zip(rows) {
-                if row.group != group || row.index != index || range.end > run.place.batch_bytes() {
-                    return Err(corrupt(&file, offset, format!("entry {index} of group {group} is not in its place")));
+            let mut rows = batch.as_ref().map(|batch| (batch, batch.entries().skip(run.place.row as usize)));
+            for index in run.first..=run.last() {
+                let entry = rows.as_mut().and_then(|(batch, rows)| {
+                    let (row, range) = rows.next().filter(|(row, _)| (row.group, row.index) == (group, index))?;
+                    Some(row.entry(batch.payload(range)))
+                });
+                match entry {
+                    Some(entry) if entry.is_intact() => found.entries.push((entry, run.place_of(index))),
+                    entry => found.damaged.push((index, run.place_of(index), entry)),
                 }
-                let entry = row.entry(batch.payload(range));
-                if !entry.is_intact() {
-                    let what = format!("the payload of entry {index} of group {group} is damaged");
-                    return Err(corrupt(&file, offset, what));
-                }
-                let place = Place { row: run.place.row + (into.len() - before) as u32, ..run.place };
-                into.push((entry, place));
-            }
-            if into.len() - before != run.count as usize {
-                return Err(corrupt(&file, offset, "the batch has fewer entries than were written"));
             }
         }
-        release_unused(held_bytes, &mut into[first..]);
-        Ok(())
+        release_unused(held_bytes, &mut found.entries[first..]);
     }
 }
 
@@ -157,6 +148,16 @@ fn release_unused(held_bytes: usize, entries: &mut [(Entry, Place)]) {
 }
 
 impl Reads {
+    /// Whether copies of the group's entries are on their way.
+    pub(super) fn is_moving(&self, group: GroupId) -> bool {
+        self.moving.contains_key(&group)
+    }
+
+    /// Notes that so many entries of a group are being copied.
+    pub(super) fn begin_moving(&mut self, group: GroupId, count: usize) {
+        self.moving.extend((count > 0).then_some((group, count)));
+    }
+
     /// Notes that the copy of one entry is durable.
     pub(super) fn moved(&mut self, group: GroupId) {
         if let Some(moving) = self.moving.get_mut(&group) {
@@ -194,13 +195,14 @@ impl Storage {
     }
 
     /// Submits the reads for these runs. There must be at least one.
-    fn begin_read(&mut self, purpose: ReadPurpose, group: GroupId, runs: Vec<Run>) {
+    pub(super) fn begin_read(&mut self, purpose: ReadPurpose, group: GroupId, runs: Vec<Run>) {
         let (from, through) = (runs[0].first, runs[runs.len() - 1].last());
         let pieces = pieces(runs);
         self.reads.last += 1;
         for (at, piece) in pieces.iter().enumerate() {
             let file = segment_name(piece.segment);
-            let work = DiskWork::Read { file, offset: piece.offset, length: piece.length };
+            let is_uncached = purpose == ReadPurpose::Scrub;
+            let work = DiskWork::Read { file, offset: piece.offset, length: piece.length, is_uncached };
             self.work.submit(work, Purpose::ReadPiece { read: self.reads.last, piece: at });
         }
         let missing = pieces.len();
@@ -225,31 +227,43 @@ impl Storage {
             }
             (ReadPurpose::Entries { token, max_bytes }, entries) => {
                 let entries = entries.unwrap_or(Err(ReadError::Changed { group: read.group }));
-                let entries = entries.map(|entries| within(entries, max_bytes));
+                let entries = entries.and_then(|found| within(found, read.group, max_bytes));
                 self.events.push(StorageEvent::EntriesRead { token, group: read.group, entries });
             }
             (ReadPurpose::Move, entries) => self.move_entries(read.group, entries),
+            (ReadPurpose::Scrub, entries) => {
+                self.scrub.is_reading = false;
+                if let Some(Err(ReadError::Storage(StorageError::Disk(error)))) = entries {
+                    self.events.push(StorageEvent::Unreadable { error });
+                }
+            }
         }
     }
 
     /// The entries that were read. `None` if the log changed in the meantime, so that they are of no use.
-    fn finish_read(&self, read: &mut Read) -> Option<Result<Vec<(Entry, Place)>, ReadError>> {
-        let log = self.groups.get(&read.group).filter(|_| !read.is_stale)?;
-        let mut entries = Vec::new();
+    fn finish_read(&mut self, read: &mut Read) -> Option<Result<Found, ReadError>> {
+        let places = &mut self.groups.get_mut(&read.group).filter(|_| !read.is_stale)?.places;
+        // If entries are no longer there, their segment may have been removed or recycled: that is no damage.
+        let is_there = |index: Index, place: Place| places.place(index) == Some(place);
+        let mut found = Found::default();
         for piece in &mut read.pieces {
             let segment = self.manifest.segments.iter().find(|segment| segment.number == piece.segment)?;
-            let decoded = match piece.data.take()? {
-                Ok(data) => piece.entries(read.group, segment.id(), data, &mut entries),
-                Err(error) => Err(error.into()),
-            };
-            if let Err(error) = decoded {
-                // If the entries are no longer there, their segment may have been removed or recycled: that is no
-                // damage.
-                let is_there = |run: &Run| log.places.place(run.first) == Some(run.place);
-                return piece.runs.iter().all(is_there).then(|| Err(error.into()));
+            match piece.data.take()? {
+                Ok(data) => piece.entries(read.group, segment.id(), data, &mut found),
+                Err(error) => {
+                    let are_there = piece.runs.iter().all(|run| is_there(run.first, run.place));
+                    return are_there.then(|| Err(ReadError::Storage(error.into())));
+                }
             }
         }
-        Some(Ok(entries))
+        if !found.damaged.iter().all(|&(index, place, _)| is_there(index, place)) {
+            return None;
+        }
+        let news = found.damaged.iter().filter(|(index, _, entry)| places.damaged.insert(*index, entry.as_ref()));
+        if news.count() > 0 {
+            self.report_damage(read.group);
+        }
+        Some(Ok(found))
     }
 
     /// Notes that the entries from `from` on are truncated. Reads of them that are under way are of no use.
@@ -312,13 +326,14 @@ impl Storage {
     }
 
     /// Copies live entries of the group from the oldest segment to the end of the log, about 1 MiB in a call. Does
-    /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are given up.
+    /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are given up. A damaged
+    /// entry is copied as it is.
     pub fn relocate(&mut self, group: GroupId) {
         let Some(oldest) = self.manifest.segments.first().map(|segment| segment.number) else { return };
         if oldest == self.active.id.number || self.reads.moving.contains_key(&group) {
             return;
         }
-        let Some(log) = self.groups.get(&group) else { return };
+        let Some(log) = self.groups.get(&group).filter(|log| !log.places.damaged.lacks_a_row()) else { return };
         let mut runs = Vec::new();
         let (mut bytes, mut count) = (0, 0);
         for run in log.places.runs().filter(|run| run.place.segment == oldest) {
@@ -330,15 +345,16 @@ impl Storage {
             }
         }
         if count > 0 {
-            self.reads.moving.insert(group, count);
+            self.reads.begin_moving(group, count);
             self.begin_read(ReadPurpose::Move, group, runs);
         }
     }
 
-    fn move_entries(&mut self, group: GroupId, entries: Option<Result<Vec<(Entry, Place)>, ReadError>>) {
+    fn move_entries(&mut self, group: GroupId, entries: Option<Result<Found, ReadError>>) {
         match entries {
-            Some(Ok(entries)) if !self.switching.lacks_room => {
-                for (entry, from) in entries {
+            Some(Ok(found)) if !self.switching.lacks_room && found.damaged.iter().all(|it| it.2.is_some()) => {
+                let damaged = found.damaged.into_iter().filter_map(|(_, from, entry)| Some((entry?, from)));
+                for (entry, from) in found.entries.into_iter().chain(damaged) {
                     self.push_pending(Pending::Moved { group, entry, from });
                 }
             }
@@ -364,12 +380,14 @@ impl Storage {
     }
 }
 
-/// The first entry, and as many others as fit `max_bytes`.
-fn within(entries: Vec<(Entry, Place)>, max_bytes: usize) -> Vec<Entry> {
+/// The first entry, and as many others as fit `max_bytes`, up to the first damaged one.
+fn within(found: Found, group: GroupId, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
+    let end = found.damaged.first().map_or(Index::MAX, |(index, ..)| *index);
     let mut bytes = 0;
-    let fits = entries.into_iter().map(|(entry, _)| entry).enumerate().take_while(|(at, entry)| {
+    let fits = found.entries.into_iter().map(|(entry, _)| entry).enumerate().take_while(|(at, entry)| {
         bytes += entry.cost_bytes();
-        *at == 0 || bytes <= max_bytes
+        entry.index < end && (*at == 0 || bytes <= max_bytes)
     });
-    fits.map(|(_, entry)| entry).collect()
+    let entries: Vec<Entry> = fits.map(|(_, entry)| entry).collect();
+    if entries.is_empty() { Err(ReadError::Damaged { group, index: end }) } else { Ok(entries) }
 }

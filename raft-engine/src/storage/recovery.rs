@@ -1,13 +1,14 @@
 //! Reads a whole data directory when it is opened: the manifest, the segments, the snapshots. Writes nothing.
 //!
-//! Everything that was durable must be whole. If it is not, recovery refuses the directory and changes no byte. Only the end
-//! of the last segment may be torn, and `torn_or_damaged.rs` decides whether it is.
+//! Everything that was durable must be whole, or a batch that can be salvaged (`salvage.rs`). If it is not, recovery refuses
+//! the directory and changes no byte. Only the end of the last segment may be torn, and `torn_or_damaged.rs` decides whether
+//! it is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::batch::renew_marks;
+use super::batch::{Tables, renew_marks};
 use super::error::corrupt;
 use super::lost_names::{check_nameless, next_segment};
 use super::manifest::Manifest;
@@ -15,6 +16,7 @@ use super::names::{
     incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, segment_name, snapshot_name,
 };
 use super::replay::{PIECE_BYTES, ReplayedLog, SegmentEnd, SegmentReader};
+use super::salvage::patched;
 use super::segment::BLOCK_BYTES;
 use super::state::State;
 use super::switch::MAX_SPARES;
@@ -41,6 +43,8 @@ pub(super) struct Found {
     pub(super) torn_tail: Option<TornTail>,
     /// The bytes of the last segment that may not be durable yet, and their offset. They end at `end`.
     pub(super) tail: (u64, Bytes),
+    /// The tables of the last batches, which have no copy yet.
+    pub(super) uncopied: Vec<Tables>,
     /// Files that can become the next segments, and their lengths.
     pub(super) spares: Vec<(FileName, u64)>,
     /// Files of the log that nothing refers to any more.
@@ -70,7 +74,7 @@ pub(super) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     // The disk reads ahead while the first segments are replayed.
     files.expect(&manifest.segments.iter().map(|live| segment_name(live.number)).collect::<Vec<_>>());
     let mut log = ReplayedLog::default();
-    let mut end = SegmentEnd { offset: BLOCK_BYTES, synced: BLOCK_BYTES, torn_tail: None };
+    let mut end = SegmentEnd::default();
     let mut at = 0;
     while let Some(segment) = manifest.segments.get(at).cloned() {
         let file = segment_name(segment.number);
@@ -79,7 +83,7 @@ pub(super) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
         }
         let is_last = at + 1 == manifest.segments.len();
         let mut reader = SegmentReader::open(files, &segment, manifest.identity)?;
-        end = reader.replay(&mut log, at == 0, is_last)?;
+        end = reader.replay(&mut log, at == 0, manifest.segments.get(at + 1))?;
         let place = (end.offset, log.next_sequence);
         if is_last && let Some(next) = next_segment(files, &listed, manifest.identity, &segment, place)? {
             manifest.segments[at].end = Some(end.offset);
@@ -89,12 +93,12 @@ pub(super) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     }
     check_nameless(files, &listed, &manifest)?;
     let last = &manifest.segments[at - 1];
-    let SegmentEnd { offset: end, synced, torn_tail } = end;
+    let SegmentEnd { offset: end, synced, torn_tail, uncopied } = end;
     let tail = files.read(&segment_name(last.number), synced, (end - synced) as usize)?;
     if tail.len() as u64 != end - synced {
         return Err(corrupt(&segment_name(last.number), synced, "the segment became shorter while it was read"));
     }
-    let mut tail = Vec::from(tail);
+    let mut tail = patched(tail, last.number, synced, &log.patches);
     renew_marks(&mut tail, last.id());
     let tail = (synced, tail.into());
     check_complete(&log)?;
@@ -102,7 +106,7 @@ pub(super) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     let (spares, leftovers) = sort_out(&manifest, &log.state, &listed, options.segment_bytes);
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
-    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming })))
+    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, uncopied, spares, leftovers, incoming })))
 }
 
 fn check_owner(manifest: &Manifest, options: &StorageOptions) -> Result<(), StorageError> {

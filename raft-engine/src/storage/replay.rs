@@ -1,18 +1,19 @@
 //! Reads the segments of the log, one after the other, and applies their records. Writes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::BytesMut;
 
-use super::batch::{self, Batch, BatchHead, BatchKind, Fault, Header};
+use super::batch::{self, Batch, BatchHead, BatchKind, Fault, Header, Tables};
 use super::error::corrupt;
 use super::manifest::LiveSegment;
 use super::marks::{Mark, SECTOR_BYTES, sequence_of};
 use super::names::segment_name;
 use super::places::{LiveEntries, Place, Places, Run};
 use super::record::Control;
+use super::salvage::{Patch, salvage};
 use super::segment::{BLOCK_BYTES, VERSION, check_header};
-use super::state::{LogChange, State};
+use super::state::{LogChange, State, keeps_payload};
 use super::torn_or_damaged::{Sectors, Synced, Verdict, judge};
 use super::{StorageError, TornTail};
 use crate::codec;
@@ -32,6 +33,10 @@ pub(super) struct ReplayedLog {
     pub(super) live: LiveEntries,
     /// The sequence number of the next batch.
     pub(super) next_sequence: u64,
+    /// What must be written back into the batches that were salvaged.
+    pub(super) patches: Vec<Patch>,
+    /// The batches whose tables were taken from their copies: file and offset.
+    pub(super) damaged_tables: Vec<(FileName, u64)>,
 }
 
 /// Reads one segment from its start, in large pieces.
@@ -41,20 +46,24 @@ pub(super) struct SegmentReader<'a> {
     /// Where its batches end, if that is known.
     end: Option<u64>,
     file: FileName,
+    /// A header behind a batch that is not whole names this offset as synced.
+    proven: u64,
     /// A part of the segment that was read and not taken yet, and where it begins.
     piece: BytesMut,
     piece_offset: u64,
 }
 
 /// Where the replay of a segment ended.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct SegmentEnd {
     /// The end of the last batch that is kept, in bytes.
     pub(super) offset: u64,
-    /// Everything below this offset is known to be durable.
+    /// The manifest or a batch that is kept says that everything below this offset is durable.
     pub(super) synced: u64,
     /// What a crash left behind `offset`, if it left anything.
     pub(super) torn_tail: Option<TornTail>,
+    /// The tables of the last batches, which no batch names as synced. They have no copy yet.
+    pub(super) uncopied: Vec<Tables>,
 }
 
 /// What lies in a segment behind the last whole batch.
@@ -78,52 +87,78 @@ impl<'a> SegmentReader<'a> {
     ) -> Result<Self, StorageError> {
         let file = segment_name(segment.number);
         let end = segment.end;
-        let mut reader = Self { files, segment, end, file, piece: BytesMut::new(), piece_offset: 0 };
+        let mut reader = Self { files, segment, end, file, proven: 0, piece: BytesMut::new(), piece_offset: 0 };
         check_header(reader.bytes(0, BLOCK_BYTES as usize)?, segment.id(), directory, segment.bytes)?;
         Ok(reader)
     }
 
-    /// Applies all batches of the segment to `log`. `is_first` and `is_last` tell its place among those that the manifest
+    /// Applies all batches of the segment to `log`. `is_first` and `next` tell its place among those that the manifest
     /// names.
     ///
     /// # Errors
-    /// The segment is damaged, cannot be read, or was written by a newer version.
+    /// The segment is damaged beyond repair, cannot be read, or was written by a newer version.
     pub(super) fn replay(
         &mut self,
         log: &mut ReplayedLog,
         is_first: bool,
-        is_last: bool,
+        next: Option<&LiveSegment>,
     ) -> Result<SegmentEnd, StorageError> {
         let mut offset = self.replay_checkpoint(log, is_first)?;
         // The manifest names a segment only after its checkpoint is synced.
         let mut synced = offset;
-        loop {
-            if self.end == Some(offset) && is_last && self.was_reopened(offset, log)? {
+        let mut uncopied: VecDeque<(u64, Batch)> = VecDeque::new();
+        let (synced, torn_tail) = loop {
+            if self.end == Some(offset) && next.is_none() && self.was_reopened(offset, log)? {
                 self.end = None;
             }
             if self.end == Some(offset) {
-                return Ok(SegmentEnd { offset, synced: offset, torn_tail: None });
+                break (offset, None);
             }
-            match self.batch(offset, log.next_sequence)? {
-                // An interrupted write of an earlier incarnation, which its successor could not clear. Nothing in it was
-                // acknowledged, and it must not follow what was written later.
-                Ok(batch) if batch.head.incarnation < log.incarnation() => {
-                    let what = "the batch is from an earlier incarnation than the one before it";
-                    return Err(corrupt(&self.file, offset, what));
-                }
-                Ok(batch) if batch.head.kind == BatchKind::Records => {
-                    log.replay(&batch, self.segment.number, offset)
-                        .map_err(|what| corrupt(&self.file, offset, what))?;
-                    synced = synced.max(self.synced_by(&batch.head));
-                    offset += batch.total_bytes;
-                    log.next_sequence += 1;
-                }
-                Ok(_) => return Err(corrupt(&self.file, offset, "a checkpoint lies behind the start of the segment")),
+            let (batch, is_whole) = match self.batch(offset, log.next_sequence)? {
+                Ok(batch) => (batch, true),
                 // This batch is whole, but this version cannot read it.
                 Err(fault @ Fault::Unknown(_)) => return Err(self.damage(offset, &fault)),
-                Err(fault) => return self.end_of_log(offset, synced, log.next_sequence, &fault),
+                Err(fault) => match self.torn_bytes(offset, log.next_sequence)? {
+                    Some(bytes) => {
+                        break (synced, (bytes > 0).then(|| TornTail { file: self.file.clone(), offset, bytes }));
+                    }
+                    None => (self.salvage(log, next, offset)?.ok_or_else(|| self.damage(offset, &fault))?, false),
+                },
+            };
+            // An interrupted write of an earlier incarnation, which its successor could not clear. Nothing in it was
+            // acknowledged, and it must not follow what was written later.
+            if batch.head.incarnation < log.incarnation() {
+                let what = "the batch is from an earlier incarnation than the one before it";
+                return Err(corrupt(&self.file, offset, what));
             }
-        }
+            if batch.head.kind != BatchKind::Records {
+                return Err(corrupt(&self.file, offset, "a checkpoint lies behind the start of the segment"));
+            }
+            let replayed = log.replay(&batch, self.segment.number, offset, is_whole);
+            replayed.map_err(|what| corrupt(&self.file, offset, what))?;
+            synced = synced.max(self.synced_by(&batch.head));
+            offset += batch.total_bytes;
+            log.next_sequence += 1;
+            while uncopied.pop_front_if(|(end, _)| *end <= synced).is_some() {}
+            uncopied.push_back((offset, batch));
+        };
+        let uncopied = uncopied.iter().map(|(_, batch)| batch.tables()).collect();
+        Ok(SegmentEnd { offset, synced, torn_tail, uncopied })
+    }
+
+    /// The damaged batch at `offset`, if it can be kept.
+    fn salvage(
+        &mut self,
+        log: &mut ReplayedLog,
+        next: Option<&LiveSegment>,
+        offset: u64,
+    ) -> Result<Option<Batch>, StorageError> {
+        let salvaged = salvage(self.files, (self.segment, next), offset, log.next_sequence)?;
+        Ok(salvaged.map(|salvaged| {
+            log.patches.extend(salvaged.patches);
+            log.damaged_tables.extend(salvaged.is_from_copy.then(|| (self.file.clone(), offset)));
+            salvaged.batch
+        }))
     }
 
     /// Whether a later incarnation wrote behind the recorded end of the log. It had replaced the manifest before, and the file
@@ -135,35 +170,20 @@ impl<'a> SegmentReader<'a> {
         Ok(header.is_ok_and(|header| is_next(header.head)))
     }
 
-    /// Ends the log at `offset`, where there is no whole batch of this sequence number. Everything below `synced` is known
-    /// to be durable so far.
-    ///
-    /// # Errors
-    /// The batch is not torn but damaged.
-    fn end_of_log(
-        &mut self,
-        offset: u64,
-        mut synced: u64,
-        sequence: u64,
-        fault: &Fault,
-    ) -> Result<SegmentEnd, StorageError> {
+    /// There is no whole batch of this sequence number at `offset`. If the log is torn there, returns how many bytes
+    /// interrupted writes have left. `None` if the batch is damaged.
+    fn torn_bytes(&mut self, offset: u64, sequence: u64) -> Result<Option<u64>, StorageError> {
         let sectors = self.sectors(offset, sequence)?;
         let mut written_end = offset;
-        let known = if self.end.is_some() {
-            Synced::ByManifest
-        } else {
-            let rest = self.rest(offset, sequence)?;
-            written_end = rest.end;
-            synced = synced.max(rest.synced);
-            if synced > offset { Synced::ByHeader } else { Synced::Unknown }
-        };
-        match judge(known, sectors) {
-            Verdict::Damaged => Err(self.damage(offset, fault)),
-            Verdict::Torn => {
-                let torn = TornTail { file: self.file.clone(), offset, bytes: written_end - offset };
-                Ok(SegmentEnd { offset, synced, torn_tail: Some(torn).filter(|torn| torn.bytes > 0) })
-            }
+        if self.end.is_none() && self.proven <= offset {
+            Rest { synced: self.proven, end: written_end } = self.rest(offset, sequence)?;
         }
+        let known = match self.end {
+            Some(_) => Synced::ByManifest,
+            None if self.proven > offset => Synced::ByHeader,
+            None => Synced::Unknown,
+        };
+        Ok((judge(known, sectors) == Verdict::Torn).then_some(written_end - offset))
     }
 
     /// Compares the checkpoint at the start of the segment with the log so far, and returns where it ends. The log
@@ -238,6 +258,10 @@ impl<'a> SegmentReader<'a> {
             match header {
                 Ok(header) => rest.synced = rest.synced.max(self.synced_by(&header.head)),
                 Err(fault @ Fault::Unknown(_)) => return Err(self.damage(at, &fault)),
+                // A damaged header may have named everything before it as synced.
+                Err(_) if sequence_of(id, block).is_some_and(|it| batch::is_first_sector(block, id, it)) => {
+                    rest.synced = rest.synced.max(at);
+                }
                 Err(Fault::Header(_) | Fault::Payload { .. }) => {}
             }
         }
@@ -296,8 +320,8 @@ impl ReplayedLog {
         self.state.server.incarnations.last().map_or(0, |last| last.number)
     }
 
-    /// Applies the records of a batch in the order in which they were appended.
-    pub(super) fn replay(&mut self, batch: &Batch, segment: u32, offset: u64) -> Result<(), String> {
+    /// Applies the records of a batch in the order in which they were appended. `is_whole`: its payloads are verified.
+    pub(super) fn replay(&mut self, batch: &Batch, segment: u32, offset: u64, is_whole: bool) -> Result<(), String> {
         let block = (offset / BLOCK_BYTES) as u32;
         let blocks = (batch.total_bytes / BLOCK_BYTES) as u32;
         let mut frames = batch.frames()?.into_iter().peekable();
@@ -309,17 +333,28 @@ impl ReplayedLog {
             }
             let place = Place { segment, block, blocks, row: at };
             let bytes = row.payload_bytes.saturating_add(batch::ROW_BYTES as u32);
+            let entry = || row.entry(batch.payload(range.clone()));
+            let damaged = if is_whole { None } else { Some(entry()).filter(|entry| !entry.is_intact()) };
             let state = self.state.group(row.group);
             if row.is_moved {
                 let is_live = row.index > state.outline.snapshot().index;
                 let is_present = is_live && state.outline.term_at(row.index) == Some(row.term);
                 self.place(run.take());
-                if is_present {
-                    self.places.entry(row.group).or_default().set(row.index, place, bytes, &mut self.live);
+                let places = self.places.entry(row.group).or_default();
+                // A damaged copy replaces no other one.
+                if is_present && (damaged.is_none() || places.place(row.index).is_none()) {
+                    places.set(row.index, place, bytes, &mut self.live);
+                    places.damaged.note_copy(row.index, damaged.as_ref());
                 }
                 continue;
             }
-            state.apply_entry(row.index, row.term, row.kind, || row.entry(batch.payload(range)))?;
+            if let Some(damaged) = &damaged {
+                if keeps_payload(row.index, row.kind) {
+                    return Err(format!("the configuration in entry {} of group {} is damaged", row.index, row.group));
+                }
+                self.places.entry(row.group).or_default().damaged.insert(row.index, Some(damaged));
+            }
+            state.apply_entry(row.index, row.term, row.kind, entry)?;
             match &mut run {
                 Some((group, run)) if *group == row.group => {
                     run.count += 1;

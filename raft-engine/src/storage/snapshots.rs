@@ -225,7 +225,8 @@ impl Storage {
             return;
         }
         let purpose = Purpose::SnapshotRead { token, group, key, offset };
-        self.work.submit(DiskWork::Read { file: snapshot_name(group, key), offset, length }, purpose);
+        self.work
+            .submit(DiskWork::Read { file: snapshot_name(group, key), offset, length, is_uncached: false }, purpose);
     }
 
     /// The group's latest snapshot whose mark was put into a write, and its file.

@@ -139,6 +139,11 @@ impl State {
     }
 }
 
+/// Whether the state holds the payload of such an entry: it names the members of its group.
+pub(super) fn keeps_payload(index: Index, kind: EntryKind) -> bool {
+    index == FIRST_INDEX || matches!(kind, EntryKind::Configuration | EntryKind::Recovery)
+}
+
 impl GroupState {
     /// The highest commit index that the log proves.
     pub(super) fn known_commit(&self) -> Index {
@@ -164,7 +169,7 @@ impl GroupState {
         self.outline.push(index, term)?;
         if index == FIRST_INDEX {
             self.entry_one = Some(StoredEntry::from(&entry()));
-        } else if matches!(kind, EntryKind::Configuration | EntryKind::Recovery) {
+        } else if keeps_payload(index, kind) {
             let entry = entry();
             let configuration = match kind {
                 EntryKind::Recovery => codec::decode(&entry.payload).map(|it: QuorumRecovery| it.configuration),

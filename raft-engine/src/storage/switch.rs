@@ -9,14 +9,14 @@
 
 use std::collections::VecDeque;
 
-use super::batch::{self, BatchHead, BatchKind, Frame};
+use super::batch::{BatchDraft, BatchHead, BatchKind, Frame};
 use super::closing::Closing;
 use super::manifest::{LiveSegment, Refused};
 use super::names::{segment_name, spare_name};
 use super::segment::{BLOCK_BYTES, SegmentId, encode_header};
 use super::work::Purpose;
 use super::{Storage, StorageEvent};
-use crate::types::{DiskError, DiskStep, DiskWork, FileName, Lack, Lacking};
+use crate::types::{DiskError, DiskStep, DiskWork, FileName, Lack, Lacking, LogData};
 
 /// A spare file is filled with zeros in pieces of this many bytes, so that log writes and other jobs need not wait long
 /// for the disk.
@@ -278,7 +278,8 @@ impl Storage {
             synced_offset: self.active.synced,
             incarnation: self.incarnation,
         };
-        let checkpoint = batch::encode(&head, std::iter::empty(), &frames);
+        let copies = if self.switching.lacks_room { Vec::new() } else { self.uncopied.clone() };
+        let checkpoint = LogData::new(BatchDraft::new(&head, std::iter::empty(), &frames, copies)).to_vec();
         let offset = BLOCK_BYTES + checkpoint.len() as u64;
         let bytes = file_bytes.max(offset + need).next_multiple_of(BLOCK_BYTES);
         let mut data = encode_header(id, self.manifest.identity, bytes);
@@ -335,6 +336,7 @@ impl Storage {
             named: offset,
             content_end: offset,
         };
+        self.uncopied.clear();
         self.next_sequence += 1;
         self.manifest.segments.push(next);
         let dead = self.take_dead();

@@ -6,7 +6,7 @@
 //! - The log is *torn*. The server died before it wrote a batch there, or while it wrote it. That batch was never
 //!   acknowledged, so the log ends here, and the server may start.
 //! - The log is *damaged*. The batch was written, and the disk changed it later. It may hold entries that were
-//!   acknowledged, so the server must not start.
+//!   acknowledged, so it is never cut. It is salvaged (`salvage.rs`), or the server does not start.
 //!
 //! A failed checksum does not tell one from the other. Two other facts do: what was *synced* by then ([`Synced`]), and
 //! which *sectors* of the batch were written ([`Sectors`]). `replay.rs` finds these facts, and [`judge`] decides.
@@ -41,7 +41,7 @@ pub(super) enum Sectors {
 pub(super) enum Verdict {
     /// No batch was written there, or a crash interrupted the write: the log ends at the offset.
     Torn,
-    /// The disk changed bytes that it had: refuse the directory, and change nothing.
+    /// The disk changed bytes that it had: salvage the batch, or refuse the directory.
     Damaged,
 }
 

@@ -27,6 +27,8 @@ pub(super) enum Purpose {
     ReadPiece { read: u64, piece: usize },
     /// Reads bytes of a stored snapshot.
     SnapshotRead { token: ReadToken, group: GroupId, key: SnapshotKey, offset: u64 },
+    /// Reads bytes of a stored snapshot, only to verify them.
+    Scrub,
     /// A step of a snapshot that is being stored.
     Storing { group: GroupId, origin: SnapshotOrigin, attempt: u64, step: StoringStep },
 }

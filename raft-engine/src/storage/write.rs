@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::append::Pending;
-use super::batch::{self, BatchDraft, BatchHead, BatchKind, Frame};
+use super::batch::{self, BatchDraft, BatchHead, BatchKind, Frame, Tables};
 use super::names::{SnapshotKey, segment_name};
 use super::places::{Place, Run};
 use super::record::Control;
@@ -28,6 +28,7 @@ pub(super) struct WriteInFlight {
     through: RecordNumber,
     /// Where it ends in the segment, in bytes.
     end: u64,
+    tables: Tables,
     /// The groups whose durable index may change with it.
     groups: BTreeSet<GroupId>,
     moved: Vec<Move>,
@@ -38,13 +39,15 @@ pub(super) struct WriteInFlight {
 
 /// A moved copy of an entry. Once it is durable it becomes the present copy, if the entry is still where it was copied
 /// from.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Move {
     group: GroupId,
     index: Index,
     from: Place,
     to: Place,
     bytes: u32,
+    /// The copy, if it is as damaged as the entry.
+    damaged: Option<Entry>,
 }
 
 /// Which records fit the next write.
@@ -52,14 +55,16 @@ pub(super) struct Plan {
     /// How many pending records, from the first one on.
     pub(super) records: usize,
     pub(super) frames: Vec<Frame>,
-    /// The length of the batch.
+    /// The length of its rows, control area and payloads.
+    content_bytes: usize,
+    /// The length of the batch without copies of tables.
     pub(super) total_bytes: u64,
 }
 
 impl Plan {
     /// A write without records. It only names the synced position.
     pub(super) fn watermark() -> Self {
-        Self { records: 0, frames: Vec::new(), total_bytes: batch::batch_bytes(0, 0, 0) }
+        Self { records: 0, frames: Vec::new(), content_bytes: 0, total_bytes: batch::batch_bytes(0, 0, 0) }
     }
 }
 
@@ -137,7 +142,7 @@ impl Storage {
 
     /// As many pending records as fit one write of `room_bytes`, and at least one.
     pub(super) fn plan(&self, room_bytes: u64) -> Plan {
-        let mut plan = Plan { records: 0, frames: Vec::new(), total_bytes: 0 };
+        let mut plan = Plan { records: 0, frames: Vec::new(), content_bytes: 0, total_bytes: 0 };
         let (mut rows, mut control_bytes, mut payload_bytes) = (0_usize, 0, 0);
         for pending in &self.pending {
             let frame = match pending {
@@ -163,8 +168,23 @@ impl Storage {
             }
             plan.records += 1;
         }
+        plan.content_bytes = rows * batch::ROW_BYTES + control_bytes + payload_bytes;
         plan.total_bytes = batch::batch_bytes(rows, control_bytes, payload_bytes);
         plan
+    }
+
+    /// The copies of tables for the batch of this plan, and its length with them. They never take room that records need:
+    /// at the end of a segment they wait for the next checkpoint, and on a full disk they take only padding.
+    fn take_copies(&mut self, plan: &Plan) -> (Vec<Tables>, u64) {
+        let total_bytes = batch::batch_bytes(0, 0, plan.content_bytes + Tables::bytes_of(&self.uncopied));
+        let lacks_room = self.switching.lacks_room;
+        if total_bytes <= if lacks_room { plan.total_bytes } else { self.active.bytes - self.active.offset } {
+            return (std::mem::take(&mut self.uncopied), total_bytes);
+        }
+        if lacks_room {
+            self.uncopied.clear();
+        }
+        (Vec::new(), plan.total_bytes)
     }
 
     /// Queues the write that a plan describes.
@@ -177,14 +197,14 @@ impl Storage {
             synced_offset: self.active.synced,
             incarnation: self.incarnation,
         };
+        let (copies, total_bytes) = self.take_copies(&plan);
         let rows = self.pending.range(..plan.records).filter_map(Pending::row);
-        let rows = rows.map(|(group, entry, is_moved)| (group, entry.clone(), is_moved)).collect();
-        let batch = BatchDraft::new(head, rows, plan.frames);
-        assert_eq!(batch.total_bytes(), plan.total_bytes, "the batch does not have the planned length");
+        let batch = BatchDraft::new(&head, rows, &plan.frames, copies);
+        assert_eq!(batch.total_bytes, total_bytes, "the batch does not have the planned length");
         let offset = self.active.offset;
         self.next_sequence += 1;
         self.last_write.0 += 1;
-        self.active.offset += plan.total_bytes;
+        self.active.offset += total_bytes;
         self.continue_filling();
         self.active.named = self.active.synced;
         if plan.records > 0 {
@@ -194,13 +214,14 @@ impl Storage {
             number: self.last_write,
             through: self.cut_record,
             end: self.active.offset,
+            tables: batch.tables.clone(),
             groups: BTreeSet::new(),
             moved: Vec::new(),
             marks: Vec::new(),
             is_done: false,
         };
         let block = (offset / BLOCK_BYTES) as u32;
-        let blocks = (plan.total_bytes / BLOCK_BYTES) as u32;
+        let blocks = (total_bytes / BLOCK_BYTES) as u32;
         let mut place = Place { segment: self.active.id.number, block, blocks, row: 0 };
         let mut left = plan.records;
         while left > 0 {
@@ -264,6 +285,7 @@ impl Storage {
                     from: *from,
                     to: *place,
                     bytes: cost(entry),
+                    damaged: (!entry.is_intact()).then(|| entry.clone()),
                 });
                 place.row += 1;
             }
@@ -311,6 +333,7 @@ impl Storage {
 
     fn written(&mut self, write: WriteInFlight) {
         self.active.synced = write.end;
+        self.uncopied.push(write.tables);
         for (group, key) in write.marks {
             self.groups.get_or_default(group).marked = Some(key);
         }
@@ -318,6 +341,9 @@ impl Storage {
             let log = self.groups.get_or_default(copy.group);
             if log.places.place(copy.index) == Some(copy.from) {
                 log.places.set(copy.index, copy.to, copy.bytes, &mut self.live);
+                if log.places.damaged.note_copy(copy.index, copy.damaged.as_ref()) {
+                    self.report_damage(copy.group);
+                }
             }
             self.reads.moved(copy.group);
         }

@@ -42,13 +42,15 @@ pub enum FrameKind {
     ReadIndexReply = 0x53,
     DigestQuery = 0x60,
     DigestReport = 0x61,
+    RepairRequest = 0x68,
+    RepairReply = 0x69,
     OperatorRequest = 0x70,
     OperatorAnswer = 0x71,
 }
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 41] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -86,6 +88,8 @@ impl FrameKind {
         Self::ReadIndexReply,
         Self::DigestQuery,
         Self::DigestReport,
+        Self::RepairRequest,
+        Self::RepairReply,
         Self::OperatorRequest,
         Self::OperatorAnswer,
     ];
@@ -118,7 +122,9 @@ impl FrameKind {
             | Self::ReadIndex
             | Self::ReadIndexReply
             | Self::DigestQuery
-            | Self::DigestReport => true,
+            | Self::DigestReport
+            | Self::RepairRequest
+            | Self::RepairReply => true,
             Self::Hello
             | Self::Welcome
             | Self::Confirm
@@ -142,6 +148,14 @@ impl FrameKind {
 
     /// Whether messages of this kind can be long. These use the bulk lane, in their order.
     pub(super) fn is_bulk(self) -> bool {
-        matches!(self, Self::Append | Self::EntryOne | Self::SnapshotStart | Self::SnapshotChunk | Self::Forward)
+        matches!(
+            self,
+            Self::Append
+                | Self::EntryOne
+                | Self::SnapshotStart
+                | Self::SnapshotChunk
+                | Self::Forward
+                | Self::RepairReply
+        )
     }
 }

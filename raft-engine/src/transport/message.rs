@@ -80,9 +80,10 @@ pub enum PeerMessage {
     },
     /// Begins a snapshot. Its chunks follow on the same connection (§7).
     SnapshotStart {
-        /// The leader's term.
+        /// The sender's term.
         term: Term,
-        /// The leader's number for this transmission. It is never reused in the term.
+        /// The leader's number for this transmission. It is never reused in the term. 0 if the snapshot answers a
+        /// [`PeerMessage::RepairRequest`]: then the sender need not lead.
         number: u64,
         /// The description of the snapshot.
         meta: SnapshotMeta,
@@ -179,6 +180,34 @@ pub enum PeerMessage {
         /// `None`: the sender has no digest for this entry and never will.
         digest: Option<StateDigest>,
     },
+    /// Asks a member for entries that are damaged on the sender's disk. It is valid in any term. Repeated until they are
+    /// repaired.
+    RepairRequest {
+        /// The first of them.
+        from: Index,
+        /// The last of them.
+        through: Index,
+        /// If the receiver has compacted the first one, it is to send its snapshot.
+        wants_snapshot: bool,
+    },
+    /// The answer to a [`PeerMessage::RepairRequest`].
+    RepairReply {
+        /// The first entry of the request.
+        from: Index,
+        /// What the sender's log has from there on, without a gap, whatever its terms are; or why it has nothing.
+        entries: Result<Vec<Entry>, NoCopy>,
+    },
+}
+
+/// Why a server sends no copy of an entry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum NoCopy {
+    /// Its log does not have the entry.
+    Missing,
+    /// Its own copy is damaged, or cannot be read.
+    Damaged,
+    /// Only its snapshot includes the entry.
+    Compacted,
 }
 
 /// Why a snapshot is refused.
@@ -316,6 +345,8 @@ impl PeerMessage {
             Self::ReadIndexReply { .. } => FrameKind::ReadIndexReply,
             Self::DigestQuery { .. } => FrameKind::DigestQuery,
             Self::DigestReport { .. } => FrameKind::DigestReport,
+            Self::RepairRequest { .. } => FrameKind::RepairRequest,
+            Self::RepairReply { .. } => FrameKind::RepairReply,
         }
     }
 
@@ -394,6 +425,12 @@ impl PeerMessage {
             Self::ReadIndexReply { request, index } => plain!(request, index),
             Self::DigestQuery { index } => plain!(index),
             Self::DigestReport { index, incarnation, digest } => plain!(index, incarnation, digest),
+            Self::RepairRequest { from, through, wants_snapshot } => plain!(from, through, wants_snapshot),
+            Self::RepairReply { from, entries } => {
+                let rows = entries.as_ref().map(|entries| entries.iter().map(EntryRow::of).collect::<Vec<_>>());
+                let payloads = gather(entries.as_deref().unwrap_or_default(), |entry| &entry.payload);
+                encoded(FrameDraft::with(&(from, rows), 64), payloads)
+            }
         }
     }
 
@@ -494,6 +531,15 @@ impl PeerMessage {
             }
             FrameKind::DigestReport => {
                 plain!(|index, incarnation, digest| Self::DigestReport { index, incarnation, digest })
+            }
+            FrameKind::RepairRequest => {
+                plain!(|from, through, wants_snapshot| Self::RepairRequest { from, through, wants_snapshot })
+            }
+            FrameKind::RepairReply => {
+                let (from, rows): (Index, Result<Vec<EntryRow>, NoCopy>) = read_metadata(kind, metadata)?;
+                let previous = from.checked_sub(1).ok_or(Violation::Value { kind, field: "first index" })?;
+                let entries = scatter(kind, previous, rows.as_deref().unwrap_or_default(), payload)?;
+                Self::RepairReply { from, entries: rows.map(|_| entries) }
             }
             FrameKind::Hello
             | FrameKind::Welcome

@@ -32,7 +32,7 @@ pub(crate) use handshake::forge_confirm;
 pub use handshake::{Holds, Local, PROTOCOL_VERSION, Peer, Purpose, Registry};
 pub use heartbeats::{HeartbeatReplyRow, HeartbeatRow, Load, OF_ALL_GROUPS, ServerHeartbeat};
 pub use kind::FrameKind;
-pub use message::{ENTRY_ROW_BYTES, PeerMessage, SnapshotRefusal, core_messages};
+pub use message::{ENTRY_ROW_BYTES, NoCopy, PeerMessage, SnapshotRefusal, core_messages};
 pub use operator::{
     Greeted, Greeting, OperatorAnswer, OperatorClient, OperatorConnection, OperatorReply, OperatorRequest,
 };

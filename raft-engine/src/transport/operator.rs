@@ -127,7 +127,9 @@ impl OperatorAnswer {
     pub(super) fn texts(&mut self) -> Vec<&mut String> {
         match self {
             Self::ServerStatus { server, .. } => server.stopped.iter_mut().collect(),
-            Self::GroupStatus(status) => status.stopped.iter_mut().chain(&mut status.not_formed).collect(),
+            Self::GroupStatus(status) => {
+                status.stopped.iter_mut().chain(&mut status.not_formed).chain(&mut status.damage).collect()
+            }
             Self::Ended(Outcome::NotApplied(
                 NotApplied::Invalid(text) | NotApplied::GivenUp(text) | NotApplied::Failed(text),
             )) => vec![text],

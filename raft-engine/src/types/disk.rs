@@ -39,6 +39,8 @@ pub enum DiskWork {
         offset: u64,
         /// How many bytes.
         length: usize,
+        /// The bytes must come from the disk itself, and not from the system's cache.
+        is_uncached: bool,
     },
 }
 

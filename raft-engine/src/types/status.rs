@@ -85,6 +85,8 @@ pub struct GroupStatus {
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     pub leader_silence_ms: u64,
+    /// If the disk has damaged entries of the log: which one this server waits for, and what the other members answered.
+    pub damage: Option<String>,
     /// When this server last heard from the leader. Operators do not get it, because they have other clocks.
     #[serde(skip)]
     pub contact: LeaderContact,

@@ -132,6 +132,14 @@ impl Present<'_> {
                 .step(format!("If this server joins a group that runs, add it: {}.", self.run("add ID HOST:PORT")));
             return Some(finding.step("If it was a member and has lost its directory, stop it: it needs a new id."));
         }
+        if let Some(damage) = &status.damage {
+            let finding =
+                Finding::degraded("log-damaged", format!("the disk of {name} has damaged entries of group {group}"))
+                    .seen([damage.clone()])
+                    .step("Start the members that have not answered. The server then repairs its log by itself.")
+                    .step("If no member has the entry, see `A damaged log` in docs/operations.md.");
+            return Some(finding.step("Look for errors of this disk in the system's log."));
+        }
         let is_outside = self.survey.configuration.is_some() && self.asked.member.is_none();
         (is_outside || status.removed.is_some()).then(|| {
             Finding::degraded("not-a-member", format!("{name} runs, and is no member of group {group} any more"))

@@ -235,10 +235,18 @@ fn damage_is_found_with_its_file_and_offset() {
     offline(&verify).says(0, &["is intact", "Server 3 of cluster shop"]);
     let files = fs::read_dir(cluster.directory(3)).unwrap().map(|file| file.unwrap().path());
     let has_command =
-        |file: &std::path::PathBuf| fs::read(file).unwrap().windows(5).position(|bytes| bytes == b"alice");
+        |file: &std::path::PathBuf| fs::read(file).unwrap().windows(8).position(|bytes| bytes == b"orgalice");
     let (file, offset) = files.filter_map(|file| Some((file.clone(), has_command(&file)?))).next().unwrap();
     fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(b"b", offset as u64).unwrap();
     let place = format!("{} at offset", file.file_name().unwrap().display());
+    offline(&verify).says(1, &["damage that its server repairs", &place, "Start the server"]);
+    assert_eq!(offline(&format!("{verify} --json")).json()[0]["problem"]["code"], "directory-repairable");
+    cluster.start(3);
+    cluster.propose(3, 1);
+    cluster.stop(3);
+    offline(&verify).says(0, &["is intact"]);
+    // The checkpoint has terms and votes.
+    fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(b"x", 4096).unwrap();
     offline(&verify).says(1, &["is damaged", &place, "replace the server"]);
     assert_eq!(offline(&format!("{verify} --json")).json()[0]["problem"]["code"], "directory-damaged");
 }

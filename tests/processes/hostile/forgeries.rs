@@ -236,6 +236,8 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         PeerMessage::ForwardReply { request, answer: ForwardAnswer::Refused(ForwardRefusal::NotLeader(None)) },
         PeerMessage::ReadIndex { request, term: MOST },
         PeerMessage::ReadIndexReply { request, index: Some(MOST) },
+        PeerMessage::RepairRequest { from: 0, through: MOST, wants_snapshot: true },
+        PeerMessage::RepairReply { from: MOST, entries: Ok(Vec::new()) },
         PeerMessage::DigestQuery { index: MOST },
         PeerMessage::DigestReport { index: MOST, incarnation: MOST, digest: None },
     ]);

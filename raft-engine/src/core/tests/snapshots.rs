@@ -3,7 +3,7 @@
 use super::*;
 use crate::core::Offer;
 
-fn meta(index: Index, term: Term) -> SnapshotMeta {
+pub(super) fn meta(index: Index, term: Term) -> SnapshotMeta {
     SnapshotMeta {
         position: Position { term, index },
         log_time: LogTime(index),

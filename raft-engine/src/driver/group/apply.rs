@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use crate::driver::context::{Context, Given};
 use crate::driver::log::ReadPurpose;
+use crate::storage::ReadError;
 use crate::types::{Entry, Index, Reached};
 
 /// The length of one batch for the state machine, in bytes, roughly.
@@ -21,6 +22,15 @@ pub(super) struct Apply {
     outstanding_bytes: usize,
     /// Entries are being read from the disk.
     is_reading: bool,
+}
+
+/// Whether the group must stop, because entries to apply could not be read.
+pub(super) fn is_final(cx: &Context<'_>, error: &ReadError) -> bool {
+    match error {
+        ReadError::Changed { .. } | ReadError::Damaged { .. } => false,
+        ReadError::NotThere { index, .. } => cx.core.raft().is_some_and(|raft| *index > raft.compacted_index()),
+        ReadError::Storage(_) => true,
+    }
 }
 
 impl Apply {

@@ -15,6 +15,7 @@
 //! | `membership` | changes members, transfers leadership |
 //! | `digests` | compares replicas |
 //! | `elections` | remembers why this server campaigns |
+//! | `repair` | gets copies of entries that the disk has damaged, and gives such copies |
 //! | `rest` | stops the timers of an idle group |
 //! | `snapshots` | takes, sends and receives snapshots, and truncates the log |
 //!
@@ -31,6 +32,7 @@ pub(super) mod founding;
 mod membership;
 mod proposals;
 mod reads;
+mod repair;
 mod replacement;
 mod rest;
 mod snapshots;
@@ -46,6 +48,7 @@ use self::forwarding::{Forwarding, Taken};
 use self::membership::Membership;
 use self::proposals::Proposals;
 use self::reads::{PeerRead, Reads};
+use self::repair::Repair;
 use self::rest::Rest;
 use self::snapshots::Snapshots;
 use super::attempts::{Asked, Prospect};
@@ -102,6 +105,7 @@ pub(super) struct Group {
     pub(super) membership: Membership,
     pub(super) digests: Digests,
     pub(super) snapshots: Snapshots,
+    pub(super) repair: Repair,
     pub(super) rest: Rest,
     pub(super) campaign: Campaign,
     elections: Elections,
@@ -131,6 +135,7 @@ impl Group {
             membership: Membership::default(),
             digests: Digests::default(),
             snapshots: Snapshots::default(),
+            repair: Repair::default(),
             rest: Rest::default(),
             campaign: Campaign::default(),
             elections: Elections::default(),
@@ -154,6 +159,7 @@ impl Group {
     pub(super) fn deadline(&self, raft: &Raft) -> Time {
         let of_core =
             if self.campaign.waits() { Time::NEVER } else { self.rest.until().unwrap_or_else(|| raft.deadline()) };
+        let of_core = of_core.min(self.repair.deadline());
         of_core.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
     }
 
@@ -321,6 +327,9 @@ impl Group {
     /// Step 2: carries out the effects of the core, and ends the requests that are over.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.carry_out(cx);
+        if self.repair.is_under_way(cx) {
+            self.continue_repair(cx);
+        }
         self.proposals.resolve(cx);
         self.membership.resolve(cx);
         if !self.forwarding.is_idle() {
@@ -339,6 +348,15 @@ impl Group {
             let commit = raft.commit_index();
             cx.log.note_commit(cx.core.id, commit);
         }
+    }
+
+    /// Asks for the entries that are still damaged: truncations and snapshots remove some.
+    fn continue_repair(&mut self, cx: &mut Context<'_>) {
+        self.repair.update(cx);
+        if let Some(index) = self.repair.ask(cx, self.snapshots.sender()) {
+            self.snapshots.cover(index);
+        }
+        self.carry_out(cx);
     }
 
     /// Between steps 2 and 3, groups that wait for room on a connection send one after another. This group sends about
@@ -626,6 +644,13 @@ impl Group {
             PeerMessage::ReadIndexReply { request, index } => {
                 self.forwarding.on_read_index_reply(cx, connection, request, index);
             }
+            PeerMessage::RepairRequest { from: first, through, wants_snapshot } => {
+                let is_compacted = self.repair.on_request(cx, from, first, through);
+                if is_compacted && wants_snapshot {
+                    self.snapshots.send_for_repair(cx, from);
+                }
+            }
+            PeerMessage::RepairReply { from: first, entries } => self.repair.on_reply(cx, from, first, entries),
             PeerMessage::DigestQuery { index } => self.digests.on_query(cx, from, index),
             PeerMessage::DigestReport { index, incarnation, digest } => {
                 self.digests.on_report(from, index, incarnation, digest);
@@ -679,10 +704,12 @@ impl Group {
                 });
                 cx.peers.sent_from_disk(to, cx.core.id);
             }
-            (ReadPurpose::Apply, Err(error)) if !matches!(error, crate::storage::ReadError::Changed { .. }) => {
+            (ReadPurpose::Repair(to, from), entries) => self.repair.on_read(cx, to, from, entries),
+            (ReadPurpose::Apply, Err(error)) if apply::is_final(cx, &error) => {
                 self.stop(cx, format!("entries to apply cannot be read: {error}"));
             }
-            // If a snapshot replaced the log in the meantime, other entries are due now.
+            // If a snapshot replaced the log in the meantime, other entries are due now. Damaged ones are read again
+            // when they are repaired.
             (ReadPurpose::Apply, entries) => {
                 if let Some(entries) = self.apply.entries_read(cx, entries.unwrap_or_default()) {
                     self.deliver(cx, entries);

@@ -128,7 +128,7 @@ fn a_damaged_base_is_noticed_and_the_whole_file_is_sent() {
         let base = behind.snapshots(behind.follower).remove(0);
         behind.cluster.held.insert((behind.leader, behind.follower));
         behind.cluster.start(behind.follower);
-        behind.cluster.files.get_mut(&behind.follower).unwrap().flip(&base, offset, 0);
+        behind.cluster.files.get_mut(&behind.follower).unwrap().flip_bits(&base, offset, &[1]);
         behind.cluster.held.clear();
         let sent = behind.catch_up();
         assert!((106..125).contains(&sent), "{sent}");

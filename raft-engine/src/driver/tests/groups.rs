@@ -254,9 +254,9 @@ fn a_segment_begins_with_the_state_of_a_thousand_groups() {
         cluster.propose(1, &[&command]);
         cluster.settle();
     }
-    // The log grew by the proposals, in batches of whole blocks, and by three or four checkpoints.
+    // The log grew by the proposals, in batches of whole blocks, by the copy of the tables before them, and by four checkpoints or so.
     let checkpoints = log_bytes(&cluster) - before - 60 * 61_440;
-    assert!((500..4 * 500 * 1_000).contains(&checkpoints), "{checkpoints} bytes beyond the entries");
+    assert!((500..5 * 500 * 1_000).contains(&checkpoints), "{checkpoints} bytes beyond the entries");
     cluster.kill(1);
     cluster.start(1);
     cluster.until_led();

@@ -291,7 +291,8 @@ fn damage_to_a_recovery_never_looks_like_a_torn_write() {
     let recorded = position.term.to_le_bytes();
     // Not a bit of it is left, as if it had never been written.
     lanes.disk.damage(&file, |bytes| {
-        let at = bytes.windows(8).rposition(|window| window == recorded).unwrap() / 4096 * 4096;
+        // The watermark behind it has a copy of the term.
+        let at = bytes.windows(8).rposition(|window| window == recorded).unwrap() / 4096 * 4096 - 4096;
         bytes[at..at + 4096].fill(0);
     });
     let refusal = inspect(&mut lanes.disk).unwrap_err();

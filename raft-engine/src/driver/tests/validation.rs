@@ -306,7 +306,7 @@ fn a_snapshot_is_checked_again_when_it_is_complete() {
     let Observed { term, last, .. } = cluster.observed(leader);
     let mut check = |at_server: u64, from: u64| {
         let core = &cluster.driver(at_server).groups.get(GROUP).expect("a group").core;
-        check_received(core.raft().expect("it runs"), ServerId(from), term, at(term, last.index + 5))
+        check_received(core.raft().expect("it runs"), ServerId(from), (term, 1), at(term, last.index + 5))
     };
     assert_eq!(check(leader, other), Err(GroupViolation::Committed(last.index + 5)), "a leader has what is committed");
     assert_eq!(check(follower, other), Err(GroupViolation::SecondLeader { term, leader: ServerId(leader) }));

@@ -145,7 +145,7 @@ fn a_job_runs_its_steps_until_one_fails() {
         DiskStep::Remove { file: name("not there") },
     ]))
     .unwrap();
-    let read = |offset, length| DiskWork::Read { file: moved.clone(), offset, length };
+    let read = |offset, length| DiskWork::Read { file: moved.clone(), offset, length, is_uncached: false };
     let content = test.run(read(1, 100)).unwrap();
     assert_eq!(content, DiskDone::Read(Bytes::from_static(b"1\0\x004567abcd")));
     assert_eq!(test.run(read(100, 5)).unwrap(), DiskDone::Read(Bytes::new()));
@@ -179,7 +179,7 @@ fn another_directory_under_the_old_name_is_not_touched() {
         assert_eq!(test.write_log()[0].1, Ok(DiskDone::Done));
         let rename = DiskStep::Rename { from: first.clone(), to: second.clone() };
         test.run(DiskWork::Job(vec![zeroed(&second), rename, zeroed(&first), DiskStep::SyncDirectory])).unwrap();
-        let read = DiskWork::Read { file: second.clone(), offset: 4096, length: 1 };
+        let read = DiskWork::Read { file: second.clone(), offset: 4096, length: 1, is_uncached: false };
         assert_eq!(test.run(read), Ok(DiskDone::Read(Bytes::from_static(&[1]))));
         let mut files = DirectoryFiles::new(test.held.clone());
         assert_eq!(files.list().unwrap(), [(first.clone(), 8192), (second, 8192)]);

@@ -132,6 +132,10 @@ impl World {
         let rare = process.driver.observe_rare();
         let before = std::mem::replace(&mut process.rare, rare);
         self.coverage.torn_tails += rare.torn_tails - before.torn_tails;
+        self.coverage.tables_repaired += rare.tables_repaired - before.tables_repaired;
+        self.coverage.entries_repaired += rare.entries_repaired - before.entries_repaired;
+        self.coverage.logs_repaired += rare.logs_repaired - before.logs_repaired;
+        self.coverage.snapshots_for_repair += rare.snapshots_for_repair - before.snapshots_for_repair;
         self.coverage.rests += rare.rests - before.rests;
         self.coverage.leaders_balanced += rare.leaders_balanced - before.leaders_balanced;
         self.coverage.relocations += rare.relocations - before.relocations;
@@ -169,6 +173,7 @@ impl World {
     /// Checks a message before it is sent: the votes and terms in it must be on the sender's disk.
     pub(super) fn judge_message(&mut self, server: usize, to: usize, group: usize, message: &Message) -> Checked {
         self.trace_message(server, to, group, message);
+        self.judge_damaged(server, group, message)?;
         let (mut is_vote, mut through) = (None, None);
         match *message {
             Message::Vote { term, .. } => {

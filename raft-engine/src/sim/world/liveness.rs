@@ -277,6 +277,9 @@ impl World {
         let takes_part: Vec<usize> = (takes_part.into_iter())
             .filter(|&server| configuration.member(self.id_of(server)).is_some() && !self.has_diverged(server, group))
             .collect();
+        if let Some(why) = takes_part.iter().find_map(|&server| self.unrepaired(server, group)) {
+            return Ok(Err(why));
+        }
         if self.proofs[group].is_none() {
             let acknowledged = self.history.acknowledged(group);
             self.proofs[group] = Some(acknowledged);

@@ -96,6 +96,8 @@ struct Process {
     dies_after: Option<usize>,
     /// A disk fault was injected, so the server may stop.
     may_stop: bool,
+    /// Its disk was damaged while it ran.
+    may_have_damage: bool,
 }
 
 /// One server, running or not.
@@ -135,6 +137,7 @@ pub(super) struct World {
     attack_rng: Rng,
     /// The random stream of flipped bits.
     damage_rng: Rng,
+    damage: damage::Damage,
     /// The random stream of the confused member and of strangers.
     stranger_rng: Rng,
     /// The random stream of changed limits.
@@ -254,6 +257,7 @@ impl World {
         profile = profile.with_files(&mut Rng::with_seed(options.seed ^ 0x66_696c_6573));
         profile = profile.with_rests(&mut Rng::with_seed(options.seed ^ 0x7265_7374));
         profile = profile.at_scale(options.scale, &mut Rng::with_seed(options.seed ^ 0x73_6361_6c65));
+        profile = profile.with_rot(&mut damage_rng);
         if options.clocks_beyond_bound {
             profile = profile.with_clocks_beyond_the_bound();
         }
@@ -323,6 +327,7 @@ impl World {
             rng,
             attack_rng,
             damage_rng,
+            damage: damage::Damage::default(),
             stranger_rng,
             limit_rng,
             limits: limits::Change::Usual,
@@ -374,6 +379,7 @@ impl World {
                 self.queue.after(at, what);
             }
         }
+        self.schedule_damage();
         self.queue.after(self.profile.faults_end, Scheduled::FaultsEnd);
     }
 
@@ -485,6 +491,7 @@ impl World {
                 Ok(())
             }
             Scheduled::Intrude => self.intrude(),
+            Scheduled::Damage => self.damage_and_look(),
             Scheduled::FaultsEnd => {
                 self.faults_end();
                 Ok(())

@@ -38,7 +38,7 @@ impl World {
             return Ok(());
         }
         self.repeat_undone_recovery(server)?;
-        self.flip_a_bit(server);
+        self.damage_before_start(server);
         self.servers[server].was_closed = false;
         let clock_offset = self.rng.u64(..1 << 40);
         let clock_rate = self.profile.attacks.clocks.draw(server, &mut self.attack_rng);
@@ -77,6 +77,7 @@ impl World {
             rare: RareCounts::default(),
             dies_after: None,
             may_stop: false,
+            may_have_damage: false,
         });
         let epoch = this.epoch;
         this.identity = this.process.as_ref().map(|process| process.driver.server_status().identity);

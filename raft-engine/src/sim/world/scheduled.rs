@@ -67,6 +67,8 @@ pub(in crate::sim) enum Scheduled {
     Intrude,
     /// A named server loses its volume, or gets an earlier one back.
     LoseVolume,
+    /// The disk of a running server may be damaged, and the operator looks for entries without an intact copy.
+    Damage,
     /// Faults end.
     FaultsEnd,
     /// Checks whether all servers have converged.

@@ -180,7 +180,7 @@ impl Storage {
         };
         let length = (unread.end - unread.start).min(scan_bytes) as usize;
         let purpose = Purpose::Storing { group, origin, attempt: storing.attempt, step: StoringStep::Compare };
-        self.work.submit(DiskWork::Read { file, offset: unread.start, length }, purpose);
+        self.work.submit(DiskWork::Read { file, offset: unread.start, length, is_uncached: false }, purpose);
         delta.is_reading = true;
     }
 

@@ -1,7 +1,7 @@
-//! The end of the log: recovery removes torn writes, refuses damage, and expects a closed log to be whole.
+//! The end of the log: recovery removes torn writes, never cuts damage, and expects a closed log to be whole.
 
 use super::recovery::three_entries;
-use super::rules::{FIRST, append, batch_offsets, file, last_of, ready, refused, write};
+use super::rules::{FIRST, append, batch_offsets, file, kept, last_of, ready, refused, write};
 use super::world::{Crash, World};
 use crate::memory_disk::Disk;
 use crate::storage::manifest::Manifest;
@@ -40,7 +40,7 @@ fn close(world: &mut World) {
     assert!(world.storage.is_closed());
 }
 
-fn killed(world: World) -> Disk {
+pub(super) fn killed(world: World) -> Disk {
     world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1)).0
 }
 
@@ -63,7 +63,7 @@ fn one_flipped_bit_never_looks_like_a_torn_write() {
             Err(error) => panic!("bit {at}: {error}"),
         }
     }
-    assert!(refusals > 5_000, "{refusals}");
+    assert!(refusals >= 96 * 8, "the tables have no copy yet: {refusals}");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_flipped_bit_in_a_mark_does_not_hide_other_damage() {
         assert_eq!(last_of(&World::open(disk.clone(), 2).unwrap()), 2);
     }
     disk.damage(&file(FIRST), |bytes| bytes[offset + 5_000] ^= 1);
-    assert_eq!(refused(&disk), (file(FIRST), offset as u64));
+    assert_eq!(kept(&disk), (2, vec![2]));
 }
 
 #[test]
@@ -118,9 +118,10 @@ fn bytes_that_a_later_batch_names_as_synced_are_kept() {
         disk
     };
     // Not even if the whole batch is zeros. No header names the last batch as synced yet.
-    for (at, &offset) in offsets[..4].iter().enumerate() {
-        assert_eq!(refused(&lose(at)), (file(FIRST), offset as u64));
+    for at in [0, 2] {
+        assert_eq!(refused(&lose(at)), (file(FIRST), offsets[at] as u64), "a checkpoint, and entry 1");
     }
+    assert_eq!([kept(&lose(1)), kept(&lose(3))], [(3, vec![]), (3, vec![2])]);
     assert_eq!(last_of(&World::open(lose(4), 2).unwrap()), 2);
     // The header of a torn batch counts, too.
     let mut world = World::open(world.disk, 2).unwrap();
@@ -144,7 +145,7 @@ fn an_idle_log_names_its_last_batch_as_synced() {
     world.settle();
     assert!(!world.storage.watermark_due());
     world.disk.damage(&file(FIRST), |bytes| bytes[offsets[4]..offsets[4] + 4096].fill(0));
-    assert_eq!(refused(&world.disk), (file(FIRST), offsets[4] as u64));
+    assert_eq!(kept(&world.disk), (3, vec![3]));
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod full_disk;
 mod golden;
 mod lost_names;
 mod recovery;
+mod repair;
 mod retries;
 mod rules;
 mod snapshots;

@@ -189,11 +189,12 @@ fn missing_damaged_and_swapped_files_are_refused() {
     disk.rename(&file("segment-0000000002"), &file(FIRST));
     disk.rename(&file("other"), &file("segment-0000000002"));
     assert_eq!(refused(&disk), (file(FIRST), 0));
-    // Only the last segment can be torn.
+    // Only the last segment can be torn. The next checkpoint has the tables of the last batch.
     let mut disk = world.disk.clone();
     let last = *batch_offsets(&disk, &file(FIRST)).last().unwrap();
     disk.damage(&file(FIRST), |bytes| bytes[last] ^= 1);
-    assert_eq!(refused(&disk), (file(FIRST), last as u64));
+    let opened = World::open(disk, 2).unwrap();
+    assert_eq!((last_of(&opened), opened.recovered.damaged_tables), (120, vec![(file(FIRST), last as u64)]));
     let mut disk = world.disk.clone();
     disk.remove(&file("manifest"));
     assert_eq!(refused(&disk), (file("manifest"), 0));

@@ -43,6 +43,12 @@ pub(super) fn refused(disk: &Disk) -> (FileName, u64) {
     }
 }
 
+/// Opens the disk. Returns the last entry of its log, and the damaged ones.
+pub(super) fn kept(disk: &Disk) -> (Index, Vec<Index>) {
+    let world = World::open(disk.clone(), 99).unwrap();
+    (last_of(&world), world.storage.damaged(GROUP).collect())
+}
+
 pub(super) fn batch_offsets(disk: &Disk, name: &FileName) -> Vec<usize> {
     let content = disk.content(name).unwrap();
     (0..content.len()).step_by(4096).filter(|&at| content[at..].starts_with(b"raftbtch")).collect()
@@ -352,9 +358,12 @@ fn a_read_is_correct_although_the_log_changes() {
     read(&mut world, 1, 20, usize::MAX);
     world.append(Record::Truncate { group: GROUP, from: 60 });
     assert_eq!(answer(&mut world).unwrap().len(), 20);
-    // Damage has its own error.
+    // A read ends before a damaged entry, which has its own error.
     let offset = batch_offsets(&world.disk, &file(FIRST))[10];
     world.disk.damage(&file(FIRST), |bytes| bytes[offset + 1000] ^= 1);
     read(&mut world, 1, 40, usize::MAX);
-    assert!(matches!(answer(&mut world), Err(ReadError::Storage(StorageError::Damaged { .. }))));
+    let index = answer(&mut world).unwrap().len() as u64 + 1;
+    assert_eq!(world.storage.damaged(GROUP).collect::<Vec<_>>(), [index]);
+    read(&mut world, index, 40, usize::MAX);
+    assert_eq!(answer(&mut world), Err(ReadError::Damaged { group: GROUP, index }));
 }

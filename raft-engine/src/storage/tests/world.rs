@@ -112,7 +112,9 @@ impl World {
         let mut entropy = [0; 32];
         random.fill(&mut entropy);
         let (storage, recovered) = Storage::open(options, &mut disk, entropy)?;
-        let model = model_of(&recovered);
+        // The tail of a damaged log does not have all entries.
+        let is_damaged = recovered.groups.iter().any(|it| storage.damaged(it.group).next().is_some());
+        let model = if is_damaged { Model::new() } else { model_of(&recovered) };
         // The first record is that of the incarnation, which does not change the model.
         let history = vec![model.clone(), model];
         Ok(Self {

@@ -243,6 +243,20 @@ const FRAMES: &[(&str, &str)] = &[
         "726674 01 61 000000 0700000000000000 11000000 00000000 aaef7c40 0f00000000000000 \
          0600000000000000 00",
     ),
+    (
+        "RepairRequest",
+        "726674 01 68 000000 0700000000000000 11000000 00000000 098db71d 0f00000000000000 1100000000000000 01",
+    ),
+    (
+        "RepairReply",
+        "726674 01 69 000000 0700000000000000 39000000 05000000 271643e4 0f00000000000000 00000000 \
+         0100000000000000 0400000000000000 0900000000000000 0000000000000000 00000000 04 05000000 4cbb719a \
+         68656c6c6f",
+    ),
+    (
+        "RepairReply, no copy",
+        "726674 01 69 000000 0700000000000000 10000000 00000000 e8365b30 0f00000000000000 01000000 02000000",
+    ),
 ];
 
 pub(super) fn hex(bytes: &[u8]) -> String {
@@ -362,6 +376,15 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             PeerMessage::DigestReport { index: 15, incarnation: 6, digest: Some(digest) }
         }),
         ("DigestReport, none", PeerMessage::DigestReport { index: 15, incarnation: 6, digest: None }),
+        ("RepairRequest", PeerMessage::RepairRequest { from: 15, through: 17, wants_snapshot: true }),
+        ("RepairReply", {
+            let entry = Entry::new(Position { term: 4, index: 15 }, LogTime(9), EntryKind::Commands, "hello".into());
+            PeerMessage::RepairReply { from: 15, entries: Ok(vec![entry]) }
+        }),
+        (
+            "RepairReply, no copy",
+            PeerMessage::RepairReply { from: 15, entries: Err(crate::transport::NoCopy::Compacted) },
+        ),
     ]
 }
 

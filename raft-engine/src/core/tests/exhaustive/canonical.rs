@@ -221,6 +221,7 @@ impl Words<'_> {
             pending_restore,
             has_room,
             is_disk_stuck,
+            damaged: _, // No disk is damaged.
             effects,
         } = replica;
         assert!(effects.is_empty() && pending_restore.is_none() && *has_room && !is_disk_stuck);

@@ -19,7 +19,7 @@ use crate::driver::event::ConnectionId;
 use crate::driver::outcome::Ticket;
 use crate::storage::SnapshotOrigin;
 use crate::transport::SnapshotRefusal;
-use crate::types::{Index, Time};
+use crate::types::{Index, ServerId, Time};
 
 pub(super) use self::receive::Start;
 pub(super) use self::take::Stored;
@@ -35,6 +35,8 @@ pub(in crate::driver) struct Snapshots {
     recorded: Index,
     /// The length of the last snapshot file, in bytes.
     last_bytes: u64,
+    /// An entry that is to leave the log for a snapshot, because it is damaged, or because the snapshot before it is.
+    to_cover: Option<Index>,
 }
 
 impl Snapshots {
@@ -45,11 +47,28 @@ impl Snapshots {
 
     /// Continues what waited for its time.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
+        if self.to_cover.take_if(|index| *index <= self.recorded).is_some() {
+            self.compact_all(cx);
+        } else if self.to_cover.is_some() {
+            self.take(cx);
+        }
         self.taking.tick(cx);
         if self.retained.take_due(cx.now) {
             self.compact(cx);
         }
         self.sending.tick(cx);
+    }
+
+    // ---- what a repair asks ----
+
+    /// Takes a snapshot that includes this entry as soon as it can, and keeps nothing of the log before it.
+    pub(in crate::driver) fn cover(&mut self, index: Index) {
+        self.to_cover = self.to_cover.max(Some(index));
+    }
+
+    /// The server whose snapshot is arriving.
+    pub(super) fn sender(&self) -> Option<ServerId> {
+        self.receiving.sender()
     }
 
     // ---- what the budget of the log asks ----

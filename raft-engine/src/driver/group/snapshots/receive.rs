@@ -6,16 +6,16 @@
 //! If the host has files, this server may have most of their blocks already. Then it asks for the others only.
 //!
 //! A server that has lost its leadership sends on: its snapshot holds only committed entries. The next leader has another file,
-//! which would have to come from its beginning.
+//! which would have to come from its beginning. For the same reason, any member may send a snapshot for a repair.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::Snapshots;
-use crate::core::Offer;
-use crate::driver::context::{Context, Given};
-use crate::driver::event::{ConnectionId, Effect};
+use crate::core::{FOR_REPAIR, Offer};
+use crate::driver::context::Context;
+use crate::driver::event::ConnectionId;
 use crate::driver::notices::Topic;
 use crate::driver::validation::check_received;
 use crate::storage::{SnapshotError, SnapshotOrigin};
@@ -178,7 +178,7 @@ impl Snapshots {
             return;
         }
         let (now, from, &Start { term, number, .. }) = (cx.now, stream.from, &stream.start);
-        let checked = cx.core.raft().map(|raft| check_received(raft, from, term, meta.position));
+        let checked = cx.core.raft().map(|raft| check_received(raft, from, (term, number), meta.position));
         if let Some(Err(violation)) = checked {
             let text = format_args!("a snapshot of server {from} is not installed: {violation}");
             return cx.warn_about(from, Topic::Snapshot(cx.id()), text);
@@ -187,6 +187,7 @@ impl Snapshots {
         if cx.core.run(|raft| raft.install_snapshot(now, from, term, number, meta)) == Some(true) {
             // Entries that were handed to the state machine no longer count.
             cx.core.machine.is_restoring = true;
+            cx.counts.rare.snapshots_for_repair += u64::from(number == FOR_REPAIR);
             self.receiving.installing = Some((file, stream));
         } else {
             stream.report(cx, stream.start.meta.file_bytes, true);
@@ -200,9 +201,7 @@ impl Snapshots {
         self.recorded = index;
         self.retained.stop_checking();
         let Some((file, stream)) = self.receiving.installing.take() else { return };
-        cx.core.machine.is_restoring = true;
-        cx.core.machine.given = Given { log_time: meta.log_time, last_revision: meta.last_revision };
-        cx.effects.push(Effect::Restore { group, file, meta });
+        cx.effects.push(cx.core.machine.restore(group, file, meta));
         stream.report(cx, stream.start.meta.file_bytes, true);
     }
 }
@@ -210,6 +209,10 @@ impl Snapshots {
 impl Receiving {
     pub(super) fn is_installing(&self) -> bool {
         self.installing.is_some()
+    }
+
+    pub(super) fn sender(&self) -> Option<ServerId> {
+        self.stream.as_ref().map(|stream| stream.from)
     }
 
     pub(super) fn on_progress(&mut self, cx: &mut Context<'_>, file_bytes: u64) {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::Snapshots;
 use super::window::Window;
-use crate::core::TIMEOUTS_OF_A_SNAPSHOT;
+use crate::core::{FOR_REPAIR, TIMEOUTS_OF_A_SNAPSHOT};
 use crate::driver::context::Context;
 use crate::driver::event::ConnectionId;
 use crate::driver::log::ReadPurpose;
@@ -110,6 +110,13 @@ impl Snapshots {
             limit: 0,
         };
         self.sending.streams.insert(to, stream);
+    }
+
+    /// A peer needs a snapshot in place of damaged entries. This server need not lead.
+    pub(in crate::driver::group) fn send_for_repair(&mut self, cx: &mut Context<'_>, to: ServerId) {
+        if !self.sending.streams.contains_key(&to) {
+            self.send_to(cx, to, FOR_REPAIR);
+        }
     }
 
     /// The connection for a snapshot is open.

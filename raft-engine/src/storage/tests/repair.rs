@@ -1,0 +1,129 @@
+//! Damaged batches that recovery keeps, and the repair of their entries.
+
+use super::damage::killed;
+use super::recovery::three_entries;
+use super::rules::{FIRST, GROUP, append, batch_offsets, file, kept, long_log, ready, refused, write};
+use super::world::{Crash, World, entry};
+use crate::memory_disk::Disk;
+use crate::storage::{ReadToken, Record};
+use crate::types::Index;
+
+fn lose(disk: &mut Disk, offset: usize, bytes: usize) {
+    disk.damage(&file(FIRST), |content| content[offset..offset + bytes].fill(0));
+}
+
+fn damaged(world: &World) -> Vec<Index> {
+    world.storage.damaged(GROUP).collect()
+}
+
+#[test]
+fn a_salvaged_batch_outlives_the_torn_one_that_proved_it() {
+    let (mut world, offsets) = three_entries();
+    write(&mut world, 4, 4, 1, 100);
+    let mut disk = world.disk;
+    lose(&mut disk, offsets[4], 4096);
+    // The next batch has the only proof that entry 3 was durable, and the only copy of its row. Make it torn.
+    lose(&mut disk, offsets[4] + 4096 + 1024, 512);
+    disk.flip_bits(&file(FIRST), offsets[4] as u64 + 4096 + 250, &[1]);
+    let mut random = fastrand::Rng::with_seed(1);
+    for round in 0..400 {
+        let mut world = World::open(disk.clone(), 2).unwrap();
+        assert!(world.recovered.torn_tail.is_some());
+        (0..round % 10).for_each(|_| _ = world.step(&mut random));
+        assert_eq!(kept(&world.crash(Crash::PowerCut, &mut random).0), (3, vec![3]), "round {round}");
+    }
+}
+
+#[test]
+fn damaged_tables_are_written_back() {
+    let (mut world, offsets) = three_entries();
+    world.disk.flip_bits(&file(FIRST), offsets[3] as u64 + 20, &[1]);
+    let world = ready(world.disk, 2);
+    assert_eq!(world.recovered.damaged_tables, [(file(FIRST), offsets[3] as u64)]);
+    assert_eq!(world.recovered.groups[0].tail.len(), 3);
+    assert_eq!(ready(killed(world), 3).recovered.damaged_tables, []);
+}
+
+#[test]
+fn the_last_batch_gets_its_copy_after_a_restart() {
+    let (world, offsets) = three_entries();
+    let mut disk = killed(ready(killed(world), 2));
+    lose(&mut disk, offsets[4], 4096);
+    assert_eq!(kept(&disk), (3, vec![3]));
+}
+
+#[test]
+fn a_batch_without_tables_and_without_their_copy_is_refused() {
+    let (mut world, offsets) = three_entries();
+    write(&mut world, 4, 4, 1, 100);
+    lose(&mut world.disk, offsets[3], 2 * 4096);
+    assert_eq!(refused(&world.disk), (file(FIRST), offsets[3] as u64));
+}
+
+#[test]
+fn a_damaged_configuration_is_refused() {
+    let mut world = ready(Disk::default(), 1);
+    (1..=12).for_each(|index| write(&mut world, index, index, 1, 100));
+    let offset = batch_offsets(&world.disk, &file(FIRST))[12];
+    world.disk.flip_bits(&file(FIRST), offset as u64 + 220, &[1]);
+    assert_eq!(refused(&world.disk), (file(FIRST), offset as u64));
+}
+
+#[test]
+fn a_repair_counts_once_it_is_durable() {
+    let (mut world, offsets) = three_entries();
+    lose(&mut world.disk, offsets[3], 4096);
+    let mut world = ready(world.disk, 2);
+    assert_eq!(world.recovered.groups[0].tail, [entry(3, 1, 100)]);
+    assert_eq!(world.storage.repair(GROUP, vec![entry(2, 2, 100), entry(2, 1, 99), entry(3, 1, 100)]), 0);
+    assert_eq!(world.storage.repair(GROUP, vec![entry(2, 1, 100)]), 1);
+    assert_eq!(damaged(&world), [2]);
+    world.settle_all();
+    assert_eq!((damaged(&world), kept(&world.disk)), (vec![], (3, vec![])));
+}
+
+#[test]
+fn without_its_row_an_entry_is_known_by_index_and_term() {
+    let (mut world, offsets) = three_entries();
+    lose(&mut world.disk, offsets[3], 4096);
+    world.storage.read_entries(ReadToken(1), GROUP, 1, 3, usize::MAX);
+    world.settle();
+    assert_eq!(world.storage.repair(GROUP, vec![entry(2, 2, 100)]), 0);
+    assert_eq!(world.storage.repair(GROUP, vec![entry(2, 1, 100)]), 1);
+}
+
+#[test]
+fn a_truncation_ends_the_damage_at_once() {
+    let (mut world, offsets) = three_entries();
+    lose(&mut world.disk, offsets[3], 4096);
+    let mut world = ready(world.disk, 2);
+    world.append(Record::Truncate { group: GROUP, from: 2 });
+    append(&mut world, 2, 3, 2, 100);
+    assert_eq!(damaged(&world), []);
+    world.settle_all();
+    assert_eq!((damaged(&world), kept(&world.disk)), (vec![], (3, vec![])));
+}
+
+#[test]
+fn a_damaged_entry_keeps_no_segment_in_use() {
+    let mut world = long_log(1);
+    let offset = batch_offsets(&world.disk, &file(FIRST))[10];
+    world.disk.flip_bits(&file(FIRST), offset as u64 + 1000, &[1]);
+    world.storage.relocate(GROUP);
+    world.settle_all();
+    assert_eq!((world.storage.oldest_segment_in_use(), damaged(&world).len()), (None, 1));
+    write(&mut world, 121, 200, 1, 1500);
+    assert!(!world.disk.names().contains(&file(FIRST)));
+    assert_eq!(kept(&world.disk), (200, damaged(&world)));
+}
+
+#[test]
+fn a_flipped_bit_hides_no_proof_of_a_lost_batch() {
+    let (mut world, offsets) = three_entries();
+    lose(&mut world.disk, offsets[3], 4096);
+    for byte in 0..96 {
+        let mut disk = world.disk.clone();
+        disk.flip_bits(&file(FIRST), (offsets[4] + byte) as u64, &[1 << (byte % 8)]);
+        assert_eq!(refused(&disk), (file(FIRST), offsets[3] as u64), "byte {byte}");
+    }
+}
