@@ -1,0 +1,33 @@
+"""Servers with names, whose directories draw their ids."""
+
+from __future__ import annotations
+
+import raft_engine
+from support import SECONDS, SETTINGS, Journal, NodeTest, free_ports, until
+
+
+class Named(NodeTest):
+    def test_a_server_that_lost_its_directory_comes_back(self):
+        addresses = {f"shop-{at}": f"127.0.0.1:{port}" for at, port in enumerate(free_ports(3))}
+        founders = ",".join(f"{name}={address}" for name, address in addresses.items())
+        shared = {**SETTINGS, "founders": founders, "secret": raft_engine.generate_secret(), "replace_after_ms": 300}
+
+        def start(name, directory, machine):
+            config = raft_engine.Config(
+                "test", 0, self.folder / directory, listen=addresses[name], settings={**shared, "name": name}
+            )
+            node = raft_engine.Node(machine, config)
+            self.addCleanup(node.close)
+            return node
+
+        nodes = [start(name, name, Journal()) for name in addresses]
+        until(lambda: all(node.status().leader for node in nodes), "a leader")
+        nodes[0].propose(b"kept", timeout=SECONDS)
+        nodes[2].close()
+        machine = Journal()
+        start("shop-2", "empty", machine)
+        until(lambda: machine.applied == [b"kept"], "the state at the new server")
+
+    def test_the_id_0_needs_a_name(self):
+        with self.assertRaisesRegex(raft_engine.ConfigError, "`name`"):
+            raft_engine.Config("test", 0, self.folder, listen="127.0.0.1:0")
