@@ -602,6 +602,14 @@ impl Storage {
         !self.switching.lacks_room && !self.retries.lack_room(is_needed)
     }
 
+    /// Whether storage is finding out if a full disk has room again: it fills a spare file. A snapshot that begins ends that.
+    pub fn is_probing_room(&self) -> bool {
+        let is_written = |filling: &Filling| filling.is_under_way && !filling.is_given_up;
+        self.switching.lacks_room
+            && self.switching.filling.as_ref().is_some_and(is_written)
+            && !self.retries.has_undone(|purpose| *purpose == Purpose::Fill)
+    }
+
     /// Reports a change of [`Storage::has_room`].
     pub(super) fn note_room(&mut self) {
         let has_room = self.has_room();

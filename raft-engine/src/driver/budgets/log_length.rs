@@ -8,7 +8,7 @@
 //! - If more than half of the log is live, copying would free little. Snapshot the groups that have most of it.
 //!
 //! A full disk counts as a log that is too long: then only snapshots free anything, and only those that are shorter than the
-//! log.
+//! log. They are taken in rounds, because storage can find out only between snapshots that the disk has room again.
 //!
 //! So copying at most doubles the bytes written, and the log is at most twice as long as its live part or as
 //! `log_bytes`.
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crate::driver::context::Shared;
 use crate::driver::groups::{Groups, Slot};
-use crate::storage::Pinned;
+use crate::storage::{Pinned, Storage};
 use crate::types::{GroupId, Index, Time};
 
 /// How many groups are copied at once, at most: each costs a few reads and some records.
@@ -97,9 +97,20 @@ impl LogLength {
     }
 
     /// Whether every step is done, and what the steps began has ended.
-    fn is_over(&mut self, groups: &Groups, shared: &Shared) -> bool {
-        self.taking.retain(|&id| is_taken(groups, id));
-        self.steps.is_empty() && self.taking.is_empty() && shared.log.storage.moving_groups() == 0
+    fn is_over(&self, groups: &Groups, shared: &Shared) -> bool {
+        self.steps.is_empty() && !self.is_taking(groups) && shared.log.storage.moving_groups() == 0
+    }
+
+    fn is_taking(&self, groups: &Groups) -> bool {
+        self.taking.iter().any(|&id| is_taken(groups, id))
+    }
+
+    /// Whether another snapshot may begin. On a full disk, a round ends before the next one begins.
+    fn may_snapshot(&mut self, groups: &Groups, storage: &Storage) -> bool {
+        if storage.has_room() || !self.is_taking(groups) {
+            self.taking.retain(|&id| is_taken(groups, id));
+        }
+        self.taking.len() < MOST_TAKING && !storage.is_probing_room()
     }
 
     /// Takes a step. Returns false if it must wait for others.
@@ -114,11 +125,8 @@ impl LogLength {
                 }
             }
             Step::Snapshot { group, .. } if is_taken(groups, group) => {}
+            Step::Snapshot { .. } if !self.may_snapshot(groups, &shared.log.storage) => return false,
             Step::Snapshot { group, or_move } => {
-                self.taking.retain(|&id| is_taken(groups, id));
-                if self.taking.len() >= MOST_TAKING {
-                    return false;
-                }
                 if take_snapshot(now, groups, shared, group) {
                     self.has_begun = true;
                     self.taking.push(group);

@@ -54,3 +54,25 @@ fn a_group_that_has_no_leader_names_the_full_disk() {
     let full = Some(&End::Ended(Outcome::NotApplied(NotApplied::DiskFull)));
     assert_eq!([900, proposed].map(|tag| cluster.end_of(leader, tag)), [full, full]);
 }
+
+/// Snapshots of all groups would take minutes, and the server takes no entries meanwhile.
+#[test]
+fn room_is_noticed_between_the_snapshots_of_many_groups() {
+    let mut cluster = Cluster::of_groups(1, 100, |_, _| {});
+    cluster.files.get_mut(&1).expect("a directory").set_room(Some(1 << 20));
+    cluster.not_yet = Some(0);
+    for group in cluster.group_ids().into_iter().cycle() {
+        if !cluster.driver(1).shared.log.storage.has_room() {
+            break;
+        }
+        cluster.propose_in(group, 1, &[&[7; 1_000]]);
+        cluster.settle();
+    }
+    let begun = cluster.snapshots.len();
+    assert!(begun > 0, "a full disk calls for snapshots");
+    cluster.files.get_mut(&1).expect("a directory").set_room(None);
+    cluster.not_yet = None;
+    cluster.pass(1_000);
+    assert!(cluster.driver(1).shared.log.storage.has_room());
+    assert_eq!(cluster.snapshots.len(), begun, "the disk has room again, so no more are needed");
+}
