@@ -3,7 +3,15 @@
 //! [`crate::sim::record`] runs a cluster with the simulator's own state machine, and returns these calls. Another state
 //! machine can then get the same calls, as often as needed, without a cluster.
 
+use std::collections::BTreeMap;
+
+use crate::apply::Command;
 use crate::types::{LogTime, Revision, Term, WallTime};
+
+/// The simulator's own state machine reads so many bytes of a command. All later ones are equal, except in a workload's.
+pub(super) const OWN_BYTES: usize = 9;
+/// In the command of a workload, these bytes follow, and then those of the workload.
+pub(super) const CARRIES: [u8; 2] = [1, 2];
 
 /// A command that was committed, without its bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,6 +80,8 @@ pub struct Calls {
     pub snapshots: usize,
     /// The calls in order.
     pub calls: Vec<Called>,
+    /// The commands of a workload with their bytes, by revision.
+    pub(super) carried: BTreeMap<Revision, (Committed, Vec<u8>)>,
 }
 
 impl Calls {
@@ -80,22 +90,30 @@ impl Calls {
         self.servers.push(server);
     }
 
-    /// The state machine of a server gets a call. A server has one at a time, the latest.
+    /// The state machine of a server. It has one at a time, the latest.
+    pub(super) fn machine_of(&self, server: usize) -> Option<usize> {
+        self.servers.iter().rposition(|it| *it == server)
+    }
+
+    /// The state machine of a server gets a call.
     pub(super) fn call(&mut self, step: u64, server: usize, call: Call) {
-        if let Some(machine) = self.servers.iter().rposition(|it| *it == server) {
+        if let Some(machine) = self.machine_of(server) {
             self.calls.push(Called { step, machine, call });
         }
     }
 
     /// The state machine of a server applies a batch.
-    pub(super) fn apply(&mut self, step: u64, server: usize, batch: impl Iterator<Item = Committed>) {
+    pub(super) fn apply<'a>(&mut self, step: u64, server: usize, batch: impl Iterator<Item = Command<'a>>) {
         let known = self.commands.last().map_or(0, |last| last.revision);
         let mut through = None;
-        for command in batch {
+        for Command { revision, term, log_time, wall_time, data } in batch {
+            let command = Committed { revision, term, log_time, wall_time };
             through = Some(command.revision);
             // The first server that applies a command tells of it.
             if command.revision > known {
                 self.commands.push(command);
+                let carried = data.get(OWN_BYTES..).and_then(|rest| rest.strip_prefix(&CARRIES));
+                self.carried.extend(carried.map(|data| (revision, (command, data.to_vec()))));
             }
         }
         if let Some(through) = through {

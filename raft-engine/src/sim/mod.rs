@@ -13,6 +13,7 @@
 //! | `history`, `invariants`, `linearizability` | check it |
 //! | `trace`, `coverage`, `shrink`, `report` | report it |
 //! | `calls` | records what the state machines are called with, for [`crate::trial`] |
+//! | `workload` | lets a program propose commands of its own |
 //! | `world` | runs it; its [`Stage`] shows it to a person, who may also act in it (docs/lab.md) |
 //!
 //! The simulator uses the driver and nothing below it, and takes no decision that a server should take.
@@ -38,6 +39,7 @@ mod shrink;
 mod tickets;
 mod trace;
 mod violation;
+mod workload;
 mod world;
 
 pub use calls::{Call, Called, Calls, Committed};
@@ -49,7 +51,8 @@ pub use operations::{Cell, Change};
 pub use options::Options;
 pub use panics::catching;
 pub use profile::Scale;
-pub use report::{Failure, Report, address, record, run, shrink};
+pub use report::{Failure, Report, address, record, run, run_workload, shrink};
 pub use shrink::{ATTACKS, FAULTS, Reduction};
 pub use violation::Violation;
+pub use workload::{Turn, Workload};
 pub use world::{Act, Scene, Stage};

@@ -10,7 +10,8 @@ use super::panics::catching;
 use super::profile::Scale;
 use super::shrink::{self, Reduction};
 use super::violation::Violation;
-use super::world::World;
+use super::workload::Workload;
+use super::world::{Guest, World};
 
 /// How many of the last lines of its trace a failing run prints.
 const TAIL_LINES: usize = 300;
@@ -94,21 +95,27 @@ pub fn shrink(report: &Report) -> Option<Failure> {
 pub fn record(seed: u64) -> Result<Calls, Box<Failure>> {
     let options = Options { seed, records_calls: true, ..Options::default() };
     let mut world = World::new(&options, 0);
-    let report = run_world(&options, &mut world);
+    let report = run_world(&options, &mut world, None);
     match report.failure {
         None => Ok(world.calls.take().unwrap_or_default()),
         Some(failure) => Err(Box::new(failure)),
     }
 }
 
-fn run_once(options: &Options, keep: usize) -> Report {
-    run_world(options, &mut World::new(options, keep))
+/// Runs such a cluster with a program that proposes commands of its own.
+pub fn run_workload(seed: u64, workload: &mut dyn Workload) -> Report {
+    let options = Options { seed, records_calls: true, ..Options::default() };
+    run_world(&options, &mut World::new(&options, 0), Some(Guest::new(workload)))
 }
 
-fn run_world(options: &Options, world: &mut World) -> Report {
+fn run_once(options: &Options, keep: usize) -> Report {
+    run_world(options, &mut World::new(options, keep), None)
+}
+
+fn run_world(options: &Options, world: &mut World, guest: Option<Guest<'_>>) -> Report {
     let Options { seed, reductions, .. } = options;
     let seed = *seed;
-    let what = match catching(|| world.run()) {
+    let what = match catching(|| world.run(guest)) {
         Ok(Ok(())) => None,
         Ok(Err(violation)) => Some(Violation::to_string(&violation)),
         Err(panic) => Some(panic),

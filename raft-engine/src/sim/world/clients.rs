@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::super::calls::OWN_BYTES;
 use super::super::history::Request;
 use super::super::operations::Command;
 use super::super::trace::Kind;
@@ -26,6 +27,8 @@ pub(super) enum Wanted {
     Again,
     /// A command of this length in bytes, without a session.
     Long(usize),
+    /// A command of a workload: these bytes follow those that the simulator reads.
+    Carrying(Vec<u8>),
 }
 
 /// Random commands in one entry, ready to be proposed.
@@ -102,7 +105,7 @@ impl World {
     }
 
     /// What the tickets of a server's proposals say: whether it forwards them.
-    fn origin(&self, server: usize, group: usize) -> u64 {
+    pub(super) fn origin(&self, server: usize, group: usize) -> u64 {
         let process = self.servers[server].process.as_ref();
         let observed = process.and_then(|process| process.driver.observe(group_id(group)));
         if observed.is_some_and(|it| it.role == Role::Leader) { 0 } else { FORWARDED }
@@ -137,15 +140,19 @@ impl World {
             let mut drawn = Vec::with_capacity(wanted.len());
             for wanted in wanted {
                 let (key, said) = match wanted {
-                    Wanted::Plain | Wanted::Long(_) => (None, None),
+                    Wanted::Plain | Wanted::Long(_) | Wanted::Carrying(_) => (None, None),
                     Wanted::InSession(key, said) => (Some(*key), *said),
                     Wanted::Again => drawn.first().map_or((None, None), |&(key, _, said)| (key, Some(said))),
                 };
                 let length = match wanted {
                     Wanted::Long(bytes) => *bytes,
+                    Wanted::Carrying(_) => OWN_BYTES,
                     _ => self.command_bytes(drawn.is_empty()),
                 };
-                let (data, command, said) = self.command(group, said, length);
+                let (mut data, command, said) = self.command(group, said, length);
+                if let Wanted::Carrying(carried) = wanted {
+                    data.extend(carried);
+                }
                 commands.push(key.as_ref(), &data);
                 drawn.push((key, command, said));
             }

@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::super::calls::{Call, Committed};
+use super::super::calls::Call;
 use super::super::history::{Ended, Request};
 use super::super::host::{Quick, Source, State, Task, end_with, files_at, is_right_end};
 use super::super::trace::Kind;
 use super::super::violation::Violation;
 use super::laggard::STATE_BYTES;
 use super::{Checked, Phase, Scheduled, World, group_at, group_id};
-use crate::apply::{
-    Applier, Batch, Command, Completion, DigestRequest, Failure, Outcome, SessionsReader, Stop, Unknown,
-};
+use crate::apply::{Applier, Batch, Completion, DigestRequest, Failure, Outcome, SessionsReader, Stop, Unknown};
 use crate::driver::{Event, Listing, NotApplied, Report, SnapshotReader, Ticket};
 use crate::sim::tickets::{origin_of, tag_of, ticket};
 use crate::types::{
@@ -172,10 +170,7 @@ impl World {
         let batch = host.applier.committed(entries.clone(), proposed);
         self.judge_wall_times((server, group), wall_time, &batch)?;
         if let Some(calls) = &mut self.calls {
-            let commands = (0..batch.len()).map(|at| batch.command(at));
-            let committed =
-                |Command { revision, term, log_time, wall_time, .. }| Committed { revision, term, log_time, wall_time };
-            calls.apply(self.steps, server, commands.map(committed));
+            calls.apply(self.steps, server, (0..batch.len()).map(|at| batch.command(at)));
         }
         let failure = if was_over { None } else { self.apply_commands(server, group, &entries, &batch)? };
         let Some(process) = &mut self.servers[server].process else { return Ok((None, None)) };

@@ -29,6 +29,7 @@ mod standstill;
 mod strangers;
 mod volumes;
 mod wall_clocks;
+mod workload;
 
 pub use self::stage::{Act, Scene, Stage};
 
@@ -43,6 +44,7 @@ use self::standstill::Standstill;
 use self::strangers::Overheard;
 use self::volumes::Volumes;
 use self::wall_clocks::WallClocks;
+pub(super) use self::workload::Guest;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -384,10 +386,13 @@ impl World {
     }
 
     /// Runs until all servers have converged.
-    pub(super) fn run(&mut self) -> Checked {
+    pub(super) fn run(&mut self, mut guest: Option<Guest<'_>>) -> Checked {
         while self.phase != Phase::Done {
             let Some(what) = self.queue.pop() else { break };
             self.counted_step(what)?;
+            if let Some(guest) = &mut guest {
+                self.serve_guest(guest)?;
+            }
         }
         Ok(())
     }
