@@ -12,7 +12,7 @@ use raft_engine::{ConfigError, GroupId, OpenError, Refused, Server, StartError, 
 
 use crate::channel::{Channel, Remote};
 use crate::clock::{Deadline, lock, now};
-use crate::command::{Grant, Outcome, Process};
+use crate::command::{Grant, Outcome};
 use crate::error::Error;
 use crate::keeper::Keeper;
 use crate::keys::{Answer, Item, Step};
@@ -58,13 +58,12 @@ impl Client {
         let bind = |address| Listener::bind(server, address, &settings.credentials).map_err(not_listening);
         let listener = settings.listen.as_deref().map(bind).transpose()?;
         let listen_address = listener.as_ref().map(Listener::address);
-        let status = server.status().engine;
-        let process = Process { server: status.id.0, incarnation: status.incarnation.number };
-        let shared = Arc::new(Shared::new(process));
+        let shared = Arc::new(Shared::default());
         let group = server.start_group(group, Box::new(Machine(shared.clone())), how).map_err(not_started)?;
-        shared.keep(Keeper::start(shared.clone(), group.clone(), status.id).map_err(no_thread)?);
-        let (state_bytes, counts) = (settings.state_bytes, Default::default());
-        let member = Arc::new(Member { shared: shared.clone(), group, process, state_bytes, counts });
+        let (incarnation, state_bytes) = (server.status().engine.incarnation.number, settings.state_bytes);
+        let member =
+            Arc::new(Member { shared: shared.clone(), group, incarnation, state_bytes, counts: Default::default() });
+        shared.keep(Keeper::start(member.clone()).map_err(no_thread)?);
         if let Some(listener) = listener {
             shared.keep(Channel::start(listener, member.clone(), settings).map_err(no_thread)?);
         }

@@ -6,10 +6,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use raft_engine::service::{encode, spawn};
-use raft_engine::{Group, Proposal, Role, ServerId};
+use raft_engine::{Proposal, Role};
 
 use crate::clock::{lock, now};
-use crate::machine::{Bell, Shared};
+use crate::machine::Bell;
+use crate::member::Member;
 use crate::replica::View;
 
 /// To drop it waits for the thread, which ends when the member is closed.
@@ -19,12 +20,13 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    pub(crate) fn start(shared: Arc<Shared>, group: Group, own: ServerId) -> io::Result<Self> {
-        let bell = shared.bell.clone();
-        group.watch_peers(bell.clone().into());
+    pub(crate) fn start(member: Arc<Member>) -> io::Result<Self> {
+        let bell = member.shared.bell.clone();
+        member.group.watch_peers(bell.clone().into());
         let thread = spawn("raft-expiry", move || {
+            let Member { shared, group, .. } = &*member;
             while !shared.is_closed() {
-                let view = view(&group, own);
+                let view = view(&member);
                 let duties = lock(&shared.replica).duties(&view, now());
                 for command in duties.commands {
                     // A duty stays until its command is applied. So a failure needs no handling.
@@ -45,14 +47,16 @@ impl Drop for Keeper {
     }
 }
 
-fn view(group: &Group, own: ServerId) -> View {
-    let leading = group.status().filter(|status| status.role == Role::Leader);
-    let Some(configuration) = leading.and_then(|status| status.configuration) else { return View::default() };
-    let peers = group.peers();
-    let others = || configuration.members.iter().map(|member| member.id).filter(|id| *id != own);
+fn view(member: &Member) -> View {
+    let (own, peers) = (member.process(), member.group.peers());
+    let leading = member.group.status().filter(|status| status.role == Role::Leader);
+    let configuration = leading.and_then(|status| status.configuration);
+    let members = configuration.iter().flat_map(|configuration| &configuration.members);
+    let others = members.map(|member| member.id).filter(|id| id.0 != own.server);
     View {
-        is_leader: true,
-        unheard: others().filter(|id| !peers.heard.contains(id)).map(|id| id.0).collect(),
-        dead: others().filter(|id| peers.dead.contains(id)).map(|id| id.0).collect(),
+        own,
+        is_leader: configuration.is_some(),
+        unheard: others.clone().filter(|id| !peers.heard.contains(id)).map(|id| id.0).collect(),
+        dead: others.filter(|id| peers.dead.contains(id)).map(|id| id.0).collect(),
     }
 }

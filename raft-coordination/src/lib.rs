@@ -63,6 +63,11 @@ mod request;
 mod route;
 mod settings;
 
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod tests;
+
 pub use client::{Client, Watch};
 pub use error::Error;
 pub use keys::{Answer, Item, Step};

@@ -11,10 +11,11 @@ use raft_engine::{ApplyBatch, ApplyFailure, HostDigest, Notice, SnapshotReader, 
 use sha2::{Digest, Sha256};
 
 use crate::clock::{lock, now, wait};
-use crate::command::{Outcome, Process};
+use crate::command::Outcome;
 use crate::holding::Holding;
 use crate::replica::Replica;
 
+#[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) replica: Mutex<Replica>,
     /// Keys have changed, or a watch must end.
@@ -29,11 +30,6 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(process: Process) -> Self {
-        let (changed, holding, bell, is_closed, services) = Default::default();
-        Self { replica: Mutex::new(Replica::new(process)), changed, holding, bell, is_closed, services }
-    }
-
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
     }

@@ -31,21 +31,29 @@ pub(crate) enum Caller {
 pub(crate) struct Member {
     pub(crate) shared: Arc<Shared>,
     pub(crate) group: Group,
-    pub(crate) process: Process,
+    pub(crate) incarnation: u64,
     pub(crate) state_bytes: u64,
     pub(crate) counts: ChannelCounts,
 }
 
 impl Member {
+    /// A server that draws its id has the final one only when its group is formed.
+    pub(crate) fn process(&self) -> Process {
+        Process { server: self.group.server_id().0, incarnation: self.incarnation }
+    }
+
     /// Makes one attempt.
     pub(crate) fn serve(&self, request: Request, caller: Caller, deadline: Deadline) -> Result<Reply, Error> {
         request.check()?;
         let (state_bytes, writes) = (self.state_bytes, request.writes());
+        if writes {
+            self.find_leader(deadline)?;
+        }
         let command = match request {
             Request::Transact(steps) if writes => Command::Transact { steps, state_bytes },
             Request::Grant { grant, may_end_early } => {
                 // The death of this process says nothing about a remote client.
-                let process = (may_end_early && caller == Caller::Own).then_some(self.process);
+                let process = (may_end_early && caller == Caller::Own).then(|| self.process());
                 Command::Grant { grant, process, state_bytes }
             }
             Request::Renew(leases) => Command::Renew(leases),
@@ -62,7 +70,6 @@ impl Member {
                 return Ok(Reply::Metrics(metrics::text(self.group.id(), state, state_bytes, &self.counts)));
             }
         };
-        self.find_leader(deadline)?;
         let applied = self.group.propose(encode(&command), deadline.left())?;
         let outcome: Result<Outcome, Error> = decode(&applied.result)
             .map_err(|error| Error::Unknown(format!("the result of the command cannot be read: {error}")))?;

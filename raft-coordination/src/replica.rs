@@ -23,8 +23,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const FORMAT: [u8; 4] = *b"coo1";
 
 /// What the engine knows about the group.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct View {
+    pub(crate) own: Process,
     pub(crate) is_leader: bool,
     /// The other members that this server does not hear, in order of id.
     pub(crate) unheard: Vec<u64>,
@@ -41,10 +42,9 @@ pub(crate) struct Duties {
 }
 
 /// All times are readings of this server's clock.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Replica {
     pub(crate) state: State,
-    process: Process,
     /// When each lease is to expire, and its process if it may end early.
     timers: BTreeMap<u64, (Duration, Option<Process>)>,
     by_time: BTreeSet<(Duration, u64)>,
@@ -56,11 +56,6 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(crate) fn new(process: Process) -> Self {
-        let (timers, by_time, by_process) = Default::default();
-        Self { state: State::default(), process, timers, by_time, by_process, ended: Vec::new(), look: None }
-    }
-
     /// Applies a committed command. `now` must have been read after the command was committed.
     pub(crate) fn apply(&mut self, data: &[u8], revision: u64, time: LogTime, now: Duration) -> Result<Outcome, Error> {
         let command =
@@ -124,7 +119,7 @@ impl Replica {
         let first = |server| (Process { server, incarnation: 0 }, 0);
         let all_of = |&server: &u64| first(server)..(Process { server, incarnation: u64::MAX }, 0);
         let dead = view.dead.iter().filter(|_| view.is_leader).map(all_of);
-        let ranges = dead.chain([first(self.process.server)..(self.process, 0)]);
+        let ranges = dead.chain([first(view.own.server)..(view.own, 0)]);
         ranges.flat_map(|range| self.by_process.range(range)).map(|(_, lease)| *lease).take(MAX_LEASES).collect()
     }
 

@@ -18,6 +18,8 @@ use crate::settings::{Settings, is_address};
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The member gets less time than the client has, by a tenth and at most by this. So it can still say *not applied*.
 const WAY_BACK: Duration = Duration::from_millis(100);
+/// A member that works answers or closes the connection within this time. One whose machine has died does neither.
+const LONGEST_ATTEMPT: Duration = Duration::from_secs(30);
 /// A request for changes waits at the member. Its answer may come so much later.
 const WATCH_GRACE: Duration = Duration::from_secs(1);
 
@@ -64,6 +66,7 @@ impl Remote {
             (pool.moves, pool.idle.pop())
         };
         let address = &self.addresses[moves % self.addresses.len()];
+        let deadline = Deadline::after(deadline.left().min(LONGEST_ATTEMPT));
         let is_watch = matches!(request, Request::Changes { .. });
         let last = if is_watch { Deadline::after(deadline.left() + WATCH_GRACE) } else { deadline };
         // A write on a connection that the member has closed would have an unknown outcome, and need not.

@@ -136,6 +136,7 @@ fn only_its_holder_ends_an_office_before_the_deadline() {
     let later = state.revision;
     state.at(99, Command::EndEarly(vec![later])).unwrap();
     assert!(state.grants(99, 3, Some("boss")) > later);
+    assert!(matches!(state.does(&[Step::IfLease { lease: later }]), Err(Error::Condition { .. })));
 }
 
 #[test]

@@ -1,0 +1,310 @@
+//! Coordination as a workload of the engine's simulator: the real replicas and holders, on real drivers, with crashes, power
+//! cuts, pauses and partitions. `RAFT_TEST_SEEDS=FIRST..END` chooses the seeds.
+//!
+//! Every process competes for two offices, and changes keys. The clocks of the processes differ by up to a tenth. Watches
+//! wander from process to process, as those of clients that are no members do. The checks know the true time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use raft_engine::ServerId;
+use raft_engine::service::{decode, encode};
+use raft_engine::sim::{Call, Committed, Turn, Workload, run_workload};
+
+use crate::command::{Command, Grant, Outcome, Process};
+use crate::error::Error;
+use crate::holder::Holder;
+use crate::keys::{Item, Step};
+use crate::replica::{Replica, View};
+use crate::terms::Terms;
+
+/// The first office ends only at its deadline. The second one may end early.
+const OFFICES: [&str; 2] = ["office/strict", "office/early"];
+const PREFIXES: [&str; 3] = ["", "office/", "key/1"];
+const STATE_BYTES: u64 = 1 << 20;
+
+/// A command, with the process that proposed it and the reading of its clock before that.
+type Proposed = (usize, Duration, Command);
+
+struct Program {
+    server: u64,
+    /// The rate of its clock, in thousandths.
+    rate: u32,
+    replica: Replica,
+    holder: Holder,
+    offices: [Office; 2],
+    has_ended: bool,
+}
+
+#[derive(Default)]
+struct Office {
+    token: Option<u64>,
+    /// The latest request that the group granted or renewed, by the holder's clock.
+    asked_at: Duration,
+    /// The number of the call that waits for the office, and when it tries next.
+    call: u64,
+    try_at: Duration,
+}
+
+/// How often the runs came to what they are for.
+#[derive(Default, Debug)]
+struct Counts {
+    holders: u64,
+    lapses: u64,
+    expiries: u64,
+    early_ends: u64,
+    fenced_writes: u64,
+    restores: u64,
+    watched: u64,
+    behind: u64,
+}
+
+struct Run<'a> {
+    rng: Rng,
+    ttl: Duration,
+    programs: Vec<Program>,
+    snapshots: Vec<Vec<u8>>,
+    /// Has each command as soon as any process has it.
+    reference: Replica,
+    /// All changes, from comparing the keys before and after each command.
+    changes: Vec<(u64, String, Option<Bytes>)>,
+    /// How far the watch of each prefix is.
+    watches: [u64; 3],
+    /// The highest token with which each office has acted, and the one that the store has accepted.
+    acted: [u64; 2],
+    accepted: [u64; 2],
+    /// The leases that their holders have seen lost.
+    lost: Vec<(usize, u64)>,
+    counts: &'a mut Counts,
+}
+
+impl Program {
+    fn clock(&self, now: Duration) -> Duration {
+        now * self.rate / 1000
+    }
+}
+
+fn keys(replica: &Replica) -> BTreeMap<String, Item> {
+    let all = replica.state.read(&[Step::List { prefix: String::new() }], usize::MAX).unwrap();
+    all.items.into_iter().map(|item| (item.key.clone(), item)).collect()
+}
+
+impl Run<'_> {
+    fn terms(&self, office: usize) -> Terms {
+        Terms { may_end_early: office == 1, ..Terms::new(self.ttl) }
+    }
+
+    /// The first process applies a command: from now on, others can act on it.
+    fn commit(&mut self, now: Duration, at: Committed, command: &Command) {
+        let before = keys(&self.reference);
+        let outcome = self.reference.apply(&encode(command), at.revision, at.log_time, now);
+        let after = keys(&self.reference);
+        let put = after.values().filter(|item| before.get(&item.key) != Some(item));
+        self.changes.extend(put.map(|item| (at.revision, item.key.clone(), Some(item.value.clone()))));
+        for gone in before.values().filter(|item| !after.contains_key(&item.key)) {
+            self.changes.push((at.revision, gone.key.clone(), None));
+            let relies = |it: &Program| !it.has_ended && !it.holder.remaining(gone.lease, it.clock(now)).is_zero();
+            let may_rely = gone.key == OFFICES[1] && matches!(command, Command::EndEarly(_));
+            assert!(!gone.is_office || may_rely || !self.programs.iter().any(relies), "{gone:?} ends under its holder");
+        }
+        if let Command::Transact { steps, .. } = command
+            && let [Step::IfLease { lease }, Step::Put { key, .. }] = &steps[..]
+        {
+            let accepted = &mut self.accepted[usize::from(key.ends_with('1'))];
+            assert!(outcome.is_err() || *lease >= *accepted, "token {lease} is accepted after {accepted}");
+            *accepted = if outcome.is_ok() { *lease } else { *accepted };
+            self.counts.fenced_writes += u64::from(outcome.is_err());
+        }
+    }
+
+    /// What a process does about one office.
+    fn compete(&mut self, now: Duration, process: usize, which: usize) -> Option<Command> {
+        let (terms, program) = (self.terms(which), &mut self.programs[process]);
+        let (clock, owner) = (program.clock(now), process as u64);
+        let office = &mut program.offices[which];
+        let Some(token) = office.token else {
+            if clock < office.try_at {
+                return None;
+            }
+            office.try_at = clock + self.ttl / 4;
+            let (call, name) = (2 * office.call + which as u64, OFFICES[which].to_owned());
+            let grant = Grant { owner, call, ttl: self.ttl, office: Some((name, Bytes::new())) };
+            let process = terms.may_end_early.then_some(Process { server: program.server, incarnation: owner });
+            return Some(Command::Grant { grant, process, state_bytes: STATE_BYTES });
+        };
+        let is_lost = program.holder.remaining(token, clock).is_zero();
+        if !is_lost {
+            assert!(clock < office.asked_at + self.ttl * 9 / 10, "a check after the deadline says yes");
+            // Nothing fences what the strict office protects.
+            assert!(which == 1 || token >= self.acted[which], "token {token} acts after {}", self.acted[which]);
+            self.acted[which] = self.acted[which].max(token);
+        }
+        let put = Step::Put { key: format!("resource/{which}"), value: Bytes::new(), lease: 0 };
+        let write = Command::Transact { steps: vec![Step::IfLease { lease: token }, put], state_bytes: STATE_BYTES };
+        let releases = !is_lost && self.rng.u8(..100) == 0;
+        if is_lost || releases {
+            (office.token, office.call) = (None, office.call + 1);
+            self.lost.push((process, token));
+            self.counts.lapses += u64::from(is_lost);
+        }
+        if releases {
+            program.holder.forget(token);
+            return Some(Command::Release { lease: token, owner });
+        }
+        // A holder that was paused after its last check writes late.
+        (is_lost || self.rng.u8(..8) == 0).then_some(write)
+    }
+
+    fn change_keys(&mut self) -> Command {
+        let first = self.rng.u8(..4);
+        let put = |number| Step::Put { key: format!("key/{number}"), value: vec![first; 300].into(), lease: 0 };
+        let steps = match self.rng.u8(..4) {
+            0 => vec![Step::DeletePrefix { prefix: format!("key/{first}") }],
+            _ => (0..self.rng.u8(1..4)).map(|more| put(10 * first + more)).collect(),
+        };
+        Command::Transact { steps, state_bytes: STATE_BYTES }
+    }
+
+    /// A watch asks this process, which may be behind the one that it asked before.
+    fn watch(&mut self, process: usize, which: usize) {
+        let (prefix, after) = (PREFIXES[which], self.watches[which]);
+        let answer = match self.programs[process].replica.state.changes(prefix, after) {
+            Err(Error::Behind { oldest }) => {
+                self.counts.behind += 1;
+                return self.watches[which] = oldest;
+            }
+            answer => answer.unwrap(),
+        };
+        assert!(answer.revision >= after, "a watch goes back from {after} to {}", answer.revision);
+        let change = |item: Item| (item.revision, item.key, (!item.is_deleted).then_some(item.value));
+        let mut got: Vec<_> = answer.items.into_iter().map(change).collect();
+        assert!(got.is_sorted_by_key(|(revision, ..)| *revision));
+        let from = self.changes.partition_point(|(revision, ..)| *revision <= after);
+        let due = self.changes[from..].iter().take_while(|(revision, ..)| *revision <= answer.revision);
+        let mut expected: Vec<_> = due.filter(|(_, key, _)| key.starts_with(prefix)).cloned().collect();
+        got.sort();
+        expected.sort();
+        assert!(got == expected, "a watch of {prefix:?} after {after} loses or doubles a change");
+        self.counts.watched += got.len() as u64;
+        self.watches[which] = answer.revision;
+    }
+}
+
+impl Workload for Run<'_> {
+    fn start(&mut self, _process: usize, ServerId(server): ServerId) {
+        let replica = Replica::default();
+        let (rate, (holder, offices)) = ([901, 1000][self.rng.usize(..2)], Default::default());
+        self.programs.push(Program { server, rate, replica, holder, offices, has_ended: false });
+    }
+
+    fn apply(&mut self, now: Duration, process: usize, at: Committed, data: &[u8]) {
+        let (proposer, asked_at, command): Proposed = decode(data).unwrap();
+        if at.revision > self.reference.state.revision {
+            self.commit(now, at, &command);
+        }
+        let (terms, program) = ([self.terms(0), self.terms(1)], &mut self.programs[process]);
+        let clock = program.clock(now);
+        let outcome = program.replica.apply(&encode(&command), at.revision, at.log_time, clock);
+        // A client that is no member does not see leases end. Half of the processes behave so.
+        program.replica.ended.drain(..).filter(|_| process.is_multiple_of(2)).for_each(|id| program.holder.forget(id));
+        match (command, outcome) {
+            _ if proposer != process => {}
+            (Command::Grant { grant, .. }, Ok(Outcome::Granted(token))) => {
+                let which = (grant.call % 2) as usize;
+                let office = &mut program.offices[which];
+                if office.token.is_none() && office.call == grant.call / 2 {
+                    program.holder.granted(token, terms[which], asked_at);
+                    (office.token, office.asked_at) = (Some(token), asked_at);
+                    self.counts.holders += 1;
+                }
+            }
+            (Command::Renew(leases), Ok(Outcome::Renewed { ended })) => {
+                ended.iter().for_each(|&lease| program.holder.forget(lease));
+                for lease in leases.into_iter().filter(|&lease| program.holder.renewed(lease, asked_at, clock)) {
+                    assert!(!self.lost.contains(&(process, lease)), "lease {lease} was lost, and is held again");
+                    let offices = program.offices.iter_mut().filter(|office| office.token == Some(lease));
+                    offices.for_each(|office| office.asked_at = office.asked_at.max(asked_at));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn call(&mut self, now: Duration, process: usize, call: Call) {
+        let program = &mut self.programs[process];
+        match call {
+            Call::BeginSnapshot { .. } => self.snapshots.push(program.replica.snapshot()),
+            Call::Restore { snapshot } => {
+                program.replica.restore(&self.snapshots[snapshot], program.clock(now)).unwrap();
+                self.counts.restores += 1;
+            }
+            Call::End { .. } => program.has_ended = true,
+            Call::Apply { .. } | Call::WriteSnapshot { .. } => {}
+        }
+    }
+
+    fn turn(&mut self, now: Duration, process: usize, turn: &Turn) -> Vec<Vec<u8>> {
+        let mut commands: Vec<_> = (0..2).filter_map(|which| self.compete(now, process, which)).collect();
+        commands.extend((self.rng.u8(..16) == 0).then(|| self.change_keys()));
+        for which in 0..PREFIXES.len() {
+            if self.rng.u16(..[8, 400, 60][which]) == 0 {
+                self.watch(process, which);
+            }
+        }
+        let program = &mut self.programs[process];
+        let clock = program.clock(now);
+        commands.extend(program.holder.due(clock).map(|renewal| Command::Renew(renewal.leases)));
+        let others = (1..=3).filter(|id| *id != program.server);
+        let unheard: Vec<_> = others.filter(|id| !turn.heard.contains(&ServerId(*id))).collect();
+        // Now and then a firewall makes living processes seem dead.
+        let dead = if self.rng.u8(..200) == 0 { vec![1, 2, 3] } else { turn.dead.iter().map(|id| id.0).collect() };
+        let own = Process { server: program.server, incarnation: process as u64 };
+        commands
+            .extend(program.replica.duties(&View { own, is_leader: turn.is_leader, unheard, dead }, clock).commands);
+        commands.into_iter().map(|command| encode::<Proposed>(&(process, clock, command))).collect()
+    }
+}
+
+#[test]
+fn offices_and_watches_keep_their_promises_under_faults() {
+    let seeds = std::env::var("RAFT_TEST_SEEDS").unwrap_or("0..40".into());
+    let (first, end) = seeds.split_once("..").expect("FIRST..END");
+    let (mut counts, mut faults) = (Counts::default(), [0; 3]);
+    for seed in first.parse().unwrap()..end.parse().unwrap() {
+        let mut rng = Rng::with_seed(seed);
+        let (ttl, reference) = (Duration::from_millis(rng.u64(100..500)), Replica::default());
+        let (programs, snapshots, changes, watches, acted, accepted, lost) = Default::default();
+        let mut run = Run {
+            rng,
+            ttl,
+            programs,
+            snapshots,
+            reference,
+            changes,
+            watches,
+            acted,
+            accepted,
+            lost,
+            counts: &mut counts,
+        };
+        let report = run_workload(seed, &mut run);
+        if let Some(failure) = report.failure {
+            panic!("RAFT_TEST_SEEDS={seed}..{} fails: {}", seed + 1, failure.what);
+        }
+        let state = &run.reference.state;
+        let mut level = run.programs.iter().filter(|program| program.replica.state.revision == state.revision);
+        assert!(level.all(|program| program.replica.state == *state), "seed {seed}: replicas differ");
+        run.counts.expiries += state.expired_leases;
+        run.counts.early_ends += state.early_ends;
+        let coverage = report.coverage;
+        faults[0] += coverage.pauses;
+        faults[1] += coverage.partitions;
+        faults[2] += coverage.processes_killed + coverage.power_cuts;
+    }
+    println!("pauses, partitions, kills: {faults:?}; {counts:?}");
+    let Counts { holders, lapses, expiries, early_ends, fenced_writes, restores, watched, behind } = counts;
+    let all = [holders, lapses, expiries, early_ends, fenced_writes, restores, watched, behind];
+    assert!(first != "0" || end.len() < 2 || !all.contains(&0) && !faults.contains(&0), "the seeds miss something");
+}

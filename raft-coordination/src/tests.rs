@@ -1,0 +1,115 @@
+//! The rules of time, with clocks that the tests set.
+
+use std::time::Duration;
+
+use raft_engine::LogTime;
+use raft_engine::service::encode;
+
+use crate::command::{Command, Grant, Process};
+use crate::holder::Holder;
+use crate::keys::Step;
+use crate::replica::{Replica, View};
+use crate::terms::Terms;
+
+const TTL: Duration = Duration::from_secs(10);
+const OWN: Process = Process { server: 1, incarnation: 5 };
+
+fn at(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+fn grant(process: Option<Process>) -> Command {
+    Command::Grant { grant: Grant { owner: 1, call: 1, ttl: TTL, office: None }, process, state_bytes: 1 << 20 }
+}
+
+fn leader(unheard: &[u64], dead: &[u64]) -> View {
+    View { own: OWN, is_leader: true, unheard: unheard.to_vec(), dead: dead.to_vec() }
+}
+
+#[test]
+fn a_holder_counts_nine_tenths_from_before_it_asked() {
+    let mut holder = Holder::default();
+    holder.granted(1, Terms::new(TTL), at(100));
+    assert_eq!(holder.remaining(1, at(102)), at(7));
+    assert!(holder.due(at(103)).is_none() && holder.due(at(104)).is_some());
+    assert!(holder.renewed(1, at(104), at(108)) && holder.renewed(1, at(103), at(108)));
+    assert_eq!([112, 113].map(|now| holder.remaining(1, at(now))), [at(1), at(0)]);
+}
+
+#[test]
+fn a_late_renewal_brings_no_lost_lease_back() {
+    let mut holder = Holder::default();
+    holder.granted(1, Terms { is_manual: true, ..Terms::new(TTL) }, at(0));
+    assert!(holder.due(at(8)).is_none() && !holder.renewed(1, at(8), at(9)));
+    assert!(holder.remaining(1, at(9)).is_zero() && holder.due(at(9)).is_none() && holder.next().is_none());
+}
+
+#[test]
+fn the_leader_counts_a_whole_lease_on_its_own_clock() {
+    let (mut replica, view) = (Replica::default(), leader(&[], &[]));
+    replica.apply(&encode(&grant(None)), 1, LogTime(0), at(100)).unwrap();
+    // A new leader may know a much later log time.
+    replica.apply(&encode(&Command::Silent(vec![])), 2, LogTime(1 << 50), at(101)).unwrap();
+    assert_eq!(replica.duties(&view, at(110) - Duration::from_nanos(1)).next, Some(at(110)));
+    assert_eq!(replica.duties(&view, at(110)).commands, [Command::Expire(vec![(1, 1)])]);
+    assert_eq!(replica.duties(&view, at(110)).commands, []);
+    assert_eq!(replica.duties(&view, at(111)).commands.len(), 1, "the first one was lost");
+
+    let mut restarted = Replica::default();
+    restarted.restore(&replica.snapshot(), at(500)).unwrap();
+    assert_eq!([509, 510].map(|now| restarted.duties(&view, at(now)).commands.len()), [0, 1]);
+    assert!(restarted.restore(b"coo2", at(0)).is_err());
+}
+
+#[test]
+fn only_leases_of_dead_processes_end_early() {
+    let mut replica = Replica::default();
+    let processes = [(1, 4), (1, 5), (2, 1), (3, 1)].map(|(server, incarnation)| Some(Process { server, incarnation }));
+    for (revision, process) in (1..).zip(processes.into_iter().chain([None])) {
+        replica.apply(&encode(&grant(process)), revision, LogTime(0), at(0)).unwrap();
+    }
+    assert_eq!(replica.duties(&leader(&[3], &[2]), at(0)).commands, [Command::EndEarly(vec![3, 1])]);
+    let follower = View { is_leader: false, ..leader(&[], &[2]) };
+    assert_eq!(replica.duties(&follower, at(99)).commands, [Command::EndEarly(vec![1])]);
+}
+
+#[test]
+fn a_member_is_silent_when_two_looks_miss_it() {
+    let mut replica = Replica::default();
+    assert_eq!(replica.duties(&leader(&[2, 3], &[]), at(0)).commands, []);
+    assert_eq!(replica.duties(&leader(&[3], &[]), at(1)).commands, [Command::Silent(vec![3])]);
+    assert_eq!(replica.duties(&leader(&[2], &[2]), at(2)).commands, [Command::Silent(vec![2])]);
+}
+
+#[test]
+fn no_changed_command_harms_the_state() {
+    let put = |key: &str, lease| Step::Put { key: key.into(), value: "v".into(), lease };
+    let steps =
+        vec![put("a", 1), put("b", 0), Step::DeletePrefix { prefix: "c".into() }, Step::List { prefix: "".into() }];
+    let commands = [
+        grant(Some(OWN)),
+        Command::Transact { steps, state_bytes: 1 << 16 },
+        Command::Renew(vec![1]),
+        Command::Release { lease: 1, owner: 1 },
+        Command::Expire(vec![(1, 1)]),
+        Command::EndEarly(vec![1]),
+    ]
+    .map(|command| encode(&command));
+    let mut rng = fastrand::Rng::with_seed(1);
+    for _ in 0..500 {
+        let mut replica = Replica::default();
+        replica.apply(&commands[0], 1, LogTime(0), at(0)).unwrap();
+        for revision in 2..30 {
+            let mut bytes = commands[rng.usize(..commands.len())].clone();
+            for _ in 0..rng.u8(..3) {
+                let place = rng.usize(..bytes.len());
+                bytes[place] = [0, 1, 0xff, rng.u8(..)][rng.usize(..4)];
+            }
+            let _ = replica.apply(&bytes, revision, LogTime(revision * 1_000_000_000), at(revision));
+            replica.duties(&leader(&[], &[1]), at(revision));
+        }
+        let mut copy = Replica::default();
+        copy.restore(&replica.snapshot(), at(0)).unwrap();
+        assert_eq!(copy.state, replica.state);
+    }
+}
