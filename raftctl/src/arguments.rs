@@ -77,11 +77,18 @@ pub(crate) enum Command {
         #[arg(long)]
         local: bool,
     },
-    /// Show the status again and again
+    /// Show the status again and again. With a prefix, show the changes of keys, as a client of coordination
     Watch {
+        /// The keys that begin with this; '' for all
+        prefix: Option<String>,
+        /// Begin after this revision, and not now
+        #[arg(long, value_name = "REVISION", requires = "prefix")]
+        after: Option<u64>,
         /// The pause between two
         #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "1")]
         interval: Duration,
+        #[command(flatten)]
+        channel: Channel,
     },
     /// Serve a web page that shows the group, what is wrong, and what to do. Prints its address
     ///
@@ -115,6 +122,8 @@ pub(crate) enum Command {
     },
     #[command(flatten)]
     Change(Change),
+    #[command(flatten)]
+    Keys(Keys),
     /// Check the data directories of stopped servers: every checksum, and whether a server can start
     Verify {
         /// Run the command as the user that owns them
@@ -224,6 +233,70 @@ pub(crate) struct ViewOptions {
     /// Let the page transfer leadership, and cancel a membership change. Without this, it only reads
     #[arg(long)]
     pub(crate) allow_changes: bool,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Keys {
+    /// Print the value of a key of coordination
+    Get {
+        /// The key
+        key: String,
+        /// Print all keys that begin with it, and their values
+        #[arg(long)]
+        prefix: bool,
+        #[command(flatten)]
+        channel: Channel,
+    },
+    /// Set a key of coordination
+    Put {
+        /// The key
+        key: String,
+        /// Its value; without one, the standard input
+        value: Option<String>,
+        /// Only if its last change has this revision; 0: only if it does not exist
+        #[arg(long, value_name = "REVISION")]
+        if_revision: Option<u64>,
+        #[command(flatten)]
+        channel: Channel,
+    },
+    /// Delete a key of coordination
+    Delete {
+        /// The key
+        key: String,
+        /// Only if its last change has this revision
+        #[arg(long, value_name = "REVISION")]
+        if_revision: Option<u64>,
+        #[command(flatten)]
+        channel: Channel,
+    },
+    /// Show who holds an election or a lock, and with which fencing token
+    Holder {
+        /// The name of the office
+        name: String,
+        #[command(flatten)]
+        channel: Channel,
+    },
+}
+
+// Which members a client of coordination asks, and what proves to them that it may.
+#[derive(Args)]
+#[command(next_help_heading = "Options for the client channel")]
+pub(crate) struct Channel {
+    /// The client_listen of a member. Give several, with commas, in case some are down
+    #[arg(long, env = "RAFT_CLIENT_ADDRESS", value_name = "HOST:PORT", value_delimiter = ',')]
+    pub(crate) client_address: Vec<String>,
+    /// The file with the secret of the channel, not that of the servers
+    #[arg(long, env = "RAFT_CLIENT_SECRET_FILE", value_name = "FILE", hide_env_values = true)]
+    pub(crate) client_secret_file: Option<String>,
+    /// In place of a secret: the trusted authorities (PEM)
+    #[arg(long, env = "RAFT_CLIENT_TLS_CA", value_name = "FILE")]
+    pub(crate) client_tls_ca: Option<String>,
+    /// The certificate of a client (PEM)
+    #[arg(long, env = "RAFT_CLIENT_TLS_CERTIFICATE", value_name = "FILE")]
+    pub(crate) client_tls_certificate: Option<String>,
+    /// The key of that certificate (PEM)
+    #[arg(long, env = "RAFT_CLIENT_TLS_KEY", value_name = "FILE", hide_env_values = true)]
+    pub(crate) client_tls_key: Option<String>,
 }
 
 #[derive(Args)]

@@ -11,6 +11,7 @@
 //! | `status`, `reports`, `bundle` | the commands that show a survey |
 //! | `view/` | the web page that shows surveys |
 //! | `changes` | the commands that change a group |
+//! | `keys` | the commands of a client of `raft-coordination` |
 //! | `directories`, `secret` | the commands that need no server |
 //! | `output` | text or JSON, and exit codes |
 
@@ -22,6 +23,7 @@ mod bundle;
 mod changes;
 mod diagnosis;
 mod directories;
+mod keys;
 mod manual;
 mod output;
 mod reports;
@@ -55,7 +57,11 @@ fn carry_out(Arguments { command, target, .. }: Arguments, output: Output) -> Re
     match command {
         Command::Status => status::status(&target, output),
         Command::Health { local } => status::health(&target, local, output),
-        Command::Watch { interval } => status::watch(&target, interval, output),
+        Command::Watch { prefix: Some(prefix), after, channel, .. } => {
+            keys::watch(&target, &channel, &prefix, after, output)
+        }
+        Command::Keys(command) => keys::keys(&target, command, output),
+        Command::Watch { interval, .. } => status::watch(&target, interval, output),
         Command::View(options) => view::view(target, options, output),
         Command::Members => reports::members(&target, output),
         Command::Events { warnings, last } => reports::events(&target, warnings, last, output),

@@ -34,6 +34,11 @@ impl Failure {
         Self { exit: Exit::Failed, message: message.to_string() }
     }
 
+    /// No server can serve.
+    pub(crate) fn unavailable(message: impl Display) -> Self {
+        Self { exit: Exit::Unavailable, message: message.to_string() }
+    }
+
     /// The arguments are wrong.
     pub(crate) fn usage(message: impl Display) -> Self {
         Self { exit: Exit::Usage, message: message.to_string() }

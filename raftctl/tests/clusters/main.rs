@@ -8,4 +8,5 @@ mod broken;
 mod cluster;
 mod commands;
 mod disks;
+mod keys;
 mod view;
