@@ -64,11 +64,11 @@ def copy_sources():
             shutil.copyfile(ROOT / name, target)
 
 
-def build(*what):
+def build(*what, package="raft-engine"):
     """Builds a program of the engine from the copy, and returns its path. For some tests, cargo builds `raft-sim`, too."""
     environment = dict(os.environ, CARGO_TARGET_DIR=str(WORK / "target"), CARGO_INCREMENTAL="1")
     environment.update(CARGO_PROFILE_DEV_DEBUG="0", CARGO_PROFILE_TEST_DEBUG="0", CARGO_PROFILE_TEST_OPT_LEVEL="0")
-    command = [CARGO, *what, "--quiet", "-p", "raft-engine", "--message-format=json-render-diagnostics"]
+    command = [CARGO, *what, "--quiet", "-p", package, "--message-format=json-render-diagnostics"]
     done = subprocess.run(command, cwd=TREE, env=environment, stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:
         sys.exit("a mutant does not build")
@@ -115,6 +115,11 @@ def judge(known):
         return "kept seeds"
     simulator = [build("build", "--bin", "raft-sim"), "--seeds", str(NEW_SEEDS), "--threads", str(os.cpu_count())]
     return "new seeds" if first_failure(simulator, SECONDS_FOR_ALL) else None
+
+
+def judge_coordination():
+    """As `judge`, for a mutant of raft-coordination. Its unit tests have its workload for the simulator."""
+    return first_failure([build("test", "--lib", "--no-run", package="raft-coordination"), "--test-threads=1"], SECONDS_FOR_ALL)
 
 
 def apply(patch):
@@ -175,7 +180,7 @@ def main():
         began = time.monotonic()
         copy_sources()
         apply(patch)
-        failed = judge(caught_by.get(patch.stem))
+        failed = judge_coordination() if " a/raft-coordination/" in patch.read_text() else judge(caught_by.get(patch.stem))
         survivors += failed is None
         seconds = time.monotonic() - began
         print(f"{patch.stem:40} {'caught by ' + failed if failed else 'NOT CAUGHT'} ({seconds:.0f} s)", flush=True)

@@ -46,8 +46,9 @@ fn missing(page: &str, is_file: impl Fn(&str) -> bool, is_mutant: impl Fn(&str) 
 /// The text of a page whose tables name only what exists.
 fn checked(name: &str) -> String {
     let page = std::fs::read_to_string(root().join(name)).expect("the page");
-    let sources = sources(&root().join("raft-engine")) + &sources(&root().join("tests/processes"));
-    let is_file = |name: &str| root().join("raft-engine/src").join(name).is_file();
+    let sources =
+        ["raft-engine", "raft-coordination", "tests/processes"].map(|name| sources(&root().join(name))).concat();
+    let is_file = |name: &str| ["raft-engine/src", ""].iter().any(|folder| root().join(folder).join(name).is_file());
     let is_mutant = |name: &str| root().join(format!("tests/mutants/{name}.patch")).is_file();
     let missing = missing(&page, is_file, is_mutant, &sources);
     assert!(missing.is_empty(), "{name} has names that do not exist:\n{}", missing.join("\n"));
