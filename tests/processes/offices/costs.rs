@@ -1,0 +1,151 @@
+//! The example of the README, and what coordination costs: the time of a failover, an idle member, and writes.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use raft_coordination::{Error, Settings, Step};
+use raft_engine::operator::{Credentials, Operator};
+use raft_engine::service::boot_time;
+use raft_engine::{GroupId, ServerId, generate_secret};
+use raft_tests::cluster::{in_tree, poll};
+use raft_tests::process::resident_bytes;
+
+use crate::trio::{BOUND, Trio};
+use crate::{measures, setting};
+
+fn start_example(trio: &mut Trio, id: u64) {
+    let addresses = [1, 2, 3].map(|id| trio.address(id).to_string());
+    trio.start(id, Command::new(in_tree("build/examples/standby")).arg(id.to_string()).args(addresses));
+}
+
+/// The next program that says that it is active, with its token and the time.
+fn next_active(trio: &Trio) -> (u64, u64, Duration) {
+    trio.until(|line| Some((line.id, line.text.strip_prefix("active with token ")?.parse().unwrap(), line.read_at)))
+}
+
+/// Waits until a member follows a leader, or leads. Returns the leader.
+fn leader_at(trio: &Trio, id: u64) -> u64 {
+    poll("a leader", || {
+        let mut operator = Operator::connect(trio.address(id).to_string(), &Credentials::new("example"), BOUND).ok()?;
+        let status = operator.group_status(GroupId(1), BOUND).ok()?;
+        status.leader.filter(|_| status.applied == status.last).map(|leader| leader.0)
+    })
+}
+
+#[test]
+fn the_readme_shows_the_example_in_60_lines() {
+    let [example, readme] =
+        ["examples/standby.c", "README.md"].map(|path| std::fs::read_to_string(in_tree(path)).unwrap());
+    assert!(example.lines().count() <= 60 && readme.contains(&format!("```c\n{example}```")));
+}
+
+#[test]
+fn a_standby_is_active_at_once_when_the_active_one_is_killed() {
+    let mut trio = Trio::new();
+    (1..=3).for_each(|id| start_example(&mut trio, id));
+    let (mut active, mut token, _) = next_active(&trio);
+    // The failovers after the death of a follower, and of a leader.
+    let mut times = [Vec::new(), Vec::new()];
+    for kill in 0..setting("RAFT_TEST_KILLS", 4) {
+        let leader = if kill % 2 == 0 { active % 3 + 1 } else { active };
+        poll("the wanted leader", || {
+            let mut operator =
+                Operator::connect(trio.address(active).to_string(), &Credentials::new("example"), BOUND).ok()?;
+            let _ = operator.transfer_leadership(GroupId(1), Some(ServerId(leader)), BOUND, BOUND);
+            (1..=3).all(|id| leader_at(&trio, id) == leader).then_some(())
+        });
+        // On a busy machine, the office may have moved meanwhile.
+        for line in trio.lines.try_iter().filter(|line| line.text.starts_with("active")) {
+            active = line.id;
+        }
+        let (killed, killed_at) = (active, boot_time());
+        trio.kill(killed);
+        let (next, next_token, at) = next_active(&trio);
+        assert!(next_token > token);
+        (active, token) = (next, next_token);
+        times[usize::from(killed == leader)].push(at.saturating_sub(killed_at));
+        start_example(&mut trio, killed);
+    }
+    let all = times.concat();
+    let [follower, leader] = times;
+    for (name, mut times) in [("all", all), ("a follower", follower), ("the leader", leader)] {
+        times.sort();
+        let Some((median, longest)) = times.get(times.len() / 2).zip(times.last()) else { continue };
+        println!("{} kills of {name}: the next one is active after {median:.1?}, at most {longest:.1?}", times.len());
+        assert!(!measures() || *median <= Duration::from_millis(50));
+    }
+}
+
+/// For how long all threads of a process have run.
+fn processor_time(process: u32) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{process}/task")).unwrap();
+    let texts = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("schedstat")).ok());
+    texts.map(|text| Duration::from_nanos(text.split(' ').next().unwrap().parse().unwrap())).sum()
+}
+
+/// Prints what the members take while nothing is asked of them. Returns the highest share of a core, in per cent.
+fn idle_share(trio: &Trio, what: &str) -> f64 {
+    // These are times of the measurement, and no waits for a condition.
+    let [settle, measure] = if measures() { [3, 15] } else { [0, 1] }.map(Duration::from_secs);
+    std::thread::sleep(settle);
+    let (before, begun) = ([1, 2, 3].map(|id| processor_time(trio.process(id))), Instant::now());
+    std::thread::sleep(measure);
+    let shares = (1..).zip(before).map(|(id, before)| {
+        let share = processor_time(trio.process(id)).saturating_sub(before).div_duration_f64(begun.elapsed()) * 100.0;
+        let megabytes = resident_bytes(trio.process(id)).unwrap() as f64 / 1e6;
+        println!("{what}, member {id}: {share:.3} % of a core, {megabytes:.1} MB");
+        assert!(!measures() || megabytes < 15.0);
+        share
+    });
+    shares.fold(0.0, f64::max)
+}
+
+#[test]
+fn idle_members_cost_little() {
+    let mut trio = Trio::new();
+    (1..=3).for_each(|id| start_example(&mut trio, id));
+    next_active(&trio);
+    let with_office = idle_share(&trio, "with a renewal each second");
+    trio = Trio::new();
+    (1..=3).for_each(|id| trio.start_member(id, "serve", &[]));
+    trio.client(1, &Settings::default()).members(BOUND).unwrap();
+    let idle = idle_share(&trio, "without a lease");
+    // A thread that never sleeps shows on any machine.
+    assert!(with_office < 20.0 && idle < if measures() { 0.3 } else { 20.0 });
+}
+
+#[test]
+fn a_hundred_clients_make_conditional_puts() {
+    let (mut trio, secret, mut settings) = (Trio::new(), generate_secret().unwrap(), Settings::default());
+    settings.set("client_secret", &secret).unwrap();
+    let secrets = [format!("client_secret={secret}"), format!("secret={}", generate_secret().unwrap())];
+    (1..=3).for_each(|id| trio.start_member(id, "serve", &secrets));
+    let (each, ready) = (if measures() { 1_500 } else { 5 }, std::sync::Barrier::new(101));
+    let begun = std::thread::scope(|scope| {
+        for number in 0..100 {
+            let (client, key, ready) = (trio.client(number % 3 + 1, &settings), format!("key/{number}"), &ready);
+            scope.spawn(move || {
+                let first = client.get(&key, BOUND);
+                ready.wait();
+                assert_eq!(first, Ok(None));
+                let mut revision = 0;
+                for _ in 0..each {
+                    let put = Step::Put { key: key.clone(), value: vec![0; 100].into(), lease: 0 };
+                    revision = match client.transact(&[Step::IfRevision { key: key.clone(), revision }, put], BOUND) {
+                        // A busy machine can have an election.
+                        Err(Error::Unknown(_) | Error::Condition { .. }) if !measures() => {
+                            client.get(&key, BOUND).unwrap().map_or(0, |item| item.revision)
+                        }
+                        answer => answer.unwrap().revision,
+                    };
+                }
+            });
+        }
+        ready.wait();
+        Instant::now()
+    });
+    let rate = f64::from(100 * each) / begun.elapsed().as_secs_f64();
+    println!("100 clients over the channel, with TLS: {rate:.0} conditional puts a second");
+    assert_eq!(trio.client(1, &settings).list("key/", BOUND).unwrap().items.len(), 100);
+    assert!(!measures() || rate >= 10_000.0);
+}

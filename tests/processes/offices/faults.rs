@@ -1,0 +1,179 @@
+//! Pauses, partitions and kills, mostly of the holder of an office. Three processes of `member.rs` say what they believe. A
+//! client in this process watches the keys that they write.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use raft_coordination::{Error, Item, Settings};
+use raft_engine::service::boot_time;
+use raft_tests::links::Links;
+
+use crate::setting;
+use crate::trio::{BOUND, Line, Trio};
+
+/// As in `member.rs`.
+const TTL: Duration = Duration::from_millis(500);
+/// A pause or a partition lasts at least so long.
+const FAULT: Duration = Duration::from_millis(600);
+
+/// A check of an office that said yes, between two readings of the clock.
+struct Yes {
+    id: u64,
+    is_strict: bool,
+    token: u64,
+    before: Duration,
+    after: Duration,
+}
+
+/// What the processes have said.
+#[derive(Default)]
+struct Record {
+    checks: Vec<Yes>,
+    fenced_writes: usize,
+    /// For each process, the revision after which it watches, and those of its changes.
+    watches: BTreeMap<u32, (u64, Vec<u64>)>,
+    /// From these moments on, a server could renew nothing for longer than a lease.
+    isolations: Vec<(u64, Duration)>,
+}
+
+impl Record {
+    fn take(&mut self, line: &Line) {
+        let number = |word: &str| word.parse::<u64>().unwrap();
+        match line.text.split(' ').collect::<Vec<_>>()[..] {
+            ["yes", office, token, before, after] => {
+                let [before, after] = [before, after].map(|word| Duration::from_nanos(number(word)));
+                self.checks.push(Yes {
+                    id: line.id,
+                    is_strict: office == "strict",
+                    token: number(token),
+                    before,
+                    after,
+                });
+            }
+            ["fenced", ..] => self.fenced_writes += 1,
+            ["watching", revision] => _ = self.watches.insert(line.process, (number(revision), Vec::new())),
+            ["change", revision] => self.watches.get_mut(&line.process).unwrap().1.push(number(revision)),
+            _ => panic!("server {} says: {}", line.id, line.text),
+        }
+    }
+
+    /// Waits until both offices are held and all processes see changes. Returns the holders.
+    fn recovered(&mut self, trio: &Trio) -> [u64; 2] {
+        let (since, mut holders, mut sees) = (boot_time(), [None; 2], [false; 3]);
+        trio.until(|line| {
+            self.take(&line);
+            if let Some(yes) = self.checks.last().filter(|yes| yes.before > since) {
+                holders[usize::from(yes.is_strict)] = Some(yes.id);
+            }
+            sees[line.id as usize - 1] |= line.text.starts_with("change") && line.read_at > since;
+            Some([holders[0]?, holders[1]?]).filter(|_| sees == [true; 3])
+        })
+    }
+
+    /// Returns how many holders the offices had.
+    fn judge_checks(&self) -> usize {
+        // For each token: its check that ended first, and the one that began last.
+        let mut spans: BTreeMap<u64, (&Yes, &Yes)> = BTreeMap::new();
+        for yes in &self.checks {
+            let (first, last) = spans.entry(yes.token).or_insert((yes, yes));
+            assert_eq!((first.id, first.is_strict), (yes.id, yes.is_strict), "token {} was given twice", yes.token);
+            *last = yes;
+        }
+        let mut held_until = Duration::ZERO;
+        for (token, (first, last)) in &spans {
+            if first.is_strict {
+                assert!(held_until < first.after, "an earlier token says yes after token {token} did");
+                held_until = held_until.max(last.before);
+            }
+            for (_, since) in self.isolations.iter().filter(|(id, since)| *id == first.id && first.after < *since) {
+                assert!(last.before < *since + TTL * 9 / 10, "token {token} says yes after its deadline");
+            }
+        }
+        spans.len()
+    }
+
+    /// `changes` are all of them, as the client saw them. Returns how many the members saw.
+    fn judge_changes(&self, changes: &[Item]) -> usize {
+        let values = |key: &str| -> Vec<u64> {
+            let of_key = changes.iter().filter(|change| change.key == key);
+            of_key.map(|change| str::from_utf8(&change.value).unwrap().parse().unwrap()).collect()
+        };
+        let counts = values("seen/count");
+        assert!(
+            !counts.is_empty() && (1..).zip(counts).all(|(due, count)| due == count),
+            "a change is lost or doubled"
+        );
+        for resource in [values("seen/strict"), values("seen/early")] {
+            assert!(
+                !resource.is_empty() && resource.is_sorted(),
+                "a resource accepted a lower token after a higher one"
+            );
+        }
+        let all: Vec<u64> = changes.iter().map(|change| change.revision).collect();
+        assert!(all.is_sorted_by(|a, b| a < b));
+        for (process, (after, seen)) in &self.watches {
+            let due = &all[all.partition_point(|revision| revision <= after)..];
+            assert!(due.starts_with(seen), "the watch of process {process} loses or doubles a change");
+        }
+        self.watches.values().map(|(_, seen)| seen.len()).sum()
+    }
+}
+
+#[test]
+fn offices_and_watches_keep_their_promises_under_faults() {
+    let mut trio = Trio::new();
+    let links = Links::new(&[1, 2, 3].map(|id| (id, trio.address(id))));
+    let start = |trio: &mut Trio, id: u64| {
+        let peers = (1..=3).filter(|to| *to != id).map(|to| format!("peer.{to}={}", links.address(id, to)));
+        let others =
+            ["election_timeout_ms=150", "heartbeat_ms=50", "segment_bytes=1048576", "snapshot_log_bytes=100000"];
+        trio.start_member(id, "compete", &peers.chain(others.map(str::to_owned)).collect::<Vec<_>>());
+    };
+    (1..=3).for_each(|id| start(&mut trio, id));
+    let (client, end) = (trio.client(1, &Settings::default()), std::sync::Arc::new(AtomicU64::new(u64::MAX)));
+    let (mut watch, watch_end) = (client.watch("seen/", 0), end.clone());
+    let watcher = std::thread::spawn(move || {
+        let mut changes = Vec::new();
+        while watch.revision() < watch_end.load(Ordering::Relaxed) {
+            match watch.next(Duration::from_millis(200)) {
+                Err(Error::Unavailable(_)) => {}
+                more => changes.extend(more.unwrap()),
+            }
+        }
+        changes
+    });
+
+    let (mut record, faults) = (Record::default(), setting("RAFT_TEST_FAULTS", 6));
+    for fault in 0..faults {
+        let [early, strict] = record.recovered(&trio);
+        let victim = [strict, early, strict, fastrand::u64(1..=3)][fault / 3 % 4];
+        let lasts = FAULT + Duration::from_millis(fastrand::u64(..200));
+        if fault % 3 == 2 {
+            trio.kill(victim);
+            start(&mut trio, victim);
+            continue;
+        }
+        if fault % 3 == 0 {
+            trio.pause(victim, true);
+        } else {
+            links.cut(&(1..=3).flat_map(|other| [(victim, other), (other, victim)]).collect::<Vec<_>>());
+        }
+        record.isolations.push((victim, boot_time()));
+        // The length of the fault, and no wait for a condition.
+        std::thread::sleep(lasts);
+        trio.pause(victim, false);
+        links.heal();
+    }
+    record.recovered(&trio);
+    end.store(client.transact(&[], BOUND).unwrap().revision, Ordering::Relaxed);
+    let changes = watcher.join().unwrap();
+    let (holders, seen) = (record.judge_checks(), record.judge_changes(&changes));
+    assert!(holders > 2, "no office changed hands");
+    println!(
+        "{faults} faults: {holders} holders, {} checks said yes, {} late writes were fenced, {} changes, {seen} seen by members",
+        record.checks.len(),
+        record.fenced_writes,
+        changes.len()
+    );
+}

@@ -1,0 +1,90 @@
+//! A member of a group for coordination, for the tests beside this file. It prints what it believes, with the time.
+//!
+//!     offices-member serve|compete ID DIRECTORY ADDRESS,ADDRESS,ADDRESS [SETTING=VALUE]...
+
+#![allow(clippy::disallowed_methods, reason = "this program lives in real time")]
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use raft_coordination::{Client, Error, Settings, Step, Terms};
+use raft_engine::service::boot_time;
+use raft_engine::{Config, GroupId, GroupSettings, MemberArgument, Server, ServerId, StartHow};
+
+const TTL: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(25);
+
+fn main() {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [task, id, directory, addresses, rest @ ..] = &arguments[..] else { panic!("too few arguments") };
+    let (id, addresses): (usize, Vec<_>) = (id.parse().unwrap(), addresses.split(',').collect());
+    let (mut config, mut settings) =
+        (Config::new("test", id as u64, directory, addresses[id - 1]), Settings::default());
+    for (name, value) in rest.iter().map(|setting| setting.split_once('=').unwrap()) {
+        if name.starts_with("client_") { settings.set(name, value).unwrap() } else { config.set(name, value).unwrap() }
+    }
+    let server = Server::open(config).unwrap();
+    let members = (1..).zip(addresses).map(|(id, address)| MemberArgument::new(ServerId(id), address)).collect();
+    let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
+    let client = &Client::start(&server, GroupId(1), how, &settings).unwrap();
+    std::thread::scope(|scope| {
+        if task == "compete" {
+            scope.spawn(|| compete(client, "strict", Terms::new(TTL)));
+            scope.spawn(|| compete(client, "early", Terms { may_end_early: true, ..Terms::new(TTL) }));
+            scope.spawn(|| count(client));
+            scope.spawn(|| watch(client));
+        }
+        // It ends with its test.
+        let _ = std::io::stdin().read_line(&mut String::new());
+        std::process::exit(0);
+    });
+}
+
+/// Holds an office whenever it can, and writes to the resource that the office protects.
+fn compete(client: &Client, office: &str, terms: Terms) {
+    loop {
+        let Ok(token) = client.acquire(office, b"", terms, TIMEOUT) else { continue };
+        let put = Step::Put { key: format!("seen/{office}"), value: token.to_string().into(), lease: 0 };
+        let write = [Step::IfLease { lease: token }, put];
+        for round in 0.. {
+            let before = boot_time();
+            if client.remaining(token).is_zero() {
+                break;
+            }
+            println!("yes {office} {token} {} {}", before.as_nanos(), boot_time().as_nanos());
+            // Most faults strike here: between the check and the write.
+            sleep(PAUSE);
+            if let Err(Error::Condition { .. }) = client.transact(&write, PAUSE) {
+                println!("fenced {office} {token}");
+            }
+            if round == 100 {
+                let _ = client.release(token, TIMEOUT);
+            }
+        }
+    }
+}
+
+/// Counts up a key, by conditional puts: so its values have no gap.
+fn count(client: &Client) {
+    loop {
+        sleep(2 * PAUSE);
+        let Ok(item) = client.get("seen/count", TIMEOUT) else { continue };
+        let number = |value: &[u8]| str::from_utf8(value).unwrap().parse::<u64>().unwrap();
+        let (revision, count) = item.map_or((0, 0), |item| (item.revision, number(&item.value)));
+        let put = Step::Put { key: "seen/count".into(), value: (count + 1).to_string().into(), lease: 0 };
+        let _ = client.transact(&[Step::IfRevision { key: "seen/count".into(), revision }, put], TIMEOUT);
+    }
+}
+
+fn watch(client: &Client) {
+    let first = std::iter::repeat_with(|| client.list("seen/", TIMEOUT)).flatten().next().unwrap();
+    println!("watching {}", first.revision);
+    let mut watch = client.watch("seen/", first.revision);
+    loop {
+        match watch.next(TIMEOUT) {
+            Ok(changes) => changes.iter().for_each(|change| println!("change {}", change.revision)),
+            Err(error) => break println!("failed {error}"),
+        }
+    }
+}
