@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::super::super::invariants::View;
 use super::super::super::network::{MAX_SERVERS, Masks};
 use super::super::World;
-use super::millis;
+use super::{millis, shown_id};
 use crate::driver::Role;
 use crate::types::{Index, Term};
 
@@ -46,7 +46,7 @@ pub(super) enum What {
     /// It no longer leads, and still runs.
     StepsDown,
     /// It votes, perhaps for itself.
-    Votes { term: Term, candidate: u64 },
+    Votes { term: Term, candidate: usize },
     /// As the leader, it commits the entries through this one.
     Commits { index: Index },
     /// It removes entries that conflict with those of the leader.
@@ -98,7 +98,7 @@ fn changes(before: &View, view: &View) -> [Option<What>; 6] {
     let vote = view.vote.filter(|_| (before.term, before.vote) != (term, view.vote));
     [
         (led && !leads).then_some(What::StepsDown),
-        vote.map(|candidate| What::Votes { term, candidate: candidate.0 }),
+        vote.map(|candidate| What::Votes { term, candidate: shown_id(candidate) }),
         (leads && !led).then_some(What::Leads { term }),
         (leads && view.commit > before.commit).then_some(What::Commits { index: view.commit }),
         (view.truncations > before.truncations && view.base == before.base).then_some(What::Truncates),

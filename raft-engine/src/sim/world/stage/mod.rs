@@ -22,8 +22,8 @@ use self::client::Client;
 use self::journal::Journal;
 use super::super::options::Options;
 use super::super::violation::Violation;
-use super::{Checked, Phase, Scheduled, World};
-use crate::types::Time;
+use super::{Checked, Phase, Scheduled, World, server_at};
+use crate::types::{ServerId, Time};
 
 /// How many of the last lines of its trace a failed run shows.
 const TAIL_LINES: usize = 40;
@@ -103,6 +103,11 @@ impl Stage {
         self.client.take_answers(&mut self.world);
         self.journal.compare(&self.world, self.group);
     }
+}
+
+/// The id under which a page shows a server.
+fn shown_id(id: ServerId) -> usize {
+    server_at(id) + 1
 }
 
 fn millis(time: Time) -> f64 {

@@ -9,7 +9,7 @@ use super::super::{Process, group_id};
 use super::client::{KEYS, Shown};
 use super::journal::{Event, State};
 use super::wire::Flight;
-use super::{Stage, millis};
+use super::{Stage, millis, shown_id};
 use crate::types::{Configuration, EntryKind, Index, Term};
 
 /// A scene has the entries at so many indexes, up to the end of the longest log.
@@ -46,7 +46,7 @@ pub(super) struct Server {
     has_lost_disk: bool,
     pub(super) role: String,
     term: Term,
-    vote: Option<u64>,
+    vote: Option<usize>,
     /// What is left of its election timeout, as a part of the longest one.
     timer: Option<f64>,
     /// The last index that only a snapshot has.
@@ -72,19 +72,19 @@ struct Entry {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Members {
-    all: Vec<u64>,
-    voters: Vec<u64>,
+    all: Vec<usize>,
+    voters: Vec<usize>,
     /// The old voters in the joint phase of a change.
-    outgoing: Vec<u64>,
+    outgoing: Vec<usize>,
     is_changing: bool,
 }
 
 impl Members {
     fn of(configuration: &Configuration) -> Self {
         Self {
-            all: configuration.members.iter().map(|member| member.id.0).collect(),
-            voters: configuration.voters().map(|id| id.0).collect(),
-            outgoing: configuration.outgoing_voters.iter().map(|id| id.0).collect(),
+            all: configuration.members.iter().map(|member| shown_id(member.id)).collect(),
+            voters: configuration.voters().map(shown_id).collect(),
+            outgoing: configuration.outgoing_voters.iter().copied().map(shown_id).collect(),
             is_changing: configuration.change.is_some() || configuration.is_joint(),
         }
     }
@@ -140,7 +140,7 @@ impl Stage {
         Server {
             role: view.role.to_string(),
             term: view.term,
-            vote: view.vote.map(|id| id.0),
+            vote: view.vote.map(shown_id),
             timer: process.and_then(|process| self.timer(process)),
             base: view.base.index,
             commit: view.commit,
