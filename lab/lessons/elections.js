@@ -9,12 +9,12 @@ export const why = {
   prepare: (cluster) => cluster.begin("x=1"),
   *play(cluster) {
     yield ask(`A service on one server dies with that server. So three servers, S1 to S3, each keep a copy of the data: x=1.
-      The hard part is that the copies must never disagree, whatever fails. That is called *consensus*, and Raft is a way to
-      reach it. S1 is in charge now.`, "Kill S1");
+      A copy may lag, but all must make the same changes in the same order, whatever fails. That is called *consensus*, and
+      Raft is a way to reach it. S1 is in charge now.`, "Kill S1");
     cluster.do("kill", 1);
     yield until(() => cluster.isSettled(), 250);
     const { id } = cluster.leader;
-    yield ask(`S2 and S3 have noticed it, and have agreed that S${id} is in charge. Does the service still work?`, "Write x=2");
+    yield ask(`S2 and S3 have noticed that S1 is dead, and have agreed that S${id} is in charge. Does the service still work?`, "Write x=2");
     cluster.write(id, "x", 2);
     yield until(() => cluster.outcome === "applied" && cluster.isSettled());
     return {
@@ -36,9 +36,9 @@ export const roles = {
     cluster.do("timeOut", 1);
     yield until(() => cluster.server(1).role === "candidate", 40);
     expect(cluster.others(1).every((id) => cluster.server(id).role === "follower"));
-    yield ask(`S1 first asked whether the others would vote for it (a *pre-vote*), and they would. Now it is a *candidate*: it
-      begins term 1, votes for itself and asks for votes. A *term* is a numbered period with at most one leader. Each has its
-      own colour here.`);
+    yield ask(`As a *pre-candidate*, S1 first asked whether the others would vote for it. This *pre-vote* keeps a server that cannot
+      win from disturbing them. They would, so now it is a *candidate*: it begins term 1, votes for itself and asks for votes. A
+      *term* is a numbered period with at most one leader. The colour changes with it.`);
     yield until(() => cluster.leader?.id === 1 && cluster.isSettled(), 150);
     return {
       seen: "A majority voted for the candidate S1, so it is the *leader* of term 1 and wears the crown.",
@@ -55,7 +55,7 @@ export const timers = {
   prepare: (cluster) => cluster.begin(),
   *play(cluster) {
     yield ask(`If all followers asked for votes at the same moment, none might win. So each sets its timer to a random time,
-      here between 150 and 300 ms. Silence the leader, and guess from the arcs which server asks first.`, "Freeze S1");
+      here between 150 and 300 ms. Pause the leader, and guess from the arcs which server asks first.`, "Pause S1");
     cluster.do("pause", 1);
     const asking = () => cluster.running.filter(({ role }) => role === "pre-candidate");
     yield until(() => asking().length > 0, 200);
@@ -63,7 +63,7 @@ export const timers = {
     expect(cluster.running.every((other) => other.id === id || other.timer > 0.1));
     yield ask(`The timer of S${id} was the shortest. It asks while the others still wait.`);
     yield until(() => cluster.leader?.id === id && cluster.isSettled(), 150);
-    yield ask(`S${id} leads term 2. The frozen S1 knows nothing of that. It will wake up in a moment, and believe that it leads.`);
+    yield ask(`S${id} leads term 2. The paused S1 knows nothing of that. It will wake up in a moment, and believe that it leads.`);
     yield until(() => cluster.running.length === 5 && cluster.isSettled());
     return {
       seen: `The shortest timer won the election. S1 woke up, saw the higher term in a message, and became a follower.`,
@@ -115,7 +115,7 @@ export const heartbeats = {
     cluster.cut([1], [3]);
     yield until(() => cluster.messages("pre-vote").some(({ from, content }) => from === 2 && content.isRefusal), 230);
     yield* cluster.wait(4);
-    yield ask("S3 has heard nothing, and asks for support. S2 says no, because it still hears the leader.", "Mend the link");
+    yield ask("S3 has heard nothing, and asks for pre-votes. S2 says no, because it still hears the leader.", "Mend the link");
     cluster.cut();
     yield until(() => cluster.server(3).role === "follower", 100);
     expect(cluster.leader?.term === 1);
@@ -150,7 +150,7 @@ export const deadLeader = {
     yield until(() => cluster.isSettled(), 250);
     return {
       seen: "The next leader committed x=2, and S1 came back as a follower and caught up.",
-      why: `The client was never told "done", so its write might as well have been lost: its outcome is *unknown*, and the client
+      why: `The client was never told "done", so its write could also have been lost: its outcome is *unknown*, and the client
         must check or try again. Either way, all servers end with the same log.`,
     };
   },

@@ -13,8 +13,8 @@ export const QUESTIONS = [
   ["Why can a term not have two leaders?", splitVote,
     "A leader needs the votes of a majority. Any two majorities share a server, and a server votes only once in a term."],
   ["When is a write safe?", write,
-    `When it is committed: a majority has it on disk, and it is of the leader's own term or comes before such an entry. The client
-    is told "done" only then.`],
+    `When it is committed: the leader knows that a majority has an entry of its present term on disk, and the write is that entry
+    or comes before it. The client is told "done" only then.`],
   ["Why is a majority enough?", majority,
     `The majority that elects the next leader shares a server with the majority that has the write. That server does not vote for a
     log that is behind its own.`],
@@ -33,7 +33,8 @@ export const BROKEN = {
     *play(cluster) {
       yield* campaignTogether(cluster);
       yield until(() => cluster.messages("vote").filter(({ content }) => content.isAnswer && !content.isRefusal).length === 4, 30);
-      yield ask("S2 and S4 have each said yes to both candidates. Four votes are on their way from two voters.");
+      yield ask(`S2 and S4 have each said yes to both candidates: four ✓ are on their way from two voters. A server stores only
+        one vote, so its label shows only one.`);
       yield until(() => cluster.scene.broken, 50);
       expect(cluster.scene.broken.property === "election-safety");
       return {

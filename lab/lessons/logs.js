@@ -13,8 +13,8 @@ export const write = {
     cluster.write(1, "x", 7);
     yield until(() => cluster.leader.last === 3);
     yield* cluster.wait(2);
-    yield ask(`S1 has put x=7 into its log as entry 3, and sends it to all followers. The entry is dashed: it could still be lost,
-      so no server applies it yet.`);
+    yield ask(`S1 has put x=7 into its log as entry 3, and sends it to all followers. The big number in an entry is the term in which it
+      was made. The entry is dashed: it could still be lost, so no server applies it yet.`);
     yield until(() => cluster.leader.commit === 3);
     expect(cluster.messages("append").length === 2);
     yield ask(`Two followers have answered that the entry is on their disks. With S1, that is three of five, so the entry is
@@ -22,8 +22,8 @@ export const write = {
     yield until(() => cluster.outcome === "applied" && cluster.isSettled());
     return {
       seen: "The client heard \"done\" after a majority had stored its write. The followers learned that with the next heartbeat.",
-      why: `A write is safe once it is committed: the leader that made the entry knows that a majority has it on disk. Only then is
-        the client told "done", and from then on the write is never undone.`,
+      why: `A write is safe once it is committed: the leader, still in the term in which it made the entry, knows that a majority
+        has it on disk. Only then is the client told "done", and from then on the write is never undone.`,
     };
   },
 };
@@ -48,8 +48,9 @@ export const majority = {
     const { to } = refusal();
     yield* cluster.wait(4);
     expect(cluster.running.every(({ term }) => term === 1));
-    yield ask(`S${to} wants to lead, which would lose x=1. It needs three of five votes, so it needs S3. But S3 says no: a server
-      never votes for a candidate whose log is behind its own.`);
+    yield ask(`S${to} has asked for pre-votes. If it led, x=1 would be lost. It needs three of five, so it needs S3. But the answer of
+      S3 is the ✗ on its way: a server supports no candidate whose log is behind its own. The log whose last entry has the
+      later term is ahead; if the terms are equal, the longer one is.`);
     yield until(() => cluster.isSettled(), 300);
     return {
       seen: "Only S3 could win, and it copied x=1 to S4 and S5.",
@@ -120,9 +121,8 @@ export const figure7 = {
     expect(cluster.leader.term === 8 && cluster.leader.last === 11);
   },
   *play(cluster) {
-    yield ask(`Seven leaders have crashed, and many messages were lost. These are the logs of Figure 7 in the Raft paper: some lack
-      entries, some have entries that the new leader S1 does not have, some both. The number in an entry is the term in which it was
-      made.`, "Let S1 repair them");
+    yield ask(`Seven leaders have crashed, and many messages were lost. Some logs lack entries, some have entries that the new leader S1
+      does not have, some both. This is Figure 7 of the paper in which Ongaro and Ousterhout published Raft.`, "Let S1 repair them");
     cluster.letEntriesReach(...cluster.ids);
     yield until(() => cluster.messages("append").some(({ content }) => content.isRefusal));
     yield* cluster.wait(4);
@@ -131,7 +131,7 @@ export const figure7 = {
     yield until(() => cluster.isSettled());
     return {
       seen: "Each follower kept what it shares with the leader, and replaced the rest.",
-      why: `A follower takes entries only behind one that matches, so logs that share an entry are equal up to it. What was replaced
+      why: `A follower takes entries only after one that matches, so logs that share an entry are equal up to it. What was replaced
         was never committed: S1 could not have been elected without it.`,
     };
   },
@@ -157,7 +157,7 @@ export function* prepareFigure8(cluster) {
 /** S1 copies x=1 to a third server, and nothing more. */
 export function* copyOldEntry(cluster) {
   yield ask(`Look at position 4. S1 wrote x=1 there in term 2, and crashed. S5 led term 3, put another entry there, and crashed, too.
-    Now S1 leads term 4, over a bad network. If it copies x=1 to S3, a majority has it.`, "Let x=1 reach S3");
+    Both came back. Now S1 leads term 4, and most of its entries get lost on their way. If it copies x=1 to S3, a majority has it.`, "Let x=1 reach S3");
   cluster.letEntriesReach(2, 3);
   yield until(() => cluster.server(3).last === 4);
   cluster.letEntriesReach(2);
@@ -181,8 +181,8 @@ export const figure8 = {
     expect(cluster.leader.commit < 4);
     yield ask("Three of five servers have x=1, and S1 knows it. Yet it leaves the entry dashed. See why.", "Kill S1");
     yield* electS5(cluster);
-    yield ask(`S5 has won. Its log ends with term 3, and those of S3 and S4 with term 2. A later term counts as more up to date, so both
-      voted for it.`);
+    yield ask(`S5 has won. When it asked, its log ended with term 3, and those of S3 and S4 with term 2. The later term is ahead,
+      so both voted for it.`);
     cluster.letEntriesReach(...cluster.ids);
     cluster.letCampaign(...cluster.ids);
     yield until(() => cluster.isSettled());

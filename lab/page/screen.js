@@ -96,8 +96,8 @@ function messageLegend() {
   const sample = (content) => svg("svg", { viewBox: "-12 -12 24 24", "aria-hidden": true }, messageShape(shapeOf(content)));
   return legend(
     [sample({ topic: "pre-vote" }), "pre-vote"], [sample({ topic: "vote" }), "vote"],
-    [sample({ topic: "append", entries: 2 }), "entries"], [sample({ topic: "heartbeat" }), "heartbeat"],
-    [sample({ topic: "append", isAnswer: true }), "yes"], [sample({ topic: "append", isAnswer: true, isRefusal: true }), "no"]);
+    [sample({ topic: "append", entries: 2 }), "2 entries"], [sample({ topic: "heartbeat" }), "heartbeat"],
+    [sample({ topic: "vote", isAnswer: true }), "answer: yes"], [sample({ topic: "append", isAnswer: true, isRefusal: true }), "answer: no"]);
 }
 
 function entryLegend() {
@@ -176,7 +176,7 @@ export function safetyPanel() {
   const numbers = new Intl.NumberFormat("en");
   return ({ run: { scene } }) => {
     drawLamps.forEach((draw) => draw(scene));
-    write(steps, `: ${numbers.format(scene.steps)} steps`);
+    write(steps, `: ${numbers.format(scene.steps)} events`);
     part("broken").hidden = !scene.broken;
     write(part("broken"), scene.broken && brokenText(scene.broken));
   };

@@ -105,7 +105,7 @@ labTest('a lesson can be played with the keyboard alone, on a phone', async (t) 
   const page = await openLab(t, '?tour=2', { viewport: PHONE });
   await page.getByLabel('Speed').selectOption('5');
   while (!(await page.evaluate(() => document.activeElement.id === 'go'))) await page.keyboard.press('Tab');
-  for (const next of ['Go on', 'Next step', 'Freeze S1']) {
+  for (const next of ['Go on', 'Next step', 'Pause S1']) {
     await page.keyboard.press('Enter');
     await page.locator('#go:focus', { hasText: next }).waitFor();
   }
