@@ -197,8 +197,9 @@ import signal, sys, threading
 from raft_engine.coordination import Client
 
 client = Client.connect("test", [sys.argv[1]], {"client_secret": sys.argv[2]})
-threading.Timer(0.3, signal.pthread_kill, (threading.get_ident(), signal.SIGINT)).start()
+signal.signal(signal.SIGINT, signal.default_int_handler)  # A job in the background inherits that it is ignored.
 try:
+    threading.Timer(0.3, signal.pthread_kill, (threading.get_ident(), signal.SIGINT)).start()
     client.acquire("primary", ttl=600)
 except KeyboardInterrupt:
     print("interrupted", flush=True)
