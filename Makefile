@@ -84,8 +84,8 @@ losses: kv-c $(VENV)/ready ## The same with LOSSES=1000 random losses of process
 
 offices: examples ## Coordination: 100 failovers, FAULTS=1000 faults of real processes, idle cost, writes, 1000 seeds (20 minutes)
 	RAFT_TEST_SEEDS=0..1000 $(CARGO) test --quiet $(CHECKED) --lib simulation::offices -- --nocapture
-	RAFT_TEST_MEASURE=1 RAFT_TEST_KILLS=100 RAFT_TEST_FAULTS=$(or $(FAULTS),1000) $(CARGO) test $(CHECKED) --test offices -- \
-	    --test-threads=1 --nocapture
+	RAFT_TEST_MEASURE=1 RAFT_TEST_KILLS=100 RAFT_TEST_FAULTS=$(or $(FAULTS),1000) $(CARGO) test --release -p raft-tests \
+	    --features processes --test offices -- --test-threads=1 --nocapture
 
 large-state: library ## Sends a database of SQLite with MEGABYTES=4096 twice, with kills; needs ten times that in TMPDIR
 	@$(MAKE) --no-print-directory -C examples large-state LIBRARY="$(BUILT)/libraft.a"
@@ -112,7 +112,7 @@ header: ## Writes raft.h, and the enums and structs of all languages, from the s
 	$(CARGO) run --quiet -p raft-header
 
 library: ## Builds libraft.so, libraft-simulator.so, libraft.a and raftctl; PROFILE=checked builds them with debug assertions
-	@echo "--- lib$(or $(LIBNAME),raft).so, lib$(or $(LIBNAME),raft).a and raftctl, in $(BUILT)"
+	@echo "--- lib$(or $(LIBNAME),raft).so, lib$(or $(LIBNAME),raft).a and raftctl, in $(BUILT); the first build takes some minutes"
 	@$(CARGO) build --quiet $(BUILD_LIBRARY)
 	@raft-ffi/install/library.sh "$(BUILT)"
 

@@ -4,6 +4,8 @@
 #include <string.h>
 #include <raft/raft.h>
 
+enum { LEASE_MS = 3000, WAIT_MS = 10000, WORK_EVERY_MS = 1000 };
+
 int main(int argc, char **argv) {
     uint64_t id = argc == 5 || argc == 6 ? strtoull(argv[1], NULL, 10) : 0;
     if (id < 1 || id > 3) {
@@ -12,7 +14,7 @@ int main(int argc, char **argv) {
     }
     const raft_member members[] = {
         {.id = 1, .address = argv[2]}, {.id = 2, .address = argv[3]}, {.id = 3, .address = argv[4]}};
-    char name[16];
+    char name[16]; // Its data directory, and what others read about the holder.
     snprintf(name, sizeof name, "standby-%d", (int)id);
     setvbuf(stdout, NULL, _IOLBF, 0);
 
@@ -32,17 +34,16 @@ int main(int argc, char **argv) {
 
     printf("standing by\n");
     for (;;) {
-        // The office lasts 3 s, and the library renews it. If this process dies, it ends at once. Allow that
-        // only if all that you write to refuses older tokens. Otherwise, pass 0 in place of the flag.
+        // Wait for the lease with the name "active". The library renews it until raft_client_release.
         uint64_t token;
-        if (raft_client_acquire(client, "active", (const uint8_t *)name, strlen(name), 3000,
-                                RAFT_LEASE_MAY_END_EARLY, 10000, &token, &error) != RAFT_OK) {
+        if (raft_client_acquire(client, "active", (const uint8_t *)name, strlen(name), LEASE_MS,
+                                RAFT_LEASE_MAY_END_EARLY, WAIT_MS, &token, &error) != RAFT_OK) {
             if (raft_error_code(error) != RAFT_ERR_HELD) fprintf(stderr, "%s\n", raft_error_message(error));
             raft_error_free(error);
             continue;
         }
         printf("active with token %" PRIu64 "\n", token);
-        while (!raft_client_wait_lost(client, token, 1000)) {
+        while (!raft_client_wait_lost(client, token, WORK_EVERY_MS)) {
             printf("working\n"); // Your work goes here. Send the token with every write.
         }
         printf("standing by\n");
