@@ -97,7 +97,7 @@ function messageLegend() {
   return legend(
     [sample({ topic: "pre-vote" }), "pre-vote"], [sample({ topic: "vote" }), "vote"],
     [sample({ topic: "append", entries: 2 }), "2 entries"], [sample({ topic: "heartbeat" }), "heartbeat"],
-    [sample({ topic: "vote", isAnswer: true }), "answer: yes"], [sample({ topic: "append", isAnswer: true, isRefusal: true }), "answer: no"]);
+    [sample({ topic: "vote", isAnswer: true }), "yes"], [sample({ topic: "append", isAnswer: true, isRefusal: true }), "no"]);
 }
 
 function entryLegend() {
