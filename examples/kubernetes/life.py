@@ -198,6 +198,7 @@ def main():
                 if pod.process:
                     pod.process.kill()
                     pod.process.wait()
+    # Only a campaign is held to the time limits. The sample of `make test` may run on a busy machine.
     is_in_time = report(life) or arguments.losses is None
     print("2 passed, 0 failed" if is_in_time else "1 passed, 1 failed")
     return 0 if is_in_time else 1

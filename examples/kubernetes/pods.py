@@ -149,7 +149,7 @@ class Pod:
         shutil.rmtree(self.volume)
 
     def call(self, *words):
-        """The reply; None if there is none, or an error."""
+        """The reply of the pod, or None if it does not answer or answers with an error."""
         try:
             connection = Connection(self.address, 10)
             try:

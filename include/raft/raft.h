@@ -2159,7 +2159,7 @@ int32_t raft_server_metrics(raft_server *server,
 typedef struct raft_answer raft_answer;
 
 /**
- * Keys, watches, leases, elections and locks of one group. It is the same for a member and for a program that is none.
+ * Keys, watches, leases, elections and locks of one group. Members and other programs use the same calls.
  * Several threads may use it.
  *
  * Its waiting functions try again, also at other members, as long as that is safe. In place of the errors of other

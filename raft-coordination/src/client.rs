@@ -1,4 +1,4 @@
-//! The handle that programs use. It is the same for a member and for a program that is none.
+//! The handle that programs use. It is the same for members and for other programs.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -40,7 +40,7 @@ pub struct raft_group {}
 #[allow(non_camel_case_types)]
 pub struct raft_session {}
 
-/// Keys, watches, leases, elections and locks of one group. It is the same for a member and for a program that is none.
+/// Keys, watches, leases, elections and locks of one group. Members and other programs use the same calls.
 /// Several threads may use it.
 ///
 /// Its waiting functions try again, also at other members, as long as that is safe. In place of the errors of other

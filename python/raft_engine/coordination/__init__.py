@@ -11,7 +11,7 @@
 The state machine comes with the library, and runs on its threads. So leases are renewed and ended on time, whatever the
 interpreter does. Servers in other languages can be members of the same group.
 
-    Client                     keys, watches, leases and offices, in a member or in a program that is none
+    Client                     keys, watches, leases and offices, in a member or in another program
     Lease                      a lease, or an office with its fencing token
     Get, Put, IfRevision ...   the steps of `Client.transact`
     Answer, Item, MemberState  what calls return
