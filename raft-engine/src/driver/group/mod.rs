@@ -1,12 +1,12 @@
 //! One group at this server: the parts that serve it, and what passes between them.
 //!
 //! Each part does one thing, and touches only its own state and a [`Context`]. What one part has for another is a
-//! return value, which this module hands on. So each part can be read alone, and this file tells how they work
-//! together.
+//! return value, which this module hands on. So each part can be read alone. This file tells how they work
+//! together in a turn; `from_host` and `from_peers` tell which part takes a request or a message.
 //!
 //! | part | does |
 //! |---|---|
-//! | `bootstrap` | gets entry 1 |
+//! | `bootstrap`, `forming` | gets entry 1 |
 //! | `founding`, `replacement` | the same for a named server: it forms the group, or takes the place of a member |
 //! | `proposals` | completes proposals whose entries are in the log |
 //! | `reads` | says when a read may be answered |
@@ -27,8 +27,11 @@ mod apply;
 pub(super) mod bootstrap;
 mod digests;
 mod elections;
+pub(super) mod forming;
 mod forwarding;
 pub(super) mod founding;
+mod from_host;
+mod from_peers;
 mod membership;
 mod proposals;
 mod reads;
@@ -41,31 +44,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::apply::Apply;
-use self::bootstrap::{Bootstrap, Introduction};
+use self::bootstrap::Bootstrap;
 use self::digests::Digests;
 use self::elections::Elections;
-use self::forwarding::{Forwarding, Taken};
+use self::forwarding::Forwarding;
 use self::membership::Membership;
 use self::proposals::Proposals;
 use self::reads::{PeerRead, Reads};
 use self::repair::Repair;
 use self::rest::Rest;
 use self::snapshots::Snapshots;
-use super::attempts::{Asked, Prospect};
+use super::attempts::Prospect;
 use super::campaigns::Campaign;
 use super::context::Context;
-use super::event::{ConnectionId, Consistency, Notice, Report, Request};
+use super::event::Notice;
 use super::log::ReadPurpose;
 use super::notices::Topic;
-use super::outcome::{NotApplied, Outcome, Ticket, Unknown};
+use super::outcome::{NotApplied, Outcome, Unknown};
 use super::peers::Served;
-use super::validation::{Claims, Follows};
-use crate::apply::Stop;
+use super::validation::Claims;
 use crate::core::{self, Persist, Raft, Room};
 use crate::storage::{Record, SnapshotOrigin};
 use crate::transport::PeerMessage;
 use crate::types::{
-    Configuration, Entry, FileName, Index, Lineage, NewEntry, Revision, Role, ServerId, SnapshotMeta, Term, Time,
+    Configuration, Entry, FileName, Index, Lineage, Revision, Role, ServerId, SnapshotMeta, Term, Time,
 };
 
 /// Entries read from the log for one peer at a time, in bytes.
@@ -161,132 +163,6 @@ impl Group {
             if self.campaign.waits() { Time::NEVER } else { self.rest.until().unwrap_or_else(|| raft.deadline()) };
         let of_core = of_core.min(self.repair.deadline());
         of_core.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
-    }
-
-    // ---- the host ----
-
-    /// The host proposes entries. With a deadline, there may be several attempts.
-    pub(super) fn begin_proposals(
-        &mut self,
-        cx: &mut Context<'_>,
-        entries: Vec<(Ticket, NewEntry)>,
-        deadline: Option<Time>,
-    ) {
-        let Some(deadline) = deadline else { return self.propose(cx, entries) };
-        for (ticket, entry) in &entries {
-            cx.core.attempts.begin(*ticket, Asked::Entry(entry.clone()), deadline);
-        }
-        match cx.core.attempts.refusal() {
-            // It waits behind the earlier ones.
-            Some(refusal) => cx.refuse(entries.into_iter().map(|(ticket, _)| ticket), refusal),
-            None => self.propose(cx, entries),
-        }
-    }
-
-    /// Tries again what was refused, and ends what is late.
-    fn try_again(&mut self, cx: &mut Context<'_>) {
-        cx.end_late_requests();
-        if !cx.core.attempts.are_refused() {
-            return;
-        }
-        let prospect = prospect(cx);
-        if !cx.core.attempts.are_due(cx.now, prospect) {
-            return;
-        }
-        while let Some((ticket, asked)) = cx.core.attempts.next() {
-            match asked {
-                Asked::Entry(entry) => self.propose(cx, vec![(ticket, entry)]),
-                Asked::Read(consistency) => self.read(cx, ticket, consistency),
-                Asked::Nothing => unreachable!("its entry is in a log"),
-            }
-            if cx.core.attempts.is_refused(ticket) {
-                // The others wait behind it.
-                return;
-            }
-        }
-    }
-
-    fn propose(&mut self, cx: &mut Context<'_>, mut entries: Vec<(Ticket, NewEntry)>) {
-        let most_bytes = cx.settings.max_entry_bytes;
-        let too_large: Vec<_> = entries.extract_if(.., |(_, entry)| entry.has_longer_command(most_bytes)).collect();
-        cx.refuse(too_large.into_iter().map(|(ticket, _)| ticket), NotApplied::TooLarge);
-        if entries.is_empty() {
-            return;
-        }
-        if let Some(reason) = cx.stall_reason() {
-            return cx.refuse(entries.into_iter().map(|(ticket, _)| ticket), reason);
-        }
-        match forwarding::forwards(cx) {
-            // The entries would come back too late: their results are those of this server's state machine.
-            true if let Some(refusal) = cx.lacks_room() => cx.refuse(entries.into_iter().map(|it| it.0), refusal),
-            true => self.forwarding.propose(cx, entries),
-            false => self.proposals.propose(cx, entries),
-        }
-    }
-
-    /// The host asks for something.
-    pub(super) fn request(&mut self, cx: &mut Context<'_>, ticket: Ticket, request: Request) {
-        if let Request::Read { consistency, deadline } = request {
-            if let Some(deadline) = deadline {
-                cx.core.attempts.begin(ticket, Asked::Read(consistency), deadline);
-            }
-            return self.read(cx, ticket, consistency);
-        }
-        if let Some(reason) = cx.stall_reason() {
-            return cx.refuse([ticket], reason);
-        }
-        match request {
-            Request::Read { .. } => unreachable!("it was taken above"),
-            Request::Snapshot => self.snapshots.take_for(cx, ticket),
-            Request::ChangeMembers { changes, give_up_after } => {
-                self.membership.change(cx, ticket, changes, give_up_after);
-            }
-            Request::CancelChange => self.membership.cancel_change(cx, ticket),
-            Request::TransferLeadership { to, give_up_after } => {
-                self.membership.transfer(cx, ticket, to, give_up_after);
-            }
-            Request::CancelTransfer => self.membership.cancel_transfer(cx, ticket),
-            Request::CheckDigests { give_up_after } => self.digests.check(cx, ticket, give_up_after),
-        }
-    }
-
-    fn read(&mut self, cx: &mut Context<'_>, ticket: Ticket, consistency: Consistency) {
-        let needs_disk = match consistency {
-            Consistency::Stale => false,
-            Consistency::AtLeast(revision) => revision > cx.core.machine.given.last_revision,
-            Consistency::Linearizable | Consistency::Lease => true,
-        };
-        match consistency {
-            _ if needs_disk && let Some(reason) = cx.stall_reason() => cx.refuse([ticket], reason),
-            Consistency::Linearizable | Consistency::Lease if forwarding::forwards(cx) => {
-                self.forwarding.read(cx, ticket);
-            }
-            _ => self.reads.read(cx, ticket, consistency),
-        }
-    }
-
-    /// The state machine did something.
-    pub(super) fn report(&mut self, cx: &mut Context<'_>, report: Report) {
-        match report {
-            Report::Applied(reached) => self.apply.applied(cx, reached),
-            Report::Digested { index, digest } => self.digests.digested(cx, index, digest),
-            Report::Stopped(stop) => {
-                let reason = stop.to_string();
-                if let Stop::Diverged { divergence, .. } = stop {
-                    // A leader resigns before the group stops.
-                    self.digests.diverged(cx, divergence);
-                    self.carry_out(cx);
-                    cx.peers.send_frames(cx.now, cx.effects);
-                }
-                self.stop(cx, reason);
-            }
-            Report::SnapshotChunk { section, bytes, is_last } => self.snapshots.on_chunk(cx, section, bytes, is_last),
-            Report::SnapshotFailed { message } => self.snapshots.on_host_failed(cx, message),
-            Report::Restored { index } => {
-                self.digests.restored(index);
-                self.apply.restored(cx, index);
-            }
-        }
     }
 
     // ---- the end of a turn, in three steps ----
@@ -529,147 +405,6 @@ impl Group {
             let members = configuration.members.clone();
             self.bound_index = index;
             cx.bind(&members);
-        }
-    }
-
-    // ---- peers ----
-
-    /// Messages can go to this peer now.
-    pub(super) fn peer_connected(&mut self, cx: &mut Context<'_>, peer: ServerId) {
-        self.bootstrap.introduce(cx, peer);
-        // The other members may have introduced themselves before this connection was open.
-        self.bootstrap.form_if_complete(cx);
-        self.snapshots.on_peer_connected(cx.now, peer);
-        let now = cx.now;
-        cx.core.run(|raft| raft.peer_reconnected(now, peer));
-    }
-
-    /// A message about the forming of the group.
-    pub(super) fn bootstrap_message(
-        &mut self,
-        cx: &mut Context<'_>,
-        connection: ConnectionId,
-        from: ServerId,
-        message: PeerMessage,
-    ) {
-        let Some(peer) = cx.peers.peer_at(connection).cloned() else { return };
-        match message {
-            PeerMessage::Introduce { digest, formed } => {
-                let said = Introduction { identity: peer.identity, is_formed: formed.is_some(), connection };
-                match cx.settings.name {
-                    Some(_) => self.bootstrap.on_named_introduce(cx, &peer, digest, said),
-                    None => self.bootstrap.on_introduce(cx, from, digest, said),
-                }
-                // From now on, the peer can answer. Before, its vote had no connection on which to leave.
-                cx.core.run(|raft| raft.ask_again(from));
-            }
-            PeerMessage::EntryOneRequest { digest } => {
-                let may_have_it = peer.name.is_none_or(|name| replacement::on_request(cx, &peer, name));
-                if may_have_it {
-                    Bootstrap::on_entry_one_request(cx, from, digest);
-                }
-            }
-            PeerMessage::NotMember { highest_id, leader } => self.bootstrap.on_not_member(cx, from, highest_id, leader),
-            PeerMessage::EntryOne { lineage, entry } => self.bootstrap.on_entry_one(cx, from, entry, lineage),
-            PeerMessage::FormationRefused { reason } => self.bootstrap.on_refused(cx, from, reason),
-            // A server that names a lineage is a member, and may not have heard yet that this one is to join.
-            PeerMessage::Lineage(_) => self.bootstrap.ask_to_join(cx, from),
-            _ => {}
-        }
-    }
-
-    /// Whether this server follows a peer to a term. If not, warns the host once.
-    pub(super) fn follows(&mut self, cx: &mut Context<'_>, from: ServerId, term: Term) -> bool {
-        let Some(raft) = cx.core.raft() else { return false };
-        let own = raft.hard_state().term;
-        let follows = self.claims.follows(cx.now, raft, from, term);
-        if follows == (Follows::NotYet { is_news: true }) {
-            let text = format_args!(
-                "server {from} names term {term}, far beyond term {own} here: it is ignored until a majority does the same. \
-                 If it stays alone, its memory or its disk is damaged: remove it, and add a new server with an empty \
-                 directory under a new id"
-            );
-            cx.warn_about(from, Topic::FarTerm(cx.id()), text);
-        }
-        if let Follows::Toward(earlier) = follows {
-            let now = cx.now;
-            cx.core.run(|raft| raft.skip_terms(now, earlier));
-        }
-        follows == Follows::Yes
-    }
-
-    /// A message of a member, or a request of a server that a newer configuration may name.
-    pub(super) fn member_message(
-        &mut self,
-        cx: &mut Context<'_>,
-        connection: ConnectionId,
-        from: ServerId,
-        message: PeerMessage,
-    ) {
-        match message {
-            PeerMessage::Raft(message) => {
-                let (now, has_room) = (cx.now, cx.lacks_room().is_none());
-                cx.core.run(|raft| {
-                    raft.note_room(has_room);
-                    raft.receive(now, from, message);
-                });
-            }
-            PeerMessage::SnapshotStart { term, number, meta, entry_one: _ } => {
-                self.snapshots.on_start(cx, from, connection, snapshots::Start { term, number, meta });
-            }
-            PeerMessage::SnapshotChunk { position, offset, crc, bytes } => {
-                self.snapshots.on_piece(cx, connection, (position, offset, crc), bytes);
-            }
-            PeerMessage::SnapshotProgress { number, written_bytes, is_installed, .. } => {
-                self.snapshots.on_receiver_progress(cx, from, number, written_bytes, is_installed);
-            }
-            PeerMessage::SnapshotWanted { number, ranges } => self.snapshots.on_wanted(cx, from, number, ranges),
-            PeerMessage::SnapshotRefused { number, reason, .. } => {
-                self.snapshots.on_receiver_refusal(cx, from, number, reason);
-            }
-            PeerMessage::Forward { request, term, proposals } => {
-                forwarding::on_forward(cx, from, request, term, proposals);
-            }
-            PeerMessage::ForwardReply { request, answer } => {
-                if let Some(taken) = self.forwarding.on_reply(cx, connection, request, answer) {
-                    self.forwarded(cx, taken);
-                }
-            }
-            PeerMessage::ReadIndex { request, term } => {
-                let read = PeerRead { from, connection, request };
-                if !self.reads.read_for_peer(cx, term, read) {
-                    forwarding::answer_follower(cx, from, &PeerMessage::ReadIndexReply { request, index: None });
-                }
-            }
-            PeerMessage::ReadIndexReply { request, index } => {
-                self.forwarding.on_read_index_reply(cx, connection, request, index);
-            }
-            PeerMessage::RepairRequest { from: first, through, wants_snapshot } => {
-                let is_compacted = self.repair.on_request(cx, from, first, through);
-                if is_compacted && wants_snapshot {
-                    self.snapshots.send_for_repair(cx, from);
-                }
-            }
-            PeerMessage::RepairReply { from: first, entries } => self.repair.on_reply(cx, from, first, entries),
-            PeerMessage::DigestQuery { index } => self.digests.on_query(cx, from, index),
-            PeerMessage::DigestReport { index, incarnation, digest } => {
-                self.digests.on_report(from, index, incarnation, digest);
-            }
-            _ => {}
-        }
-    }
-
-    /// The leader appended proposals of this server.
-    fn forwarded(&mut self, cx: &mut Context<'_>, Taken { first, tickets }: Taken) {
-        let count = tickets.len() as u64;
-        let delivered = cx.core.raft().map(|raft| raft.delivered_index().max(raft.base().index));
-        if delivered.is_some_and(|delivered| first.index > delivered.max(self.proposals.last_index())) {
-            cx.counts.forwards.taken += count;
-            self.proposals.wait_for(cx, first, tickets);
-        } else {
-            // The entries came before this answer, and the results of the state machine are lost.
-            cx.counts.forwards.late += count;
-            cx.complete(tickets, Outcome::Unknown(Unknown::LeadershipLost));
         }
     }
 
