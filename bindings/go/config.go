@@ -145,7 +145,7 @@ func (c *Config) start(frees *[]unsafe.Pointer) (*C.raft_start, error) {
 	switch {
 	case len(c.Join) > 0:
 		start.how, start.contacts, start.contact_count = C.RAFT_START_JOIN, texts(frees, c.Join), C.size_t(len(c.Join))
-	case len(c.Members) > 0:
+	case len(c.Members) > 0 || c.Settings["founders"] != "":
 		members := C.raft_go_members(C.size_t(len(c.Members)))
 		*frees = append(*frees, unsafe.Pointer(members))
 		i := 0

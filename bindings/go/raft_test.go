@@ -189,6 +189,20 @@ func TestRequests(t *testing.T) {
 	}
 }
 
+func TestAFounderGivesItsGroupSettings(t *testing.T) {
+	named := config(t.TempDir(), 0, nil)
+	named.Listen = addresses(t, 1)[1]
+	named.Settings["name"], named.Settings["founders"] = "shop", "shop="+named.Listen
+	named.Settings["lease_ms"] = "60000"
+	if _, err := raft.Open(named, &journal{}); err == nil || !strings.Contains(err.Error(), "lease") {
+		t.Fatal("a lease above the election timeout:", err)
+	}
+	named.Settings["lease_ms"] = "50"
+	if _, err := open(t, named, &journal{}).Propose(limit(t), []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestSnapshotAndRestart(t *testing.T) {
 	ctx, dir, members := limit(t), t.TempDir(), addresses(t, 1)
 	node := open(t, config(dir, 1, members), &journal{})

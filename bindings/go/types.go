@@ -367,6 +367,9 @@ type GroupStatus struct {
 	// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
 	// since the server was opened.
 	LeaderSilence time.Duration
+	// If the disk has damaged entries of the log: which one this server waits for, and what the other members answered;
+	// else empty.
+	Damage string
 }
 
 func newGroupStatus(from *C.raft_group_info) (to GroupStatus) {
@@ -393,6 +396,7 @@ func newGroupStatus(from *C.raft_group_info) (to GroupStatus) {
 	to.AppliedRevision = uint64(from.applied_revision)
 	to.NotFormedReason = C.GoString(&from.not_formed_reason[0])
 	to.LeaderSilence = time.Duration(from.leader_silence_ms) * time.Millisecond
+	to.Damage = C.GoString(&from.damage[0])
 	return to
 }
 

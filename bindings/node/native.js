@@ -87,7 +87,8 @@ async function openServer(config, isChosen = () => true) {
 /** Returns the handle of the group; or, with settings for coordination, that of its client. */
 function startGroup(server, config, coordination = undefined) {
   const members = Object.entries(config.members ?? {});
-  const how = config.join ? START.JOIN : members.length > 0 ? START.BOOTSTRAP : START.RESTART;
+  const forms = members.length > 0 || config.settings?.founders !== undefined;
+  const how = config.join ? START.JOIN : forms ? START.BOOTSTRAP : START.RESTART;
   const addresses = config.join ?? members.map(([, address]) => address);
   const shared = GROUP_SETTINGS.map((key) => wholeNumber(key, config.settings?.[key] ?? 0));
   return call('start', server, 1, how, members.map(([id]) => Number(id)), addresses, shared, coordination);

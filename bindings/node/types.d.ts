@@ -358,6 +358,11 @@ export interface GroupStatus {
    * the server was opened.
    */
   leaderSilenceMs: number;
+  /**
+   * If the disk has damaged entries of the log: which one this server waits for, and what the other members answered;
+   * else empty.
+   */
+  damage: string;
 }
 
 /** A key with its value, or a change of it. */

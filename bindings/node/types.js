@@ -249,6 +249,7 @@ exports.readGroupStatus = (from) => ({
   appliedRevision: read64(from, 408),
   notFormedReason: readText(from, 416),
   leaderSilenceMs: read64(from, 672),
+  damage: readText(from, 680),
 });
 
 exports.readItem = (from, key, value) => ({

@@ -1164,9 +1164,10 @@ enum {
     /**
      * Continue a group that the directory holds.
      *
-     * A server with the settings `name` and `founders` always starts its groups so. If the directory lacks the group,
-     * the server forms it with the other founders if all of them lack it. Otherwise it takes the place of the member
-     * with its name, or waits to be added (docs/operations.md).
+     * A server with the settings `name` and `founders` starts its groups so. If the directory lacks the group, the
+     * server forms it with the other founders if all of them lack it. Otherwise it takes the place of the member with
+     * its name, or waits to be added (docs/operations.md). RAFT_START_BOOTSTRAP without members does the same, and
+     * takes settings for the group.
      */
     RAFT_START_RESTART = 2,
     /**
@@ -1187,7 +1188,9 @@ typedef struct raft_start {
     uint32_t how;
     /** Zero. */
     uint32_t reserved0;
-    /** With RAFT_START_BOOTSTRAP, all initial members, with this server among them; else NULL. */
+    /**
+     * With RAFT_START_BOOTSTRAP, all initial members, with this server among them, unless it has `founders`; else NULL.
+     */
     const raft_member *members;
     /** How many members there are. */
     size_t member_count;
@@ -2024,6 +2027,11 @@ typedef struct raft_group_info {
      * since the server was opened.
      */
     uint64_t leader_silence_ms;
+    /**
+     * If the disk has damaged entries of the log: which one this server waits for, and what the other members answered;
+     * else empty.
+     */
+    char damage[RAFT_STATUS_TEXT_BYTES];
 } raft_group_info;
 
 /** The name of a way to write the log, such as "direct"; "?" for a number that this version does not know. Static. */

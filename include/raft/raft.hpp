@@ -788,7 +788,7 @@ public:
     static returned<server> open(const options &options);
 
     /// Forms a new group of these members; or continues it, if the directory holds it. So use the same arguments at
-    /// every start.
+    /// every start. A server with the settings `name` and `founders` gives no members.
     returned<group> bootstrap_group(std::uint64_t id, const std::vector<member> &members,
                                     std::unique_ptr<state_machine> machine, const group_settings &settings = {});
     /// Continues a group that the directory holds.

@@ -476,6 +476,9 @@ struct group_status {
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     std::chrono::milliseconds leader_silence{};
+    /// If the disk has damaged entries of the log: which one this server waits for, and what the other members
+    /// answered; else empty.
+    std::string damage = {};
 };
 
 inline group_status from_c(const raft_group_info &from) {
@@ -503,6 +506,7 @@ inline group_status from_c(const raft_group_info &from) {
     to.applied_revision = from.applied_revision;
     to.not_formed_reason = from.not_formed_reason;
     to.leader_silence = std::chrono::milliseconds(from.leader_silence_ms);
+    to.damage = from.damage;
     return to;
 }
 

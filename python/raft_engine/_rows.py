@@ -116,9 +116,10 @@ def start_row(
     """Return how a group starts: the members that form it, its settings, and the contacts of a server that joins."""
     if members is not None and join is not None:
         raise ConfigError("`members` forms a new group and `join` joins an existing one: give only one of them")
-    if settings is not None and members is None:
-        raise ConfigError("`group_settings` needs `members`: change an existing group with `SetSettings`")
-    rows = None if members is None else [initial_member_row(member) for member in members]
+    if settings is not None and join is not None:
+        raise ConfigError("`group_settings` are for a new group: change an existing one with `SetSettings`")
+    # A server with `founders` has no members.
+    rows = None if members is None and settings is None else [initial_member_row(member) for member in members or ()]
     return rows, settings_row(settings or GroupSettings()), None if join is None else list(join)
 
 

@@ -175,7 +175,7 @@ class Members(NodeTest):
         with self.assertRaises(ValueError):
             server.start_group(Journal(), founders, 2, join=["127.0.0.1:1"])
         with self.assertRaises(ValueError):
-            server.start_group(Journal(), group=2, group_settings=raft_engine.GroupSettings())
+            server.start_group(Journal(), group=2, group_settings=raft_engine.GroupSettings(), join=["127.0.0.1:1"])
         with self.assertRaises(ValueError):
             server.start_group(Journal(), [raft_engine.Member(1, "a:1", role=MemberRole.LEARNER)], 2)
 

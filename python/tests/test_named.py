@@ -28,6 +28,15 @@ class Named(NodeTest):
         start("shop-2", "empty", machine)
         until(lambda: machine.applied == [b"kept"], "the state at the new server")
 
+    def test_founders_give_their_group_its_settings(self):
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        settings = {**SETTINGS, "name": "shop", "founders": f"shop={address}"}
+        shared = raft_engine.GroupSettings(max_sessions=9)
+        config = raft_engine.Config("test", 0, self.folder / "shop", listen=address, settings=settings, group_settings=shared)
+        with raft_engine.Node(Journal(), config) as node:
+            node.propose(b"first", timeout=SECONDS)
+            self.assertEqual(node.status().settings, shared)
+
     def test_the_id_0_needs_a_name(self):
         with self.assertRaisesRegex(raft_engine.ConfigError, "`name`"):
             raft_engine.Config("test", 0, self.folder, listen="127.0.0.1:0")

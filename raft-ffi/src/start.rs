@@ -28,9 +28,10 @@ const MAX_CONTEXT_BYTES: usize = 1024;
 pub const RAFT_START_BOOTSTRAP: u32 = 1;
 /// Continue a group that the directory holds.
 ///
-/// A server with the settings `name` and `founders` always starts its groups so. If the directory lacks the group, the
+/// A server with the settings `name` and `founders` starts its groups so. If the directory lacks the group, the
 /// server forms it with the other founders if all of them lack it. Otherwise it takes the place of the member with its
-/// name, or waits to be added (docs/operations.md).
+/// name, or waits to be added (docs/operations.md). RAFT_START_BOOTSTRAP without members does the same, and takes
+/// settings for the group.
 pub const RAFT_START_RESTART: u32 = 2;
 /// Join a group that runs elsewhere: wait until its leader adds this server by raft_group_change_members. Until then
 /// the server's role is RAFT_ROLE_FORMING. The server's id must be higher than any that the group ever used. If the
@@ -50,7 +51,7 @@ pub struct raft_start {
     pub how: u32,
     /// Zero.
     pub reserved0: u32,
-    /// With RAFT_START_BOOTSTRAP, all initial members, with this server among them; else NULL.
+    /// With RAFT_START_BOOTSTRAP, all initial members, with this server among them, unless it has `founders`; else NULL.
     pub members: *const raft_member,
     /// How many members there are.
     pub member_count: usize,
@@ -205,7 +206,7 @@ pub(crate) unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
             Ok(StartHow::Join { contacts: contacts.collect::<Result<_, _>>()? })
         }
         RAFT_START_JOIN => Err(argument(format!("a server that joins takes at most {MAX_MEMBERS} contacts"))),
-        RAFT_START_BOOTSTRAP if (1..=MAX_MEMBERS).contains(&start.member_count) => {
+        RAFT_START_BOOTSTRAP if start.member_count <= MAX_MEMBERS => {
             // SAFETY: the caller vouches for it.
             let members = unsafe { array(start.members, start.member_count, "members") }?;
             // SAFETY: as above.
@@ -214,7 +215,7 @@ pub(crate) unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
             // SAFETY: as above.
             Ok(StartHow::Bootstrap { members, settings: unsafe { group::settings(start.settings) }? })
         }
-        RAFT_START_BOOTSTRAP => Err(argument(format!("a group is formed by 1 to {MAX_MEMBERS} members"))),
+        RAFT_START_BOOTSTRAP => Err(argument(format!("a group is formed by at most {MAX_MEMBERS} members"))),
         other => Err(argument(format!("`how` is {other}: expected RAFT_START_..."))),
     }
 }

@@ -204,6 +204,9 @@ pub struct raft_group_info {
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     pub leader_silence_ms: u64,
+    /// If the disk has damaged entries of the log: which one this server waits for, and what the other members answered;
+    /// else empty.
+    pub damage: [c_char; RAFT_STATUS_TEXT_BYTES],
 }
 
 // SAFETY: whole numbers, the first of them the size, without padding.
@@ -250,7 +253,7 @@ pub unsafe extern "C" fn raft_group_status(
             digest_check,
             divergence,
             leader_silence_ms,
-            damage: _, // A warning has it
+            damage,
             contact: _,
         } = status;
         let configuration = configuration.as_deref();
@@ -286,6 +289,7 @@ pub unsafe extern "C" fn raft_group_status(
             applied_revision,
             not_formed_reason: text(not_formed.as_deref()),
             leader_silence_ms,
+            damage: text(damage.as_deref()),
         };
         // SAFETY: as above.
         unsafe { fill(info, filled) }

@@ -110,6 +110,14 @@ test('every request works', { timeout: SECONDS }, async (t) => {
   assert.ok(generateSecret().length > 60);
 });
 
+test('a founder gives its group settings', { timeout: SECONDS }, async (t) => {
+  const [open, { 1: listen }] = [opener(t), await addresses(1)];
+  const named = (lease_ms) => ({ listen, settings: { name: 'shop', founders: `shop=${listen}`, lease_ms } });
+  await assert.rejects(open(0, undefined, new Journal(), named(60_000)), /lease/);
+  const node = await open(0, undefined, new Journal(), named(50));
+  assert.equal((await node.propose('a')).result.toString(), '1');
+});
+
 test('an ES module can import each name', async () => {
   const { default: all, ...names } = await import('../index.js');
   for (const name of Object.keys(all)) assert.equal(names[name], all[name]);

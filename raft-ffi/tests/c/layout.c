@@ -150,7 +150,7 @@ AT(raft_server_info, log_writes, 80);
 AT(raft_server_info, log_bytes, 88);
 AT(raft_server_info, stopped_reason, 96);
 
-SIZE(raft_group_info, 680);
+SIZE(raft_group_info, 936);
 AT(raft_group_info, size, 0);
 AT(raft_group_info, group, 8);
 AT(raft_group_info, role, 16);
@@ -177,6 +177,7 @@ AT(raft_group_info, first_index, 400);
 AT(raft_group_info, applied_revision, 408);
 AT(raft_group_info, not_formed_reason, 416);
 AT(raft_group_info, leader_silence_ms, 672);
+AT(raft_group_info, damage, 680);
 
 SIZE(raft_metrics, 136);
 AT(raft_metrics, size, 0);

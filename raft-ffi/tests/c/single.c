@@ -235,7 +235,7 @@ static void doubles(void) {
     start.how = 77;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
     start.how = RAFT_START_BOOTSTRAP;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
+    FAILS(RAFT_ERR_GROUP_START, raft_server_start_group(server, &start, &machine, &second, &error));
     start.how = RAFT_START_RESTART;
     machine.restore = NULL;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));

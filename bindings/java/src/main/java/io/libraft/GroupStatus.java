@@ -33,6 +33,8 @@ import java.nio.ByteBuffer;
  * @param notFormedReason With {@link Role#FORMING}, why the group is not formed here yet; else empty.
  * @param leaderSilenceMs For how many milliseconds this server has heard from no leader; 0 at the leader. If it
  *     never heard from one, since the server was opened.
+ * @param damage If the disk has damaged entries of the log: which one this server waits for, and what the other
+ *     members answered; else empty.
  */
 public record GroupStatus(
         long group,
@@ -57,7 +59,8 @@ public record GroupStatus(
         long firstIndex,
         long appliedRevision,
         String notFormedReason,
-        long leaderSilenceMs) {
+        long leaderSilenceMs,
+        String damage) {
     static GroupStatus read(ByteBuffer from) {
         return new GroupStatus(
                 from.getLong(8),
@@ -82,6 +85,7 @@ public record GroupStatus(
                 from.getLong(400),
                 from.getLong(408),
                 Native.text(from, 416),
-                from.getLong(672));
+                from.getLong(672),
+                Native.text(from, 680));
     }
 }

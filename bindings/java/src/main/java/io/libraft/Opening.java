@@ -25,7 +25,8 @@ final class Opening {
     static long start(long server, Config config, byte[][] coordination) {
         boolean joins = !config.join().isEmpty();
         var members = config.members();
-        int how = joins ? Constants.START_JOIN : members.isEmpty() ? Constants.START_RESTART : Constants.START_BOOTSTRAP;
+        boolean forms = !members.isEmpty() || config.settings().containsKey("founders");
+        int how = joins ? Constants.START_JOIN : forms ? Constants.START_BOOTSTRAP : Constants.START_RESTART;
         long[] ids = members.keySet().stream().mapToLong(id -> id).toArray();
         var addresses = joins ? config.join().stream() : members.keySet().stream().map(members::get);
         var given = config.settings();

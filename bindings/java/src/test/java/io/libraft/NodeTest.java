@@ -183,6 +183,16 @@ class NodeTest {
     }
 
     @Test
+    void aFounderGivesItsGroupSettings() throws Exception {
+        String address = addresses(1).get(1L);
+        Config.Builder named = config(0, Map.of()).listen(address).set("name", "shop").set("founders", "shop=" + address);
+        RaftException refused = assertThrows(RaftException.class, () -> open(named.set("lease_ms", 60_000), new Journal()));
+        assertTrue(refused.getMessage().contains("lease"), refused.getMessage());
+        Node node = open(named.set("lease_ms", 50), new Journal());
+        assertArrayEquals("1".getBytes(), get(node.propose("a".getBytes())).result());
+    }
+
+    @Test
     void aRestartRestoresSnapshotAndLog() throws Exception {
         Map<Long, String> one = addresses(1);
         Node node = open(config(1, one), new Journal());
