@@ -84,7 +84,11 @@ impl Founding {
         if self.me == self.maker() {
             self.empty.insert(name, (connection, cx.now));
         } else if name == self.maker() {
-            turn_to(cx, peer.id);
+            // A server that has lost the maker's address may still dial. Each turn to it and back would cost an id.
+            let is_reached = cx.peers.peer(peer.id).is_some_and(|dialled| dialled.identity == peer.identity);
+            if is_reached || cx.log.storage.maker().is_none() {
+                turn_to(cx, peer.id);
+            }
             self.introduce(cx, peer.id);
         }
         Ok(())
@@ -123,7 +127,8 @@ impl Founding {
 }
 
 /// Records the maker to which this server speaks from now on. A server that has another group cannot give up its id. It turns
-/// only to a later maker, and so never back to one whose entry 1 it would take.
+/// only to a later maker, and so never back to one whose entry 1 it would take. That cannot be undone, so it waits while its
+/// groups name only the earlier maker.
 fn turn_to(cx: &mut Context<'_>, maker: ServerId) {
     let storage = &mut cx.log.storage;
     let me = storage.server();
@@ -131,6 +136,7 @@ fn turn_to(cx: &mut Context<'_>, maker: ServerId) {
         None => Some(me),
         Some(before) if before == maker => None,
         Some(_) if storage.is_empty() => me.above(me),
+        Some(before) if cx.peers.is_member(before) && !cx.peers.is_member(maker) => None,
         Some(before) => (before < maker).then_some(me),
     };
     if let Some(id) = id {

@@ -139,12 +139,13 @@ impl Peers {
         remembered
     }
 
-    /// Another server has the address of this one now. If a contact led to it, dials the contact again to learn which.
-    fn forget_contact(&mut self, gone: ServerId) {
-        let Some(contact) = self.contacts.iter_mut().find(|contact| contact.leads_to == Some(gone)) else { return };
-        contact.leads_to = None;
-        let is_named = self.named.contains(&gone);
-        if let Some(link) = self.link_mut(gone).filter(|_| !is_named) {
+    /// Another server has the address of this one now. If a contact led to it, dials the contact again to learn which. The
+    /// address is forgotten, unless a group names the server, or it is connected and may wait for an answer.
+    fn forget_address(&mut self, gone: ServerId) {
+        let contact = self.contacts.iter_mut().find(|contact| contact.leads_to == Some(gone));
+        let was_contact = contact.map(|contact| contact.leads_to = None).is_some();
+        let is_needed = self.named.contains(&gone) || (!was_contact && self.directories().contains_key(&gone));
+        if let Some(link) = self.link_mut(gone).filter(|_| !is_needed) {
             link.address = None;
         }
     }
@@ -174,7 +175,7 @@ impl Peers {
         }
         let dialled = self.streams.get(&id).and_then(|stream| stream.dialled).and_then(|(to, _)| to);
         if let Some(gone) = dialled.filter(|_| refusal.kind == RefusalKind::WrongServer) {
-            self.forget_contact(gone);
+            self.forget_address(gone);
         }
         let peer_id = peer.map(|(id, _)| id).or(dialled);
         let reason = match by {

@@ -205,6 +205,11 @@ impl Peers {
         self.links.get(&id)?.address.clone()
     }
 
+    /// Whether a group names this server.
+    pub(super) fn is_member(&self, id: ServerId) -> bool {
+        self.named.contains(&id)
+    }
+
     /// All peers that this server has heard of.
     pub(super) fn ids(&self) -> Vec<ServerId> {
         self.links.keys().copied().collect()

@@ -296,6 +296,53 @@ fn two_makers_never_form_two_groups() {
 }
 
 #[test]
+fn a_maker_that_lost_its_address_keeps_no_founder_busy() {
+    let mut cluster = Cluster::of_places(3);
+    (1..=2).for_each(|place| cluster.start_at(place, place));
+    cluster.pass(SOON_MS);
+    // Server 1 still runs, and dials.
+    cluster.start_at(1, 11);
+    cluster.break_streams(1, 2);
+    cluster.pass(SOON_MS);
+    let id = cluster.own_id(2);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.own_id(2), id);
+    cluster.start_at(3, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(11)[0].len(), 3);
+}
+
+#[test]
+fn a_passing_maker_does_not_keep_a_new_group_from_forming() {
+    let mut cluster = Cluster::founded(3);
+    let group = GroupId(GROUP.0 + 1);
+    cluster.groups = 2;
+    cluster.handle(2, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+    // The volume of the maker is away, and comes back before it is replaced.
+    cluster.lose_volume(1, 11);
+    cluster.pass(SOON_MS);
+    cluster.lose_volume(1, 1);
+    cluster.handle(3, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+    cluster.pass(2 * SOON_MS);
+    assert!(cluster.leader_of(group).is_some());
+}
+
+#[test]
+fn the_former_ids_of_a_founder_are_not_dialled_for_ever() {
+    let mut cluster = Cluster::of_places(3);
+    (1..=2).for_each(|place| cluster.start_at(place, place));
+    cluster.pass(SOON_MS);
+    for new in 12..20 {
+        cluster.pass(5);
+        cluster.lose_volume(2, new);
+    }
+    cluster.pass(SOON_MS);
+    cluster.servers.get_mut(&1).unwrap().dialled.clear();
+    cluster.pass(SOON_MS);
+    assert!(!cluster.servers[&1].dialled.contains(&"shop-2:1".to_owned()));
+}
+
+#[test]
 fn founders_with_other_lists_form_no_group() {
     let mut cluster = Cluster::of_places(2);
     cluster.start_at(1, 1);
