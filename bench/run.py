@@ -31,7 +31,7 @@ OUT = HERE / "out"
 
 RUN_MS = 2000
 FIRST_MS = 10_000
-# Log files are filled with zeros when they are new, and used again later. After so much, all of them were used before.
+# Log files are filled when they are new, and used again later. After so much, all of them were used before.
 USED_LOG_BYTES = 1 << 30
 # Two kinds of servers are compared with new servers after so many rounds, and small differences need many rounds.
 ROUNDS_OF_SERVERS = 4
@@ -166,7 +166,7 @@ class Bench:
             servers.check_replicas()
 
     def first_seconds(self) -> None:
-        """Measures latencies in a new cluster, whose log files still get their first zeros."""
+        """Measures latencies in a new cluster, whose log files are still being filled."""
         if "first_seconds_p99" not in self.wanted:
             return
         print("the first ten seconds", flush=True)

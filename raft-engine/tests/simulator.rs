@@ -46,7 +46,12 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
     ),
     (220, "the last spare file became a segment, and none was left to give its room to a snapshot"),
     (143, "a lost batch was cut as torn, because a bit had flipped in the only header that named it as synced"),
+    (11871, "a segment that the manifest did not name yet was not recognised by the copy of its checkpoint"),
+    (21140, "entries took the last room of the log before the disk was known to be full, and no mark could follow"),
+    (22454, "the same"),
     // The rest were mistakes of the simulator. They show what is no defect of the engine.
+    (26015, "a flipped bit undoes a torn snapshot mark, and the operator has no copy of the damaged entry below it"),
+    (4717, "the old group removes a server after a recovery from the loss of its quorum"),
     (7215116, "a paused process without connections never woke up again"),
     (34622, "a server with pre-votes from a majority is in a later term, and deposes the leader"),
     (39894, "a comparison of replicas waits for a host that is slow"),
@@ -68,6 +73,15 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
     (37495, "a step of a disk began while the disk was slow, and stalled the leader's log when links were slow"),
     (23368, "a message from before links were slow was late, and held up all answers to the leader"),
     (271, "a read waited at a replica that a verdict stops, and rightly ended as stopped"),
+];
+
+/// Seeds that failed once with named servers.
+const REGRESSIONS_WITH_NAMES: &[(u64, &str)] = &[
+    (5890, "founders turned from one maker to another without end, and dialled each id that they gave up"),
+    (
+        22862,
+        "a founder with one group turned to a passing maker, and refused the other groups of the first one for ever",
+    ),
 ];
 
 #[test]
@@ -92,6 +106,11 @@ fn seeds_that_failed_once_pass() {
         if let Some(failure) =
             run(Options { seed, reductions: vec![Reduction::LostVolumes], ..Options::default() }).failure
         {
+            panic!("{failure}\nit once found: {found}");
+        }
+    }
+    for &(seed, found) in REGRESSIONS_WITH_NAMES {
+        if let Some(failure) = run(Options { seed, ..Options::default() }).failure {
             panic!("{failure}\nit once found: {found}");
         }
     }

@@ -45,12 +45,13 @@ impl<'a> Read<'a> {
         };
         let finding = match error {
             OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_damage() => {
-                Finding::degraded("directory-damaged", format!("{path} is damaged, and no server starts on it"))
+                Finding::degraded("directory-damaged", format!("{path} is damaged, and its server cannot repair it"))
                     .step("Look for errors of this disk in the system's log. Do not change or delete files.")
                     .step("Run this command again: a second read may succeed. Then the server can start.")
-                    .step(format!(
-                        "If the damage stays, keep a copy of the directory, and {REPLACE}. Use another disk."
-                    ))
+                    .step(
+                        "If a majority runs, start a named server: it may set these files aside once, and be replaced.",
+                    )
+                    .step(format!("Otherwise, keep a copy of the directory, and {REPLACE}. Use another disk."))
             }
             OfflineError::Refused { refusal: RecoveryRefusal::NoServer, .. } => {
                 Finding::degraded("directory-empty", format!("{path} is not the data directory of a server"))

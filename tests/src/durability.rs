@@ -324,7 +324,9 @@ fn without_marks(mut batch: Vec<u8>) -> Vec<u8> {
 fn rows_at(batch: &[u8]) -> usize {
     let displaced_of_a_block = BLOCK_BYTES / SECTOR_BYTES * MARK_BYTES;
     let [rows, control_bytes, payload_bytes] = [16, 20, 24].map(|at| u32_at(batch, at) as usize);
-    let bytes = BATCH_HEADER_BYTES + rows * ROW_BYTES + control_bytes + payload_bytes;
+    let tables_bytes = BATCH_HEADER_BYTES + rows * ROW_BYTES + control_bytes;
+    let copy_bytes = (tables_bytes - BATCH_MAGIC.len()).div_ceil(SECTOR_BYTES - MARK_BYTES) * SECTOR_BYTES;
+    let bytes = tables_bytes + (payload_bytes + copy_bytes).max(copy_bytes.next_multiple_of(BLOCK_BYTES));
     BATCH_HEADER_BYTES + bytes.div_ceil(BLOCK_BYTES - displaced_of_a_block) * displaced_of_a_block
 }
 
@@ -391,7 +393,7 @@ mod tests {
             control.extend((body.len() as u32).to_le_bytes());
             control.extend(body);
         }
-        let mut batch = vec![0; BATCH_HEADER_BYTES + 64];
+        let mut batch = vec![0; BATCH_HEADER_BYTES + 128];
         batch[..8].copy_from_slice(BATCH_MAGIC);
         batch[16..20].copy_from_slice(&(entries.len() as u32).to_le_bytes());
         batch[20..24].copy_from_slice(&(control.len() as u32).to_le_bytes());
@@ -404,7 +406,7 @@ mod tests {
             batch.extend(row);
         }
         batch.extend(control);
-        batch.resize(4096, 0);
+        batch.resize(8192, 0);
         batch
     }
 

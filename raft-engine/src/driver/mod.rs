@@ -78,6 +78,7 @@ pub use self::offline::{
 };
 pub use self::outcome::{NotApplied, Outcome, Ticket, Unknown};
 pub use self::settings::{Founder, Settings};
+pub(crate) use crate::storage::is_file_of_log;
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
 pub use crate::transport::{
     Frame, FrameKind, MAX_FRAME_BYTES, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest,
@@ -119,6 +120,14 @@ pub enum OpenError {
     Storage(#[from] crate::storage::StorageError),
 }
 
+impl OpenError {
+    /// Where the damage is and what it is, if the only remedy is to replace the server.
+    pub(crate) fn beyond_repair(&self) -> Option<String> {
+        let Self::Storage(error) = self else { return None };
+        error.beyond_repair()
+    }
+}
+
 /// One server.
 pub struct Driver {
     shared: Shared,
@@ -134,8 +143,10 @@ pub struct Driver {
     slowness: Slowness,
     scrub: Scrub,
     operators: Operators,
-    /// The torn write that recovery truncated. The host gets notices only once it has started a group.
-    truncation: Option<String>,
+    /// What the host must hear about the directory. It gets notices only once it has started a group.
+    warnings: Vec<String>,
+    /// Why this server only joins groups, although it may be a founder.
+    forms_no_group: Option<String>,
     /// The same for tables that recovery took from their copies.
     damaged_tables: Option<String>,
     /// Nothing has happened since the last flush that calls for another one.
@@ -173,7 +184,7 @@ impl Driver {
         counts.rare.tables_repaired = recovered.damaged_tables.len() as u64;
         let damaged_tables = recovered.damaged_tables.first().map(|(file, offset)| {
             format!(
-                "{} at offset {offset}: the disk has damaged the tables of a batch ({} damaged in all). They were repaired \
+                "{} at offset {offset}: the disk has damaged headers or tables of the log ({} in all). They were repaired \
                  from their copies. Look for errors of this disk in the system's log",
                 file.0, counts.rare.tables_repaired
             )
@@ -211,7 +222,8 @@ impl Driver {
             slowness: Slowness::default(),
             scrub: Scrub::default(),
             operators: Operators::default(),
-            truncation,
+            warnings: truncation.into_iter().collect(),
+            forms_no_group: None,
             damaged_tables,
             is_settled: false,
         })
@@ -223,6 +235,13 @@ impl Driver {
     /// Its manifest cannot be read.
     pub fn id_in(files: &mut dyn ReadFiles) -> Result<Option<ServerId>, OpenError> {
         Ok(Storage::owner(files)?.map(|owner| owner.server))
+    }
+
+    /// This named server had data that it no longer has. So it never says that it is empty, and no group is formed with it.
+    /// The host gets the warning when it starts a group.
+    pub(crate) fn form_no_group(&mut self, warning: String) {
+        self.forms_no_group = Some(warning.clone());
+        self.warnings.push(warning);
     }
 
     /// The wall clock showed `time` at the moment `at`. Call this before each turn. The clock decides only the wall time of
@@ -255,9 +274,9 @@ impl Driver {
             Event::Closed { connection, refused } => self.on_closed(now, connection, refused),
             Event::StartGroup { group, how, applied } => {
                 let result = self.start_group(now, group, how, applied);
-                let truncation = if result.is_ok() { self.truncation.take() } else { None };
+                let warnings = if result.is_ok() { std::mem::take(&mut self.warnings) } else { Vec::new() };
                 self.shared.effects.push(Effect::Started { group, result });
-                truncation.into_iter().for_each(|message| self.shared.warn(message));
+                warnings.into_iter().for_each(|message| self.shared.warn(message));
                 self.report_damage(now, group);
             }
             Event::Propose { group, entries, deadline } => match self.enter(now, group) {

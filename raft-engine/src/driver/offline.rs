@@ -96,7 +96,9 @@ pub struct Recovered {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoveryRefusal {
     /// There is no manifest.
-    #[error("no server was ever opened on this directory")]
+    #[error(
+        "no server was ever opened on this directory, or it has moved its files into a folder `damaged.new` or `damaged`"
+    )]
     NoServer,
     /// There is no refusal to lift.
     #[error("the directory is not refused: start the server")]
@@ -209,7 +211,8 @@ pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRef
     let (storage, recovered) = open(files, cluster.clone(), server, segment_bytes, true, [0; 32])?;
     let formed = recovered.groups.iter().filter(|group| group.entry_one.is_some());
     let tables = recovered.damaged_tables.iter();
-    let tables = tables.map(|(file, offset)| format!("{} at offset {offset}: the tables of a batch", file.0));
+    let tables =
+        tables.map(|(file, offset)| format!("{} at offset {offset}: a header or the tables of a batch", file.0));
     let entries = recovered.groups.iter().filter_map(|&RecoveredGroup { group, .. }| {
         let (index, count) = (storage.damaged(group).next()?, storage.damaged(group).count());
         let (file, offset) = storage.location(group, index)?;

@@ -33,6 +33,17 @@ pub(super) fn configurations_of(
 }
 
 impl Driver {
+    /// Before any group is started: whether the log has a damaged entry of a group that has no other member.
+    pub(crate) fn has_damage_alone(&self) -> bool {
+        let is_alone = |group: &RecoveredGroup| {
+            let payload = EntryOne::read(group.entry_one.as_ref()?).ok()?;
+            let configurations = configurations_of(group.snapshot.as_ref(), &payload, &group.configurations).ok()?;
+            Some(configurations.last()?.1.members.len() == 1)
+        };
+        let is_damaged = |group: &&RecoveredGroup| self.shared.log.storage.damaged(group.group).next().is_some();
+        self.recovered.values().filter(is_damaged).any(|group| is_alone(group) == Some(true))
+    }
+
     /// Starts a group. `applied` is the last command that the host's own state includes.
     pub(super) fn start_group(
         &mut self,
@@ -71,7 +82,11 @@ impl Driver {
                 self.continue_group(now, recovered, applied)
             }
             (None, _, _) if applied > 0 => {
-                Err(format!("the host has applied command {applied} of group {id}, which is not in the data directory"))
+                let why = self.forms_no_group.as_ref().map(|why| format!(". Remove the host's own state, too: {why}"));
+                let why = why.unwrap_or_default();
+                Err(format!(
+                    "the host has applied command {applied} of group {id}, which is not in the data directory{why}"
+                ))
             }
             (None, Some(forming), _) => {
                 forming.check_new(&self.shared.settings)?;
@@ -108,7 +123,8 @@ impl Driver {
             return Err(format!("group {id} is not in the data directory: set `founders`, or join it"));
         };
         settings.check_new_group(&group)?;
-        let founding = Founding::new((cluster, id), name, settings.founders.clone(), group);
+        let founding = Founding::new((cluster, id), name, settings.founders.clone(), group)
+            .filter(|_| self.forms_no_group.is_none());
         let others = settings.founders.iter().filter(|founder| founder.name != name);
         self.begin_joining(now, id, others.map(|founder| founder.address.clone()).collect(), founding)
     }

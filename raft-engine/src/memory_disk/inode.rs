@@ -3,6 +3,7 @@
 use fastrand::Rng;
 
 use super::kept::Kept;
+use crate::types::BLANK;
 
 /// The bytes that a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
@@ -73,12 +74,12 @@ impl Inode {
         self.mark(from, data.len());
     }
 
-    /// Writes zeros to the page cache.
-    pub(super) fn write_zeros(&mut self, offset: u64, length: u64) {
+    /// Writes [`BLANK`] to the page cache.
+    pub(super) fn write_blank(&mut self, offset: u64, length: u64) {
         let from = usize::try_from(offset).expect("offsets of a simulated disk are small");
         let length = usize::try_from(length).expect("files of a simulated disk are small");
         self.lengthen(from + length);
-        self.visible[from..from + length].fill(0);
+        self.visible[from..from + length].fill(BLANK);
         self.mark(from, length);
     }
 

@@ -96,10 +96,10 @@ impl Disk {
     /// Does one step of a job.
     pub fn step(&mut self, step: &DiskStep) -> Result<(), Failure> {
         match step {
-            DiskStep::CreateZeroed { file, length } => {
+            DiskStep::CreateBlank { file, length } => {
                 self.open(file)?;
                 self.reserve("create", file, *length, true)?;
-                self.create(file).write_zeros(0, *length);
+                self.create(file).write_blank(0, *length);
             }
             DiskStep::Create { file, data } => {
                 self.open(file)?;
@@ -114,10 +114,10 @@ impl Disk {
                 }
                 self.write(file, *offset, &data)?;
             }
-            DiskStep::WriteZeros { file, offset, length } => {
+            DiskStep::WriteBlank { file, offset, length } => {
                 self.open(file)?;
                 self.reserve_range(file, *offset, *length)?;
-                self.existing("write", file)?.write_zeros(*offset, *length);
+                self.existing("write", file)?.write_blank(*offset, *length);
             }
             DiskStep::Sync { file } => self.sync(file)?,
             DiskStep::Rename { from, to } => {
@@ -254,9 +254,9 @@ impl Disk {
     fn do_part_of(&mut self, step: &DiskStep, rng: &mut Rng) {
         let part = |length: usize, rng: &mut Rng| if length == 0 { 0 } else { rng.u64(..=length as u64) as usize };
         match step {
-            DiskStep::CreateZeroed { file, length } => {
+            DiskStep::CreateBlank { file, length } => {
                 let length = part(usize::try_from(*length).unwrap_or(0), rng) as u64;
-                self.create(file).write_zeros(0, length);
+                self.create(file).write_blank(0, length);
             }
             DiskStep::Create { file, data } => {
                 let length = part(data.len(), rng);
@@ -272,11 +272,11 @@ impl Disk {
                 let data = self.read(from, *from_offset, *length).unwrap_or_default();
                 self.do_part_of(&DiskStep::Write { file: file.clone(), offset: *offset, data }, rng);
             }
-            DiskStep::WriteZeros { file, offset, length } => {
-                // The kernel copies whole pages: no sector is zeroed in part.
+            DiskStep::WriteBlank { file, offset, length } => {
+                // The kernel copies whole pages: no sector is filled in part.
                 let length = part(usize::try_from(*length).unwrap_or(0), rng) / SECTOR_BYTES * SECTOR_BYTES;
                 if let Ok(inode) = self.existing("write", file) {
-                    inode.write_zeros(*offset, length as u64);
+                    inode.write_blank(*offset, length as u64);
                 }
             }
             DiskStep::Sync { file } => {

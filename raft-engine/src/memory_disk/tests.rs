@@ -20,7 +20,7 @@ fn segment(disk: &mut Disk, sectors: u64) {
     run_job(
         disk,
         vec![
-            DiskStep::CreateZeroed { file: file.clone(), length: sectors * 512 },
+            DiskStep::CreateBlank { file: file.clone(), length: sectors * 512 },
             DiskStep::Sync { file },
             DiskStep::SyncDirectory,
         ],
@@ -136,7 +136,7 @@ fn a_failed_sync_is_not_repaired_by_a_later_one() {
     run_job(&mut disk, vec![write.clone(), DiskStep::Sync { file: file.clone() }]).unwrap_err();
     run_job(&mut disk, vec![DiskStep::Sync { file: file.clone() }]).unwrap();
     assert_eq!(visible(&disk, "segment").unwrap()[0], 7);
-    assert_eq!(synced(&disk, "segment").unwrap()[0], 0);
+    assert_eq!(synced(&disk, "segment").unwrap()[0], crate::types::BLANK);
     run_job(&mut disk, vec![write, DiskStep::Sync { file }]).unwrap();
     disk.power_cut(&mut rng);
     assert_eq!(visible(&disk, "segment").unwrap()[0], 7);
@@ -158,8 +158,8 @@ fn no_log_write_completes_after_a_failed_one() {
 #[test]
 fn a_job_that_lacked_room_or_descriptors_can_continue() {
     let mut disk = Disk::default();
-    let small = DiskStep::CreateZeroed { file: name("small"), length: 512 };
-    let large = DiskStep::CreateZeroed { file: name("large"), length: 4096 };
+    let small = DiskStep::CreateBlank { file: name("small"), length: 512 };
+    let large = DiskStep::CreateBlank { file: name("large"), length: 4096 };
     let rest_of = |ending: Ending, lack| match ending {
         Ok(DiskDone::Lacking(lacking)) if lacking.what == lack => match lacking.rest {
             DiskWork::Job(steps) => steps,

@@ -29,6 +29,7 @@ mod metrics;
 #[cfg(test)]
 mod model;
 mod offline;
+mod opening;
 pub mod operator;
 mod ownership;
 mod peers;
@@ -41,6 +42,7 @@ mod responder;
 mod server;
 pub mod service;
 mod sessions;
+mod set_aside;
 mod shared;
 mod signal;
 mod snapshot_files;

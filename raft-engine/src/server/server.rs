@@ -13,13 +13,14 @@ use mio::net::TcpListener;
 
 use super::callback::{call, caught, is_in_callback};
 use super::clock::Clock;
-use super::disk::{Directory, DirectoryFiles, Disk};
+use super::disk::{Directory, Disk};
 use super::dispatch::{Dispatcher, Queue, dispatch};
 use super::event_loop::{self, EventLoop, FIRST_CONNECTION, LISTENER, WAKER};
 use super::forks::Unshared;
 use super::input::{Input, Start};
 use super::lock::DirectoryLock;
 use super::metrics::{Latencies, Metrics};
+use super::opening::open_log;
 use super::ownership::Ownership;
 use super::resolve::Resolver;
 use super::responder::Waiter;
@@ -36,8 +37,8 @@ use super::{
     CloseError, Config, ConfigError, Dispatch, DispatchError, Group, OpenError, Plaintext, Refused, ReloadError,
     ServerStatus, StartError, StartHow, StateMachine, sys,
 };
-use crate::driver::{Driver, Event, Me};
-use crate::types::{ClusterId, GroupId, ServerId};
+use crate::driver::{Driver, Event};
+use crate::types::GroupId;
 
 /// An open server: a data directory, a listen address, and the groups on it. Any thread may use it. A clone is cheap
 /// and means the same server, which closes when the last clone is dropped.
@@ -78,10 +79,10 @@ enum Life {
 
 impl Server {
     /// Opens a server: locks and recovers its data directory, listens, and starts the threads. Blocks while it reads
-    /// the log.
+    /// the log. A named server moves files with damage that it cannot repair into the folder `damaged`, and starts empty.
     ///
     /// # Errors
-    /// Nothing runs then, and the log is unchanged.
+    /// Nothing runs then, and no byte of the log is changed.
     pub fn open(mut config: Config) -> Result<Self, OpenError> {
         let _guard = sys::SurvivesFileLimit::new();
         config.check()?;
@@ -94,7 +95,7 @@ impl Server {
         let directory = directory_lock.directory();
         let listener = listen(&config, loaded.is_some())?;
         let clock = Clock::new();
-        let driver = open_driver(&config, directory.clone())?;
+        let driver = open_log(&config, directory)?;
         let credentials = loaded.as_ref().map(Loaded::credentials);
         let (event_loop, threads) = assemble(&config, directory, clock, driver, listener, credentials)?;
         let (shared, queue) = (event_loop.shared.clone(), event_loop.queue.clone());
@@ -340,29 +341,6 @@ fn system<E: Into<io::Error>>(action: &'static str) -> impl Fn(E) -> OpenError {
     move |error| OpenError::System { action, message: error.into().to_string() }
 }
 
-/// Recovers the log. A panic is reported as a refusal: it comes from what the log holds.
-fn open_driver(config: &Config, directory: Arc<Directory>) -> Result<Driver, OpenError> {
-    let mut seed = [0; 32];
-    getrandom::fill(&mut seed)
-        .map_err(|error| OpenError::System { action: "drawing a seed", message: error.to_string() })?;
-    let cluster = ClusterId::new(config.cluster.clone()).expect("checked with the configuration");
-    let random =
-        getrandom::u64().map_err(|error| OpenError::System { action: "drawing an id", message: error.to_string() })?;
-    let mut files = DirectoryFiles::new(directory);
-    let open = || {
-        let id = match config.id {
-            0 => Driver::id_in(&mut files)?.unwrap_or_else(|| ServerId::draw(Clock::new().wall().1, random)),
-            id => ServerId(id),
-        };
-        Driver::open(config.settings.clone(), Me { cluster, id }, &mut files, seed)
-    };
-    match caught(open) {
-        Ok(Ok(driver)) => Ok(driver),
-        Ok(Err(error)) => Err(OpenError::Refused { message: error.to_string() }),
-        Err(panic) => Err(OpenError::Refused { message: format!("opening the log {panic}") }),
-    }
-}
-
 /// Puts together the event loop, and starts the threads that it needs besides its own.
 fn assemble(
     config: &Config,
@@ -494,7 +472,7 @@ mod tests {
         let (sender, completions) = std::sync::mpsc::channel();
         let (open_gate, gate) = std::sync::mpsc::channel();
         let address = server.status().listen.to_string();
-        let member = MemberArgument::new(ServerId(1), address);
+        let member = MemberArgument::new(crate::ServerId(1), address);
         let machine = Box::new(Gated { completions: sender, gate });
         let group = server
             .start_group(

@@ -1,10 +1,11 @@
 //! The bytes of a batch. One write to the log is one batch.
 //!
 //! ```text
-//! header (96 bytes) | displaced bytes | a row of 56 bytes for each entry | control area | payloads | copies | zeros
+//! header (96 bytes) | displaced bytes | a row of 56 bytes for each entry | control area | payloads | zeros | copy
 //! ```
 //!
-//! Header, rows and control area are the *tables* of the batch. A later batch has a copy of them ([`super::salvage`]).
+//! Header, rows and control area are the *tables* of the batch. It ends with a copy of them, which shares no block with
+//! them and has no displaced bytes. So a lost block leaves one of the two ([`super::salvage`]).
 //!
 //! The header has a CRC of itself and one of the rows and the control area. A row has the CRC of its payload. On the
 //! disk, every sector ends in a mark, which displaces the bytes there ([`super::marks`]). docs/disk-format.md has every
@@ -12,7 +13,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::marks::{self, DISPLACED_AT, DISPLACED_BYTES, Mark};
+use super::marks::{self, DISPLACED_AT, DISPLACED_BYTES, MARK_BYTES, Mark, SECTOR_BYTES};
 use super::segment::{BLOCK_BYTES, SegmentId, VERSION};
 use crate::types::{Entry, EntryKind, GroupId, Index, LogContent, LogData, LogTime, Revision, Term};
 
@@ -29,6 +30,12 @@ const MAGIC: [u8; 8] = *b"raftbtch";
 
 /// The length of the header in a copy of tables, in bytes. It lacks the magic, so a copy is never taken for a batch.
 const COPIED_HEADER_BYTES: usize = HEADER_BYTES - MAGIC.len();
+
+/// How many bytes of the copy a sector holds: those before its mark.
+const COPIED_SECTOR_BYTES: usize = SECTOR_BYTES - MARK_BYTES;
+
+/// The length of the shortest batch in bytes: one block for the tables, and one for their copy.
+pub(super) const LEAST_BYTES: u64 = batch_bytes(0, 0);
 
 /// The flag of a moved copy: the entry is in the log already, and this copy replaces the other one.
 const MOVED: u8 = 1;
@@ -95,11 +102,19 @@ pub(super) struct Frame {
     pub(super) body: Vec<u8>,
 }
 
-/// The length of a batch with these parts, in bytes, including its padding.
-pub(super) fn batch_bytes(rows: usize, control_bytes: usize, payload_bytes: usize) -> u64 {
-    let bytes = (HEADER_BYTES + rows * ROW_BYTES + control_bytes + payload_bytes) as u64;
+/// The length in bytes of a batch with so many bytes of rows and control area, and of payloads.
+pub(super) const fn batch_bytes(records_bytes: usize, payload_bytes: usize) -> u64 {
+    let copy_bytes = (copy_sectors(records_bytes) * SECTOR_BYTES) as u64;
+    // The copy may share a block with payloads, but not with the tables.
+    let (shared, apart) = (payload_bytes as u64 + copy_bytes, copy_bytes.next_multiple_of(BLOCK_BYTES));
+    let bytes = (HEADER_BYTES + records_bytes) as u64 + if shared > apart { shared } else { apart };
     // Each block spends some of its bytes on displaced bytes.
     bytes.div_ceil(BLOCK_BYTES - DISPLACED_BYTES as u64) * BLOCK_BYTES
+}
+
+/// How many sectors the copy takes in a batch with so many bytes of rows and control area.
+const fn copy_sectors(records_bytes: usize) -> usize {
+    (COPIED_HEADER_BYTES + records_bytes).div_ceil(COPIED_SECTOR_BYTES)
 }
 
 /// Where the rows begin in a batch of this length, in bytes.
@@ -107,24 +122,38 @@ pub(super) fn rows_at(total_bytes: u64) -> usize {
     HEADER_BYTES + (total_bytes / BLOCK_BYTES) as usize * DISPLACED_BYTES
 }
 
-/// The tables of a batch, as a later batch holds their copy: the header without its magic, the rows, the control area.
+/// The tables of a batch in one piece: header, rows, control area.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Tables(Bytes);
+pub(super) struct Tables(Vec<u8>);
 
 impl Tables {
-    /// The length of these copies in a batch, in bytes.
-    pub(super) fn bytes_of(copies: &[Self]) -> usize {
-        copies.iter().map(|copy| copy.0.len()).sum()
-    }
-
     /// Puts the tables into their places in a batch without marks. Returns where they end.
     pub(super) fn put(&self, batch: &mut [u8]) -> usize {
-        let (header, records) = self.0.split_at(COPIED_HEADER_BYTES);
+        let (header, records) = self.0.split_at(HEADER_BYTES);
         let rows_at = rows_at(batch.len() as u64);
-        batch[..MAGIC.len()].copy_from_slice(&MAGIC);
-        batch[MAGIC.len()..HEADER_BYTES].copy_from_slice(header);
+        batch[..HEADER_BYTES].copy_from_slice(header);
         batch[rows_at..][..records.len()].copy_from_slice(records);
         rows_at + records.len()
+    }
+
+    /// Puts their copy into a batch.
+    pub(super) fn put_copy(&self, batch: &mut [u8]) {
+        for (at, part) in self.copy_places(batch.len()) {
+            batch[at..][..part.len()].copy_from_slice(part);
+        }
+    }
+
+    /// The parts of the copy, with their offsets in a batch of this length. The copy begins in the last sector and continues
+    /// in the ones before it, so that it can be found without its length.
+    fn copy_places(&self, total_bytes: usize) -> impl Iterator<Item = (usize, &[u8])> {
+        (0..total_bytes).step_by(SECTOR_BYTES).rev().zip(self.0[MAGIC.len()..].chunks(COPIED_SECTOR_BYTES))
+    }
+
+    /// Reads the copy at the end of the batch that has this header. [`parse`] verifies it.
+    pub(super) fn from_copy(header: &Header, batch: &[u8]) -> Self {
+        let copy = batch.rchunks_exact(SECTOR_BYTES).flat_map(|sector| &sector[..COPIED_SECTOR_BYTES]);
+        let length = HEADER_BYTES + header.rows * ROW_BYTES + header.control_bytes;
+        Self(MAGIC.iter().chain(copy).take(length).copied().collect())
     }
 }
 
@@ -132,20 +161,18 @@ impl Tables {
 #[derive(Debug)]
 pub(super) struct BatchDraft {
     mark: Mark,
-    pub(super) tables: Tables,
+    tables: Tables,
     payloads: Vec<Bytes>,
-    copies: Vec<Tables>,
     /// The length of the batch in bytes, including its padding.
     pub(super) total_bytes: u64,
 }
 
 impl BatchDraft {
-    /// Each entry comes with its group, and whether it is a moved copy. `copies` are the tables of earlier batches.
+    /// Each entry comes with its group, and whether it is a moved copy.
     pub(super) fn new<'a>(
         head: &BatchHead,
         entries: impl Iterator<Item = (GroupId, &'a Entry, bool)>,
         frames: &[Frame],
-        copies: Vec<Tables>,
     ) -> Self {
         let most_rows = entries.size_hint().1.unwrap_or(0);
         let control_bytes: usize = frames.iter().map(|frame| FRAME_BYTES + frame.body.len()).sum();
@@ -161,7 +188,7 @@ impl BatchDraft {
             tables.put_u32_le(length(frame.body.len()));
             tables.put_slice(&frame.body);
         }
-        let (payload_bytes, copy_bytes) = (payloads.iter().map(Bytes::len).sum(), Tables::bytes_of(&copies));
+        let payload_bytes = payloads.iter().map(Bytes::len).sum();
 
         let (header, records) = tables.split_at_mut(HEADER_BYTES);
         header[8..10].copy_from_slice(&(VERSION as u16).to_le_bytes());
@@ -176,17 +203,15 @@ impl BatchDraft {
         header[64..72].copy_from_slice(&head.synced_offset.to_le_bytes());
         header[72..80].copy_from_slice(&head.incarnation.to_le_bytes());
         header[80..84].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
-        header[84..88].copy_from_slice(&length(copy_bytes).to_le_bytes());
         header[0..8].copy_from_slice(&MAGIC);
         let crc = crc32c::crc32c(header);
         header[12..16].copy_from_slice(&crc.to_le_bytes());
 
         Self {
             mark: Mark::new(head.segment, head.sequence),
-            tables: Tables(Bytes::from(tables).split_off(MAGIC.len())),
-            total_bytes: batch_bytes(payloads.len(), control_bytes, payload_bytes + copy_bytes),
+            total_bytes: batch_bytes(tables.len() - HEADER_BYTES, payload_bytes),
+            tables: Tables(tables),
             payloads,
-            copies,
         }
     }
 }
@@ -215,20 +240,20 @@ impl LogContent for BatchDraft {
         let payloads_at = self.tables.put(batch);
         let mut rest = &mut batch[payloads_at..];
         self.payloads.iter().for_each(|payload| rest.put_slice(payload));
-        self.copies.iter().for_each(|copy| rest.put_slice(&copy.0));
         rest.fill(0);
+        self.tables.put_copy(batch);
         // This fills the room of the displaced bytes, too.
         self.mark.put(batch);
     }
 }
 
-/// The bytes of a batch without copies. Each entry comes with its group and whether it is a moved copy.
+/// The bytes of a batch. Each entry comes with its group and whether it is a moved copy.
 pub(super) fn encode<'a>(
     head: &BatchHead,
     entries: impl Iterator<Item = (GroupId, &'a Entry, bool)>,
     frames: &[Frame],
 ) -> Vec<u8> {
-    LogData::new(BatchDraft::new(head, entries, frames, Vec::new())).to_vec()
+    LogData::new(BatchDraft::new(head, entries, frames)).to_vec()
 }
 
 fn length(bytes: usize) -> u32 {
@@ -255,32 +280,13 @@ pub(super) struct Header {
     rows: usize,
     control_bytes: usize,
     payload_bytes: usize,
-    copy_bytes: usize,
     /// The CRC of rows and control area.
     records_crc: u32,
 }
 
-impl Header {
-    /// The length of rows and control area in bytes.
-    fn records_bytes(&self) -> usize {
-        self.rows * ROW_BYTES + self.control_bytes
-    }
-
-    /// The intact copy of a batch's tables among the copies in the batch of this header, and the header in it. `holder`
-    /// is that whole batch, without marks.
-    pub(super) fn copy_in(&self, holder: &[u8], segment: SegmentId, sequence: u64) -> Option<(Self, Tables)> {
-        let copies_at = rows_at(self.total_bytes) + self.records_bytes() + self.payload_bytes;
-        let mut copies = holder.get(copies_at..copies_at + self.copy_bytes)?;
-        loop {
-            let copied = header(&[&MAGIC, copies.get(..COPIED_HEADER_BYTES)?].concat(), segment).ok()?;
-            let (copy, behind) = copies.split_at_checked(COPIED_HEADER_BYTES + copied.records_bytes())?;
-            if copied.head.sequence == sequence {
-                let is_intact = crc32c::crc32c(&copy[COPIED_HEADER_BYTES..]) == copied.records_crc;
-                return is_intact.then(|| (copied, Tables(Bytes::copy_from_slice(copy))));
-            }
-            copies = behind;
-        }
-    }
+/// Reads the copy of the header in the last sector of a batch.
+pub(super) fn copied_header(sector: &[u8], segment: SegmentId) -> Option<Header> {
+    header(&[&MAGIC, sector.get(..COPIED_HEADER_BYTES)?].concat(), segment).ok()
 }
 
 /// Reads the batch header at the start of `bytes`.
@@ -302,7 +308,7 @@ pub(super) fn header(bytes: &[u8], segment: SegmentId) -> Result<Header, Fault> 
         2 => BatchKind::Checkpoint,
         _ => return Err(Fault::Unknown(version)),
     };
-    let [rows, control_bytes, payload_bytes, copy_bytes] = [16, 20, 24, 84].map(|at| u32_at(bytes, at) as usize);
+    let [rows, control_bytes, payload_bytes] = [16, 20, 24].map(|at| u32_at(bytes, at) as usize);
     Ok(Header {
         head: BatchHead {
             kind,
@@ -312,21 +318,12 @@ pub(super) fn header(bytes: &[u8], segment: SegmentId) -> Result<Header, Fault> 
             synced_offset: u64_at(bytes, 64),
             incarnation: u64_at(bytes, 72),
         },
-        total_bytes: batch_bytes(rows, control_bytes, payload_bytes + copy_bytes),
+        total_bytes: batch_bytes(rows * ROW_BYTES + control_bytes, payload_bytes),
         rows,
         control_bytes,
         payload_bytes,
-        copy_bytes,
         records_crc: u32_at(bytes, 80),
     })
-}
-
-/// Whether a sector is the first one of the batch with this sequence number, even if its header is damaged. One flipped bit
-/// does not change the answer. No payload looks like this: hosts do not know the segment's identity.
-pub(super) fn is_first_sector(sector: &[u8], segment: SegmentId, sequence: u64) -> bool {
-    let expected = MAGIC.into_iter().chain(sequence.to_le_bytes()).chain(segment.nonce);
-    let found = sector[..8].iter().chain(&sector[32..56]);
-    found.zip(expected).map(|(found, expected)| (found ^ expected).count_ones()).sum::<u32>() <= 1
 }
 
 /// A batch with an intact header, rows and control area. The displaced bytes are back in their places.
@@ -374,18 +371,6 @@ pub(super) fn parse_in_place(mut bytes: BytesMut, segment: SegmentId) -> Result<
     Ok(Batch { head, total_bytes, rows, rows_at, control_end, bytes: bytes.freeze() })
 }
 
-/// Writes the marks of consecutive whole batches again. A crash may have left out a sector that holds only padding, and
-/// no checksum notices that. Without its mark, later damage to such a batch would look like a torn write.
-pub(super) fn renew_marks(batches: &mut [u8], segment: SegmentId) {
-    let mut left = batches;
-    while let Ok(Header { head, total_bytes, .. }) = header(left, segment)
-        && let Some((batch, behind)) = left.split_at_mut_checked(total_bytes as usize)
-    {
-        Mark::new(segment, head.sequence).renew(batch);
-        left = behind;
-    }
-}
-
 impl Batch {
     /// The rows in order, each with the range of its payload. [`Batch::verify_payloads`] checks these ranges.
     pub(super) fn entries(&self) -> impl Iterator<Item = (Row, std::ops::Range<usize>)> + '_ {
@@ -398,9 +383,15 @@ impl Batch {
         })
     }
 
-    /// The tables, for a copy.
+    /// Its tables.
     pub(super) fn tables(&self) -> Tables {
-        Tables([&self.bytes[MAGIC.len()..HEADER_BYTES], &self.bytes[self.rows_at..self.control_end]].concat().into())
+        Tables([&self.bytes[..HEADER_BYTES], &self.bytes[self.rows_at..self.control_end]].concat())
+    }
+
+    /// Whether the copy of its tables is intact.
+    pub(super) fn has_copy(&self) -> bool {
+        let tables = self.tables();
+        tables.copy_places(self.bytes.len()).all(|(at, part)| self.bytes[at..].starts_with(part))
     }
 
     /// The payload at this range.

@@ -5,7 +5,10 @@ use crate::types::{DiskError, FileName, GroupId, Index};
 /// What every report of damage advises.
 const REMEDY: &str = "the disk did not keep what was written, and nothing was changed. Check the disk and start again, \
                       since a second read may be right; if it is refused again, replace this server by a new one with \
-                      an empty directory and a new id";
+                      an empty directory, and a new id unless it has a name";
+
+/// What the report of a lost name advises.
+const RENAME: &str = "rename the file, and start again";
 
 /// Why a data directory was not opened, or why its log stopped.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -70,11 +73,23 @@ impl StorageError {
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. })
     }
+
+    /// Where the damage is and what it is, if the only remedy is to replace the server.
+    pub(crate) fn beyond_repair(&self) -> Option<String> {
+        let Self::Damaged { file, offset, what, remedy: REMEDY } = self else { return None };
+        Some(format!("{} at offset {offset}: {what}", file.0))
+    }
 }
 
 /// The error for bytes that are not what was written.
 pub(super) fn corrupt(file: &FileName, offset: u64, what: impl ToString) -> StorageError {
     StorageError::Damaged { file: file.clone(), offset, what: what.to_string(), remedy: REMEDY }
+}
+
+/// The error for a part of the log that is in a file of another name.
+pub(super) fn misnamed(file: &FileName, name: &FileName) -> StorageError {
+    let what = format!("this is {} of the log. The file system has lost its name, and perhaps others", name.0);
+    StorageError::Damaged { file: file.clone(), offset: 0, what, remedy: RENAME }
 }
 
 /// Why entries or a stored snapshot could not be read.

@@ -4,7 +4,7 @@ use std::path::{Component, Path};
 
 use bytes::Bytes;
 
-use super::batch::{self, Frame, ROW_BYTES};
+use super::batch::{self, Frame, ROW_BYTES, Tables};
 use super::listing::Listing;
 use super::manifest::Manifest;
 use super::marks::Mark;
@@ -44,8 +44,8 @@ pub fn batch(input: &[u8]) -> bool {
     seal(&mut header, 12);
     // With these lengths, the batch may be longer than what is left of the segment.
     let _ = batch::parse([&header[..], parts].concat().into(), id);
-    if let Ok(holder) = batch::header(&header, id) {
-        let _ = holder.copy_in(input, id, holder.head.sequence.wrapping_sub(1));
+    if let Some(copied) = batch::copied_header(&header[8..], id) {
+        Tables::from_copy(&copied, parts);
     }
 
     let bytes = laid_out(header, parts.to_vec(), id);
@@ -91,10 +91,14 @@ fn laid_out(mut header: [u8; batch::HEADER_BYTES], mut parts: Vec<u8>, id: Segme
     header[80..84].copy_from_slice(&crc32c::crc32c(&parts[..payload_at]).to_le_bytes());
     seal(&mut header, 12);
 
-    let total = batch::batch_bytes(rows, payload_at - control_at, parts.len() - payload_at);
+    let total = batch::batch_bytes(payload_at, parts.len() - payload_at);
     let mut bytes = vec![0; total as usize];
     bytes[..header.len()].copy_from_slice(&header);
     bytes[batch::rows_at(total)..][..parts.len()].copy_from_slice(&parts);
+    let copy = [&header[8..], &parts[..payload_at]].concat();
+    for (sector, part) in bytes.rchunks_mut(512).zip(copy.chunks(504)) {
+        sector[..part.len()].copy_from_slice(part);
+    }
     Mark::new(id, u64::from(u32_at(&header, 32)) | u64::from(u32_at(&header, 36)) << 32).put(&mut bytes);
     bytes.into()
 }

@@ -10,13 +10,14 @@ use std::collections::BTreeMap;
 
 use super::StorageError;
 use super::batch::{self, BatchHead, Header};
-use super::error::corrupt;
+use super::error::{corrupt, misnamed};
 use super::manifest::{LiveSegment, Manifest};
 use super::names::{is_segment, is_spare, new_manifest_name, segment_name};
+use super::salvage::find_copy;
 use super::segment::{BLOCK_BYTES, SegmentId, read_header};
 use crate::types::{FileName, Identity, ReadFiles};
 
-/// A file that was made into a segment: its header and that of its checkpoint are intact.
+/// A file that was made into a segment: its header is intact, and that of its checkpoint or the copy of it.
 struct Begun {
     id: SegmentId,
     bytes: u64,
@@ -26,8 +27,14 @@ struct Begun {
 fn begun(files: &mut dyn ReadFiles, file: &FileName, directory: Identity) -> Result<Option<Begun>, StorageError> {
     let blocks = files.read(file, 0, 2 * BLOCK_BYTES as usize)?;
     let (header, checkpoint) = blocks.split_at(blocks.len().min(BLOCK_BYTES as usize));
-    let Some((id, bytes)) = read_header(header, directory) else { return Ok(None) };
-    Ok(batch::header(checkpoint, id).ok().map(|checkpoint| Begun { id, bytes, checkpoint }))
+    let Some((id, bytes)) = read_header(header, directory).filter(|(id, _)| *id != SegmentId::NONE) else {
+        return Ok(None);
+    };
+    let checkpoint = match batch::header(checkpoint, id) {
+        Ok(checkpoint) => Some(checkpoint),
+        Err(_) => find_copy(files, file, id, BLOCK_BYTES..bytes)?,
+    };
+    Ok(checkpoint.map(|checkpoint| Begun { id, bytes, checkpoint }))
 }
 
 /// The segment that continues the log behind its last known one, which ends at `end`. `next_sequence` is the sequence number
@@ -78,12 +85,7 @@ pub(super) fn check_nameless(
         }
         let behind = files.read(file, BLOCK_BYTES + checkpoint.total_bytes, batch::HEADER_BYTES)?;
         if batch::header(&behind, id).is_ok() {
-            let name = segment_name(id.number).0;
-            let what = format!(
-                "this is {name} of the log. The file system has lost its name, and perhaps others: rename the file to {name}, \
-                 and start again"
-            );
-            return Err(corrupt(file, 0, what));
+            return Err(misnamed(file, &segment_name(id.number)));
         }
     }
     // A manifest is written only when all of its segments have their names.

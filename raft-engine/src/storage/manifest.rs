@@ -86,14 +86,14 @@ impl Manifest {
             return Err(damaged("this is not a manifest"));
         }
         let version = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
-        if version > VERSION {
-            return Err(StorageError::UnknownVersion { file: manifest_name(), version, known: VERSION });
-        }
         let crc = u32::from_le_bytes([bytes[12], bytes[13], bytes[14], bytes[15]]);
         let with_zero =
             crc32c::crc32c_append(crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &[0; 4]), &bytes[16..]);
         if crc != with_zero || version == 0 {
             return Err(damaged("the manifest's checksum is wrong"));
+        }
+        if version > VERSION {
+            return Err(StorageError::UnknownVersion { file: manifest_name(), version, known: VERSION });
         }
         if bytes[16..24] != ((bytes.len() - HEADER_BYTES) as u64).to_le_bytes() {
             return Err(damaged("the manifest has another length than its header says"));

@@ -3,20 +3,30 @@
 //!
 //! The mark takes the place of the last 8 bytes of a sector. These *displaced bytes* are kept behind the batch's header
 //! (docs/disk-format.md, *Marks*). NTFS does the same and calls it an update sequence array.
+//!
+//! Every mark ends in the same two bytes, the *tag*, and so does a blank sector. Every sector that a batch can overwrite is
+//! blank, or belongs to an older batch. So a sector without the tag is one that the disk has lost.
 
 use super::segment::{BLOCK_BYTES, SegmentId};
+use crate::types::BLANK;
 
 /// The length of a sector in bytes. A disk writes each sector as a whole or not at all.
 pub(super) const SECTOR_BYTES: usize = 512;
 
 /// The length of a mark in bytes.
-const MARK_BYTES: usize = 8;
+pub(super) const MARK_BYTES: usize = 8;
 
 /// Where the displaced bytes begin in a batch, in bytes: behind its header.
 pub(super) const DISPLACED_AT: usize = 96;
 
 /// The room that the displaced bytes take for each block of a batch, in bytes.
 pub(super) const DISPLACED_BYTES: usize = BLOCK_BYTES as usize / SECTOR_BYTES * MARK_BYTES;
+
+/// The bits of a mark that tell batches apart. The others are the tag.
+const NUMBER: u64 = (1 << 48) - 1;
+
+/// The tag, in its place in a mark.
+const TAG: u64 = u64::from_le_bytes([BLANK; MARK_BYTES]) & !NUMBER;
 
 /// Multiplies sequence numbers, so that the marks of two batches differ in many bits. It is odd, so it has an inverse.
 const SPREAD: u64 = 0x9E37_79B9_7F4A_7C15;
@@ -25,6 +35,17 @@ const SPREAD: u64 = 0x9E37_79B9_7F4A_7C15;
 const GATHER: u64 = 0xF1DE_83E1_9937_733D;
 const _: () = assert!(SPREAD.wrapping_mul(GATHER) == 1);
 
+/// What became of a sector that a batch was to be written to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Sector {
+    /// It has the mark of the batch.
+    Written,
+    /// It has what was there before: it is blank, or has the mark of another batch.
+    Unwritten,
+    /// It has bytes that the log never wrote, such as zeros.
+    Lost,
+}
+
 /// The mark of one batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Mark(u64);
@@ -32,7 +53,7 @@ pub(super) struct Mark(u64);
 impl Mark {
     /// The mark of the batch with this sequence number.
     pub(super) fn new(segment: SegmentId, sequence: u64) -> Self {
-        Self(base(segment) ^ sequence.wrapping_mul(SPREAD))
+        Self(TAG | (base(segment) ^ sequence.wrapping_mul(SPREAD)) & NUMBER)
     }
 
     /// Puts the mark on every sector of a batch, and the displaced bytes behind the header.
@@ -46,17 +67,24 @@ impl Mark {
         }
     }
 
-    /// Writes the mark again on every sector of a batch. The displaced bytes stay where they are.
-    pub(super) fn renew(self, batch: &mut [u8]) {
-        for sector in batch.chunks_exact_mut(SECTOR_BYTES) {
-            sector[SECTOR_BYTES - MARK_BYTES..].copy_from_slice(&self.0.to_le_bytes());
+    /// Whether a sector was written with this batch. One flipped bit in the mark does not change the answer.
+    pub(super) fn judge(self, sector: &[u8]) -> Sector {
+        match found(sector) {
+            found if (found ^ self.0).count_ones() <= 1 => Sector::Written,
+            found if found & !NUMBER == TAG => Sector::Unwritten,
+            _ => Sector::Lost,
         }
     }
 
-    /// Whether a sector was written with this batch. One flipped bit in the mark does not change the answer.
-    pub(super) fn is_on(self, sector: &[u8]) -> bool {
-        found(sector).is_some_and(|found| (found ^ self.0).count_ones() <= 1)
+    /// Whether every sector of a batch has exactly this mark.
+    pub(super) fn is_on_all(self, batch: &[u8]) -> bool {
+        batch.chunks_exact(SECTOR_BYTES).all(|sector| found(sector) == self.0)
     }
+}
+
+/// Whether no sector of these batches is lost.
+pub(super) fn are_all_tagged(batches: &[u8]) -> bool {
+    batches.chunks_exact(SECTOR_BYTES).all(|sector| found(sector) & !NUMBER == TAG)
 }
 
 /// Puts the displaced bytes of a batch back into their sectors.
@@ -67,10 +95,11 @@ pub(super) fn remove(batch: &mut [u8]) {
     }
 }
 
-/// The sequence number of the batch that a sector was written with. An arbitrary number if the sector has no mark of
-/// this segment; `None` if the sector is incomplete.
-pub(super) fn sequence_of(segment: SegmentId, sector: &[u8]) -> Option<u64> {
-    found(sector).map(|found| (found ^ base(segment)).wrapping_mul(GATHER))
+/// How many batches after the one with this sequence number a sector was written. `None` or a very large number if it has
+/// the mark of no such batch.
+pub(super) fn batches_after(segment: SegmentId, sequence: u64, sector: &[u8]) -> Option<u64> {
+    let mark = Some(found(sector)).filter(|mark| mark & !NUMBER == TAG)?;
+    Some((mark ^ base(segment)).wrapping_mul(GATHER).wrapping_sub(sequence) & NUMBER)
 }
 
 /// The offsets of a sector's mark and of its displaced bytes in the batch.
@@ -82,6 +111,6 @@ fn base(segment: SegmentId) -> u64 {
     u64::from_le_bytes(*segment.nonce.first_chunk().expect("an identity has 16 bytes"))
 }
 
-fn found(sector: &[u8]) -> Option<u64> {
-    Some(u64::from_le_bytes(*sector.get(..SECTOR_BYTES)?.last_chunk()?))
+fn found(sector: &[u8]) -> u64 {
+    u64::from_le_bytes(*sector.last_chunk().expect("a sector is longer than a mark"))
 }

@@ -78,12 +78,12 @@ pub use self::events::{
 };
 pub use self::key::DirectoryKey;
 pub use self::listing::{Extent, ListedFile, Listing, Packer};
+pub use self::names::is_ours as is_file_of_log;
 pub use self::opening::Owner;
 pub use self::record::{Record, RecordNumber, WriteNumber};
 pub use self::snapshot_file::SnapshotReader;
 
 use self::append::Pending;
-use self::batch::Tables;
 use self::closing::Closing;
 use self::group::GroupLog;
 use self::manifest::Manifest;
@@ -123,8 +123,6 @@ pub struct Storage {
     next_sequence: u64,
     active: ActiveSegment,
     in_flight: VecDeque<WriteInFlight>,
-    /// The tables of durable batches of the active segment that have no copy yet.
-    uncopied: Vec<Tables>,
     /// The number of this open.
     incarnation: u64,
     is_ready: bool,
@@ -160,7 +158,6 @@ impl Storage {
             next_sequence: 1,
             active: ActiveSegment::none(),
             in_flight: VecDeque::new(),
-            uncopied: Vec::new(),
             incarnation: 0,
             is_ready: false,
             switching: Switching::default(),

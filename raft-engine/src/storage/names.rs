@@ -64,7 +64,7 @@ pub(super) fn incoming(file: &FileName) -> Option<(GroupId, Index)> {
 }
 
 /// Whether the log gives such a name.
-pub(super) fn is_ours(file: &FileName) -> bool {
+pub fn is_ours(file: &FileName) -> bool {
     if *file == manifest_name() || *file == new_manifest_name() {
         return true;
     }

@@ -29,7 +29,7 @@ const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = (64 << 10)..=(2 << 30);
 const BATCH_BYTES: std::ops::RangeInclusive<usize> = 1..=(64 << 20);
 
 /// Recovery clears at least so many bytes behind the end of the log, which is more than writes in flight usually cover. If
-/// an earlier recovery could not clear them, the kernel may show zeros that the disk does not have.
+/// an earlier recovery could not clear them, the kernel may show blank bytes that the disk does not have.
 const LEAST_CLEARED_BYTES: u64 = 2 << 20;
 
 /// Which server a directory belongs to, as its manifest says.
@@ -115,12 +115,11 @@ impl Storage {
                 return Ok((storage, recovered));
             }
         };
-        let Found { manifest, log, end, torn_tail, tail, uncopied, spares, mut leftovers, incoming: received } = *found;
+        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received } = *found;
         let mut storage = Self::new(options, random, manifest);
         storage.state = log.state;
         storage.live = log.live;
         storage.next_sequence = log.next_sequence;
-        storage.uncopied = uncopied;
         let mut places = log.places;
         for (&group, state) in &storage.state.groups {
             let places = places.remove(&group).unwrap_or_default();
@@ -170,7 +169,7 @@ impl Storage {
     }
 
     /// Makes durable what recovery kept: some of it may only be in the system's cache. Writes the patches and the tail in
-    /// place, writes zeros over the `torn_bytes` behind it, and syncs the file and the directory. A crash on the way does no
+    /// place, clears the `torn_bytes` behind it, and syncs the file and the directory. A crash on the way does no
     /// harm: the next open does the same again.
     ///
     /// Batches that a crash interrupted must not stay: the next ones have the same sequence numbers, and may end right
@@ -192,13 +191,11 @@ impl Storage {
         let file = segment_name(self.active.id.number);
         if !tail.is_empty() {
             steps.push(DiskStep::Write { file: file.clone(), offset: from, data: tail });
-            // A torn batch may hold the only proof that the tail was durable, and the only copy of its tables.
-            steps.extend((torn_bytes > 0).then(|| DiskStep::Sync { file: file.clone() }));
         }
         let offset = self.active.offset;
         let length = torn_bytes.max(LEAST_CLEARED_BYTES).next_multiple_of(BLOCK_BYTES).min(self.active.bytes - offset);
         if length > 0 {
-            steps.push(DiskStep::WriteZeros { file: file.clone(), offset, length });
+            steps.push(DiskStep::WriteBlank { file: file.clone(), offset, length });
         }
         steps.push(DiskStep::Sync { file });
         steps.push(DiskStep::SyncDirectory);

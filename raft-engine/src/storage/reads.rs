@@ -132,7 +132,7 @@ impl Piece {
 }
 
 /// Copies payloads if they keep much more memory than they need. The entries may stay in memory for long, and their
-/// payloads refer to everything that was read for them, `held_bytes`. One short entry in a batch would otherwise keep 4
+/// payloads refer to everything that was read for them, `held_bytes`. One short entry in a batch would otherwise keep 8
 /// KiB.
 fn release_unused(held_bytes: usize, entries: &mut [(Entry, Place)]) {
     let payload_bytes: usize = entries.iter().map(|(entry, _)| entry.payload.len()).sum();

@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::batch::{Tables, renew_marks};
 use super::error::corrupt;
 use super::lost_names::{check_nameless, next_segment};
 use super::manifest::Manifest;
+use super::marks::are_all_tagged;
 use super::names::{
     incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, segment_name, snapshot_name,
 };
-use super::replay::{PIECE_BYTES, ReplayedLog, SegmentEnd, SegmentReader};
+use super::replay::{ReplayedLog, SegmentEnd, SegmentReader};
 use super::salvage::patched;
-use super::segment::BLOCK_BYTES;
+use super::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
 use super::state::State;
 use super::switch::MAX_SPARES;
 use super::{SnapshotReader, StorageError, StorageOptions, TornTail};
@@ -43,8 +43,6 @@ pub(super) struct Found {
     pub(super) torn_tail: Option<TornTail>,
     /// The bytes of the last segment that may not be durable yet, and their offset. They end at `end`.
     pub(super) tail: (u64, Bytes),
-    /// The tables of the last batches, which have no copy yet.
-    pub(super) uncopied: Vec<Tables>,
     /// Files that can become the next segments, and their lengths.
     pub(super) spares: Vec<(FileName, u64)>,
     /// Files of the log that nothing refers to any more.
@@ -82,8 +80,8 @@ pub(super) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
             return Err(corrupt(&file, 0, "the log has this segment, and it is missing or too short"));
         }
         let is_last = at + 1 == manifest.segments.len();
-        let mut reader = SegmentReader::open(files, &segment, manifest.identity)?;
-        end = reader.replay(&mut log, at == 0, manifest.segments.get(at + 1))?;
+        let mut reader = SegmentReader::open(files, &segment, manifest.identity, &mut log)?;
+        end = reader.replay(&mut log, at == 0, is_last)?;
         let place = (end.offset, log.next_sequence);
         if is_last && let Some(next) = next_segment(files, &listed, manifest.identity, &segment, place)? {
             manifest.segments[at].end = Some(end.offset);
@@ -93,20 +91,20 @@ pub(super) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
     }
     check_nameless(files, &listed, &manifest)?;
     let last = &manifest.segments[at - 1];
-    let SegmentEnd { offset: end, synced, torn_tail, uncopied } = end;
+    let SegmentEnd { offset: end, synced, torn_tail } = end;
     let tail = files.read(&segment_name(last.number), synced, (end - synced) as usize)?;
-    if tail.len() as u64 != end - synced {
-        return Err(corrupt(&segment_name(last.number), synced, "the segment became shorter while it was read"));
+    let tail = patched(tail, last.number, synced, &log.patches);
+    // The tail will be written again. A block that only this read has lost must not replace the one that was verified.
+    if tail.len() as u64 != end - synced || !are_all_tagged(&tail) {
+        return Err(corrupt(&segment_name(last.number), synced, "the segment was read twice, with different results"));
     }
-    let mut tail = patched(tail, last.number, synced, &log.patches);
-    renew_marks(&mut tail, last.id());
     let tail = (synced, tail.into());
     check_complete(&log)?;
     check_snapshots(files, &log.state, &listed)?;
-    let (spares, leftovers) = sort_out(&manifest, &log.state, &listed, options.segment_bytes);
+    let (spares, leftovers) = sort_out(files, &manifest, &log.state, &listed, options.segment_bytes);
     let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
     let incoming = listed.into_iter().filter(is_incoming).collect();
-    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, uncopied, spares, leftovers, incoming })))
+    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming })))
 }
 
 fn check_owner(manifest: &Manifest, options: &StorageOptions) -> Result<(), StorageError> {
@@ -208,8 +206,10 @@ fn check_snapshots(
     Ok(())
 }
 
-/// Finds the spare segments, and the files that nothing refers to.
+/// Finds the spare segments, and the files that nothing refers to. A spare file without a header may not be filled: it could
+/// have zeros, which would look like damage.
 fn sort_out(
+    files: &mut dyn ReadFiles,
     manifest: &Manifest,
     state: &State,
     listed: &BTreeMap<FileName, u64>,
@@ -222,7 +222,11 @@ fn sort_out(
     let mut spares = Vec::new();
     let mut leftovers = Vec::new();
     for (file, &length) in listed {
-        if is_spare(file) && length == spare_bytes && spares.len() < MAX_SPARES {
+        let mut is_filled = || {
+            let header = files.read(file, 0, BLOCK_BYTES as usize).unwrap_or_default();
+            read_header(&header, manifest.identity).is_some_and(|(_, filled)| filled == length)
+        };
+        if is_spare(file) && length == spare_bytes && spares.len() < MAX_SPARES && is_filled() {
             spares.push((file.clone(), length));
         } else if is_spare(file)
             || *file == new_manifest_name()

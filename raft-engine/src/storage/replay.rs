@@ -1,26 +1,23 @@
 //! Reads the segments of the log, one after the other, and applies their records. Writes nothing.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 
-use super::batch::{self, Batch, BatchHead, BatchKind, Fault, Header, Tables};
+use super::batch::{self, Batch, BatchHead, BatchKind, Fault};
 use super::error::corrupt;
 use super::manifest::LiveSegment;
-use super::marks::{Mark, SECTOR_BYTES, sequence_of};
+use super::marks::{Mark, SECTOR_BYTES, batches_after};
 use super::names::segment_name;
 use super::places::{LiveEntries, Place, Places, Run};
 use super::record::Control;
 use super::salvage::{Patch, salvage};
-use super::segment::{BLOCK_BYTES, VERSION, check_header};
+use super::segment::{BLOCK_BYTES, PIECE_BYTES, VERSION, check_header};
 use super::state::{LogChange, State, keeps_payload};
-use super::torn_or_damaged::{Sectors, Synced, Verdict, judge};
+use super::torn_or_damaged::is_torn;
 use super::{StorageError, TornTail};
 use crate::codec;
 use crate::types::{FileName, GroupId, Identity, Index, ReadFiles};
-
-/// How much is read at once, in bytes.
-pub(super) const PIECE_BYTES: usize = 4 << 20;
 
 /// A sector behind the end of the log may come from a batch that was in flight at the crash. There are never so many.
 const MAX_IN_FLIGHT: u64 = 1 << 16;
@@ -33,9 +30,9 @@ pub(super) struct ReplayedLog {
     pub(super) live: LiveEntries,
     /// The sequence number of the next batch.
     pub(super) next_sequence: u64,
-    /// What must be written back into the batches that were salvaged.
+    /// What must be written back into damaged headers of segments, and into the batches that were salvaged.
     pub(super) patches: Vec<Patch>,
-    /// The batches whose tables were taken from their copies: file and offset.
+    /// Where the disk had damaged tables, their copy, marks, or the header of a segment: file and offset.
     pub(super) damaged_tables: Vec<(FileName, u64)>,
 }
 
@@ -62,8 +59,6 @@ pub(super) struct SegmentEnd {
     pub(super) synced: u64,
     /// What a crash left behind `offset`, if it left anything.
     pub(super) torn_tail: Option<TornTail>,
-    /// The tables of the last batches, which no batch names as synced. They have no copy yet.
-    pub(super) uncopied: Vec<Tables>,
 }
 
 /// What lies in a segment behind the last whole batch.
@@ -79,20 +74,26 @@ impl<'a> SegmentReader<'a> {
     /// Starts to read a segment.
     ///
     /// # Errors
-    /// The file cannot be read, or its header is not the one that the manifest names.
+    /// The file cannot be read, or has the header of another segment.
     pub(super) fn open(
         files: &'a mut dyn ReadFiles,
         segment: &'a LiveSegment,
         directory: Identity,
+        log: &mut ReplayedLog,
     ) -> Result<Self, StorageError> {
         let file = segment_name(segment.number);
         let end = segment.end;
         let mut reader = Self { files, segment, end, file, proven: 0, piece: BytesMut::new(), piece_offset: 0 };
-        check_header(reader.bytes(0, BLOCK_BYTES as usize)?, segment.id(), directory, segment.bytes)?;
+        let found = reader.bytes(0, BLOCK_BYTES as usize)?;
+        if let Some(header) = check_header(found, segment.id(), directory, segment.bytes)? {
+            // The checkpoint will show whether this is the right file.
+            log.patches.push(Patch { segment: segment.number, offset: 0, block: header.into() });
+            log.damaged_tables.push((reader.file.clone(), 0));
+        }
         Ok(reader)
     }
 
-    /// Applies all batches of the segment to `log`. `is_first` and `next` tell its place among those that the manifest
+    /// Applies all batches of the segment to `log`. `is_first` and `is_last` tell its place among those that the manifest
     /// names.
     ///
     /// # Errors
@@ -101,20 +102,19 @@ impl<'a> SegmentReader<'a> {
         &mut self,
         log: &mut ReplayedLog,
         is_first: bool,
-        next: Option<&LiveSegment>,
+        is_last: bool,
     ) -> Result<SegmentEnd, StorageError> {
         let mut offset = self.replay_checkpoint(log, is_first)?;
         // The manifest names a segment only after its checkpoint is synced.
         let mut synced = offset;
-        let mut uncopied: VecDeque<(u64, Batch)> = VecDeque::new();
         let (synced, torn_tail) = loop {
-            if self.end == Some(offset) && next.is_none() && self.was_reopened(offset, log)? {
+            if self.end == Some(offset) && is_last && self.was_reopened(offset, log)? {
                 self.end = None;
             }
             if self.end == Some(offset) {
                 break (offset, None);
             }
-            let (batch, is_whole) = match self.batch(offset, log.next_sequence)? {
+            let (batch, is_whole) = match self.batch(log, offset, log.next_sequence)? {
                 Ok(batch) => (batch, true),
                 // This batch is whole, but this version cannot read it.
                 Err(fault @ Fault::Unknown(_)) => return Err(self.damage(offset, &fault)),
@@ -122,7 +122,7 @@ impl<'a> SegmentReader<'a> {
                     Some(bytes) => {
                         break (synced, (bytes > 0).then(|| TornTail { file: self.file.clone(), offset, bytes }));
                     }
-                    None => (self.salvage(log, next, offset)?.ok_or_else(|| self.damage(offset, &fault))?, false),
+                    None => (self.salvage(log, offset, log.next_sequence, &fault)?, false),
                 },
             };
             // An interrupted write of an earlier incarnation, which its successor could not clear. Nothing in it was
@@ -139,26 +139,26 @@ impl<'a> SegmentReader<'a> {
             synced = synced.max(self.synced_by(&batch.head));
             offset += batch.total_bytes;
             log.next_sequence += 1;
-            while uncopied.pop_front_if(|(end, _)| *end <= synced).is_some() {}
-            uncopied.push_back((offset, batch));
         };
-        let uncopied = uncopied.iter().map(|(_, batch)| batch.tables()).collect();
-        Ok(SegmentEnd { offset, synced, torn_tail, uncopied })
+        Ok(SegmentEnd { offset, synced, torn_tail })
     }
 
-    /// The damaged batch at `offset`, if it can be kept.
+    /// Keeps the batch at `offset`, which has this fault.
+    ///
+    /// # Errors
+    /// Its tables and their copy are damaged.
     fn salvage(
         &mut self,
         log: &mut ReplayedLog,
-        next: Option<&LiveSegment>,
         offset: u64,
-    ) -> Result<Option<Batch>, StorageError> {
-        let salvaged = salvage(self.files, (self.segment, next), offset, log.next_sequence)?;
-        Ok(salvaged.map(|salvaged| {
-            log.patches.extend(salvaged.patches);
-            log.damaged_tables.extend(salvaged.is_from_copy.then(|| (self.file.clone(), offset)));
-            salvaged.batch
-        }))
+        sequence: u64,
+        fault: &Fault,
+    ) -> Result<Batch, StorageError> {
+        let salvaged =
+            salvage(self.files, self.segment, offset, sequence)?.ok_or_else(|| self.damage(offset, fault))?;
+        log.patches.extend(salvaged.patches);
+        log.damaged_tables.extend(salvaged.is_from_copy.then(|| (self.file.clone(), offset)));
+        Ok(salvaged.batch)
     }
 
     /// Whether a later incarnation wrote behind the recorded end of the log. It had replaced the manifest before, and the file
@@ -173,27 +173,34 @@ impl<'a> SegmentReader<'a> {
     /// There is no whole batch of this sequence number at `offset`. If the log is torn there, returns how many bytes
     /// interrupted writes have left. `None` if the batch is damaged.
     fn torn_bytes(&mut self, offset: u64, sequence: u64) -> Result<Option<u64>, StorageError> {
-        let sectors = self.sectors(offset, sequence)?;
-        let mut written_end = offset;
-        if self.end.is_none() && self.proven <= offset {
-            Rest { synced: self.proven, end: written_end } = self.rest(offset, sequence)?;
+        // What the manifest or a later header names as synced was whole, even if the disk now shows older bytes.
+        if self.end.is_some() || self.proven > offset {
+            return Ok(None);
         }
-        let known = match self.end {
-            Some(_) => Synced::ByManifest,
-            None if self.proven > offset => Synced::ByHeader,
-            None => Synced::Unknown,
-        };
-        Ok((judge(known, sectors) == Verdict::Torn).then_some(written_end - offset))
+        let id = self.segment.id();
+        let header = batch::header(self.bytes(offset, batch::HEADER_BYTES)?, id).ok();
+        let header = header.filter(|header| header.head.sequence == sequence);
+        let length = header.map_or(batch::LEAST_BYTES, |header| header.total_bytes);
+        let has_room = offset + batch::LEAST_BYTES <= self.segment.bytes;
+        if has_room && !is_torn(self.bytes(offset, length as usize)?, Mark::new(id, sequence)) {
+            return Ok(None);
+        }
+        let rest = self.rest(offset, sequence)?;
+        self.proven = rest.synced;
+        Ok((rest.synced <= offset).then_some(rest.end - offset))
     }
 
     /// Compares the checkpoint at the start of the segment with the log so far, and returns where it ends. The log
     /// begins with the checkpoint of its first segment.
     fn replay_checkpoint(&mut self, log: &mut ReplayedLog, is_first: bool) -> Result<u64, StorageError> {
-        let checkpoint = match self.batch(BLOCK_BYTES, self.segment.first_sequence)? {
-            Ok(batch) if batch.head.kind == BatchKind::Checkpoint => batch,
-            Ok(_) => return Err(corrupt(&self.file, BLOCK_BYTES, "the segment does not begin with a checkpoint")),
-            Err(fault) => return Err(self.damage(BLOCK_BYTES, &fault)),
+        let checkpoint = match self.batch(log, BLOCK_BYTES, self.segment.first_sequence)? {
+            Ok(batch) => batch,
+            Err(fault @ Fault::Unknown(_)) => return Err(self.damage(BLOCK_BYTES, &fault)),
+            Err(fault) => self.salvage(log, BLOCK_BYTES, self.segment.first_sequence, &fault)?,
         };
+        if checkpoint.head.kind != BatchKind::Checkpoint {
+            return Err(corrupt(&self.file, BLOCK_BYTES, "the segment does not begin with a checkpoint"));
+        }
         let frames = checkpoint.frames().map_err(|what| corrupt(&self.file, BLOCK_BYTES, what))?;
         let state = State::from_frames(frames.into_iter().map(|(_, body)| body))
             .map_err(|what| corrupt(&self.file, BLOCK_BYTES, what))?;
@@ -207,8 +214,14 @@ impl<'a> SegmentReader<'a> {
         Ok(BLOCK_BYTES + checkpoint.total_bytes)
     }
 
-    /// The batch at `offset`, if it is whole, including its payloads, and has this sequence number.
-    fn batch(&mut self, offset: u64, sequence: u64) -> Result<Result<Batch, Fault>, StorageError> {
+    /// The batch at `offset`, if it is whole, including its payloads, and has this sequence number. If only its
+    /// marks or the copy of its tables are wrong, it counts as whole, and they are mended.
+    fn batch(
+        &mut self,
+        log: &mut ReplayedLog,
+        offset: u64,
+        sequence: u64,
+    ) -> Result<Result<Batch, Fault>, StorageError> {
         let id = self.segment.id();
         let total_bytes = match batch::header(self.bytes(offset, batch::HEADER_BYTES)?, id) {
             Ok(header) => header.total_bytes,
@@ -217,28 +230,26 @@ impl<'a> SegmentReader<'a> {
         if offset + total_bytes > self.segment.bytes {
             return Ok(Err(Fault::Header("the batch is longer than the rest of the segment")));
         }
-        let batch = match batch::parse_in_place(self.take(offset, total_bytes as usize)?, id) {
+        let bytes = self.take(offset, total_bytes as usize)?;
+        let has_marks = Mark::new(id, sequence).is_on_all(&bytes);
+        let batch = match batch::parse_in_place(bytes, id) {
             Ok(batch) => batch,
             Err(fault) => return Ok(Err(fault)),
         };
         if batch.head.sequence != sequence {
             return Ok(Err(Fault::Header("the batch does not have the next sequence number")));
         }
-        Ok(batch.verify_payloads().map(|()| batch))
-    }
-
-    /// Which sectors of the batch at `offset`, which should have this sequence number, were written.
-    fn sectors(&mut self, offset: u64, sequence: u64) -> Result<Sectors, StorageError> {
-        let id = self.segment.id();
-        let mark = Mark::new(id, sequence);
-        let first = self.bytes(offset, SECTOR_BYTES)?;
-        if !mark.is_on(first) {
-            return Ok(Sectors::FirstMissing);
+        if let Err(fault) = batch.verify_payloads() {
+            return Ok(Err(fault));
         }
-        let Ok(Header { total_bytes, .. }) = batch::header(first, id) else { return Ok(Sectors::HeaderDamaged) };
-        let batch = self.bytes(offset, total_bytes as usize)?;
-        let is_written = batch.chunks(SECTOR_BYTES).all(|sector| mark.is_on(sector));
-        Ok(if is_written { Sectors::AllWritten } else { Sectors::LaterMissing })
+        if !(has_marks && batch.has_copy()) {
+            if !is_torn(self.bytes(offset, total_bytes as usize)?, Mark::new(id, sequence)) {
+                log.damaged_tables.push((self.file.clone(), offset));
+            }
+            log.patches
+                .extend(salvage(self.files, self.segment, offset, sequence)?.into_iter().flat_map(|it| it.patches));
+        }
+        Ok(Ok(batch))
     }
 
     /// Looks at everything from `offset` on, where the batch with this sequence number should be. A header counts even
@@ -249,19 +260,13 @@ impl<'a> SegmentReader<'a> {
         for at in (offset..self.segment.bytes).step_by(BLOCK_BYTES as usize) {
             let block = self.bytes(at, BLOCK_BYTES as usize)?;
             let header = batch::header(block, id);
-            let was_in_flight = |sector: &[u8]| {
-                sequence_of(id, sector).is_some_and(|found| found.wrapping_sub(sequence) < MAX_IN_FLIGHT)
-            };
-            if let Some(last) = block.chunks(SECTOR_BYTES).rposition(was_in_flight) {
+            let was_in_flight = |sector| batches_after(id, sequence, sector).is_some_and(|after| after < MAX_IN_FLIGHT);
+            if let Some(last) = block.chunks_exact(SECTOR_BYTES).rposition(was_in_flight) {
                 rest.end = at + ((last + 1) * SECTOR_BYTES) as u64;
             }
             match header {
                 Ok(header) => rest.synced = rest.synced.max(self.synced_by(&header.head)),
                 Err(fault @ Fault::Unknown(_)) => return Err(self.damage(at, &fault)),
-                // A damaged header may have named everything before it as synced.
-                Err(_) if sequence_of(id, block).is_some_and(|it| batch::is_first_sector(block, id, it)) => {
-                    rest.synced = rest.synced.max(at);
-                }
                 Err(Fault::Header(_) | Fault::Payload { .. }) => {}
             }
         }

@@ -104,7 +104,7 @@ impl Storage {
     /// Keeps work to try it again later.
     pub(super) fn postpone(&mut self, Lacking { what, error, rest }: Lacking, purpose: Purpose) {
         if let DiskWork::Job(steps) = &rest
-            && let Some(DiskStep::CreateZeroed { file, .. } | DiskStep::Create { file, .. }) = steps.first()
+            && let Some(DiskStep::CreateBlank { file, .. } | DiskStep::Create { file, .. }) = steps.first()
         {
             // While the work waits, the part that was created takes no room from others.
             self.work.remove([file.clone()]);

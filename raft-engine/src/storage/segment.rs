@@ -11,6 +11,9 @@ pub(super) const VERSION: u32 = 1;
 /// The length of a segment's header in bytes. Batches follow it, and each starts and ends at a multiple of this.
 pub(super) const BLOCK_BYTES: u64 = 4096;
 
+/// How much recovery reads at once, in bytes.
+pub(super) const PIECE_BYTES: usize = 4 << 20;
+
 const MAGIC: [u8; 8] = *b"raftsegm";
 
 /// The random identity of a segment. Every batch repeats it, so that old batches in a recycled file are not taken for
@@ -24,6 +27,11 @@ pub(super) struct SegmentId {
     pub(super) number: u32,
     /// Its random identity.
     pub(super) nonce: SegmentNonce,
+}
+
+impl SegmentId {
+    /// No segment. A spare file gets a header with it when it is filled.
+    pub(super) const NONE: Self = Self { number: 0, nonce: [0; 16] };
 }
 
 /// The header of a segment whose file has this length.
@@ -51,17 +59,27 @@ pub(super) fn read_header(bytes: &[u8], directory: Identity) -> Option<(SegmentI
     (bytes == encode_header(id, directory, length)).then_some((id, length))
 }
 
-/// Checks that the first block of a file is the header of this segment.
-pub(super) fn check_header(bytes: &[u8], id: SegmentId, directory: Identity, length: u64) -> Result<(), StorageError> {
-    let file = segment_name(id.number);
-    if bytes.get(..8) == Some(&MAGIC) && bytes.len() >= 12 {
-        let version = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
-        if version > VERSION {
-            return Err(StorageError::UnknownVersion { file, version, known: VERSION });
-        }
+/// Checks the first block of a segment's file. If it is damaged, returns what it should be: the manifest has all of it.
+///
+/// # Errors
+/// It is the intact header of another segment, or of a newer version.
+pub(super) fn check_header(
+    bytes: &[u8],
+    id: SegmentId,
+    directory: Identity,
+    length: u64,
+) -> Result<Option<Vec<u8>>, StorageError> {
+    let (file, expected) = (segment_name(id.number), encode_header(id, directory, length));
+    if bytes == expected {
+        return Ok(None);
     }
-    if bytes[..] != encode_header(id, directory, length)[..] {
-        return Err(corrupt(&file, 0, "the segment's header is not the one that the manifest names"));
+    let is_intact = |head: &&[u8; 16]| {
+        let crc = crc32c::crc32c_append(crc32c::crc32c(&[&head[..12], &[0; 4]].concat()), &bytes[16..]);
+        head.starts_with(&MAGIC) && head.ends_with(&crc.to_le_bytes())
+    };
+    let Some(head) = bytes.first_chunk().filter(is_intact) else { return Ok(Some(expected)) };
+    match u32::from_le_bytes([head[8], head[9], head[10], head[11]]) {
+        version if version > VERSION => Err(StorageError::UnknownVersion { file, version, known: VERSION }),
+        _ => Err(corrupt(&file, 0, "the segment's header is not the one that the manifest names")),
     }
-    Ok(())
 }

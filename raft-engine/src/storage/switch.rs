@@ -9,16 +9,17 @@
 
 use std::collections::VecDeque;
 
-use super::batch::{BatchDraft, BatchHead, BatchKind, Frame};
+use super::batch::{self, BatchHead, BatchKind, Frame};
 use super::closing::Closing;
 use super::manifest::{LiveSegment, Refused};
 use super::names::{segment_name, spare_name};
 use super::segment::{BLOCK_BYTES, SegmentId, encode_header};
 use super::work::Purpose;
+use super::write::MARK_BYTES;
 use super::{Storage, StorageEvent};
-use crate::types::{DiskError, DiskStep, DiskWork, FileName, Lack, Lacking, LogData};
+use crate::types::{DiskError, DiskStep, DiskWork, FileName, Identity, Lack, Lacking};
 
-/// A spare file is filled with zeros in pieces of this many bytes, so that log writes and other jobs need not wait long
+/// A spare file is filled in pieces of this many bytes, so that log writes and other jobs need not wait long
 /// for the disk.
 const FILL_BYTES: u64 = 256 << 10;
 
@@ -28,10 +29,10 @@ const FULL_AFTER: (u64, u64) = (4, 5);
 
 /// The length of the next segment in bytes, about, if the disk has no room for a whole one. Records that need little room
 /// fit it, such as votes and the marks of snapshots.
-const SHORT_BYTES: u64 = 32 << 10;
+const SHORT_BYTES: u64 = 48 << 10;
 
 /// The most spare files. A snapshot frees several segments at once. Each one that is used again saves filling a new
-/// file with zeros, which would double what a busy log writes.
+/// file, which would double what a busy log writes.
 pub(super) const MAX_SPARES: usize = 4;
 
 /// The segment that writes go to.
@@ -53,8 +54,7 @@ pub(super) struct ActiveSegment {
 impl ActiveSegment {
     /// Before the first segment is made: takes no batch.
     pub(super) fn none() -> Self {
-        let id = SegmentId { number: 0, nonce: [0; 16] };
-        Self { id, bytes: 0, offset: 0, synced: 0, named: 0, content_end: 0 }
+        Self { id: SegmentId::NONE, bytes: 0, offset: 0, synced: 0, named: 0, content_end: 0 }
     }
 }
 
@@ -119,16 +119,20 @@ impl Filling {
         FILL_BYTES + self.bytes * written / left.max(1) * FULL_AFTER.1 / FULL_AFTER.0
     }
 
-    fn next_piece(&self) -> DiskWork {
+    fn next_piece(&self, directory: Identity) -> DiskWork {
         let (file, offset) = (self.file.clone(), self.filled);
         let length = (self.bytes - offset).min(FILL_BYTES);
-        let zeros = match offset {
-            0 => DiskStep::CreateZeroed { file: file.clone(), length },
-            _ => DiskStep::WriteZeros { file: file.clone(), offset, length },
-        };
-        // One sync at the end is enough, and each one would hold up the writes to the log.
-        let is_last = offset + length == self.bytes;
-        DiskWork::Job([zeros].into_iter().chain(is_last.then_some(DiskStep::Sync { file })).collect())
+        let mut steps = vec![match offset {
+            0 => DiskStep::CreateBlank { file: file.clone(), length },
+            _ => DiskStep::WriteBlank { file: file.clone(), offset, length },
+        }];
+        // One sync at the end is enough, and each one would hold up the writes to the log. The header then tells the next
+        // open that the file is filled.
+        if offset + length == self.bytes {
+            let data = encode_header(SegmentId::NONE, directory, self.bytes).into();
+            steps.extend([DiskStep::Sync { file: file.clone() }, DiskStep::Write { file, offset: 0, data }]);
+        }
+        DiskWork::Job(steps)
     }
 }
 
@@ -278,8 +282,7 @@ impl Storage {
             synced_offset: self.active.synced,
             incarnation: self.incarnation,
         };
-        let copies = if self.switching.lacks_room { Vec::new() } else { self.uncopied.clone() };
-        let checkpoint = LogData::new(BatchDraft::new(&head, std::iter::empty(), &frames, copies)).to_vec();
+        let checkpoint = batch::encode(&head, std::iter::empty(), &frames);
         let offset = BLOCK_BYTES + checkpoint.len() as u64;
         let bytes = file_bytes.max(offset + need).next_multiple_of(BLOCK_BYTES);
         let mut data = encode_header(id, self.manifest.identity, bytes);
@@ -287,10 +290,14 @@ impl Storage {
 
         let mut steps = Vec::new();
         if is_new {
-            steps.push(DiskStep::CreateZeroed { file: file.clone(), length: bytes });
+            steps.push(DiskStep::CreateBlank { file: file.clone(), length: bytes });
         } else if bytes > file_bytes {
             let length = bytes - file_bytes;
-            steps.push(DiskStep::WriteZeros { file: file.clone(), offset: file_bytes, length });
+            steps.push(DiskStep::WriteBlank { file: file.clone(), offset: file_bytes, length });
+        }
+        if !steps.is_empty() {
+            // The header says that the file is filled.
+            steps.push(DiskStep::Sync { file: file.clone() });
         }
         steps.push(DiskStep::Write { file: file.clone(), offset: 0, data: data.into() });
         steps.push(DiskStep::Sync { file: file.clone() });
@@ -308,11 +315,11 @@ impl Storage {
             return false;
         };
         let (file, file_bytes, is_new) = match steps.first() {
-            Some(DiskStep::WriteZeros { file, offset, .. }) => (file.clone(), *offset, false),
-            Some(DiskStep::CreateZeroed { file, .. }) => (file.clone(), 0, true),
+            Some(DiskStep::WriteBlank { file, offset, .. }) => (file.clone(), *offset, false),
+            Some(DiskStep::CreateBlank { file, .. }) => (file.clone(), 0, true),
             _ => return false,
         };
-        let need = self.plan(0).total_bytes;
+        let need = self.plan(0).total_bytes + if self.keeps_room_for_mark() { MARK_BYTES } else { 0 };
         if lacking.what != Lack::Room || next.bytes <= file_bytes.max(offset + need) {
             return false;
         }
@@ -336,7 +343,6 @@ impl Storage {
             named: offset,
             content_end: offset,
         };
-        self.uncopied.clear();
         self.next_sequence += 1;
         self.manifest.segments.push(next);
         let dead = self.take_dead();
@@ -493,7 +499,7 @@ impl Storage {
         let Some(filling) = &mut self.switching.filling else { return };
         if !filling.is_under_way && (is_awaited || filling.filled < filling.goal(&self.active)) {
             filling.is_under_way = true;
-            self.work.submit(filling.next_piece(), Purpose::Fill);
+            self.work.submit(filling.next_piece(self.manifest.identity), Purpose::Fill);
         }
     }
 
@@ -506,7 +512,7 @@ impl Storage {
             // A spare file holds nothing, so the failure does not matter. Try another file later.
             self.work.remove([filling.file.clone()]);
             let filling = Filling { is_under_way: true, ..self.new_filling() };
-            let rest = filling.next_piece();
+            let rest = filling.next_piece(self.manifest.identity);
             self.switching.filling = Some(filling);
             return self.fill_later(Lacking { what: Lack::Spare, error, rest });
         }

@@ -8,92 +8,61 @@
 //! - The log is *damaged*. The batch was written, and the disk changed it later. It may hold entries that were
 //!   acknowledged, so it is never cut. It is salvaged (`salvage.rs`), or the server does not start.
 //!
-//! A failed checksum does not tell one from the other. Two other facts do: what was *synced* by then ([`Synced`]), and
-//! which *sectors* of the batch were written ([`Sectors`]). `replay.rs` finds these facts, and [`judge`] decides.
-//! docs/disk-format.md explains the bytes behind them (*Marks*, *The end of the log*).
+//! A failed checksum does not tell one from the other. The sectors do: a crash leaves what was there before, and that is
+//! never zeros or noise (`marks.rs`). So **the log is cut only where a block shows that the write did not reach it.**
+//! docs/disk-format.md explains the bytes (*Marks*, *The end of the log*).
 
-/// Whether the bytes at the offset are known to have been durable.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Synced {
-    /// The manifest says that the batches of this segment end behind the offset.
-    ByManifest,
-    /// A batch header in this segment names a synced position above the offset.
-    ByHeader,
-    /// Neither of them says so.
-    Unknown,
-}
+use super::marks::{Mark, SECTOR_BYTES, Sector};
+use super::segment::BLOCK_BYTES;
 
-/// Which sectors of the batch at the offset were written. A sector that was written with the batch has its mark.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Sectors {
-    /// The first sector lacks the mark. It is not known which others belong to the batch.
-    FirstMissing,
-    /// The first sector has the mark, but the batch header in it is damaged. So the length of the batch is not known.
-    HeaderDamaged,
-    /// The header is intact, and a later sector lacks the mark.
-    LaterMissing,
-    /// The header is intact, and all sectors have the mark.
-    AllWritten,
-}
-
-/// Why there is no whole batch at the offset.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
-    /// No batch was written there, or a crash interrupted the write: the log ends at the offset.
-    Torn,
-    /// The disk changed bytes that it had: salvage the batch, or refuse the directory.
-    Damaged,
-}
-
-/// Decides between a torn and a damaged end of the log.
-pub(super) fn judge(synced: Synced, sectors: Sectors) -> Verdict {
-    match (synced, sectors) {
-        // What was durable was whole.
-        (Synced::ByManifest | Synced::ByHeader, _) => Verdict::Damaged,
-        // A crash leaves out whole sectors.
-        (Synced::Unknown, Sectors::FirstMissing | Sectors::LaterMissing) => Verdict::Torn,
-        // A crash never changes the bytes of a sector that was written.
-        (Synced::Unknown, Sectors::HeaderDamaged | Sectors::AllWritten) => Verdict::Damaged,
-    }
+/// Whether these blocks show that the batch with this mark was never written as a whole. They must belong to that batch.
+///
+/// A block with a lost sector shows nothing: the rest of it may be noise that looks unwritten by chance.
+pub(super) fn is_torn(blocks: &[u8], mark: Mark) -> bool {
+    blocks.chunks_exact(BLOCK_BYTES as usize).any(|block| {
+        let has = |state| block.chunks_exact(SECTOR_BYTES).any(|sector| mark.judge(sector) == state);
+        has(Sector::Unwritten) && !has(Sector::Lost)
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Sectors::{AllWritten, FirstMissing, HeaderDamaged, LaterMissing};
-    use super::Synced::{ByHeader, ByManifest, Unknown};
-    use super::Verdict::{Damaged, Torn};
     use super::*;
+    use crate::storage::segment::SegmentId;
+    use crate::types::BLANK;
 
-    /// Every combination, and why its verdict is right.
-    const TABLE: [(Synced, Sectors, Verdict, &str); 12] = [
-        (Unknown, FirstMissing, Torn, "the usual end: nothing was written here, or not the first sector"),
-        (Unknown, LaterMissing, Torn, "the crash came after the first sector and before another one"),
-        (Unknown, HeaderDamaged, Damaged, "the first sector was written, and its bytes are not what was written"),
-        (Unknown, AllWritten, Damaged, "the whole batch was written, and its bytes are not what was written"),
-        (ByHeader, FirstMissing, Damaged, "the disk lost a sector that a later batch knows to be durable"),
-        (ByHeader, LaterMissing, Damaged, "the disk lost a later sector of a batch that was durable"),
-        (ByHeader, HeaderDamaged, Damaged, "both facts say so"),
-        (ByHeader, AllWritten, Damaged, "both facts say so"),
-        (ByManifest, FirstMissing, Damaged, "the log was closed, or continued in the next segment, behind this batch"),
-        (ByManifest, LaterMissing, Damaged, "the same, and the disk lost a later sector"),
-        (ByManifest, HeaderDamaged, Damaged, "both facts say so"),
-        (ByManifest, AllWritten, Damaged, "both facts say so"),
+    /// Two blocks. A sector is written (`w`), blank (`b`), of an older batch (`o`), zeros (`0`) or noise (`?`).
+    const TABLE: [(&str, bool, &str); 10] = [
+        ("bbbbbbbb bbbbbbbb", true, "the usual end: nothing was written here"),
+        ("oooooooo oooobbbb", true, "the same in a recycled file"),
+        ("wwwwwwww wwwwwwwb", true, "the crash came before the last sector"),
+        ("owwwwwww wwwwwwww", true, "a disk writes sectors in any order"),
+        ("00000000 bbbbbbbb", true, "the disk lost a block behind the end: a batch has at least two"),
+        ("wwwwwwww wwwwwwww", false, "every byte was written, and some have changed"),
+        ("00000000 wwwwwwww", false, "no crash leaves zeros"),
+        ("wwwwwwww www?wwww", false, "nor noise"),
+        ("????o??? wwwwwwww", false, "noise may look like a mark"),
+        ("00000000 00000000", false, "a whole batch may have been here"),
     ];
 
     #[test]
-    fn each_combination_of_facts_has_the_right_verdict() {
-        for (synced, sectors, verdict, why) in TABLE {
-            assert_eq!(judge(synced, sectors), verdict, "{synced:?}, {sectors:?}: {why}");
-        }
-    }
-
-    #[test]
-    fn the_table_has_each_combination_once() {
-        for synced in [ByManifest, ByHeader, Unknown] {
-            for sectors in [FirstMissing, HeaderDamaged, LaterMissing, AllWritten] {
-                let rows = TABLE.iter().filter(|row| (row.0, row.1) == (synced, sectors)).count();
-                assert_eq!(rows, 1, "{synced:?}, {sectors:?}");
-            }
+    fn only_an_unwritten_block_shows_a_torn_write() {
+        let segment = SegmentId { number: 1, nonce: [7; 16] };
+        let marked = |sequence| {
+            let mut sector = vec![1; SECTOR_BYTES];
+            Mark::new(segment, sequence).put(&mut sector);
+            sector
+        };
+        for (sectors, verdict, why) in TABLE {
+            let bytes = sectors.chars().flat_map(|sector| match sector {
+                'w' => marked(9),
+                'o' => marked(8),
+                'b' => vec![BLANK; SECTOR_BYTES],
+                '0' => vec![0; SECTOR_BYTES],
+                '?' => vec![0x3C; SECTOR_BYTES],
+                _ => Vec::new(),
+            });
+            assert_eq!(is_torn(&bytes.collect::<Vec<_>>(), Mark::new(segment, 9)), verdict, "{sectors}: {why}");
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::append::Pending;
-use super::batch::{self, BatchDraft, BatchHead, BatchKind, Frame, Tables};
+use super::batch::{self, BatchDraft, BatchHead, BatchKind, Frame};
 use super::names::{SnapshotKey, segment_name};
 use super::places::{Place, Run};
 use super::record::Control;
@@ -18,7 +18,7 @@ use crate::codec;
 use crate::types::{DiskError, DiskWork, Entry, GroupId, Index, LogData};
 
 /// A write with the mark of a snapshot takes about so many bytes.
-const MARK_BYTES: u64 = 2 * BLOCK_BYTES;
+pub(super) const MARK_BYTES: u64 = 2 * batch::LEAST_BYTES;
 
 /// A write that was submitted and not yet reported as durable.
 #[derive(Debug)]
@@ -28,7 +28,6 @@ pub(super) struct WriteInFlight {
     through: RecordNumber,
     /// Where it ends in the segment, in bytes.
     end: u64,
-    tables: Tables,
     /// The groups whose durable index may change with it.
     groups: BTreeSet<GroupId>,
     moved: Vec<Move>,
@@ -55,16 +54,14 @@ pub(super) struct Plan {
     /// How many pending records, from the first one on.
     pub(super) records: usize,
     pub(super) frames: Vec<Frame>,
-    /// The length of its rows, control area and payloads.
-    content_bytes: usize,
-    /// The length of the batch without copies of tables.
+    /// The length of the batch in bytes.
     pub(super) total_bytes: u64,
 }
 
 impl Plan {
     /// A write without records. It only names the synced position.
     pub(super) fn watermark() -> Self {
-        Self { records: 0, frames: Vec::new(), content_bytes: 0, total_bytes: batch::batch_bytes(0, 0, 0) }
+        Self { records: 0, frames: Vec::new(), total_bytes: batch::LEAST_BYTES }
     }
 }
 
@@ -99,16 +96,14 @@ impl Storage {
     }
 
     /// Whether the last room of the active segment is for the mark of a snapshot, which frees some. If the mark waits already,
-    /// the records before it come first. If a part of a spare file can give way, there is room for a short segment.
-    fn keeps_room_for_mark(&self) -> bool {
+    /// the records before it come first. If a part of a spare file can give way, there is room for a short segment. Before
+    /// the first part is written, the disk may already be full.
+    pub(super) fn keeps_room_for_mark(&self) -> bool {
         let is_mark = |record: &Pending| match record {
             Pending::Control(control) => matches!(**control, Control::Snapshot { .. }),
             Pending::Entry { .. } | Pending::Moved { .. } => false,
         };
-        self.is_ready
-            && self.switching.lacks_room
-            && !self.switching.has_spare_bytes()
-            && !self.pending.iter().any(is_mark)
+        self.is_ready && !self.switching.has_spare_bytes() && !self.pending.iter().any(is_mark)
     }
 
     /// How many writes are submitted and not yet reported as [`StorageEvent::Written`].
@@ -117,7 +112,7 @@ impl Storage {
     }
 
     /// Whether the log is idle, and no batch yet names its last records as synced. The driver then calls
-    /// [`Storage::write_watermark`], so that recovery can tell later damage to these records from a torn write.
+    /// [`Storage::write_watermark`], so that recovery never cuts these records, even if the disk goes back to older bytes.
     pub fn watermark_due(&self) -> bool {
         self.is_open()
             && !self.switching.lacks_room
@@ -142,49 +137,28 @@ impl Storage {
 
     /// As many pending records as fit one write of `room_bytes`, and at least one.
     pub(super) fn plan(&self, room_bytes: u64) -> Plan {
-        let mut plan = Plan { records: 0, frames: Vec::new(), content_bytes: 0, total_bytes: 0 };
-        let (mut rows, mut control_bytes, mut payload_bytes) = (0_usize, 0, 0);
+        let mut plan = Plan::watermark();
+        let (mut rows, mut records_bytes, mut payload_bytes) = (0, 0, 0);
         for pending in &self.pending {
             let frame = match pending {
                 Pending::Control(control) => Some(codec::encode(&**control)),
                 Pending::Entry { .. } | Pending::Moved { .. } => None,
             };
-            let cost = frame.as_ref().map_or(pending.cost_bytes(), |body| batch::FRAME_BYTES + body.len());
-            let so_far = rows * batch::ROW_BYTES + control_bytes + payload_bytes;
-            let is_too_long = || batch::batch_bytes(0, 0, so_far + cost) > room_bytes;
-            if plan.records > 0 && (so_far + cost > self.options.batch_bytes || is_too_long()) {
+            records_bytes += frame.as_ref().map_or(batch::ROW_BYTES, |body| batch::FRAME_BYTES + body.len());
+            payload_bytes += pending.row().map_or(0, |(_, entry, _)| entry.payload.len());
+            let total_bytes = batch::batch_bytes(records_bytes, payload_bytes);
+            if plan.records > 0
+                && (records_bytes + payload_bytes > self.options.batch_bytes || total_bytes > room_bytes)
+            {
                 break;
             }
-            match (frame, pending.row()) {
-                (Some(body), _) => {
-                    plan.frames.push(Frame { rows_before: rows as u32, body });
-                    control_bytes += cost;
-                }
-                (None, Some((_, entry, _))) => {
-                    rows += 1;
-                    payload_bytes += entry.payload.len();
-                }
-                (None, None) => {}
+            match frame {
+                Some(body) => plan.frames.push(Frame { rows_before: rows, body }),
+                None => rows += 1,
             }
-            plan.records += 1;
+            (plan.records, plan.total_bytes) = (plan.records + 1, total_bytes);
         }
-        plan.content_bytes = rows * batch::ROW_BYTES + control_bytes + payload_bytes;
-        plan.total_bytes = batch::batch_bytes(rows, control_bytes, payload_bytes);
         plan
-    }
-
-    /// The copies of tables for the batch of this plan, and its length with them. They never take room that records need:
-    /// at the end of a segment they wait for the next checkpoint, and on a full disk they take only padding.
-    fn take_copies(&mut self, plan: &Plan) -> (Vec<Tables>, u64) {
-        let total_bytes = batch::batch_bytes(0, 0, plan.content_bytes + Tables::bytes_of(&self.uncopied));
-        let lacks_room = self.switching.lacks_room;
-        if total_bytes <= if lacks_room { plan.total_bytes } else { self.active.bytes - self.active.offset } {
-            return (std::mem::take(&mut self.uncopied), total_bytes);
-        }
-        if lacks_room {
-            self.uncopied.clear();
-        }
-        (Vec::new(), plan.total_bytes)
     }
 
     /// Queues the write that a plan describes.
@@ -197,9 +171,9 @@ impl Storage {
             synced_offset: self.active.synced,
             incarnation: self.incarnation,
         };
-        let (copies, total_bytes) = self.take_copies(&plan);
+        let total_bytes = plan.total_bytes;
         let rows = self.pending.range(..plan.records).filter_map(Pending::row);
-        let batch = BatchDraft::new(&head, rows, &plan.frames, copies);
+        let batch = BatchDraft::new(&head, rows, &plan.frames);
         assert_eq!(batch.total_bytes, total_bytes, "the batch does not have the planned length");
         let offset = self.active.offset;
         self.next_sequence += 1;
@@ -214,7 +188,6 @@ impl Storage {
             number: self.last_write,
             through: self.cut_record,
             end: self.active.offset,
-            tables: batch.tables.clone(),
             groups: BTreeSet::new(),
             moved: Vec::new(),
             marks: Vec::new(),
@@ -333,7 +306,6 @@ impl Storage {
 
     fn written(&mut self, write: WriteInFlight) {
         self.active.synced = write.end;
-        self.uncopied.push(write.tables);
         for (group, key) in write.marks {
             self.groups.get_or_default(group).marked = Some(key);
         }

@@ -44,11 +44,14 @@ pub enum DiskWork {
     },
 }
 
+/// The byte that fills the unwritten part of the log. It is not zero, because a block that a disk has lost reads as zeros.
+pub const BLANK: u8 = 0xB1;
+
 /// One step of a [`DiskWork::Job`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskStep {
-    /// Creates or empties a file, and writes `length` zeros to it. The file has no holes. Not durable before `Sync`.
-    CreateZeroed {
+    /// Creates or empties a file, and fills it with [`BLANK`]. The file has no holes. Not durable before `Sync`.
+    CreateBlank {
         /// The file.
         file: FileName,
         /// Its length in bytes.
@@ -83,8 +86,8 @@ pub enum DiskStep {
         /// How many bytes.
         length: usize,
     },
-    /// Writes zeros to an existing file. Not durable before `Sync`.
-    WriteZeros {
+    /// Writes [`BLANK`] to an existing file. Not durable before `Sync`.
+    WriteBlank {
         /// The file.
         file: FileName,
         /// The offset in it, in bytes.

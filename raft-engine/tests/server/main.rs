@@ -1,5 +1,6 @@
 //! Whole servers in one process, with real disks and loopback connections, as a host sees them.
 
+mod bad_blocks;
 mod budgets;
 mod callbacks;
 mod cluster;

@@ -245,8 +245,8 @@ fn damage_is_found_with_its_file_and_offset() {
     cluster.propose(3, 1);
     cluster.stop(3);
     offline(&verify).says(0, &["is intact"]);
-    // The checkpoint has terms and votes.
-    fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(b"x", 4096).unwrap();
+    // The checkpoint has terms and votes, and their copy.
+    fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(&[0; 8192], 4096).unwrap();
     offline(&verify).says(1, &["is damaged", &place, "replace the server"]);
     assert_eq!(offline(&format!("{verify} --json")).json()[0]["problem"]["code"], "directory-damaged");
 }

@@ -247,16 +247,18 @@ fn groups_that_fill_the_log_together_are_snapshotted() {
 
 #[test]
 fn a_segment_begins_with_the_state_of_a_thousand_groups() {
-    let mut cluster = alone(1_000, 1 << 30);
+    let mut cluster = Cluster::of_groups(1, 1_000, |_, settings| settings.segment_bytes = 2 << 20);
+    cluster.group_ids().into_iter().for_each(|group| _ = cluster.propose_in(group, 1, &[b"first"]));
+    cluster.settle();
     let command = vec![7; 60_000];
     let before = log_bytes(&cluster);
     for _ in 0..60 {
         cluster.propose(1, &[&command]);
         cluster.settle();
     }
-    // The log grew by the proposals, in batches of whole blocks, by the copy of the tables before them, and by four checkpoints or so.
+    // The log grew by the proposals, in batches of whole blocks, and by four checkpoints or so. Each has its tables twice.
     let checkpoints = log_bytes(&cluster) - before - 60 * 61_440;
-    assert!((500..5 * 500 * 1_000).contains(&checkpoints), "{checkpoints} bytes beyond the entries");
+    assert!((500_000..5 * 2 * 500 * 1_000).contains(&checkpoints), "{checkpoints} bytes beyond the entries");
     cluster.kill(1);
     cluster.start(1);
     cluster.until_led();

@@ -291,9 +291,9 @@ fn damage_to_a_recovery_never_looks_like_a_torn_write() {
     let recorded = position.term.to_le_bytes();
     // Not a bit of it is left, as if it had never been written.
     lanes.disk.damage(&file, |bytes| {
-        // The watermark behind it has a copy of the term.
+        // The term is in the copy of its tables, in its second block.
         let at = bytes.windows(8).rposition(|window| window == recorded).unwrap() / 4096 * 4096 - 4096;
-        bytes[at..at + 4096].fill(0);
+        bytes[at..at + 8192].fill(crate::types::BLANK);
     });
     let refusal = inspect(&mut lanes.disk).unwrap_err();
     assert!(matches!(refusal, RecoveryRefusal::Directory(StorageError::Damaged { .. })), "{refusal}");

@@ -5,7 +5,7 @@ use crate::driver::log::Log;
 use crate::driver::{Driver, Effect, Event, Me, Notice, Settings, StartHow};
 use crate::memory_disk::Disk;
 use crate::storage::{Record, Storage, StorageOptions};
-use crate::types::{Entry, EntryKind, GroupId, HardState, Lineage, LogTime, Position, ReadFiles, Time};
+use crate::types::{BLANK, Entry, EntryKind, GroupId, HardState, Lineage, LogTime, Position, ReadFiles, Time};
 
 #[test]
 fn a_truncated_log_is_reported_when_the_first_group_starts() {
@@ -14,7 +14,7 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     let content = disk.read(&file, 0, usize::MAX >> 1).unwrap();
     let last = (0..content.len()).step_by(4096).rfind(|&at| content[at..].starts_with(b"raftbtch")).unwrap();
     // The first sector of the last write never reached the disk.
-    disk.damage(&file, |bytes| bytes[last..last + 512].fill(0));
+    disk.damage(&file, |bytes| bytes[last..last + 512].fill(BLANK));
     let me = Me { cluster: cluster(), id: ME };
     let mut driver = Driver::open(Settings::default(), me, &mut disk, [5; 32]).unwrap();
     assert_eq!(driver.take_effects(), []);
@@ -28,7 +28,7 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     };
     let warnings = start(LOST);
     let [message] = &warnings[..] else { panic!("{warnings:?}") };
-    for part in [&file.0, &format!("offset {last}"), "4096 bytes"] {
+    for part in [&file.0, &format!("offset {last}"), "8192 bytes"] {
         assert!(message.contains(part), "{message}");
     }
     assert_eq!(start(super::offline::OTHER), [""; 0]);

@@ -218,7 +218,7 @@ fn damaged_tables_are_repaired_without_another_server() {
     cluster.kill(1);
     let disk = cluster.files.get_mut(&1).expect("a directory");
     let (file, offset) = place_of(disk, COMMANDS[2]).expect("the command is in the log");
-    disk.flip_bits(&file, offset as u64 / 4096 * 4096 + 170, &[1]);
+    disk.flip_bits(&file, offset as u64 / 4096 * 4096 + 230, &[1]);
     cluster.start(1);
     cluster.until_led();
     assert_eq!(cluster.applied(1), COMMANDS);

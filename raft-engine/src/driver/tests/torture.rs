@@ -1,14 +1,14 @@
 //! Every kind of damage at every place of small directories, in a group of three.
 //!
-//! No acknowledged command may be lost or changed, and the group must serve without an operator. A server may refuse to start,
-//! unless only commands are damaged. The tests take a sample. `make torture` sets `RAFT_TORTURE=1`, and takes every case; with
+//! No acknowledged command may be lost or changed, and the group must serve without an operator. Few kinds of damage
+//! keep a server from starting ([`may_refuse`]). The tests take a sample. `make torture` sets `RAFT_TORTURE=1`, and takes every case; with
 //! another number, one in so many.
 
 use super::repair::place_of;
 use super::*;
 use crate::driver::OpenError;
 use crate::storage::StorageError;
-use crate::types::FileName;
+use crate::types::{BLANK, FileName};
 
 const BLOCK_BYTES: usize = 4096;
 
@@ -36,12 +36,14 @@ enum Harm {
 struct Directories {
     ending: Ending,
     disks: BTreeMap<u64, Disk>,
+    /// No other server has a shorter log.
+    behind: u64,
     /// The acknowledged commands, by their indexes.
     acknowledged: BTreeMap<Index, Bytes>,
 }
 
 fn small(_: u64, settings: &mut Settings) {
-    settings.segment_bytes = 64 << 10;
+    settings.segment_bytes = 128 << 10;
 }
 
 impl Directories {
@@ -74,23 +76,17 @@ impl Directories {
             }
         }
         cluster.settle();
-        Self { ending, disks: cluster.files, acknowledged }
-    }
-
-    /// Whether this block belongs to the last batch of a server that was killed at once. If the disk loses it, nothing shows
-    /// that it was ever written (docs/disk-format.md, *What stays undetected*).
-    fn is_unproven(&self, id: u64, file: &FileName, offset: usize) -> bool {
-        let disk = &self.disks[&id];
-        let last = disk.names().into_iter().rfind(|file| file.0.starts_with("segment-"));
-        let last_batch = disk.content(file).and_then(|content| batches(content).last());
-        self.ending == Ending::KilledUnderLoad && last.as_ref() == Some(file) && last_batch <= Some(offset)
+        // What a killed server has not synced may reach the disk later.
+        for disk in cluster.files.values_mut() {
+            disk.names().iter().for_each(|file| disk.sync(file).expect("a file"));
+        }
+        Self { ending, disks: cluster.files, behind: second, acknowledged }
     }
 
     /// Starts the group with this damage, and checks it. Returns how many servers refuse to start.
     fn survive(&self, harms: &[(u64, FileName, Harm)]) -> usize {
         let mut cluster = Cluster::unstarted(3, 1, small);
         (cluster.files, cluster.last_tag) = (self.disks.clone(), 1);
-        let mut acknowledged = self.acknowledged.clone();
         for (id, file, harm) in harms {
             let disk = cluster.files.get_mut(id).expect("a directory");
             match *harm {
@@ -99,38 +95,35 @@ impl Directories {
                     let block: Vec<u8> =
                         self.disks[id].content(file).expect("a file")[at..].iter().take(BLOCK_BYTES).copied().collect();
                     disk.flip_bits(file, at as u64, &block);
-                    if self.is_unproven(*id, file, at) {
-                        acknowledged.retain(|_, command| {
-                            place_of(&self.disks[id], command)
-                                .is_none_or(|(file, at)| !self.is_unproven(*id, &file, at))
-                        });
-                    }
                 }
                 Harm::Cut(at) => disk.damage(file, |bytes| bytes.truncate(at)),
                 Harm::Remove => disk.remove(file),
             }
         }
-        // The damaged server and one other are first. The third one may be the only one with an intact copy.
-        let (first, mut refusals) = (harms[0].0, 0);
-        for id in [first, first % 3 + 1, (first + 1) % 3 + 1] {
+        // A damaged server and the one with the shortest log are first. The third one may have the only intact copy.
+        let first = harms[0].0;
+        let second = if first == self.behind { first % 3 + 1 } else { self.behind };
+        let mut refusals = 0;
+        for id in [first, second, 6 - first - second] {
             let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
             let disk = cluster.files.get_mut(&id).expect("a directory");
             match Driver::open(cluster.settings[&id].clone(), me, disk, [0; 32]).map(drop) {
                 Ok(()) => cluster.start(id),
-                Err(OpenError::Storage(StorageError::Damaged { .. } | StorageError::UnknownVersion { .. })) => {
-                    refusals += 1
+                Err(OpenError::Storage(StorageError::Damaged { what, .. })) => {
+                    assert!(
+                        harms.iter().any(|(_, file, harm)| may_refuse(file, *harm, &what)),
+                        "{:?} {harms:?}: {what}",
+                        self.ending
+                    );
+                    refusals += 1;
                 }
                 Err(error) => panic!("{:?} {harms:?}: {error}", self.ending),
             }
-            if cluster.servers.len() == 2 && id == first % 3 + 1 {
+            if cluster.servers.len() == 2 && id == second {
                 cluster.pass(700);
-                // These two may have replaced a committed entry. A server that knows it rightly refuses their leader.
-                if acknowledged.len() < self.acknowledged.len() {
-                    break;
-                }
             }
         }
-        if let Err(what) = cluster.has_all(&acknowledged) {
+        if let Err(what) = cluster.has_all(&self.acknowledged) {
             panic!("{:?} {harms:?}: {what}", self.ending);
         }
         refusals
@@ -170,17 +163,29 @@ impl Cluster {
     }
 }
 
+/// Whether a server may refuse to start for this reason. It repairs all of its segments, except the members of its group.
+fn may_refuse(file: &FileName, harm: Harm, reason: &str) -> bool {
+    let is_gone = matches!(harm, Harm::Cut(_) | Harm::Remove);
+    is_gone || !file.0.starts_with("segment-") || reason.starts_with("the configuration in entry")
+}
+
 /// The offsets of the batches in a segment.
 fn batches(segment: &[u8]) -> impl Iterator<Item = usize> {
     (0..segment.len()).step_by(BLOCK_BYTES).filter(|&at| segment[at..].starts_with(b"raftbtch"))
 }
 
-/// The bytes of a file that are headers or tables, with the displaced bytes between them.
+/// The bytes of a file that are headers or tables, with the displaced bytes between them, or copies of tables.
 fn tables(file: &FileName, content: &[u8]) -> Vec<usize> {
     let number = |at: usize| u32::from_le_bytes(std::array::from_fn(|byte| content[at + byte])) as usize;
     let of_batch = |at: usize| {
         let tables_bytes = 96 + 56 * number(at + 16) + number(at + 20);
-        at..at + tables_bytes + 64 * (tables_bytes + number(at + 24) + number(at + 84)).div_ceil(BLOCK_BYTES - 64)
+        let copy_sectors = (tables_bytes - 8).div_ceil(504);
+        let behind_tables =
+            (number(at + 24) + 512 * copy_sectors).max((512 * copy_sectors).next_multiple_of(BLOCK_BYTES));
+        let blocks = (tables_bytes + behind_tables).div_ceil(BLOCK_BYTES - 64);
+        let end = at + blocks * BLOCK_BYTES;
+        let copy = (0..tables_bytes - 8).map(move |byte| end - 512 * (1 + byte / 504) + byte % 504);
+        (at..at + tables_bytes + 64 * blocks).chain(copy)
     };
     match file.0.split('-').next() {
         Some("segment") => (0..64).chain(batches(content).flat_map(of_batch)).collect(),
@@ -228,9 +233,9 @@ fn the_group_survives_drawn_bits_elsewhere() {
         let files: Vec<_> = directories.files().filter(|(_, file, _)| file.0 != "manifest").collect();
         let draw = |_| {
             let (id, file, content) = &files[random.usize(..files.len())];
-            // Mostly where the file has more than zeros.
+            // Mostly where the file has more than padding.
             let tries = (0..20).map(|_| random.usize(..content.len())).collect::<Vec<_>>();
-            let at = tries.iter().find(|&&at| content[at] != 0).unwrap_or(&tries[0]);
+            let at = tries.iter().find(|&&at| ![0, BLANK].contains(&content[at])).unwrap_or(&tries[0]);
             vec![(*id, file.clone(), Harm::Flip(8 * at + random.usize(..8)))]
         };
         (0..33_334).map(draw).collect()
@@ -254,9 +259,8 @@ fn three_servers_survive_damage_to_different_commands() {
         let of_server = |id: u64| {
             let places = directories.acknowledged.iter().filter_map(|(&index, command)| {
                 let (file, at) = place_of(&directories.disks[&id], command)?;
-                let block = Harm::LoseBlock(at - at % BLOCK_BYTES);
-                let block = Some(block).filter(|_| !directories.is_unproven(id, &file, at));
-                Some([Harm::Flip(8 * at)].into_iter().chain(block).map(move |harm| (index, (id, file.clone(), harm))))
+                let harms = [Harm::Flip(8 * at), Harm::LoseBlock(at - at % BLOCK_BYTES)];
+                Some(harms.map(|harm| (index, (id, file.clone(), harm))))
             });
             places.flatten().collect::<Vec<_>>()
         };

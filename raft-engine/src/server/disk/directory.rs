@@ -97,13 +97,33 @@ impl Directory {
     }
 
     /// Creates or empties a file, and opens it to write to it.
-    pub(super) fn create(&self, file: &FileName) -> io::Result<File> {
+    pub(in crate::server) fn create(&self, file: &FileName) -> io::Result<File> {
         self.file_with(file, OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)
     }
 
     /// Renames a file. Replaces a file that has the new name.
-    pub(super) fn rename(&self, from: &FileName, to: &FileName) -> io::Result<()> {
+    pub(in crate::server) fn rename(&self, from: &FileName, to: &FileName) -> io::Result<()> {
         Ok(fs::renameat(&*self.descriptor, checked(from)?, &*self.descriptor, checked(to)?)?)
+    }
+
+    /// Makes a folder that only its owner can enter, and opens it.
+    pub(in crate::server) fn make_folder(&self, name: &FileName) -> io::Result<Self> {
+        fs::mkdirat(&*self.descriptor, checked(name)?, Mode::RWXU)?;
+        self.folder(name)?.ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    /// Opens a folder; `None` if there is none of this name. A link is not followed.
+    pub(in crate::server) fn folder(&self, name: &FileName) -> io::Result<Option<Self>> {
+        match open_at(&*self.descriptor, checked(name)?, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW) {
+            Ok(descriptor) => Ok(Some(Self { descriptor: Unshared::new(descriptor), path: self.path.join(&name.0) })),
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Moves a file into a folder.
+    pub(in crate::server) fn move_to(&self, file: &FileName, folder: &Self) -> io::Result<()> {
+        Ok(fs::renameat(&*self.descriptor, checked(file)?, &*folder.descriptor, checked(file)?)?)
     }
 
     /// Removes a file if it exists.
@@ -115,12 +135,12 @@ impl Directory {
     }
 
     /// Makes the names of all files durable.
-    pub(super) fn sync(&self) -> io::Result<()> {
+    pub(in crate::server) fn sync(&self) -> io::Result<()> {
         Ok(fs::fsync(&*self.descriptor)?)
     }
 
     /// All files and their lengths, sorted by name. Without subdirectories.
-    pub(super) fn list(&self) -> io::Result<Vec<(FileName, u64)>> {
+    pub(in crate::server) fn list(&self) -> io::Result<Vec<(FileName, u64)>> {
         let mut files = Vec::new();
         for entry in fs::Dir::read_from(&*self.descriptor)? {
             let entry = entry?;

@@ -9,6 +9,7 @@ mod files;
 mod lane;
 mod log;
 mod memory;
+mod unreadable;
 
 use std::fs::File;
 use std::io;
@@ -78,7 +79,7 @@ impl Disk {
                             self.log.forget(to);
                         }
                         DiskStep::Create { file, .. }
-                        | DiskStep::CreateZeroed { file, .. }
+                        | DiskStep::CreateBlank { file, .. }
                         | DiskStep::Remove { file } => self.log.forget(file),
                         _ => (),
                     }
@@ -89,7 +90,7 @@ impl Disk {
         }
     }
 
-    /// Stops filling new segments with zeros, because the server is closing.
+    /// Stops filling new segments, because the server is closing.
     pub(super) fn stop_filling(&self) {
         self.is_closing.store(true, Ordering::Relaxed);
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::super::sys::refuse;
 use super::super::{Config, Server};
 use super::*;
-use crate::types::{LogData, ReadFiles};
+use crate::types::{BLANK, LogData, ReadFiles};
 
 const BOUND: Duration = Duration::from_secs(20);
 
@@ -80,8 +80,8 @@ fn log_writes_complete_in_order_at_their_offsets() {
     for mut test in test_disks() {
         let segment = name("segment");
         let length = 64 * LogData::ALIGNMENT as u64;
-        let zeroed = DiskStep::CreateZeroed { file: segment.clone(), length };
-        test.run(DiskWork::Job(vec![zeroed, DiskStep::Sync { file: segment.clone() }])).unwrap();
+        let blank = DiskStep::CreateBlank { file: segment.clone(), length };
+        test.run(DiskWork::Job(vec![blank, DiskStep::Sync { file: segment.clone() }])).unwrap();
         let ids: Vec<_> = (0..60)
             .map(|at: u64| {
                 let offset = at * LogData::ALIGNMENT as u64;
@@ -93,7 +93,7 @@ fn log_writes_complete_in_order_at_their_offsets() {
         assert_eq!(completed, ids.iter().map(|&id| (id, Ok(DiskDone::Done))).collect::<Vec<_>>());
         let content = std::fs::read(test.directory.path().join("segment")).unwrap();
         for (at, block) in content.chunks(LogData::ALIGNMENT).enumerate() {
-            let expected = if at < 60 { at as u8 + 1 } else { 0 };
+            let expected = if at < 60 { at as u8 + 1 } else { BLANK };
             assert!(block.iter().all(|&byte| byte == expected), "block {at} of {}", test.disk.log_mode());
         }
     }
@@ -103,7 +103,7 @@ fn log_writes_complete_in_order_at_their_offsets() {
 fn after_a_failed_log_write_all_later_ones_fail() {
     for mut test in test_disks() {
         let segment = name("segment");
-        test.run(DiskWork::Job(vec![DiskStep::CreateZeroed { file: segment.clone(), length: 8192 }])).unwrap();
+        test.run(DiskWork::Job(vec![DiskStep::CreateBlank { file: segment.clone(), length: 8192 }])).unwrap();
         test.submit(DiskWork::WriteLog { file: segment.clone(), offset: 0, data: block(1, 1) });
         test.submit(DiskWork::WriteLog { file: name("missing"), offset: 0, data: block(2, 1) });
         test.submit(DiskWork::WriteLog { file: segment, offset: 4096, data: block(3, 1) });
@@ -119,8 +119,8 @@ fn after_a_failed_log_write_all_later_ones_fail() {
 fn log_writes_after_a_rename_go_to_the_new_file() {
     for mut test in test_disks() {
         let (first, second) = (name("first"), name("second"));
-        let zeroed = |file: &FileName| DiskStep::CreateZeroed { file: file.clone(), length: 4096 };
-        test.run(DiskWork::Job(vec![zeroed(&first), zeroed(&second)])).unwrap();
+        let blank = |file: &FileName| DiskStep::CreateBlank { file: file.clone(), length: 4096 };
+        test.run(DiskWork::Job(vec![blank(&first), blank(&second)])).unwrap();
         test.submit(DiskWork::WriteLog { file: first.clone(), offset: 0, data: block(1, 1) });
         let mut completed = test.write_log();
         test.run(DiskWork::Job(vec![DiskStep::Rename { from: second, to: first.clone() }])).unwrap();
@@ -138,7 +138,7 @@ fn a_job_runs_its_steps_until_one_fails() {
     test.run(DiskWork::Job(vec![
         DiskStep::Create { file: made.clone(), data: Bytes::from_static(b"0123456789") },
         DiskStep::Write { file: made.clone(), offset: 8, data: Bytes::from_static(b"abcd") },
-        DiskStep::WriteZeros { file: made.clone(), offset: 2, length: 2 },
+        DiskStep::WriteBlank { file: made.clone(), offset: 2, length: 2 },
         DiskStep::Sync { file: made.clone() },
         DiskStep::Rename { from: made.clone(), to: moved.clone() },
         DiskStep::SyncDirectory,
@@ -147,7 +147,7 @@ fn a_job_runs_its_steps_until_one_fails() {
     .unwrap();
     let read = |offset, length| DiskWork::Read { file: moved.clone(), offset, length, is_uncached: false };
     let content = test.run(read(1, 100)).unwrap();
-    assert_eq!(content, DiskDone::Read(Bytes::from_static(b"1\0\x004567abcd")));
+    assert_eq!(content, DiskDone::Read(Bytes::from_static(b"1\xB1\xB14567abcd")));
     assert_eq!(test.run(read(100, 5)).unwrap(), DiskDone::Read(Bytes::new()));
 
     let error = test
@@ -168,8 +168,8 @@ fn a_job_runs_its_steps_until_one_fails() {
 fn another_directory_under_the_old_name_is_not_touched() {
     for mut test in test_disks() {
         let (first, second) = (name("first"), name("second"));
-        let zeroed = |file: &FileName| DiskStep::CreateZeroed { file: file.clone(), length: 8192 };
-        test.run(DiskWork::Job(vec![zeroed(&first)])).unwrap();
+        let blank = |file: &FileName| DiskStep::CreateBlank { file: file.clone(), length: 8192 };
+        test.run(DiskWork::Job(vec![blank(&first)])).unwrap();
         let (old_name, new_name) = (test.directory.path().to_owned(), test.directory.path().with_extension("moved"));
         std::fs::rename(&old_name, &new_name).unwrap();
         std::fs::create_dir(&old_name).unwrap();
@@ -178,18 +178,18 @@ fn another_directory_under_the_old_name_is_not_touched() {
         test.submit(DiskWork::WriteLog { file: first.clone(), offset: 4096, data: block(1, 1) });
         assert_eq!(test.write_log()[0].1, Ok(DiskDone::Done));
         let rename = DiskStep::Rename { from: first.clone(), to: second.clone() };
-        test.run(DiskWork::Job(vec![zeroed(&second), rename, zeroed(&first), DiskStep::SyncDirectory])).unwrap();
+        test.run(DiskWork::Job(vec![blank(&second), rename, blank(&first), DiskStep::SyncDirectory])).unwrap();
         let read = DiskWork::Read { file: second.clone(), offset: 4096, length: 1, is_uncached: false };
         assert_eq!(test.run(read), Ok(DiskDone::Read(Bytes::from_static(&[1]))));
         let mut files = DirectoryFiles::new(test.held.clone());
         assert_eq!(files.list().unwrap(), [(first.clone(), 8192), (second, 8192)]);
-        assert_eq!(files.read(&first, 0, 1).unwrap(), Bytes::from_static(&[0]));
+        assert_eq!(files.read(&first, 0, 1).unwrap(), Bytes::from_static(&[BLANK]));
         test.run(DiskWork::Job(vec![DiskStep::Remove { file: first.clone() }])).unwrap();
 
         assert_eq!(std::fs::read(old_name.join("first")).unwrap(), b"of another server");
         assert_eq!(std::fs::read_dir(&old_name).unwrap().count(), 1);
         std::fs::remove_dir_all(new_name).unwrap();
-        let removed = test.run(DiskWork::Job(vec![zeroed(&first)])).unwrap_err();
+        let removed = test.run(DiskWork::Job(vec![blank(&first)])).unwrap_err();
         assert_eq!(removed.to_string(), "create first: the data directory was removed");
     }
 }
@@ -202,11 +202,11 @@ fn a_full_disk_has_room_for_bytes_that_it_has() {
         for mut test in test_disks() {
             let file = name("segment");
             std::fs::write(test.directory.path().join("segment"), [1; 12288]).unwrap();
-            let zeros = |offset| DiskStep::WriteZeros { file: file.clone(), offset, length: 8192 };
-            assert_eq!(test.run(DiskWork::Job(vec![zeros(4096)])), Ok(DiskDone::Done));
+            let blank = |offset| DiskStep::WriteBlank { file: file.clone(), offset, length: 8192 };
+            assert_eq!(test.run(DiskWork::Job(vec![blank(4096)])), Ok(DiskDone::Done));
             let content = std::fs::read(test.directory.path().join("segment")).unwrap();
-            assert_eq!((content[4095], &content[4096..]), (1, &[0; 8192][..]));
-            let new = DiskWork::Job(vec![zeros(8192)]);
+            assert_eq!((content[4095], &content[4096..]), (1, &[BLANK; 8192][..]));
+            let new = DiskWork::Job(vec![blank(8192)]);
             let Ok(DiskDone::Lacking(lacking)) = test.run(new.clone()) else { panic!("the disk is full") };
             assert_eq!((lacking.what, lacking.rest), (Lack::Room, new));
         }
@@ -292,7 +292,7 @@ fn a_directory_may_be_mounted_in_a_folder_that_cannot_be_synced() {
 fn log_writes_of_any_length_arrive() {
     for mut test in test_disks() {
         let segment = name("segment");
-        test.run(DiskWork::Job(vec![DiskStep::CreateZeroed { file: segment.clone(), length: 4 << 20 }])).unwrap();
+        test.run(DiskWork::Job(vec![DiskStep::CreateBlank { file: segment.clone(), length: 4 << 20 }])).unwrap();
         for blocks in [1, 3, 4, 5, 512, 513, 2] {
             test.submit(DiskWork::WriteLog {
                 file: segment.clone(),
@@ -301,7 +301,7 @@ fn log_writes_of_any_length_arrive() {
             });
             assert!(test.write_log()[0].1.is_ok());
             let content = std::fs::read(test.directory.path().join("segment")).unwrap();
-            assert_eq!(content[..4096], [0; 4096]);
+            assert_eq!(content[..4096], [BLANK; 4096]);
             assert!(content[4096..][..blocks * 4096].iter().all(|&byte| byte == blocks as u8 | 1), "{blocks} blocks");
         }
     }

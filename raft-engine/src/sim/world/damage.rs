@@ -43,13 +43,11 @@ struct Injury {
 struct Batch {
     file: FileName,
     range: Range<usize>,
-    /// How many of its bytes are no padding.
+    /// How many of its bytes come before the padding.
     used_bytes: usize,
-    /// A later header says that it was synced. Before that, a lost block looks like one that was never written.
-    is_proven: bool,
 }
 
-/// The batches of all segments without their checkpoints, in order. This reads the format independently of the engine.
+/// The batches of all segments, in order. This reads the format independently of the engine.
 fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
     let mut batches: Vec<Batch> = Vec::new();
     let listed = files.list().unwrap_or_default();
@@ -63,15 +61,12 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
             if !is_header {
                 continue;
             }
-            let synced = (FileName(format!("segment-{:010}", number(56))), number(64) as usize);
-            let unproven = batches.iter_mut().rev().take_while(|batch| !batch.is_proven);
-            unproven.for_each(|batch| batch.is_proven = (&batch.file, batch.range.end) <= (&synced.0, synced.1));
-            let content_bytes = (96 + 56 * number(16) + number(20) + number(24) + number(84)) as usize;
-            let blocks = content_bytes.div_ceil(BLOCK_BYTES - 64);
-            let (range, used_bytes) = (at..at + blocks * BLOCK_BYTES, content_bytes + 64 * blocks);
-            if at > BLOCK_BYTES {
-                batches.push(Batch { file: file.clone(), range, used_bytes, is_proven: false });
-            }
+            let records_bytes = (56 * number(16) + number(20)) as usize;
+            let (payload_bytes, copy_bytes) = (number(24) as usize, (88 + records_bytes).div_ceil(504) * 512);
+            let behind_tables = (payload_bytes + copy_bytes).max(copy_bytes.next_multiple_of(BLOCK_BYTES));
+            let blocks = (96 + records_bytes + behind_tables).div_ceil(BLOCK_BYTES - 64);
+            let used_bytes = 96 + 64 * blocks + records_bytes + payload_bytes;
+            batches.push(Batch { file: file.clone(), range: at..at + blocks * BLOCK_BYTES, used_bytes });
         }
     }
     batches
@@ -132,8 +127,11 @@ impl World {
         this.disk.flip_bits(&file, offset as u64, &bits);
         // A lost quorum is not recovered on a damaged log.
         let must_be_whole = self.profile.attacks.quorum_loss_at.is_some();
+        // An entry that only a torn batch had replaced is in no backup.
+        let backup = &self.damage.backup;
+        let is_saved = |lost: &(GroupId, Index)| backup.keys().any(|(group, at)| (*group, at.index) == *lost);
         let starts = |files: &mut dyn ReadFiles| {
-            observe_disk(files, 0).is_some_and(|found| !must_be_whole || found.damaged.is_empty())
+            observe_disk(files, 0).is_some_and(|found| found.damaged.iter().all(|it| !must_be_whole && is_saved(it)))
         };
         let stays = starts(&mut this.disk) && starts(&mut SyncedFiles(&this.disk));
         if !stays {
@@ -156,18 +154,22 @@ impl World {
     /// Draws a bit or a block: mostly of a batch, and often of one of the last ones.
     fn draw_injury(&mut self, server: usize) -> Option<Injury> {
         let (this, rng) = (&mut self.servers[server], &mut self.damage_rng);
-        if this.process.is_none() && rng.u8(..8) == 0 {
+        let loses_block = rng.u8(..3) == 0;
+        let (file, offset) = if this.process.is_none() && rng.u8(..8) == 0 {
             let files = this.disk.list().ok()?;
             let (file, length) = files.get(rng.usize(..files.len().max(1)))?.clone();
-            return Some(Injury { file, offset: rng.u64(..length.max(1)) as usize, bits: vec![1 << rng.u8(..8)] });
-        }
-        let loses_block = rng.u8(..3) == 0;
-        let mut batches = if loses_block { batches(&mut SyncedFiles(&this.disk)) } else { batches(&mut this.disk) };
-        batches.retain(|batch| batch.is_proven || !loses_block);
-        let among = if rng.bool() { batches.len().min(3) } else { batches.len() };
-        let Batch { file, range, used_bytes, .. } = batches.into_iter().nth_back(rng.usize(..among.max(1)))?;
-        let length = if rng.u8(..4) == 0 { 512 } else { used_bytes };
-        let offset = range.start + rng.usize(..length);
+            (file, rng.u64(..length.max(1)) as usize)
+        } else {
+            let batches = if loses_block { batches(&mut SyncedFiles(&this.disk)) } else { batches(&mut this.disk) };
+            let among = if rng.bool() { batches.len().min(3) } else { batches.len() };
+            let Batch { file, range, used_bytes } = batches.into_iter().nth_back(rng.usize(..among.max(1)))?;
+            let offset = match rng.u8(..8) {
+                0 | 1 => range.start + rng.usize(..512),
+                2 => range.end - 1 - rng.usize(..512),
+                _ => range.start + rng.usize(..used_bytes),
+            };
+            (file, offset)
+        };
         if !loses_block {
             return Some(Injury { file, offset, bits: vec![1 << rng.u8(..8)] });
         }

@@ -144,10 +144,10 @@ impl World {
     /// Counts and records a step of a job.
     pub(super) fn count_step(&mut self, server: usize, id: DiskWorkId, step: &DiskStep, has_failed: bool) {
         let (number, file) = match step {
-            DiskStep::CreateZeroed { file, .. } => (0, Some(file)),
+            DiskStep::CreateBlank { file, .. } => (0, Some(file)),
             DiskStep::Create { file, .. } => (1, Some(file)),
             DiskStep::Write { file, .. } => (2, Some(file)),
-            DiskStep::WriteZeros { file, .. } => (3, Some(file)),
+            DiskStep::WriteBlank { file, .. } => (3, Some(file)),
             DiskStep::Sync { file } => (4, Some(file)),
             DiskStep::Rename { to, .. } => (5, Some(to)),
             DiskStep::Remove { file } => (6, Some(file)),
@@ -406,7 +406,8 @@ impl World {
             Notice::Removed { group, index } => {
                 self.coverage.removals += 1;
                 let committed = self.invariants[group_at(*group)].committed();
-                if *index > committed {
+                // The old group commits by itself, after a recovery from the loss of its quorum.
+                if *index > committed && !self.invariants[group_at(*group)].was_left_behind(server) {
                     let what = format!("server {server} is told of entry {index}, and {committed} is committed");
                     return Err(Violation::new("only a committed entry removes a server", what));
                 }

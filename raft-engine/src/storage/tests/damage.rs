@@ -4,10 +4,10 @@ use super::recovery::three_entries;
 use super::rules::{FIRST, append, batch_offsets, file, kept, last_of, ready, refused, write};
 use super::world::{Crash, World};
 use crate::memory_disk::Disk;
+use crate::storage::TornTail;
 use crate::storage::manifest::Manifest;
 use crate::storage::marks::SECTOR_BYTES;
-use crate::storage::{StorageError, TornTail};
-use crate::types::{DiskDone, DiskError, DiskStep, DiskWork, FileName, Time};
+use crate::types::{BLANK, DiskDone, DiskError, DiskWork, FileName, Time};
 
 /// A log whose last batch has one entry and is longer than 51 sectors, so that marks displace some of its displaced
 /// bytes. Returns the disk before that batch, the disk with it, and the offset and the bytes of the batch.
@@ -25,7 +25,7 @@ fn long_last_batch() -> (Disk, Disk, usize, Vec<u8>) {
 fn with_old_bytes(mut disk: Disk, offset: usize) -> Disk {
     let mut other = ready(Disk::default(), 77);
     write(&mut other, 1, 1, 1, 40_000);
-    let old = other.disk.content(&file(FIRST)).unwrap()[8192..].to_vec();
+    let old = other.disk.content(&file(FIRST)).unwrap()[4096..].to_vec();
     disk.damage(&file(FIRST), |bytes| {
         let length = old.len().min(bytes.len() - offset);
         bytes[offset..offset + length].copy_from_slice(&old[..length]);
@@ -47,23 +47,47 @@ pub(super) fn killed(world: World) -> Disk {
 #[test]
 fn one_flipped_bit_never_looks_like_a_torn_write() {
     let (_, disk, offset, _) = long_last_batch();
-    let mut refusals = 0;
     // Every bit of the first sector. Behind it, one bit of each byte near the end of a sector.
     let bits =
         (0..512 * 8).chain((512..32 << 10).filter(|at| at % 512 > 480 || at % 512 < 8).map(|at| at * 8 + at % 7));
     for at in bits {
         let mut disk = disk.clone();
         disk.damage(&file(FIRST), |bytes| bytes[offset + at / 8] ^= 1 << (at % 8));
-        match World::open(disk, 2) {
-            Ok(world) => assert_eq!(last_of(&world), 2, "bit {at}"),
-            Err(StorageError::Damaged { file: name, offset: found, .. }) => {
-                assert_eq!((name, found), (file(FIRST), offset as u64), "bit {at}");
-                refusals += 1;
-            }
-            Err(error) => panic!("bit {at}: {error}"),
-        }
+        assert_eq!(kept(&disk).0, 2, "bit {at}");
     }
-    assert!(refusals >= 96 * 8, "the tables have no copy yet: {refusals}");
+}
+
+/// The server was killed right after it had acknowledged the batch. Nothing names it as synced.
+#[test]
+fn a_lost_part_of_the_last_batch_never_looks_torn() {
+    let (_, long, long_at, _) = long_last_batch();
+    let (short, offsets) = three_entries();
+    let mut random = fastrand::Rng::with_seed(1);
+    for (disk, last, batch) in
+        [(long, 2, long_at..long_at + (32 << 10)), (short.disk, 3, offsets[4]..offsets[4] + 8192)]
+    {
+        for (length, is_noise) in [(512, false), (512, true), (4096, false), (4096, true)] {
+            for at in batch.clone().step_by(length) {
+                let mut disk = disk.clone();
+                let byte = || if is_noise { random.u8(..) } else { 0 };
+                disk.damage(&file(FIRST), |bytes| bytes[at..at + length].fill_with(byte));
+                assert_eq!(kept(&disk).0, last, "{length} bytes at {at}");
+            }
+        }
+        let mut disk = disk.clone();
+        disk.damage(&file(FIRST), |bytes| bytes[batch.start..].fill(0));
+        assert_eq!(refused(&disk), (file(FIRST), batch.start as u64), "nothing is left of it");
+    }
+}
+
+#[test]
+fn a_lost_block_behind_the_log_does_no_harm() {
+    let (world, offsets) = three_entries();
+    for at in (offsets[4] + 8192..128 << 10).step_by(4096) {
+        let mut disk = world.disk.clone();
+        disk.damage(&file(FIRST), |bytes| bytes[at..at + 4096].fill(0));
+        assert_eq!(kept(&disk), (3, vec![]), "at {at}");
+    }
 }
 
 #[test]
@@ -112,29 +136,20 @@ fn a_batch_that_lacks_a_sector_is_removed() {
 #[test]
 fn bytes_that_a_later_batch_names_as_synced_are_kept() {
     let (world, offsets) = three_entries();
-    let lose = |at: usize| {
+    // The disk shows what a block had before the batch was written.
+    let revert = |at: usize| {
         let mut disk = world.disk.clone();
-        disk.damage(&file(FIRST), |bytes| bytes[offsets[at]..offsets[at] + 4096].fill(0));
+        disk.damage(&file(FIRST), |bytes| bytes[offsets[at]..offsets[at] + 4096].fill(BLANK));
         disk
     };
-    // Not even if the whole batch is zeros. No header names the last batch as synced yet.
-    for at in [0, 2] {
-        assert_eq!(refused(&lose(at)), (file(FIRST), offsets[at] as u64), "a checkpoint, and entry 1");
-    }
-    assert_eq!([kept(&lose(1)), kept(&lose(3))], [(3, vec![]), (3, vec![2])]);
-    assert_eq!(last_of(&World::open(lose(4), 2).unwrap()), 2);
+    assert_eq!(refused(&revert(2)), (file(FIRST), offsets[2] as u64), "entry 1 is not repaired");
+    assert_eq!([0, 1, 3].map(|at| kept(&revert(at))), [(3, vec![]), (3, vec![]), (3, vec![2])]);
+    assert_eq!(kept(&revert(4)), (2, vec![]), "no header names the last batch as synced yet");
     // The header of a torn batch counts, too.
-    let mut world = World::open(world.disk, 2).unwrap();
-    world.settle();
-    write(&mut world, 4, 4, 1, 100);
-    write(&mut world, 5, 5, 1, 3_000);
-    let offsets = batch_offsets(&world.disk, &file(FIRST));
-    let [.., lost, torn] = offsets[..] else { panic!("{offsets:?}") };
-    world.disk.damage(&file(FIRST), |bytes| {
-        bytes[lost..lost + 4096].fill(0);
-        bytes[torn + 512..torn + 4096].fill(0);
-    });
-    assert_eq!(refused(&world.disk), (file(FIRST), lost as u64));
+    let mut disk = revert(3);
+    disk.damage(&file(FIRST), |bytes| bytes[offsets[4] + 512..].fill(BLANK));
+    disk.flip_bits(&file(FIRST), offsets[4] as u64 + 230, &[1]);
+    assert_eq!(kept(&disk), (2, vec![2]));
 }
 
 #[test]
@@ -144,26 +159,35 @@ fn an_idle_log_names_its_last_batch_as_synced() {
     world.storage.write_watermark();
     world.settle();
     assert!(!world.storage.watermark_due());
-    world.disk.damage(&file(FIRST), |bytes| bytes[offsets[4]..offsets[4] + 4096].fill(0));
+    world.disk.damage(&file(FIRST), |bytes| bytes[offsets[4]..offsets[4] + 4096].fill(BLANK));
     assert_eq!(kept(&world.disk), (3, vec![3]));
 }
 
 #[test]
-fn recovery_writes_missing_marks_in_padding() {
+fn recovery_completes_a_batch_that_lacks_no_record() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 1, 1, 100);
     append(&mut world, 2, 2, 1, 100);
     world.storage.write_next().unwrap();
     let writes = world.take_writes();
     let DiskWork::WriteLog { file: segment, offset, data } = &writes[0].1 else { panic!() };
-    // The last sector holds only padding and was not written. No checksum notices that.
-    world.disk.write(segment, *offset, &data.to_vec()[..4096 - SECTOR_BYTES]).unwrap();
-    world.disk.sync(segment).unwrap();
-    let mut world = World::open(killed(world), 2).unwrap();
-    assert_eq!(last_of(&world), 2);
-    let DiskWork::Job(steps) = &world.storage.take_work()[0].1 else { panic!() };
-    let DiskStep::Write { data: again, .. } = &steps[0] else { panic!("{steps:?}") };
-    assert!(again.ends_with(&data.to_vec()));
+    let (at, data) = (*offset as usize, data.to_vec());
+    // A sector of padding was not written, or the one with the copy. No checksum notices that.
+    for missing in [3 * SECTOR_BYTES, 15 * SECTOR_BYTES] {
+        let mut disk = world.disk.clone();
+        disk.damage(segment, |bytes| {
+            bytes[at..at + data.len()].copy_from_slice(&data);
+            bytes[at + missing..][..SECTOR_BYTES].fill(BLANK);
+        });
+        let world = ready(disk, 2);
+        assert_eq!(last_of(&world), 2);
+        let mut sectors =
+            world.disk.content(segment).unwrap()[at..].chunks(SECTOR_BYTES).zip(data.chunks(SECTOR_BYTES));
+        assert!(sectors.all(|(found, written)| found[504..] == written[504..]), "every sector has its mark");
+        let mut disk = world.disk;
+        disk.flip_bits(segment, at as u64, &[1]);
+        assert_eq!(kept(&disk), (2, vec![]));
+    }
 }
 
 #[test]
@@ -179,7 +203,7 @@ fn a_closed_log_must_be_whole_up_to_its_recorded_end() {
     assert_eq!(last_of(&World::open(disk.clone(), 2).unwrap()), 4);
     for lost in batch_offsets(&disk, &file(FIRST)).into_iter().skip(offsets.len() - 1) {
         let mut disk = disk.clone();
-        disk.damage(&file(FIRST), |bytes| bytes[lost..].fill(0));
+        disk.damage(&file(FIRST), |bytes| bytes[lost..].fill(BLANK));
         assert_eq!(refused(&disk), (file(FIRST), lost as u64));
     }
 }

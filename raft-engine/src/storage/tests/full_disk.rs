@@ -8,7 +8,7 @@ use super::rules::{GROUP, append, file, last_of, ready, write};
 use super::world::{Crash, World, options};
 use crate::memory_disk::Disk;
 use crate::storage::{Record, Storage, StorageOptions};
-use crate::types::{DiskStep, HardState, Index, ServerId, SnapshotSection, Time};
+use crate::types::{DiskDone, DiskStep, HardState, Index, ServerId, SnapshotSection, Time};
 
 /// Segments of four pieces, so that a full disk can end in the middle of a spare file.
 fn long_segments() -> StorageOptions {
@@ -50,14 +50,14 @@ fn a_directory_that_its_log_has_filled_recovers() {
     let mut world = World::open_with(Disk::default(), 1, long_segments()).unwrap();
     world.settle();
     let mut last = 0;
-    while world.storage.active.id.number < 3 || world.storage.active.offset < world.storage.active.bytes {
+    while world.storage.active.id.number < 3 || world.storage.active.bytes - world.storage.active.offset >= 8192 {
         last += 1;
         write(&mut world, last, last, 1, 100);
     }
     // The last segment is full to the end, and so is the disk, with a part of the next segment.
     let (mut disk, ..) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1));
     disk.names().iter().filter(|name| name.0.starts_with("spare-")).for_each(|name| disk.remove(name));
-    disk.step(&DiskStep::CreateZeroed { file: file("spare-99"), length: 700 << 10 }).unwrap();
+    disk.step(&DiskStep::CreateBlank { file: file("spare-99"), length: 700 << 10 }).unwrap();
     disk.step(&DiskStep::SyncDirectory).unwrap();
     disk.set_room(Some(0));
     let mut world = World::open_with(disk, 2, long_segments()).unwrap();
@@ -87,8 +87,8 @@ fn spare_files_give_way_to_a_snapshot() {
         }
         world.disk.set_room(Some(0));
         assert!(takes_snapshot(&mut world, last, &[7; 200_000]), "at the first attempt");
-        write(&mut world, last + 1, last + 2_000, 1, 1_000);
-        assert_eq!(world.storage.durable_index(GROUP), last + 2_000);
+        write(&mut world, last + 1, last + 1_500, 1, 1_000);
+        assert_eq!(world.storage.durable_index(GROUP), last + 1_500);
     }
 }
 
@@ -118,7 +118,7 @@ fn a_log_longer_than_planned_leaves_room_for_a_snapshot() {
 #[test]
 fn entries_leave_room_for_votes_on_a_full_disk() {
     let mut world = ready(Disk::default(), 1);
-    world.disk.set_room(Some(100 << 10));
+    world.disk.set_room(Some(200 << 10));
     let mut last = 0;
     while world.storage.has_room() {
         last += 1;
@@ -132,6 +132,33 @@ fn entries_leave_room_for_votes_on_a_full_disk() {
     world.settle_all();
     assert_eq!(world.storage.durable_index(GROUP), last);
     assert!((0..3).all(|_| votes(&mut world)));
+}
+
+/// Writes to the log can be much faster than the job that finds the disk full.
+#[test]
+fn the_log_leaves_room_for_a_mark_until_a_spare_file_begins() {
+    let mut world = World::open(Disk::default(), 1).unwrap();
+    let mut random = fastrand::Rng::with_seed(1);
+    while world.storage.manifest.segments.is_empty() || world.disk.content(&file("manifest")).is_none() {
+        world.step(&mut random);
+    }
+    world.disk.set_room(Some(4 << 10));
+    while !world.storage.switching.is_idle() {
+        world.step(&mut random);
+    }
+    for (id, work) in world.take_writes() {
+        world.carry_out(&work);
+        world.storage.complete(id, Ok(DiskDone::Done));
+    }
+    // The job that fills the spare file waits meanwhile.
+    let mut last = 0;
+    while last == 0 || world.storage.write_next().is_some() {
+        last += 1;
+        append(&mut world, last, last, 1, 100);
+    }
+    world.settle_all();
+    assert!(takes_snapshot(&mut world, last - 1, b"small"));
+    assert_eq!(world.storage.durable_index(GROUP), last);
 }
 
 /// Many records wait when the disk turns out to be full. Together they need a longer segment than there is room for.
@@ -171,7 +198,7 @@ fn copies_of_entries_give_way_to_a_snapshot() {
     let (mut disk, ..) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1));
     disk.names().iter().filter(|name| name.0.starts_with("spare-")).for_each(|name| disk.remove(name));
     disk.step(&DiskStep::SyncDirectory).unwrap();
-    for (room_bytes, seed) in [40 << 10, 4 << 10].into_iter().flat_map(|room| (0..64).map(move |seed| (room, seed))) {
+    for (room_bytes, seed) in [56 << 10, 4 << 10].into_iter().flat_map(|room| (0..64).map(move |seed| (room, seed))) {
         let mut disk = disk.clone();
         disk.set_room(Some(room_bytes));
         let mut world = World::open_with(disk, 2, long_segments()).unwrap();

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::storage::batch::{self, BatchHead, BatchKind, Frame};
+use crate::storage::batch::{self, BatchHead, BatchKind, Frame, Tables};
 use crate::storage::segment::SegmentId;
 use crate::storage::snapshot_file::{encode_blocks, encode_footer};
 use crate::types::{Entry, EntryKind, GroupId, LogTime, Position, SnapshotSection};
@@ -39,13 +39,15 @@ fn a_small_batch_has_the_documented_bytes() {
     let rows = entries.iter().map(|(group, entry, is_moved)| (*group, entry, *is_moved));
     let bytes = batch::encode(&head, rows, &frames);
     let bytes = bytes.as_slice();
-    assert_eq!(bytes.len(), 4096);
+    assert_eq!(bytes.len(), 8192);
     assert_eq!(hex(&bytes[..96]), HEADER);
     // Only padding was displaced by the marks.
-    assert!(bytes[96..160].iter().all(|&byte| byte == 0));
-    assert_eq!(hex(&bytes[160..272]), ROWS);
-    assert_eq!(hex(&bytes[272..289]), REST);
-    assert!(bytes[289..504].iter().all(|&byte| byte == 0));
+    assert!(bytes[96..224].iter().all(|&byte| byte == 0));
+    assert_eq!(hex(&bytes[224..336]), ROWS);
+    assert_eq!(hex(&bytes[336..353]), REST);
+    assert!(bytes[353..504].iter().all(|&byte| byte == 0));
+    // The copy: the header without its magic, the rows, the control area.
+    assert_eq!(hex(&bytes[7680..7892]), [&HEADER[16..], ROWS, &REST[..24]].concat());
     assert!(bytes.chunks(512).all(|sector| hex(&sector[504..]) == MARK));
 }
 
@@ -65,12 +67,31 @@ fn a_batch_is_read_as_it_was_written() {
     let rows = entries.iter().map(|(group, entry, is_moved)| (*group, entry, *is_moved));
     let bytes = Bytes::copy_from_slice(batch::encode(&head, rows, &frames).as_slice());
     let batch = batch::parse(bytes, SEGMENT).unwrap();
-    assert_eq!((batch.head, batch.total_bytes), (head, 4096));
+    assert_eq!((batch.head, batch.total_bytes), (head, 8192));
     assert_eq!(batch.verify_payloads(), Ok(()));
     assert_eq!(batch.frames().unwrap(), [(1, &b"body"[..])]);
     let read: Vec<_> =
         (batch.entries()).map(|(row, range)| (row.group, row.entry(batch.payload(range)), row.is_moved)).collect();
     assert_eq!(read, entries);
+}
+
+#[test]
+fn no_block_has_a_part_of_the_tables_and_of_their_copy() {
+    let (head, entries, _) = small();
+    let (group, entry, _) = &entries[0];
+    for (rows, control_bytes) in (0..400).map(|rows| (rows, rows % 56)).chain((3_700..4_100).map(|bytes| (0, bytes))) {
+        let frames = [Frame { rows_before: 0, body: vec![9; control_bytes] }];
+        let bytes = batch::encode(&head, std::iter::repeat_n((*group, entry, false), rows), &frames);
+        let whole = batch::parse(bytes.clone().into(), SEGMENT).unwrap();
+        assert_eq!((whole.verify_payloads(), whole.has_copy()), (Ok(()), true));
+        let header = batch::header(&bytes, SEGMENT).unwrap();
+        for lost in (0..bytes.len()).step_by(4096) {
+            let mut bytes = bytes.clone();
+            bytes[lost..lost + 4096].fill(0xFF);
+            let has_copy = Tables::from_copy(&header, &bytes) == whole.tables();
+            assert!(has_copy || batch::parse(bytes.into(), SEGMENT).is_ok(), "{rows} rows, {control_bytes}, {lost}");
+        }
+    }
 }
 
 #[test]
@@ -84,7 +105,7 @@ fn every_flipped_bit_of_a_batch_that_matters_is_found() {
             damaged[at] ^= 1 << bit;
             let result = batch::parse(damaged.into(), SEGMENT).and_then(|batch| batch.verify_payloads());
             // The displaced bytes are padding here. Flipped bits in them or in marks change nothing that is read.
-            let matters = at < 96 || (160..289).contains(&at);
+            let matters = at < 96 || (224..353).contains(&at);
             assert_eq!(result.is_err(), matters, "byte {at}, bit {bit}");
         }
     }
@@ -100,8 +121,8 @@ const ROWS: &str = concat!(
     "020100000000000008000000000000000200000000000000010000000000000032310000000000000000000051000000",
     "4443424100000000",
 );
-const MARK: &str = "c8b5dd3138543021";
-const LONG: u32 = 0xe3a5_ec45;
+const MARK: &str = "c8b5dd313854b1b1";
+const LONG: u32 = 0xe4b7_1861;
 const REST: &str = "0100000004000000626f647968656c6c6f";
 
 #[test]

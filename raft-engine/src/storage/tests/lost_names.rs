@@ -80,7 +80,7 @@ fn a_segment_that_lost_its_name_is_never_dropped() {
             Ok(_) => assert!(!disk.names().iter().any(|name| is_third(&disk, name)), "seed {seed}"),
             Err(error) => {
                 let (name, segment) = (refused(&disk).0, file("segment-0000000003"));
-                if !error.to_string().contains(&format!("rename the file to {}", segment.0)) {
+                if !error.to_string().contains(&format!("this is {} of the log", segment.0)) {
                     continue;
                 }
                 disk.rename(&name, &segment);
@@ -90,6 +90,17 @@ fn a_segment_that_lost_its_name_is_never_dropped() {
         }
     }
     assert!(renamed > 0);
+}
+
+#[test]
+fn an_unnamed_segment_is_found_by_the_copy_of_its_checkpoint() {
+    let mut world = ready(Disk::default(), 1);
+    let manifest = world.disk.content(&file("manifest")).unwrap().to_vec();
+    write_until(&mut world, 2);
+    let last = world.storage.last_index(GROUP);
+    world.disk.damage(&file("manifest"), |bytes| *bytes = manifest);
+    world.disk.damage(&file("segment-0000000002"), |bytes| bytes[4096..8192].fill(0));
+    assert_eq!(last_of(&World::open(world.disk, 2).unwrap()), last);
 }
 
 #[test]

@@ -12,17 +12,17 @@ use crate::storage::batch::ROW_BYTES;
 use crate::storage::manifest::Manifest;
 use crate::storage::marks::{self, Mark};
 use crate::storage::recovery::{Directory, recover};
-use crate::storage::segment::SegmentId;
+use crate::storage::segment::{SegmentId, encode_header};
 use crate::storage::{ReadToken, Record, Storage, StorageError, StorageEvent, StorageOptions, TornTail};
-use crate::types::{ClusterId, DiskStep, DiskWork, Entry, FileName, Identity, Incarnation, ServerId};
+use crate::types::{BLANK, ClusterId, DiskStep, DiskWork, Entry, FileName, Identity, Incarnation, ServerId};
 
-/// The offset of the rows in a batch of one block. The control area begins there if the batch has no rows.
-const ROWS: usize = 96 + 64;
+/// The offset of the rows in a batch of two blocks. The control area begins there if the batch has no rows.
+const ROWS: usize = 96 + 128;
 
-/// Changes the batch at this offset, and corrects its checksums and marks. The batch must be one block long.
+/// Changes the batch at this offset, and corrects its checksums and marks. The batch must be two blocks long.
 fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: impl FnOnce(&mut [u8])) {
     disk.damage(name, |bytes| {
-        let batch = &mut bytes[offset..offset + 4096];
+        let batch = &mut bytes[offset..offset + 8192];
         marks::remove(batch);
         change(batch);
         let length = |at: usize| u32::from_le_bytes(batch[at..at + 4].try_into().unwrap()) as usize;
@@ -74,7 +74,7 @@ fn a_torn_tail_is_removed_and_never_comes_back() {
     let mut world = World::open(disk, 2).unwrap();
     assert_eq!(last_of(&world), 1);
     let DiskWork::WriteLog { offset, .. } = &writes[0].1 else { panic!() };
-    assert_eq!(world.recovered.torn_tail, Some(TornTail { file: file(FIRST), offset: *offset, bytes: 8192 }));
+    assert_eq!(world.recovered.torn_tail, Some(TornTail { file: file(FIRST), offset: *offset, bytes: 16_384 }));
     assert!(is_explained(&world.recovered, &history, written));
     world.settle();
     // The new batch is as long as the lost one. If the torn tail were still there, it would continue the log.
@@ -107,7 +107,7 @@ fn cached_writes_of_a_killed_server_are_synced_first() {
 }
 
 #[test]
-fn recovery_rewrites_unsynced_bytes_and_zeros_the_rest() {
+fn recovery_rewrites_unsynced_bytes_and_clears_the_rest() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 1, 1, 100);
     write(&mut world, 2, 2, 1, 100);
@@ -123,8 +123,8 @@ fn recovery_rewrites_unsynced_bytes_and_zeros_the_rest() {
     let DiskWork::Job(steps) = &world.storage.take_work()[0].1 else { panic!() };
     // If a sync of these bytes failed, the kernel may take them for written. Another sync then does nothing.
     let again = DiskStep::Write { file: segment.clone(), offset: *offset, data: data.to_vec().into() };
-    let zeros = DiskStep::WriteZeros { file: segment.clone(), offset: end, length };
-    assert_eq!(steps[..], [again, zeros, DiskStep::Sync { file: segment.clone() }, DiskStep::SyncDirectory]);
+    let cleared = DiskStep::WriteBlank { file: segment.clone(), offset: end, length };
+    assert_eq!(steps[..], [again, cleared, DiskStep::Sync { file: segment.clone() }, DiskStep::SyncDirectory]);
 }
 
 #[test]
@@ -144,19 +144,19 @@ fn recovery_leaves_alone_what_no_interrupted_write_has_touched() {
     let mut world = World::open_with(Disk::default(), 1, options.clone()).unwrap();
     world.settle();
     write(&mut world, 1, 1, 1, 100);
-    let zeros_after_a_crash = |world: &World| {
+    let cleared_after_a_crash = |world: &World| {
         let mut world = World::open_with(world.disk.clone(), 2, options.clone()).unwrap();
         let work = world.storage.take_work();
-        let zeros = work.iter().find_map(|(_, work)| match work {
+        let cleared = work.iter().find_map(|(_, work)| match work {
             DiskWork::Job(steps) => steps.iter().find_map(|step| match step {
-                DiskStep::WriteZeros { offset, length, .. } => Some((*offset, *length)),
+                DiskStep::WriteBlank { offset, length, .. } => Some((*offset, *length)),
                 _ => None,
             }),
             _ => None,
         });
-        zeros.unwrap()
+        cleared.unwrap()
     };
-    let (end, length) = zeros_after_a_crash(&world);
+    let (end, length) = cleared_after_a_crash(&world);
     assert_eq!(length, 2 << 20);
     // One sector of a long write has reached the disk, and the beginning of it has not.
     append(&mut world, 2, 2, 1, 5 << 20);
@@ -166,7 +166,7 @@ fn recovery_leaves_alone_what_no_interrupted_write_has_touched() {
     assert_eq!(*offset, end);
     let last = data.length() - 512;
     world.disk.write(file, offset + last as u64, &data.to_vec()[last..]).unwrap();
-    assert_eq!(zeros_after_a_crash(&world), (end, data.length() as u64));
+    assert_eq!(cleared_after_a_crash(&world), (end, data.length() as u64));
 }
 
 #[test]
@@ -189,10 +189,10 @@ fn missing_damaged_and_swapped_files_are_refused() {
     disk.rename(&file("segment-0000000002"), &file(FIRST));
     disk.rename(&file("other"), &file("segment-0000000002"));
     assert_eq!(refused(&disk), (file(FIRST), 0));
-    // Only the last segment can be torn. The next checkpoint has the tables of the last batch.
+    // Only the last segment can be torn.
     let mut disk = world.disk.clone();
     let last = *batch_offsets(&disk, &file(FIRST)).last().unwrap();
-    disk.damage(&file(FIRST), |bytes| bytes[last] ^= 1);
+    disk.damage(&file(FIRST), |bytes| bytes[last..last + 512].fill(BLANK));
     let opened = World::open(disk, 2).unwrap();
     assert_eq!((last_of(&opened), opened.recovered.damaged_tables), (120, vec![(file(FIRST), last as u64)]));
     let mut disk = world.disk.clone();
@@ -228,12 +228,17 @@ fn each_reason_to_refuse_a_directory_has_its_own_error() {
     assert!(matches!(other, Err(StorageError::Foreign { what: "cluster", .. })), "{other:?}");
     let other = open(&world.disk, |options| options.segment_bytes = 5000);
     assert!(matches!(other, Err(StorageError::Option { .. })), "{other:?}");
-    let mut newer = world.disk.clone();
-    newer.damage(&file("manifest"), |bytes| bytes[8] = 2);
-    assert!(matches!(open(&newer, |_| ()), Err(StorageError::UnknownVersion { version: 2, .. })));
-    let mut newer = world.disk.clone();
-    newer.damage(&file(FIRST), |bytes| bytes[8] = 2);
-    assert!(matches!(open(&newer, |_| ()), Err(StorageError::UnknownVersion { version: 2, .. })));
+    for (name, length) in [("manifest", usize::MAX), (FIRST, 4096)] {
+        let mut newer = world.disk.clone();
+        newer.damage(&file(name), |bytes| bytes[8] = 2);
+        assert!(!matches!(open(&newer, |_| ()), Err(StorageError::UnknownVersion { .. })), "that is only damage");
+        newer.damage(&file(name), |bytes| {
+            bytes[12..16].fill(0);
+            let crc = crc32c::crc32c(&bytes[..length.min(bytes.len())]);
+            bytes[12..16].copy_from_slice(&crc.to_le_bytes());
+        });
+        assert!(matches!(open(&newer, |_| ()), Err(StorageError::UnknownVersion { version: 2, .. })));
+    }
 
     world.storage.refuse_directory("it is a copy".into(), 7);
     world.settle();
@@ -358,7 +363,7 @@ fn an_intact_batch_of_an_unknown_kind_is_never_dropped() {
     // Also behind a batch that looks torn: a newer version may have acknowledged what it wrote there.
     let behind = opened(&|disk| {
         forge(disk, &file(FIRST), offsets[4], |batch| batch[8] = 2);
-        disk.damage(&file(FIRST), |bytes| bytes[offsets[3] + 20] ^= 4);
+        disk.damage(&file(FIRST), |bytes| bytes[offsets[3]..][..512].fill(BLANK));
     });
     assert!(matches!(behind, Err(StorageError::UnknownVersion { version: 2, .. })), "{behind:?}");
 }
@@ -399,8 +404,8 @@ fn a_checkpoint_must_equal_the_replay_of_earlier_segments() {
 }
 
 #[test]
-fn spare_files_of_the_right_length_are_used_again() {
-    let mut disk = ready(Disk::default(), 1).disk;
+fn filled_spare_files_of_the_right_length_are_used_again() {
+    let World { mut disk, recovered, .. } = ready(Disk::default(), 1);
     let names: Vec<_> = disk.names().into_iter().filter(|name| name.0.starts_with("spare-")).collect();
     names.iter().for_each(|name| disk.remove(name));
     let length = options().segment_bytes as usize;
@@ -413,14 +418,18 @@ fn spare_files_of_the_right_length_are_used_again() {
         ("notes", 1),
     ]);
     for (name, length) in lengths {
-        disk.step(&DiskStep::Create { file: file(name), data: vec![0; length].into() }).unwrap();
+        let mut data = encode_header(SegmentId::NONE, recovered.identity, length as u64);
+        data.resize(length, BLANK);
+        disk.step(&DiskStep::Create { file: file(name), data: data.into() }).unwrap();
     }
+    let unfinished = "spare-11";
+    disk.step(&DiskStep::CreateBlank { file: file(unfinished), length: length as u64 }).unwrap();
     let Directory::Known(found) = recover(&mut disk, &options()).unwrap() else { panic!("a manifest is there") };
     let spares: Vec<_> = found.spares.iter().map(|(file, length)| (file.0.as_str(), *length as usize)).collect();
     assert_eq!(spares, right[..4].iter().map(|name| (name.as_str(), length)).collect::<Vec<_>>());
     let mut leftovers: Vec<_> = found.leftovers.iter().map(|file| file.0.as_str()).collect();
     leftovers.sort_unstable();
-    assert_eq!(leftovers, ["manifest.new", short, right[4].as_str(), right[5].as_str(), long]);
+    assert_eq!(leftovers, ["manifest.new", short, unfinished, right[4].as_str(), right[5].as_str(), long]);
 }
 
 #[test]

@@ -1,12 +1,15 @@
 //! Damaged batches that recovery keeps, and the repair of their entries.
 
+use bytes::Bytes;
+
 use super::damage::killed;
 use super::recovery::three_entries;
-use super::rules::{FIRST, GROUP, append, batch_offsets, file, kept, long_log, ready, refused, write};
-use super::world::{Crash, World, entry};
+use super::rules::{FIRST, GROUP, append, batch_offsets, file, kept, last_of, long_log, ready, refused, write};
+use super::world::{Crash, World, entry, options};
 use crate::memory_disk::Disk;
+use crate::storage::recovery::recover;
 use crate::storage::{ReadToken, Record};
-use crate::types::Index;
+use crate::types::{BLANK, DiskError, FileName, Index, ReadFiles};
 
 fn lose(disk: &mut Disk, offset: usize, bytes: usize) {
     disk.damage(&file(FIRST), |content| content[offset..offset + bytes].fill(0));
@@ -21,10 +24,12 @@ fn a_salvaged_batch_outlives_the_torn_one_that_proved_it() {
     let (mut world, offsets) = three_entries();
     write(&mut world, 4, 4, 1, 100);
     let mut disk = world.disk;
-    lose(&mut disk, offsets[4], 4096);
-    // The next batch has the only proof that entry 3 was durable, and the only copy of its row. Make it torn.
-    lose(&mut disk, offsets[4] + 4096 + 1024, 512);
-    disk.flip_bits(&file(FIRST), offsets[4] as u64 + 4096 + 250, &[1]);
+    // Entry 3 looks torn. The next batch has the only proof that it was durable. Make that one torn.
+    disk.damage(&file(FIRST), |bytes| {
+        bytes[offsets[4]..][..4096].fill(BLANK);
+        bytes[offsets[4] + 8192 + 1024..][..512].fill(BLANK);
+    });
+    disk.flip_bits(&file(FIRST), offsets[4] as u64 + 8192 + 250, &[1]);
     let mut random = fastrand::Rng::with_seed(1);
     for round in 0..400 {
         let mut world = World::open(disk.clone(), 2).unwrap();
@@ -45,11 +50,43 @@ fn damaged_tables_are_written_back() {
 }
 
 #[test]
-fn the_last_batch_gets_its_copy_after_a_restart() {
+fn a_damaged_copy_is_written_again() {
+    let (mut world, offsets) = three_entries();
+    world.disk.flip_bits(&file(FIRST), offsets[3] as u64 + 8192 - 512 + 100, &[1]);
+    let world = ready(world.disk, 2);
+    assert_eq!(world.recovered.damaged_tables, [(file(FIRST), offsets[3] as u64)]);
+    let mut disk = killed(world);
+    lose(&mut disk, offsets[3], 4096);
+    assert_eq!(kept(&disk), (3, vec![2]));
+}
+
+#[test]
+fn a_block_that_only_one_read_loses_is_not_written_back() {
+    /// Every read from this offset gives zeros, so only the first read of the whole segment is right.
+    struct Weak(Disk, u64);
+    impl ReadFiles for Weak {
+        fn list(&mut self) -> Result<Vec<(FileName, u64)>, DiskError> {
+            self.0.list()
+        }
+        fn read(&mut self, file: &FileName, offset: u64, length: usize) -> Result<Bytes, DiskError> {
+            if offset == self.1 { Ok(vec![0; length].into()) } else { self.0.read(file, offset, length) }
+        }
+    }
     let (world, offsets) = three_entries();
-    let mut disk = killed(ready(killed(world), 2));
-    lose(&mut disk, offsets[4], 4096);
-    assert_eq!(kept(&disk), (3, vec![3]));
+    let error = recover(&mut Weak(world.disk, offsets[4] as u64), &options()).unwrap_err();
+    assert!(error.to_string().contains("read twice"), "{error}");
+}
+
+#[test]
+fn headers_and_checkpoints_of_segments_are_repaired() {
+    let disk = killed(long_log(1));
+    for (number, at) in [1, 2, 8].into_iter().flat_map(|number| [0, 4096].map(|at| (number, at))) {
+        let (mut damaged, name) = (disk.clone(), file(&format!("segment-000000000{number}")));
+        damaged.damage(&name, |bytes| bytes[at..at + 4096].fill(0));
+        let world = ready(damaged, 2);
+        assert_eq!((last_of(&world), &world.recovered.damaged_tables[..]), (120, &[(name, at as u64)][..]));
+        assert_eq!(ready(killed(world), 3).recovered.damaged_tables, []);
+    }
 }
 
 #[test]
@@ -65,7 +102,7 @@ fn a_damaged_configuration_is_refused() {
     let mut world = ready(Disk::default(), 1);
     (1..=12).for_each(|index| write(&mut world, index, index, 1, 100));
     let offset = batch_offsets(&world.disk, &file(FIRST))[12];
-    world.disk.flip_bits(&file(FIRST), offset as u64 + 220, &[1]);
+    world.disk.flip_bits(&file(FIRST), offset as u64 + 284, &[1]);
     assert_eq!(refused(&world.disk), (file(FIRST), offset as u64));
 }
 
@@ -115,15 +152,4 @@ fn a_damaged_entry_keeps_no_segment_in_use() {
     write(&mut world, 121, 200, 1, 1500);
     assert!(!world.disk.names().contains(&file(FIRST)));
     assert_eq!(kept(&world.disk), (200, damaged(&world)));
-}
-
-#[test]
-fn a_flipped_bit_hides_no_proof_of_a_lost_batch() {
-    let (mut world, offsets) = three_entries();
-    lose(&mut world.disk, offsets[3], 4096);
-    for byte in 0..96 {
-        let mut disk = world.disk.clone();
-        disk.flip_bits(&file(FIRST), (offsets[4] + byte) as u64, &[1 << (byte % 8)]);
-        assert_eq!(refused(&disk), (file(FIRST), offsets[3] as u64), "byte {byte}");
-    }
 }

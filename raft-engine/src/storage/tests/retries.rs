@@ -110,7 +110,7 @@ fn a_spare_file_that_fails_is_no_full_disk() {
         }
         for (id, work) in submitted {
             let fills = matches!(&work, DiskWork::Job(steps)
-                if matches!(&steps[..], [DiskStep::CreateZeroed { .. }, DiskStep::Sync { .. }]));
+                if matches!(&steps[..], [DiskStep::CreateBlank { .. }, DiskStep::Sync { .. }, DiskStep::Write { .. }]));
             failures += usize::from(fills);
             let error = DiskError { action: "create", file: file("spare"), message: "EIO".into() };
             let result = if fills { Err(error) } else { world.disk.perform(work) };
@@ -198,7 +198,7 @@ fn dead_segments_of_any_length_make_room() {
     let mut now = Time(0);
     // Each of these entries has a segment of its own, which is longer than a spare file.
     for index in 1..=3 {
-        write(&mut world, index, index, 1, 100_000);
+        write(&mut world, index, index, 1, 200_000);
     }
     world.begin_snapshot(GROUP, 3, b"small");
     world.settle();
@@ -207,7 +207,7 @@ fn dead_segments_of_any_length_make_room() {
     world.disk.set_room(Some(16 << 10));
     while world.storage.has_room() {
         let next = world.storage.last_index(GROUP) + 1;
-        append(&mut world, next, next, 1, 60_000);
+        append(&mut world, next, next, 1, 120_000);
         world.settle_all();
         pass(&mut world, &mut now, 20);
     }

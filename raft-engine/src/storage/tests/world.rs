@@ -19,7 +19,7 @@ pub(super) fn options() -> StorageOptions {
     StorageOptions {
         cluster: ClusterId::new("test").unwrap(),
         server: ServerId(1),
-        segment_bytes: 64 << 10,
+        segment_bytes: 128 << 10,
         planned_bytes: u64::MAX,
         batch_bytes: 16 << 10,
         ignores_refusal: false,
