@@ -436,7 +436,7 @@ mod tests {
     };
     use super::*;
     use crate::driver::MemberArgument;
-    use crate::types::GroupSettings;
+    use crate::types::{GroupSettings, ServerId};
 
     const BOUND: Duration = Duration::from_secs(30);
 
@@ -472,7 +472,7 @@ mod tests {
         let (sender, completions) = std::sync::mpsc::channel();
         let (open_gate, gate) = std::sync::mpsc::channel();
         let address = server.status().listen.to_string();
-        let member = MemberArgument::new(crate::ServerId(1), address);
+        let member = MemberArgument::new(ServerId(1), address);
         let machine = Box::new(Gated { completions: sender, gate });
         let group = server
             .start_group(
