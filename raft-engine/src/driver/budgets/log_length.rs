@@ -142,7 +142,8 @@ impl LogLength {
     fn relocate(&mut self, shared: &mut Shared, id: GroupId) {
         shared.counts.rare.relocations += 1;
         shared.log.storage.relocate(id);
-        self.has_begun = true;
+        // Entries whose rows are damaged cannot be moved before they are repaired.
+        self.has_begun |= shared.log.storage.moving_groups() > 0;
     }
 }
 
