@@ -51,6 +51,10 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
     (22454, "the same"),
     // The rest were mistakes of the simulator. They show what is no defect of the engine.
     (26015, "a flipped bit undoes a torn snapshot mark, and the operator has no copy of the damaged entry below it"),
+    (55019, "a host with its own state restarts behind an old verdict, and stops again"),
+    (56992, "damage hits a batch behind a write that waits, and the operator has no copy"),
+    (62935, "the only voter cannot replace a damaged entry by a snapshot while its host is ahead of the log"),
+    (67954, "a disk that is smaller than planned has no room for a manifest, and needs an operator"),
     (4717, "the old group removes a server after a recovery from the loss of its quorum"),
     (7215116, "a paused process without connections never woke up again"),
     (34622, "a server with pre-votes from a majority is in a later term, and deposes the leader"),
@@ -77,6 +81,8 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
 
 /// Seeds that failed once with named servers.
 const REGRESSIONS_WITH_NAMES: &[(u64, &str)] = &[
+    (50234, "a log that was too long looked again and again at entries that it could not move before their repair"),
+    (50739, "the same"),
     (5890, "founders turned from one maker to another without end, and dialled each id that they gave up"),
     (
         22862,

@@ -10,7 +10,7 @@ use super::context::Formed;
 use super::counts::{ForwardCounts, RareCounts};
 use super::event::ConnectionId;
 use super::peers::challenge;
-use crate::storage::{Owner, Storage, StorageOptions};
+use crate::storage::{Owner, Storage, StorageOptions, TornTail};
 use crate::transport::{self, Frame, PeerMessage};
 use crate::types::{
     Configuration, Entry, EntryKind, GroupId, Incarnation, Index, LogTime, Message, Position, ReadFiles, Revision,
@@ -189,6 +189,8 @@ pub(crate) struct ObservedDisk {
     /// The intact entries at the end of each log.
     pub(crate) entries: Vec<(GroupId, Entry)>,
     pub(crate) damaged: Vec<(GroupId, Index)>,
+    /// What recovery would cut.
+    pub(crate) torn_tail: Option<TornTail>,
 }
 
 /// Reads these files as a start does, and keeps `tail_bytes` of entries. `None` if the server would not start.
@@ -204,7 +206,7 @@ pub(crate) fn observe_disk(files: &mut dyn ReadFiles, tail_bytes: usize) -> Opti
         tail_bytes,
     };
     let (storage, recovered) = Storage::open(options, files, [7; 32]).ok()?;
-    let mut disk = ObservedDisk { entries: Vec::new(), damaged: Vec::new() };
+    let mut disk = ObservedDisk { entries: Vec::new(), damaged: Vec::new(), torn_tail: recovered.torn_tail };
     for found in recovered.groups {
         disk.damaged.extend(storage.damaged(found.group).map(|index| (found.group, index)));
         disk.entries.extend(found.tail.into_iter().map(|entry| (found.group, entry)));

@@ -199,6 +199,11 @@ impl Disk {
         self.capacity_bytes = more_bytes.map(|more| self.used_bytes() + more);
     }
 
+    /// How many bytes all files may have together, and how many of these are free. `None` without a limit.
+    pub fn room(&self) -> Option<(u64, u64)> {
+        self.capacity_bytes.map(|capacity| (capacity, capacity.saturating_sub(self.used_bytes())))
+    }
+
     /// Makes the next sync fail: the bytes stay visible until a power cut, and no later sync writes them.
     pub fn fail_next_sync(&mut self) {
         self.fail_next_sync = true;

@@ -23,6 +23,9 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// The operator brings a copy of an entry that was damaged at so many looks. A leader may truncate it before.
 const LOOKS: u8 = 4;
 
+/// The same if the entry was applied. A snapshot usually replaces it, but not while the host's own state is ahead of the log.
+const LOOKS_IF_APPLIED: u8 = 16;
+
 /// What the world knows of the damage.
 #[derive(Default)]
 pub(super) struct Damage {
@@ -103,10 +106,11 @@ impl World {
             .flat_map(|it| (0..self.profile.groups).map(move |group| (it, group)))
             .collect::<Vec<_>>()
         {
-            if self.driver(server).and_then(|it| it.observe_damage(group_id(group))).is_some_and(|it| it.1.is_some()) {
+            let damage = self.driver(server).and_then(|it| it.observe_damage(group_id(group)));
+            if let Some((_, blocked)) = damage.filter(|(damaged, _)| !damaged.is_empty()) {
                 let looks = before.get(&(server, group)).map_or(1, |looks| looks.saturating_add(1));
                 self.damage.seen.insert((server, group), looks);
-                if looks >= LOOKS {
+                if looks >= if blocked.is_some() { LOOKS } else { LOOKS_IF_APPLIED } {
                     self.bring_copies(server, group)?;
                 }
             }
@@ -123,6 +127,11 @@ impl World {
         let Some(Injury { file, offset, bits }) = self.draw_injury(server) else { return };
         let this = &mut self.servers[server];
         let Some(before) = observe_disk(&mut this.disk, 1 << 30) else { return };
+        // A batch behind a write that still waits will be part of the log, and is in no backup.
+        let is_behind_gap = before.torn_tail.is_some_and(|torn| torn.file == file && torn.offset <= offset as u64);
+        if is_behind_gap && this.process.is_some() {
+            return;
+        }
         self.damage.backup.extend(before.entries.into_iter().map(|(group, entry)| ((group, entry.position()), entry)));
         this.disk.flip_bits(&file, offset as u64, &bits);
         // A lost quorum is not recovered on a damaged log.

@@ -111,7 +111,8 @@ impl World {
                 let epoch = self.servers[laggard.server].epoch;
                 self.queue.after(Duration::ZERO, Scheduled::Start { server: laggard.server, epoch });
             }
-        } else if reached >= laggard.noted.1 {
+        } else if reached >= laggard.noted.1 || self.has_diverged(laggard.server, group) {
+            // A host with its own state cannot show that an old verdict no longer holds for it, so it stops again.
             self.expect_convergence();
             return Ok(());
         } else if passed > CAUGHT_UP_WITHIN {

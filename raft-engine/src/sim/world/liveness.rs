@@ -239,6 +239,7 @@ impl World {
 
     /// Checks whether a group has converged, and returns the reason if not. Proposes a command until one is applied.
     fn converged(&mut self, group: usize, passed: Duration) -> Checked<Result<(), String>> {
+        self.enlarge_exhausted_disks(passed);
         let takes_part: Vec<usize> =
             (0..self.profile.servers).filter(|&server| self.invariants[group].takes_part(server)).collect();
         if self.lost_its_majority(group) || self.needs_a_person(group, passed) {

@@ -1,5 +1,5 @@
 //! The hosts of one server stand still for some seconds, while the group continues to write. The log can fill every disk. When
-//! the hosts go on, all servers must converge, without an operator and without more room.
+//! the hosts go on, all servers must converge, without an operator and without more room, unless a disk is smaller than planned.
 
 use std::time::Duration;
 
@@ -13,6 +13,9 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const WRITES: u32 = 8;
 /// What snapshots of hosts and their copies may take besides, in bytes.
 const ROOM_FOR_SNAPSHOTS: u64 = 700_000;
+
+/// An operator looks at disks that are too small so long after the faults.
+const OPERATOR_AFTER: Duration = Duration::from_secs(5);
 
 /// The server whose hosts stand still.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +54,19 @@ impl World {
         self.phase = Phase::StandingStill(Standstill { server, until, dies_at });
         self.queue.after(WRITE_INTERVAL, Scheduled::CheckConvergence);
         true
+    }
+
+    /// On a disk that is smaller than planned, a segment may take the very last block. Only an operator can help then.
+    pub(super) fn enlarge_exhausted_disks(&mut self, passed: Duration) {
+        if passed < OPERATOR_AFTER {
+            return;
+        }
+        let settings = self.profile.server_settings();
+        let is_exhausted =
+            |(capacity, free)| capacity < 2 * (settings.log_bytes + settings.segment_bytes) && free < 4096;
+        for server in self.servers.iter_mut().filter(|server| server.disk.room().is_some_and(is_exhausted)) {
+            server.disk.set_room(Some(settings.segment_bytes));
+        }
     }
 
     /// The group continues to write until the hosts go on.
