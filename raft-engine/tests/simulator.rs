@@ -55,6 +55,7 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
     (56992, "damage hits a batch behind a write that waits, and the operator has no copy"),
     (62935, "the only voter cannot replace a damaged entry by a snapshot while its host is ahead of the log"),
     (67954, "a disk that is smaller than planned has no room for a manifest, and needs an operator"),
+    (91259, "the same with a snapshot"),
     (4717, "the old group removes a server after a recovery from the loss of its quorum"),
     (7215116, "a paused process without connections never woke up again"),
     (34622, "a server with pre-votes from a majority is in a later term, and deposes the leader"),

@@ -56,14 +56,16 @@ impl World {
         true
     }
 
-    /// On a disk that is smaller than planned, a segment may take the very last block. Only an operator can help then.
+    /// On a disk that is smaller than planned, the last segment may leave too little for a snapshot or a manifest. Only an
+    /// operator can help then.
     pub(super) fn enlarge_exhausted_disks(&mut self, passed: Duration) {
         if passed < OPERATOR_AFTER {
             return;
         }
         let settings = self.profile.server_settings();
-        let is_exhausted =
-            |(capacity, free)| capacity < 2 * (settings.log_bytes + settings.segment_bytes) && free < 4096;
+        let is_exhausted = |(capacity, free)| {
+            capacity < 2 * (settings.log_bytes + settings.segment_bytes) && free < settings.segment_bytes
+        };
         for server in self.servers.iter_mut().filter(|server| server.disk.room().is_some_and(is_exhausted)) {
             server.disk.set_room(Some(settings.segment_bytes));
         }
