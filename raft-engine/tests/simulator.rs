@@ -56,6 +56,7 @@ const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
     (62935, "the only voter cannot replace a damaged entry by a snapshot while its host is ahead of the log"),
     (67954, "a disk that is smaller than planned has no room for a manifest, and needs an operator"),
     (91259, "the same with a snapshot"),
+    (96710, "one group has no leader just when the checker excuses another one that cannot form"),
     (4717, "the old group removes a server after a recovery from the loss of its quorum"),
     (7215116, "a paused process without connections never woke up again"),
     (34622, "a server with pre-votes from a majority is in a later term, and deposes the leader"),

@@ -115,7 +115,9 @@ impl World {
             self.phase = Phase::Done;
             return (0..self.profile.groups).try_for_each(|group| self.judge_operations(group));
         };
-        if passed > CONVERGED_WITHIN {
+        // A group that cannot form is excused only at the limit. A slow stream may end a leadership just then.
+        let is_unformed = self.invariants[..self.profile.groups].iter().any(|group| !group.is_formed());
+        if passed > CONVERGED_WITHIN + if is_unformed { LEADER_WITHIN } else { Duration::ZERO } {
             return Err(Violation::new("after faults end, all servers converge in bounded time", missing));
         }
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
