@@ -118,8 +118,10 @@ def start_row(
         raise ConfigError("`members` forms a new group and `join` joins an existing one: give only one of them")
     if settings is not None and join is not None:
         raise ConfigError("`group_settings` are for a new group: change an existing one with `SetSettings`")
-    # A server with `founders` has no members.
-    rows = None if members is None and settings is None else [initial_member_row(member) for member in members or ()]
+    if settings is not None and members is None:
+        # A server with `founders` forms its group without a list of members.
+        members = ()
+    rows = None if members is None else [initial_member_row(member) for member in members]
     return rows, settings_row(settings or GroupSettings()), None if join is None else list(join)
 
 

@@ -19,6 +19,8 @@ use crate::live::{self, LiveServer, Opening, raft_server};
 /// - `out`: receives the server. Release it with raft_server_free.
 ///
 /// Blocks while it reads the log, usually for tens of milliseconds. Not in a callback.
+/// A named server moves files with damage that it cannot repair into the folder "damaged", and starts empty
+/// (docs/operations.md, A damaged log).
 /// Errors: RAFT_ERR_SETTING, RAFT_ERR_IO, RAFT_ERR_LOCKED, RAFT_ERR_STORAGE, RAFT_ERR_ADDRESS.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_server_open(

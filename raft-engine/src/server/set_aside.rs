@@ -24,8 +24,7 @@ pub(super) fn is_replaceable(config: &Config) -> bool {
     config.settings.replace_after.is_some() && config.settings.founders.len() >= 3
 }
 
-/// Moves the files of the log into the folder.
-/// Returns the warning for the host.
+/// Moves the files of the log into the folder. Returns the warning for the host.
 pub(super) fn set_aside(directory: &Directory, reason: &str) -> io::Result<Option<String>> {
     let mut file = directory.make_folder(&FileName(NEW_FOLDER.into()))?.create(&FileName(REASON.into()))?;
     // The disk may be full. The reason is only for people.

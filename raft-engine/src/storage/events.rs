@@ -49,7 +49,7 @@ pub struct Recovered {
     pub groups: Vec<RecoveredGroup>,
     /// The torn writes that recovery removed, if there were any.
     pub torn_tail: Option<TornTail>,
-    /// The batches whose tables are damaged, and were taken from their copies: file and offset.
+    /// Where recovery repairs tables, their copy, marks, or the header of a segment: file and offset.
     pub damaged_tables: Vec<(FileName, u64)>,
 }
 

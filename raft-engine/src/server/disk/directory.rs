@@ -112,7 +112,7 @@ impl Directory {
         self.folder(name)?.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Opens a folder; `None` if there is none of this name. A link is not followed.
+    /// Opens a folder in the directory. Returns `None` if the name is missing, or is that of a file or a link.
     pub(in crate::server) fn folder(&self, name: &FileName) -> io::Result<Option<Self>> {
         match open_at(&*self.descriptor, checked(name)?, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW) {
             Ok(descriptor) => Ok(Some(Self { descriptor: Unshared::new(descriptor), path: self.path.join(&name.0) })),
