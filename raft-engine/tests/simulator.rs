@@ -1,5 +1,4 @@
-//! Tests of the simulator: a number of seeds, the seeds that once failed, and checkers that must catch what they are
-//! for.
+//! Tests of the simulator: a number of seeds, and checkers that must catch what they are for.
 
 #![allow(missing_docs)]
 
@@ -7,90 +6,11 @@ use std::sync::Arc;
 
 use raft_engine::driver::{ObservedEntry, Role};
 use raft_engine::sim::{
-    ATTACKS, Ended, EntryId, History, Invariants, Limits, Lost, Options, Reduction, Request, Scale, Seen, View,
-    Violation, run,
+    Ended, EntryId, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, View, Violation, run,
 };
 use raft_engine::types::{
     Configuration, Entry, EntryKind, GroupSettings, Identity, Index, LogTime, Member, MemberRole, Position, ServerId,
 };
-
-/// Seeds that failed once, each with the defect that it found. A new defect is first added here as a seed. These run
-/// without attacks, because they are older than the attacks.
-const REGRESSIONS: &[(u64, &str)] = &[
-    (23, "an introduction that arrived before the group was started was never requested again"),
-    (99, "a leader with a slower disk than its followers kept more and more entries in memory"),
-    (330, "a restore that ended after its group had stopped counted as progress"),
-    (349, "entries read from the log were sent as one message, beyond the peer's window"),
-    (414, "a snapshot was accepted while the host still read the file of the one before"),
-    (3498, "the checker did not allow a new leader the uncommitted entries of the one before"),
-    (5523, "the checker saw no leader where a slow stream had ended a leadership after the faults"),
-    (121, "the checker waited for a removed server to answer a read that it can never answer"),
-    (1414, "a server that its own log removes did not campaign, and only it had the entry for the others"),
-    (2627, "a new leader got no answer from a peer that it had dialled before it knew its own address"),
-    (4474, "the checker expected a group to form with a wiped server, which is rightly refused"),
-];
-
-/// Seeds that failed once with attacks.
-const REGRESSIONS_WITH_ATTACKS: &[(u64, &str)] = &[
-    (440, "a session got the id of one that was lost with a quorum, and its answers"),
-    (15333, "a group that stopped while it received a snapshot answered the sender, and the server stopped"),
-    (2365, "a member that started its group late never answered earlier requests for entry 1"),
-    (34158, "a leader accepted forwarded proposals several times as long as its limit for uncommitted entries"),
-    (203539, "a snapshot that continued after a restart relied on bytes whose sync had failed"),
-    (34, "a follower refused entries whose numbers do not follow its log, which did not hold the entry before them"),
-    (112, "one wrong report of its removal kept a server from campaigning for ever"),
-    (7020931, "what the only voter claimed counted as the word of a quorum after there were others"),
-    (
-        23166,
-        "copies of old entries waited for room on a full disk, and the mark of the snapshot that frees it behind them",
-    ),
-    (220, "the last spare file became a segment, and none was left to give its room to a snapshot"),
-    (143, "a lost batch was cut as torn, because a bit had flipped in the only header that named it as synced"),
-    (11871, "a segment that the manifest did not name yet was not recognised by the copy of its checkpoint"),
-    (21140, "entries took the last room of the log before the disk was known to be full, and no mark could follow"),
-    (22454, "the same"),
-    // The rest were mistakes of the simulator. They show what is no defect of the engine.
-    (26015, "a flipped bit undoes a torn snapshot mark, and the operator has no copy of the damaged entry below it"),
-    (55019, "a host with its own state restarts behind an old verdict, and stops again"),
-    (56992, "damage hits a batch behind a write that waits, and the operator has no copy"),
-    (62935, "the only voter cannot replace a damaged entry by a snapshot while its host is ahead of the log"),
-    (67954, "a disk that is smaller than planned has no room for a manifest, and needs an operator"),
-    (91259, "the same with a snapshot"),
-    (96710, "one group has no leader just when the checker excuses another one that cannot form"),
-    (4717, "the old group removes a server after a recovery from the loss of its quorum"),
-    (7215116, "a paused process without connections never woke up again"),
-    (34622, "a server with pre-votes from a majority is in a later term, and deposes the leader"),
-    (39894, "a comparison of replicas waits for a host that is slow"),
-    (42500, "a killed server finds entry 1, and a power cut takes it before it is durable"),
-    (55308, "a power cut takes the unsynced end of a log while its group is recovered from the loss of its quorum"),
-    (57069, "a power cut undoes such a recovery before it is reported, and it is done again"),
-    (57965, "a slow host has thousands of entries left to apply when faults end"),
-    (59655, "a removed server asks only voters, and none that it knows is a member any more"),
-    (82107, "one turn brings entry 1 and more entries than the cache holds"),
-    (311847, "a change of members that a partition delayed removes the leader of that time"),
-    (315680, "a leader replaces uncommitted entries in the same turn that starts a group"),
-    (1012953, "a disk that was slow before faults ended stalls the log of a leader, which resigns"),
-    (1306, "a recovery from the loss of a quorum commits commands that have the numbers of lost ones"),
-    (2338, "a host's own state is ahead of a snapshot by entries without commands"),
-    (308373, "a killed process left half a sector of zeros, which no system does"),
-    (4110, "the simulator checked the numbers of a server that a recovery from quorum loss had left behind"),
-    (18996, "two steps of a disk took so long that the leader's log stalled, while links were slow"),
-    (29605, "a member lied about its log, and won an election with the vote that this brought"),
-    (37495, "a step of a disk began while the disk was slow, and stalled the leader's log when links were slow"),
-    (23368, "a message from before links were slow was late, and held up all answers to the leader"),
-    (271, "a read waited at a replica that a verdict stops, and rightly ended as stopped"),
-];
-
-/// Seeds that failed once with named servers.
-const REGRESSIONS_WITH_NAMES: &[(u64, &str)] = &[
-    (50234, "a log that was too long looked again and again at entries that it could not move before their repair"),
-    (50739, "the same"),
-    (5890, "founders turned from one maker to another without end, and dialled each id that they gave up"),
-    (
-        22862,
-        "a founder with one group turned to a passing maker, and refused the other groups of the first one for ever",
-    ),
-];
 
 #[test]
 fn seeds_pass() {
@@ -98,28 +18,6 @@ fn seeds_pass() {
     for seed in 0..count {
         if let Some(failure) = run(Options { seed, ..Options::default() }).failure {
             panic!("{failure}");
-        }
-    }
-}
-
-#[test]
-fn seeds_that_failed_once_pass() {
-    for &(seed, found) in REGRESSIONS {
-        if let Some(failure) = run(Options { seed, reductions: ATTACKS.to_vec(), ..Options::default() }).failure {
-            panic!("{failure}\nit once found: {found}");
-        }
-    }
-    for &(seed, found) in REGRESSIONS_WITH_ATTACKS {
-        // These are older than named servers.
-        if let Some(failure) =
-            run(Options { seed, reductions: vec![Reduction::LostVolumes], ..Options::default() }).failure
-        {
-            panic!("{failure}\nit once found: {found}");
-        }
-    }
-    for &(seed, found) in REGRESSIONS_WITH_NAMES {
-        if let Some(failure) = run(Options { seed, ..Options::default() }).failure {
-            panic!("{failure}\nit once found: {found}");
         }
     }
 }

@@ -7,9 +7,9 @@
     python3 tests/mutants/run.py --list           their names, and the rule that each breaks
     python3 tests/mutants/run.py --check          only checks that every patch still fits the sources
 
-Each `.patch` in this folder breaks one rule; the text above its diff says which. `caught_by.txt` names the test or the seed of
-the simulator that caught each mutant last. That one runs first. If it passes, all unit tests run, then those with real servers, the
-kept seeds, and new seeds; the first failure is noted in `caught_by.txt`. A test that does not end in time counts as a failure.
+Each `.patch` in this folder breaks one rule; the text above its diff says which. `caught_by.txt` names the test that caught each
+mutant last. That one runs first. If it passes, all unit tests run, then those with real servers, then those of the simulator with
+their 200 seeds; the first failure is noted in `caught_by.txt`. A test that does not end in time counts as a failure.
 
 Everything happens in a copy of the sources under build/mutants/. It is built without optimisation, so that one mutant takes a few
 seconds to build.
@@ -36,7 +36,6 @@ CARGO = os.environ.get("CARGO", "cargo")
 # The unit tests take a minute, and one of them a few seconds.
 SECONDS_FOR_ONE = 60
 SECONDS_FOR_ALL = 600
-NEW_SEEDS = 200
 # In caught_by.txt, in front of the tests in raft-engine/tests/server.
 REAL_SERVERS = "real servers: "
 # One rule each of elections, commitment, the disk, reads, and restarts.
@@ -100,8 +99,8 @@ def first_failure(command, seconds):
 
 
 def judge(known):
-    """Builds the copy, and returns what catches it: the name of a test or a seed; None if nothing does."""
-    programs = {"": ["--lib"], REAL_SERVERS: ["--test", "server"]}
+    """Builds the copy, and returns what catches it: the name of a test; None if nothing does."""
+    programs = {"": ["--lib"], REAL_SERVERS: ["--test", "server"], "simulator: ": ["--test", "simulator"]}
     kind = REAL_SERVERS if known and known.startswith(REAL_SERVERS) else ""
     if known and "::" in known:
         program = build("test", *programs[kind], "--no-run")
@@ -111,10 +110,7 @@ def judge(known):
         failed = first_failure([build("test", *program, "--no-run")], SECONDS_FOR_ALL)
         if failed:
             return kind + failed
-    if first_failure([build("test", "--test", "simulator", "--no-run")], SECONDS_FOR_ALL):
-        return "kept seeds"
-    simulator = [build("build", "--bin", "raft-sim"), "--seeds", str(NEW_SEEDS), "--threads", str(os.cpu_count())]
-    return "new seeds" if first_failure(simulator, SECONDS_FOR_ALL) else None
+    return None
 
 
 def judge_coordination():

@@ -18,8 +18,7 @@ use bytes::Bytes;
 /// `has_majority`: the other members are a majority.
 pub(super) fn forge(from: ServerId, to: &Observed, committed: Term, has_majority: bool, rng: &mut Rng) -> Message {
     let (term, last) = (to.term, to.last);
-    // Kept seeds were drawn when indexes ended at 2^62.
-    let wild_index = rng.u64(1 << 62..) | MAX_INDEX;
+    let wild_index = rng.u64(..) | MAX_INDEX;
     // Beyond what any group reaches, or beyond what a voter follows. A new server follows any term.
     let wild_term =
         if term > 0 && rng.bool() { rng.u64(term + 4 * TERMS_PER_AGE..MAX_TERM) } else { rng.u64(MAX_TERM..) };

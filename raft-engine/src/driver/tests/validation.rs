@@ -217,8 +217,7 @@ fn a_server_follows_where_a_lagging_one_can_follow() {
     assert_eq!(cluster.serves(&[lagging, follower]), Ok(()));
 }
 
-/// Seed 7020931: a server without a vote heard of a term from the only voter. It took this for the word of a quorum, also
-/// when it was a voter itself, and then followed the same peer to any term below.
+/// A server without a vote hears of a term from the only voter. Once it is a voter itself, this is not the word of a quorum.
 #[test]
 fn what_a_former_quorum_claimed_counts_no_more() {
     let mut cluster = Cluster::new(3);
