@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use raft_engine::sim::{Coverage, Options, Reduction, Report, Scale, address, run, shrink};
+use raft_engine::sim::{Coverage, Exemption, Options, Reduction, Report, Scale, address, run, shrink};
 
 /// What the command line asks for.
 struct Arguments {
@@ -47,6 +47,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
         print!("{}", report.coverage);
+        println!("exemptions: {:?}", report.exemptions);
         println!("watch it after `make lab`: {}", address(report.seed, arguments.scale, &arguments.reductions));
         return ExitCode::SUCCESS;
     }
@@ -99,6 +100,7 @@ fn many(arguments: &Arguments) -> ExitCode {
     let (reports, received) = mpsc::channel::<Report>();
     let (mut coverage, mut steps, mut done, mut failed) = (Coverage::default(), 0, 0_u64, Vec::new());
     let mut simulated = Duration::ZERO;
+    let mut exempted = vec![0_u64; Exemption::ALL.len()];
     std::thread::scope(|scope| {
         for _ in 0..arguments.threads {
             let (reports, next) = (reports.clone(), &next);
@@ -116,6 +118,7 @@ fn many(arguments: &Arguments) -> ExitCode {
         drop(reports);
         for report in received {
             coverage.add(&report.coverage);
+            report.exemptions.iter().for_each(|&exemption| exempted[exemption as usize] += 1);
             steps += report.steps;
             simulated += report.simulated;
             done += 1;
@@ -137,6 +140,9 @@ fn many(arguments: &Arguments) -> ExitCode {
     print!("{coverage}");
     for never in coverage.never() {
         println!("NEVER REACHED: {never}");
+    }
+    for (exemption, seeds) in Exemption::ALL.iter().zip(exempted) {
+        println!("{seeds:>10}  seeds with the exemption {exemption:?} (docs/{})", exemption.documented().0);
     }
     let average = steps / done.max(1);
     let hours = simulated.as_secs_f64() / 3600.0;

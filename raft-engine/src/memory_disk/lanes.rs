@@ -114,7 +114,7 @@ impl Lanes {
         if std::mem::take(&mut self.fail_next_log_write) {
             self.log_failed = true;
             crash_write(inode, offset, data, Kept::random(rng), rng.bool(), rng);
-            return Some((id, failed("injected input/output error")));
+            return Some((id, failed(super::INJECTED_ERROR)));
         }
         if self.log_failed {
             crash_write(inode, offset, data, Kept::random(rng), rng.bool(), rng);

@@ -27,6 +27,9 @@ use crate::types::{DiskDone, DiskError, DiskStep, DiskWork, FileName, Lack, Lack
 pub use self::lanes::{CrashReport, Lane, Lanes};
 pub use self::synced::SyncedFiles;
 
+/// The message of a write or a sync that was told to fail.
+pub const INJECTED_ERROR: &str = "injected input/output error";
+
 /// How a submission ended.
 pub type Ending = Result<DiskDone, DiskError>;
 
@@ -153,7 +156,7 @@ impl Disk {
         let inode = self.existing("sync", file)?;
         if fails {
             inode.abandon();
-            return Err(error("sync", file, "injected input/output error").into());
+            return Err(error("sync", file, INJECTED_ERROR).into());
         }
         inode.sync();
         self.sync_name(file);

@@ -189,7 +189,6 @@ counters! {
     entries_lost_with_a_quorum = "committed entries lost with a quorum",
     entries_committed_by_a_recovery = "entries committed only by the recovery",
     crashes_in_quorum_recoveries = "crashes during such a recovery",
-    recoveries_done_again = "such recoveries undone by a power cut, and done again",
     servers_of_old_groups = "servers left behind by such a recovery",
     refusals_of_old_groups = "refusals sent to these servers",
     digests_agreed = "comparisons of replicas that agree",

@@ -11,6 +11,7 @@
 //! | `host`, `operations` | the program that embeds the servers, and what its clients do to keys |
 //! | `profile`, `faults`, `attacks`, `forgery` | decide what a seed does |
 //! | `history`, `invariants`, `linearizability` | check it |
+//! | `exemptions` | every limit of the product for which it excuses the engine |
 //! | `trace`, `coverage`, `shrink`, `report` | report it |
 //! | `calls` | records what the state machines are called with, for [`crate::trial`] |
 //! | `workload` | lets a program propose commands of its own |
@@ -21,6 +22,7 @@
 mod attacks;
 mod calls;
 mod coverage;
+mod exemptions;
 mod faults;
 mod forgery;
 mod history;
@@ -44,6 +46,7 @@ mod world;
 
 pub use calls::{Call, Called, Calls, Committed};
 pub use coverage::Coverage;
+pub use exemptions::Exemption;
 pub use history::{Ended, History, Request};
 pub use invariants::{Changed, EntryId, Invariants, Limits, Lost, Seen, View};
 pub use linearizability::{Action, NEVER, Operation, Tick, Verdict, check};

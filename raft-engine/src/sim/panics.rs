@@ -10,7 +10,7 @@ thread_local! {
 }
 
 /// Runs a closure. Returns a panic in it as a text with its place, and prints nothing. Drivers catch the panics of
-/// their cores and report them in notices, without a text: [`last_panic`] has it.
+/// their cores and report them in notices, without a text: [`caught_panic`] has it.
 ///
 /// # Errors
 /// The text of the panic.
@@ -32,7 +32,7 @@ pub fn catching<R>(run: impl FnOnce() -> R) -> Result<R, String> {
     result.map_err(|_| panic)
 }
 
-/// The text and place of the last panic that a driver caught. Empty if there was none.
-pub(super) fn last_panic() -> String {
-    PANIC.with_borrow(|panic| panic.clone().unwrap_or_default())
+/// The text and place of the last panic that was caught within [`catching`], if there was one.
+pub(super) fn caught_panic() -> Option<String> {
+    PANIC.with_borrow(|panic| panic.clone().filter(|text| !text.is_empty()))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::calls::Calls;
 use super::coverage::Coverage;
+use super::exemptions::Exemption;
 use super::options::Options;
 use super::panics::catching;
 use super::profile::Scale;
@@ -29,6 +30,8 @@ pub struct Report {
     pub trace_hash: u64,
     /// How often rare events happened.
     pub coverage: Coverage,
+    /// The limits of the product that the run has met.
+    pub exemptions: Vec<Exemption>,
     /// The failure, if the run failed.
     pub failure: Option<Failure>,
 }
@@ -129,5 +132,13 @@ fn run_world(options: &Options, world: &mut World, guest: Option<Guest<'_>>) -> 
         tail: world.trace.tail(),
     });
     let simulated = Duration::from_nanos(world.queue.now().0);
-    Report { seed, steps: world.steps, simulated, trace_hash: world.trace.hash(), coverage: world.coverage, failure }
+    Report {
+        seed,
+        steps: world.steps,
+        simulated,
+        trace_hash: world.trace.hash(),
+        coverage: world.coverage,
+        exemptions: world.exemptions.used(),
+        failure,
+    }
 }

@@ -452,6 +452,11 @@ impl Invariants {
         Ok(())
     }
 
+    /// Whether a server has more in memory than the entries of one leader explain.
+    pub(super) fn exceeds_one_leader(&self, view: &View) -> bool {
+        view.cached_bytes > self.limits.cached_bytes + self.limits.leader_bytes
+    }
+
     /// A driver hands entries to its host.
     pub fn handed(&mut self, server: usize, entries: &[Entry]) -> Checked {
         if self.copies[server].is_of_old_group {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use super::super::exemptions::Exemption;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
 use super::{Checked, Phase, Scheduled, World, group_id, server_at};
@@ -143,7 +144,7 @@ impl World {
             observe_disk(files, 0).is_some_and(|found| found.damaged.iter().all(|it| !must_be_whole && is_saved(it)))
         };
         let stays = starts(&mut this.disk) && starts(&mut SyncedFiles(&this.disk));
-        if !stays {
+        if self.exemptions.grant(Exemption::RefusedDamage, !stays) {
             this.disk.flip_bits(&file, offset as u64, &bits);
         }
         let count = match (&mut this.process, stays, this.was_closed) {
@@ -203,6 +204,7 @@ impl World {
         };
         let count = process.driver.repair_from_backup(id, copies) as u64;
         self.coverage.entries_from_backups += count;
+        self.exemptions.grant(Exemption::NoIntactCopy, true);
         self.note(server, Kind::Backup, [id.0, count]);
         self.end_turn(server)
     }
@@ -255,6 +257,7 @@ impl World {
         }
         let found = observe_disk(&mut this.disk, 0)?;
         let Some((_, index)) = found.damaged.into_iter().find(|(group, _)| *group == id) else {
+            self.exemptions.grant(Exemption::TablesRepairedAtStart, true);
             self.kill(server);
             return Some(format!("server {server} is restarted"));
         };

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::super::exemptions::Exemption;
 use super::super::history::Request;
 use super::super::invariants::Invariants;
 use super::super::trace::Kind;
@@ -280,15 +281,6 @@ impl World {
         status.is_some_and(|status| status.divergence.is_some())
     }
 
-    /// A group stopped on a server because its state differs. While there are faults, an operator restarts the server.
-    pub(super) fn restart_diverged(&mut self, server: usize) {
-        if self.phase == Phase::Faults {
-            let epoch = self.servers[server].epoch;
-            let delay = Duration::from_millis(self.rng.u64(..3_000));
-            self.queue.after(delay, Scheduled::Restart { server, epoch });
-        }
-    }
-
     /// After the end of faults, replicas are compared until a comparison has all answers. Returns what is missing for
     /// that, or whether states may differ: without a majority, nobody knows which state is right.
     pub(super) fn last_comparison(&mut self, leader: usize, group: usize) -> Checked<Result<bool, String>> {
@@ -297,7 +289,7 @@ impl World {
         }
         match self.comparing[group].last {
             Last::Done(DigestVerdict::Agreed) => return Ok(Ok(false)),
-            Last::Done(DigestVerdict::Split) => return Ok(Ok(true)),
+            Last::Done(DigestVerdict::Split) => return Ok(Ok(self.exemptions.grant(Exemption::SplitStates, true))),
             Last::Asked { tag, server, epoch } if self.history.is_open(tag) && self.servers[server].epoch == epoch => {}
             _ => {
                 let epoch = self.servers[leader].epoch;
@@ -315,6 +307,6 @@ impl World {
     /// Whether the group has lost its majority because replicas that differ were stopped.
     pub(super) fn lost_its_majority(&self, group: usize) -> bool {
         let stopped = (0..self.profile.servers).filter(|&server| self.has_diverged(server, group)).count();
-        stopped > 0 && 2 * (self.profile.initial - stopped.min(self.profile.initial)) <= self.profile.initial
+        self.exemptions.grant(Exemption::DivergedMajority, 2 * stopped >= self.profile.initial)
     }
 }

@@ -7,7 +7,6 @@ use super::super::attacks::Moment;
 use super::super::history::{Ended, Request};
 use super::super::host::{Quick, Task};
 use super::super::network::{Place, Sending};
-use super::super::panics::last_panic;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
 use super::{Checked, Scheduled, World, group_at, group_id, server_at};
@@ -370,22 +369,6 @@ impl World {
         self.history.end(group_at(group), server, epoch, tag_of(ticket), ended)
     }
 
-    /// A group was started, or refused. It may be refused only if member lists differ or a directory was wiped.
-    fn started(&mut self, server: usize, group: GroupId, result: Result<(), String>) -> Checked {
-        let Err(reason) = result else { return Ok(()) };
-        self.coverage.refusals += 1;
-        self.trace.comment(self.queue.now(), server, format!("group {group} is not started: {reason}"));
-        let this = &mut self.servers[server];
-        if !self.may_refuse && !this.process.as_ref().is_some_and(|process| process.may_stop) {
-            let what = format!("server {server} does not start group {group}: {reason}");
-            return Err(Violation::new("a group starts again with the arguments that formed it", what));
-        }
-        if let Some(process) = &mut this.process {
-            process.started[group_at(group)] = false;
-        }
-        Ok(())
-    }
-
     fn notice(&mut self, server: usize, notice: Notice) -> Checked {
         let now = self.queue.now();
         match &notice {
@@ -426,25 +409,9 @@ impl World {
                 .try_for_each(|group| self.host_task(server, group_id(group), Task::Quick(Quick::Stopped)))?,
             _ => {}
         }
-        if let Notice::GroupStopped { group, .. } = notice
-            && self.has_diverged(server, group_at(group))
-        {
-            self.restart_diverged(server);
-            return Ok(());
-        }
-        let this = &mut self.servers[server];
-        let Some(process) = &mut this.process else { return Ok(()) };
         match notice {
-            Notice::ServerStopped { reason } | Notice::GroupStopped { reason, .. } => {
-                process.is_stopped = true;
-                if !process.may_stop && !self.may_refuse {
-                    let what = format!("server {server} stopped: {reason}; {}", last_panic());
-                    return Err(Violation::new("a server stops only if its disk fails or it is refused", what));
-                }
-                let epoch = this.epoch;
-                let delay = Duration::from_millis(self.rng.u64(..1_000));
-                self.queue.after(delay, Scheduled::Restart { server, epoch });
-            }
+            Notice::ServerStopped { reason } => self.stopped(server, None, &reason)?,
+            Notice::GroupStopped { group, reason } => self.stopped(server, Some(group_at(group)), &reason)?,
             Notice::Refused { reason, peer, .. }
                 if !self.may_refuse && self.volumes.is_none() && self.profile.attacks.intrusion_interval.is_none() =>
             {

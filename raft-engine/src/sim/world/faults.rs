@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::super::exemptions::Exemption;
 use super::super::faults::{Fault, draw};
 use super::super::host::State;
 use super::super::network::{MAX_SERVERS, Masks};
@@ -9,7 +10,7 @@ use super::super::trace::Kind;
 use super::super::violation::Violation;
 use super::{Checked, Phase, Scheduled, World};
 use crate::driver::Event;
-use crate::memory_disk::Disk;
+use crate::memory_disk::{Disk, INJECTED_ERROR};
 
 impl World {
     /// A fault comes, and the next one is scheduled.
@@ -61,13 +62,13 @@ impl World {
                 self.let_disk_heal(server);
             }
             Fault::FailWrite { server } => {
-                if self.may_stop(server) {
+                if self.expect_stop(server, None, INJECTED_ERROR) {
                     self.note(server, Kind::FailWrite, []);
                     self.servers[server].lanes.fail_next_log_write();
                 }
             }
             Fault::FailSync { server } => {
-                if self.may_stop(server) {
+                if self.expect_stop(server, None, INJECTED_ERROR) {
                     self.note(server, Kind::FailSync, []);
                     self.servers[server].disk.fail_next_sync();
                 }
@@ -132,15 +133,6 @@ impl World {
         self.queue.after(delay, Scheduled::DiskHeals { server });
     }
 
-    /// Allows a server to stop, because its disk or its state machine is about to fail. It will be restarted.
-    pub(super) fn may_stop(&mut self, server: usize) -> bool {
-        let process = self.servers[server].process.as_mut();
-        process.is_some_and(|process| {
-            process.may_stop = true;
-            true
-        })
-    }
-
     pub(super) fn disk_heals(&mut self, server: usize) {
         self.note(server, Kind::RoomAgain, []);
         let this = &mut self.servers[server];
@@ -185,7 +177,7 @@ impl World {
         self.recovering.take_if(|recovering| *recovering == server);
         self.may_refuse = true;
         for group in &mut self.invariants {
-            if group.is_formed() {
+            if self.exemptions.grant(Exemption::WipedFixedId, group.is_formed()) {
                 self.coverage.wipes += 1;
             } else {
                 self.coverage.wipes_while_forming += 1;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::super::calls::Call;
+use super::super::exemptions::Exemption;
 use super::super::history::{Ended, Request};
 use super::super::host::{Quick, Source, State, Task, end_with, files_at, is_right_end};
 use super::super::trace::Kind;
@@ -255,10 +256,8 @@ impl World {
         };
         let epoch = u64::from(self.servers[server].epoch);
         let fails = (revision + 31 * epoch + 7 * server as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-        fails.is_multiple_of(one_in) && self.may_stop(server) && {
-            self.coverage.commands_failed += 1;
-            true
-        }
+        self.coverage.commands_failed += u64::from(fails.is_multiple_of(one_in));
+        fails.is_multiple_of(one_in)
     }
 
     /// The state of a host is the one at this entry now.
@@ -290,6 +289,7 @@ impl World {
     fn stop(&mut self, server: usize, group: usize, stop: Stop) -> Checked {
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         process.hosts[group].has_stopped = true;
+        self.expect_stop(server, Some(group), &stop.to_string());
         if let Stop::Diverged { index, .. } = &stop {
             self.count_divergence(server, group, *index);
         }
@@ -406,6 +406,7 @@ impl World {
         // If the host's own state is newer, it stays.
         let held_wrong = self.comparing[group].is_wrong(server);
         self.comparing[group].judge_state(&mut self.invariants[group], server, index, state.digest(), true)?;
+        self.exemptions.grant(Exemption::WrongStateInSnapshot, with_host && self.comparing[group].is_wrong(server));
         if !with_host {
             self.comparing[group].set_wrong(server, held_wrong);
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::super::attacks::Moment;
+use super::super::exemptions::Exemption;
 use super::super::history::{Ended, Request};
 use super::super::invariants::{EntryId, Seen, View};
 use super::super::profile::Scale;
@@ -89,6 +90,7 @@ impl World {
             if is_newly_ready || was_unseen {
                 changed.formed |= self.invariants[group].ready(server)?;
             }
+            self.exemptions.grant(Exemption::MemoryForEachLeader, self.invariants[group].exceeds_one_leader(&view));
             self.coverage.elections_won += u64::from(changed.elected);
             self.coverage.truncations += u64::from(changed.truncated);
             self.coverage.changes_joint += changed.joint;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::super::exemptions::Exemption;
 use super::super::invariants::is_quorum;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
@@ -54,6 +55,7 @@ impl World {
         let Some(server) = self.spare_server(group) else { return false };
         self.note(server, Kind::LeftBehind, []);
         self.coverage.servers_left_behind += 1;
+        self.exemptions.grant(Exemption::LogForCatchingUp, true);
         self.network.profile.slow_permille = 0;
         let last = self.invariants[group].view(server).map_or(0, |view| view.last.index);
         self.stop_for_now(server);
@@ -111,8 +113,9 @@ impl World {
                 let epoch = self.servers[laggard.server].epoch;
                 self.queue.after(Duration::ZERO, Scheduled::Start { server: laggard.server, epoch });
             }
-        } else if reached >= laggard.noted.1 || self.has_diverged(laggard.server, group) {
-            // A host with its own state cannot show that an old verdict no longer holds for it, so it stops again.
+        } else if reached >= laggard.noted.1
+            || self.exemptions.grant(Exemption::DivergedReplica, self.has_diverged(laggard.server, group))
+        {
             self.expect_convergence();
             return Ok(());
         } else if passed > CAUGHT_UP_WITHIN {

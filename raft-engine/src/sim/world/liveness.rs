@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::attacks::Shape;
+use super::super::exemptions::Exemption;
 use super::super::invariants::is_quorum;
 use super::super::network::Masks;
 use super::super::trace::Kind;
@@ -33,8 +34,9 @@ impl World {
         self.phase = Phase::Liveness { since: self.queue.now() };
         self.heal();
         self.end_the_unplaced();
-        // The backlog of a slow host does not concern the engine.
-        self.profile.host_latency = self.profile.host_latency.min(QUICK_HOST);
+        if self.exemptions.grant(Exemption::SlowStateMachine, self.profile.host_latency > QUICK_HOST) {
+            self.profile.host_latency = QUICK_HOST;
+        }
         let profile = &mut self.network.profile;
         (profile.loss_permille, profile.double_permille, profile.late_permille) = (0, 0, 0);
         for server in 0..self.profile.servers {
@@ -43,8 +45,8 @@ impl World {
             this.paused_until = self.queue.now();
             this.has_other_members = false;
             let epoch = this.epoch;
-            let is_stopped = this.process.as_ref().is_some_and(|process| process.is_stopped || process.may_stop);
-            if is_stopped || (this.process.is_some() && self.profile.other_members) {
+            let may_stop = this.process.as_ref().is_some_and(|process| !process.expected_stops.is_empty());
+            if may_stop || self.exemptions.grant(Exemption::OtherArguments, self.profile.other_members) {
                 self.kill(server);
             }
             self.queue.after(Duration::from_millis(1), Scheduled::Start { server, epoch });
@@ -193,7 +195,10 @@ impl World {
                 // A step of a slow disk takes up to three seconds. A leader whose log waits for it resigns.
                 let lanes = &self.servers[leader].lanes;
                 let is_slow = lanes.has_job() || lanes.is_writing_log();
-                self.led_through_partition = (is_latest && !may_depose && !is_slow).then_some((leader, term));
+                let may_depose = may_depose
+                    || self.exemptions.grant(Exemption::LaterTermDeposes, !is_latest)
+                    || self.exemptions.grant(Exemption::StalledDiskDeposes, is_slow);
+                self.led_through_partition = (!may_depose).then_some((leader, term));
                 self.expect_convergence();
                 self.heal();
                 Ok(())
@@ -253,10 +258,8 @@ impl World {
             // never form.
             let is_split = self.invariants[group].first_entries() > 1 && self.coverage.wipes_while_forming > 0;
             let is_out = |server| self.invariants.iter().any(|other| other.is_formed() && !other.takes_part(server));
-            if passed > CONVERGED_WITHIN
-                && (is_split || (0..self.profile.servers).any(is_out))
-                && self.volumes.is_none()
-            {
+            let is_hopeless = (is_split || (0..self.profile.servers).any(is_out)) && self.volumes.is_none();
+            if self.exemptions.grant(Exemption::WipedWhileForming, is_hopeless && passed > CONVERGED_WITHIN) {
                 return Ok(Ok(()));
             }
             return Ok(Err(format!("group {group} is not formed")));
@@ -278,7 +281,8 @@ impl World {
             return Ok(Err(why));
         }
         let takes_part: Vec<usize> = (takes_part.into_iter())
-            .filter(|&server| configuration.member(self.id_of(server)).is_some() && !self.has_diverged(server, group))
+            .filter(|&server| configuration.member(self.id_of(server)).is_some())
+            .filter(|&server| !self.exemptions.grant(Exemption::DivergedReplica, self.has_diverged(server, group)))
             .collect();
         if let Some(why) = takes_part.iter().find_map(|&server| self.unrepaired(server, group)) {
             return Ok(Err(why));
@@ -335,9 +339,12 @@ impl World {
             // A removed server learns it only from members, and asks only voters. If no voter that it knows is a member
             // any more, it asks for votes for ever.
             let is_member = |id: ServerId| configuration.member(id).is_some();
-            let believes =
-                status.configuration.is_some_and(|own| own.is_voter(server_id(server)) && own.voters().any(is_member));
-            if believes && self.invariants[group].takes_part(server) && status.removed.is_none() {
+            let Some(own) = status.configuration.filter(|own| own.member(server_id(server)).is_some()) else {
+                continue;
+            };
+            let is_unaware = self.invariants[group].takes_part(server) && status.removed.is_none();
+            let can_learn = own.is_voter(server_id(server)) && own.voters().any(is_member);
+            if is_unaware && !self.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
                 return Err(format!("group {group}: server {server} does not know that it was removed"));
             }
         }

@@ -26,6 +26,7 @@ mod sessions;
 mod slow_links;
 mod stage;
 mod standstill;
+mod stops;
 mod strangers;
 mod volumes;
 mod wall_clocks;
@@ -41,6 +42,7 @@ use self::sessions::Client;
 use self::slow_links::LongCommand;
 use self::stage::Wire;
 use self::standstill::Standstill;
+use self::stops::ExpectedStop;
 use self::strangers::Overheard;
 use self::volumes::Volumes;
 use self::wall_clocks::WallClocks;
@@ -50,12 +52,14 @@ use std::time::Duration;
 
 use super::calls::{Call, Calls};
 use super::coverage::Coverage;
+use super::exemptions::{Exemption, Exemptions};
 use super::history::History;
 use super::host::{Host, State};
 use super::invariants::Invariants;
 use super::network::{Arrival, Masks, Network, Place};
 use super::operations::Operations;
 use super::options::Options;
+use super::panics::caught_panic;
 use super::profile::{Profile, Scale};
 use super::queue::Queue;
 use super::random::Rng;
@@ -76,8 +80,6 @@ struct Process {
     hosts: Vec<Host>,
     started: Vec<bool>,
     is_ready: bool,
-    /// The driver said that the server has stopped.
-    is_stopped: bool,
     /// When the next [`Scheduled::Wake`] comes.
     wake_at: Time,
     /// The driver has taken events, and its turn has not ended.
@@ -96,8 +98,8 @@ struct Process {
     rare: RareCounts,
     /// It dies in its next turn, after this many effects.
     dies_after: Option<usize>,
-    /// A disk fault was injected, so the server may stop.
-    may_stop: bool,
+    /// Why it may stop.
+    expected_stops: Vec<ExpectedStop>,
     /// Its disk was damaged while it ran.
     may_have_damage: bool,
 }
@@ -153,6 +155,7 @@ pub(super) struct World {
     pub(super) queue: Queue<Scheduled>,
     pub(super) trace: Trace,
     pub(super) coverage: Coverage,
+    pub(super) exemptions: Exemptions,
     pub(super) steps: u64,
     network: Network,
     servers: Vec<Server>,
@@ -325,6 +328,7 @@ impl World {
             queue: Queue::new(),
             trace: Trace::new(keep, options.trace),
             coverage: Coverage::default(),
+            exemptions: Exemptions::default(),
             steps: 0,
             rng,
             attack_rng,
@@ -381,6 +385,9 @@ impl World {
                 self.queue.after(at, what);
             }
         }
+        self.exemptions.grant(Exemption::ClockRates, !self.profile.group_settings.lease.is_zero());
+        self.exemptions.grant(Exemption::MembersThatLie, attacks.intrusion_interval.is_some());
+        self.exemptions.grant(Exemption::RepliesOfDurableHosts, self.profile.durable_host && !self.clients.is_empty());
         self.schedule_damage();
         self.queue.after(self.profile.faults_end, Scheduled::FaultsEnd);
     }
@@ -400,7 +407,12 @@ impl World {
     /// A step of a run that must end.
     fn counted_step(&mut self, what: Scheduled) -> Checked {
         self.steps += 1;
-        self.step(what)?;
+        let checked = self.step(what);
+        // A driver catches the panics of its cores. Whatever else is wrong may follow from one.
+        if let Some(panic) = caught_panic() {
+            return Err(Violation::new("nothing panics", panic));
+        }
+        checked?;
         if self.steps > MAX_STEPS * self.profile.groups.div_ceil(20) as u64 {
             return Err(Violation::new("a run ends", format!("no end after {} steps", self.steps)));
         }

@@ -65,7 +65,6 @@ impl World {
             hosts: (0..groups).map(|_| Host::new(server_id(server), State::default())).collect(),
             started: vec![false; groups],
             is_ready: false,
-            is_stopped: false,
             wake_at: Time::NEVER,
             is_turn_open: false,
             dialling: BTreeSet::new(),
@@ -76,7 +75,7 @@ impl World {
             forwards: ForwardCounts::default(),
             rare: RareCounts::default(),
             dies_after: None,
-            may_stop: false,
+            expected_stops: Vec::new(),
             may_have_damage: false,
         });
         let epoch = this.epoch;

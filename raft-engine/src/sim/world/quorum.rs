@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use super::super::exemptions::Exemption;
 use super::super::host::State;
 use super::super::invariants::is_quorum;
 use super::super::trace::Kind;
@@ -69,6 +70,7 @@ impl World {
         let highest = after.configuration.highest_id;
         // If all founders came back with empty directories, they could form another group under the same name.
         let could_form = (0..self.profile.initial).all(|other| !left.contains(&other));
+        self.exemptions.grant(Exemption::FoundersAfterRecovery, could_form);
         for other in (0..self.profile.servers).filter(|&other| other != server) {
             let is_new = server_id(other) > highest;
             if is_new || !left.contains(&other) {
@@ -81,6 +83,7 @@ impl World {
                 self.invariants[GROUP].is_of_old_group(other);
                 self.servers[other].is_gone = !left.contains(&other) && (could_form || self.attack_rng.bool());
                 self.coverage.servers_of_old_groups += 1;
+                self.exemptions.grant(Exemption::OldGroup, true);
             }
         }
         Ok(())
@@ -91,7 +94,7 @@ impl World {
         if self.recovering != Some(server) || self.inspected(server)?.is_recovered {
             return Ok(());
         }
-        self.coverage.recoveries_done_again += 1;
+        self.exemptions.grant(Exemption::InterruptedRecovery, true);
         self.disk_heals(server);
         match self.recover_on(server)? {
             Some(_) => Ok(()),
@@ -212,6 +215,7 @@ impl World {
         let lost = self.invariants[GROUP].recovered(server, before.last, before.commit)?;
         self.coverage.entries_lost_with_a_quorum += lost.entries;
         self.coverage.entries_committed_by_a_recovery += lost.kept_uncommitted;
+        self.exemptions.grant(Exemption::LostWithQuorum, lost.entries + lost.kept_uncommitted > 0);
         self.history.goes_back(GROUP, lost.revision);
         self.leaders[GROUP] = Some(server);
         Ok(())

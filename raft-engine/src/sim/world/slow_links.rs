@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use super::super::attacks::LONG_COMMAND_BYTES;
+use super::super::exemptions::Exemption;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
 use super::{Checked, Phase, Scheduled, World};
@@ -43,7 +44,10 @@ impl World {
             self.queue.at(arrived_at, Scheduled::CheckConvergence);
             return Ok(true);
         }
-        if self.servers.iter().any(|server| server.lanes.has_job()) {
+        if self
+            .exemptions
+            .grant(Exemption::StalledDiskDeposes, self.servers.iter().any(|server| server.lanes.has_job()))
+        {
             // It may have begun while the disk was slow.
             self.queue.after(CHECK_INTERVAL, Scheduled::CheckConvergence);
             return Ok(true);
@@ -51,6 +55,7 @@ impl World {
         self.has_slowed_links = true;
         self.note(None, Kind::SlowLinks, [rate]);
         self.coverage.slow_links += 1;
+        self.exemptions.grant(Exemption::VerySlowLinks, true);
         self.network.bytes_per_second = Some(rate);
         self.next_long_command(0, (leader, self.term(leader, 0)), &voters)?;
         Ok(true)

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::super::exemptions::Exemption;
 use super::super::trace::Kind;
 use super::{Checked, Phase, Scheduled, World};
 use crate::types::Time;
@@ -67,6 +68,7 @@ impl World {
             capacity < 2 * (settings.log_bytes + settings.segment_bytes) && free < settings.segment_bytes
         };
         for server in self.servers.iter_mut().filter(|server| server.disk.room().is_some_and(is_exhausted)) {
+            self.exemptions.grant(Exemption::SmallDisk, true);
             server.disk.set_room(Some(settings.segment_bytes));
         }
     }
