@@ -83,7 +83,7 @@ impl Item {
     const OVERHEAD_BYTES: usize = 192;
 
     /// What an item with this key and this value counts against limits.
-    pub(crate) fn cost_of(key: &str, value: &[u8]) -> usize {
+    pub(crate) const fn cost_of(key: &str, value: &[u8]) -> usize {
         Self::OVERHEAD_BYTES + key.len() + value.len()
     }
 

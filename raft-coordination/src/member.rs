@@ -17,9 +17,6 @@ use crate::request::{MemberState, Reply, Request};
 /// A member without a leader gives a request back after this time, so that the client can try another member.
 const LEADER_WAIT: Duration = Duration::from_millis(200);
 
-/// The most bytes that a transaction reads if it does not write: more than the largest state has.
-pub(crate) const MAX_READ_BYTES: usize = 320 << 20;
-
 /// Which client asks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Caller {
@@ -42,8 +39,14 @@ impl Member {
         Process { server: self.group.server_id().0, incarnation: self.incarnation }
     }
 
-    /// Makes one attempt.
-    pub(crate) fn serve(&self, request: Request, caller: Caller, deadline: Deadline) -> Result<Reply, Error> {
+    /// Makes one attempt. Before it reads keys, it asks `reserve` for the bytes of the answer.
+    pub(crate) fn serve(
+        &self,
+        request: Request,
+        caller: Caller,
+        deadline: Deadline,
+        reserve: impl FnOnce(usize) -> Result<(), Error>,
+    ) -> Result<Reply, Error> {
         request.check()?;
         let (state_bytes, writes) = (self.state_bytes, request.writes());
         if writes {
@@ -60,8 +63,9 @@ impl Member {
             Request::Release { lease, owner } => Command::Release { lease, owner },
             Request::Transact(steps) => {
                 self.catch_up(deadline)?;
-                let answer = lock(&self.shared.replica).state.read(&steps, MAX_READ_BYTES)?;
-                return Ok(Reply::Outcome(Outcome::Answer(answer)));
+                let state = &lock(&self.shared.replica).state;
+                reserve(state.check_query(&steps)?)?;
+                return Ok(Reply::Outcome(Outcome::Answer(state.read(&steps))));
             }
             Request::Changes { prefix, after } => return self.changes(&prefix, after, caller, deadline),
             Request::Members => return self.members(deadline),

@@ -61,7 +61,7 @@ impl Route {
     fn attempt(&self, request: &Request, deadline: Deadline) -> Result<Reply, Error> {
         match &self.way {
             _ if self.holding.is_closed() => Err(Error::Closed),
-            Way::Member(member) => member.serve(request.clone(), Caller::Own, deadline),
+            Way::Member(member) => member.serve(request.clone(), Caller::Own, deadline, |_| Ok(())),
             Way::Remote(remote) => remote.attempt(request, deadline),
         }
     }

@@ -87,7 +87,7 @@ impl Program {
 }
 
 fn keys(replica: &Replica) -> BTreeMap<String, Item> {
-    let all = replica.state.read(&[Step::List { prefix: String::new() }], usize::MAX).unwrap();
+    let all = replica.state.read(&[Step::List { prefix: String::new() }]);
     all.items.into_iter().map(|item| (item.key.clone(), item)).collect()
 }
 

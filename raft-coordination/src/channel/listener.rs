@@ -154,9 +154,12 @@ impl Port {
         };
         let (timeout, request): Call = frames.value(length, step())?;
         let writes = request.writes();
-        let result = self.member.serve(request, Caller::Remote, Deadline::after(timeout.min(STEP_TIMEOUT)));
+        let mut reserved = None;
+        let reserve = |bytes| self.charge(bytes, false).map(|charge| reserved = Some(charge));
+        let result = self.member.serve(request, Caller::Remote, Deadline::after(timeout.min(STEP_TIMEOUT)), reserve);
         // The answer to a write cannot be refused any more.
-        let charged = result.and_then(|reply| Ok((self.charge(reply.cost_bytes(), writes)?, reply)));
+        let charged =
+            result.and_then(|reply| Ok((reserved.map_or_else(|| self.charge(reply.cost_bytes(), writes), Ok)?, reply)));
         let (_answer, result): (_, Return) = match charged {
             Ok((charge, reply)) => (Some(charge), Ok(reply)),
             Err(Error::Closed) => (None, Err(Error::Unavailable("the member is closing".into()))),

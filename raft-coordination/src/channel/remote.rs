@@ -10,7 +10,6 @@ use raft_engine::service::{Dialler, Interrupter, StreamError};
 use super::frames::{Frames, GREETING_BYTES, Hello, IDLE_TIMEOUT, PROTOCOL, Return, Welcome};
 use crate::clock::{Deadline, lock};
 use crate::error::Error;
-use crate::member::MAX_READ_BYTES;
 use crate::request::{Reply, Request};
 use crate::settings::{Settings, is_address};
 
@@ -22,6 +21,8 @@ const WAY_BACK: Duration = Duration::from_millis(100);
 const LONGEST_ATTEMPT: Duration = Duration::from_secs(30);
 /// A request for changes waits at the member. Its answer may come so much later.
 const WATCH_GRACE: Duration = Duration::from_secs(1);
+/// The longest frame of an answer: more than the largest state has.
+const ANSWER_BYTES: usize = 320 << 20;
 
 pub(crate) struct Remote {
     cluster: String,
@@ -142,7 +143,7 @@ impl Remote {
         };
         let sent = frames.send(&(timeout, request), deadline).map_err(|error| Error::Unavailable(error.to_string()));
         let unknown = |error| Error::Unknown(format!("the request was sent, but {error}"));
-        let result = sent.and_then(|()| frames.receive(MAX_READ_BYTES, deadline).map_err(unknown));
+        let result = sent.and_then(|()| frames.receive(ANSWER_BYTES, deadline).map_err(unknown));
         lock(&self.pool).busy.remove(&number);
         result
     }

@@ -59,7 +59,7 @@ impl State {
             });
         }
         let id = self.revision;
-        let office_bytes = office.as_ref().map_or(0, |(name, value)| cost_bytes(name, value, id));
+        let office_bytes = office.as_ref().map_or(0, |(name, value)| cost_bytes(name, value, id, true));
         // Keys that fill the state must not prevent a failover.
         self.check_room(LEASE_BYTES + office_bytes, state_bytes.saturating_add(state_bytes / 8))?;
         self.bytes += LEASE_BYTES;

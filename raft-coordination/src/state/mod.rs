@@ -31,6 +31,8 @@ pub(crate) struct State {
     pub(crate) leases: BTreeMap<u64, Lease>,
     /// The keys of each lease.
     owned: BTreeSet<(u64, String)>,
+    /// The keys of offices. So a transaction finds them without a walk over all keys of a prefix.
+    offices: BTreeSet<String>,
     pub(crate) history: History,
     pub(crate) silent: Vec<u64>,
     /// What keys and leases count against `state_bytes`.
@@ -59,9 +61,9 @@ impl Stored {
     }
 }
 
-/// What a key counts against `state_bytes`. The key of a lease is in memory twice.
-fn cost_bytes(key: &str, value: &[u8], lease: u64) -> usize {
-    Item::cost_of(key, value) + if lease == 0 { 0 } else { 64 + key.len() }
+/// What a key counts against `state_bytes`, with its copies in `owned` and `offices`.
+fn cost_bytes(key: &str, value: &[u8], lease: u64, is_office: bool) -> usize {
+    Item::cost_of(key, value) + (usize::from(lease != 0) + usize::from(is_office)) * (64 + key.len())
 }
 
 impl State {
@@ -112,9 +114,12 @@ impl State {
 
     fn put(&mut self, key: String, value: Bytes, lease: u64, is_office: bool) {
         let created = self.take(&key).map_or(self.revision, |before| before.created);
-        self.bytes += cost_bytes(&key, &value, lease);
+        self.bytes += cost_bytes(&key, &value, lease, is_office);
         if lease != 0 {
             self.owned.insert((lease, key.clone()));
+        }
+        if is_office {
+            self.offices.insert(key.clone());
         }
         let stored = Stored { value, revision: self.revision, created, lease, is_office };
         self.history.record(stored.item(&key));
@@ -131,7 +136,8 @@ impl State {
     /// Removes a key without a trace in the history.
     fn take(&mut self, key: &str) -> Option<Stored> {
         let (key, stored) = self.keys.remove_entry(key)?;
-        self.bytes -= cost_bytes(&key, &stored.value, stored.lease);
+        self.bytes -= cost_bytes(&key, &stored.value, stored.lease, stored.is_office);
+        self.offices.remove(&key);
         self.owned.remove(&(stored.lease, key));
         Some(stored)
     }

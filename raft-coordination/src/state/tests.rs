@@ -4,6 +4,7 @@ use raft_engine::service::encode;
 
 use super::history::HISTORY_BYTES;
 use super::*;
+use crate::clock::now;
 use crate::command::{Grant, Process};
 use crate::keys::Step;
 
@@ -83,6 +84,32 @@ fn a_transaction_beyond_its_limits_is_refused() {
 }
 
 #[test]
+fn a_refused_transaction_does_not_walk_over_the_keys() {
+    let mut state = State::default();
+    (0..100_000).for_each(|number| state.put(format!("k/{number}"), Bytes::new(), 0, false));
+    state.put("k/office".into(), Bytes::new(), 1, true);
+    // The fastest of some runs does not depend on the load of the machine.
+    let fastest = |run: &mut dyn FnMut()| (0..9).map(|_| (now(), run(), now())).map(|(from, (), to)| to - from).min();
+    let walk = fastest(&mut || assert_eq!(state.with_prefix("k/").count(), 100_001));
+    let (delete, list) =
+        (|prefix: &str| Step::DeletePrefix { prefix: prefix.into() }, Step::List { prefix: "k".into() });
+    let repeated = [vec![delete("k/1"); 20], vec![put("x", "", 7)]].concat();
+    for steps in [repeated, vec![delete("k/")], vec![list.clone(), put("x", "", 7)], vec![list, delete("x")]] {
+        let refusal = fastest(&mut || assert!(state.transact(steps.clone(), u64::MAX).is_err()));
+        assert!(refusal < walk.map(|walk| walk / 2), "{refusal:?} against {walk:?} for {steps:?}");
+    }
+}
+
+#[test]
+fn a_query_lists_all_keys_but_not_many_times() {
+    let mut state = State::default();
+    (0..4).for_each(|number| state.put(number.to_string(), vec![0; 500_000].into(), 0, false));
+    let list = Step::List { prefix: String::new() };
+    assert!(state.check_query(&[list.clone(), Step::Get { key: "1".into() }]).is_ok_and(|bytes| bytes > state.bytes));
+    assert!(matches!(state.check_query(&[list.clone(), list]), Err(Error::TooLarge(_))));
+}
+
+#[test]
 fn a_full_state_still_shrinks_and_elects() {
     let mut state = State::default();
     state.does(&[put("a", vec![0; LIMIT as usize - 193], 0)]).unwrap();
@@ -92,7 +119,7 @@ fn a_full_state_still_shrinks_and_elects() {
     assert!(matches!(state.at(0, grant(2, None, None)), Err(Error::Full(_))));
     state.at(0, Command::Release { lease: token, owner: 1 }).unwrap();
     state.does(&[Step::DeletePrefix { prefix: String::new() }]).unwrap();
-    assert_eq!((state.bytes, state.owned.len()), (0, 0));
+    assert_eq!((state.bytes, state.owned.len(), state.offices.len()), (0, 0, 0));
 }
 
 #[test]

@@ -1,41 +1,35 @@
 //! Transactions. Everything that can fail comes before the first write, so a transaction is applied whole or not at all.
+//!
+//! Every member pays for a transaction, also if it is refused, and again at each restart. So the checks copy nothing, and visit
+//! no more keys than the transaction may read.
+
+use std::ops::Bound;
 
 use super::{State, Stored, cost_bytes};
 use crate::error::Error;
 use crate::keys::{Answer, Item, Step, check_steps};
 
+/// What a transaction that writes may read: the longest value, whose item costs more than the step that put it.
+const READ_BYTES: usize = Step::MAX_TRANSACTION_BYTES + Item::cost_of("", &[]);
+
 impl State {
-    /// Checks the conditions, and does the reads. They may have `limit_bytes`.
-    pub(crate) fn read(&self, steps: &[Step], limit_bytes: usize) -> Result<Answer, Error> {
-        for (position, step) in (0..).zip(steps) {
-            if let Some(message) = self.objection(step) {
-                return Err(Error::Condition { step: position, message });
-            }
-        }
-        let (mut items, mut bytes) = (Vec::new(), 0);
-        let mut add = |(key, stored): (&String, &Stored)| {
-            bytes += Item::cost_of(key, &stored.value);
-            if bytes > limit_bytes {
-                return Err(Error::TooLarge(format!("the transaction reads more than {limit_bytes} bytes: read less")));
-            }
-            items.push(stored.item(key));
-            Ok(())
-        };
-        for step in steps {
-            match step {
-                Step::Get { key } => self.keys.get_key_value(key).into_iter().try_for_each(&mut add)?,
-                Step::List { prefix } => self.with_prefix(prefix).try_for_each(&mut add)?,
-                _ => {}
-            }
-        }
-        Ok(Answer { revision: self.revision, items })
+    /// Checks a transaction that only reads, and returns the bytes of its answer. It can list all keys, but not many times.
+    pub(crate) fn check_query(&self, steps: &[Step]) -> Result<usize, Error> {
+        self.check_conditions(steps)?;
+        self.check_reads(steps, self.bytes + READ_BYTES)
+    }
+
+    /// Does the reads of a transaction that has passed its checks.
+    pub(crate) fn read(&self, steps: &[Step]) -> Answer {
+        Answer { revision: self.revision, items: self.found(steps).map(|(key, stored)| stored.item(key)).collect() }
     }
 
     pub(super) fn transact(&mut self, steps: Vec<Step>, state_bytes: u64) -> Result<Answer, Error> {
         check_steps(&steps)?;
-        // The longest value can always be read, although its item costs more than the step that put it.
-        let answer = self.read(&steps, Step::MAX_TRANSACTION_BYTES + Item::cost_of("", &[]))?;
+        self.check_conditions(&steps)?;
         self.check_writes(&steps, state_bytes)?;
+        self.check_reads(&steps, READ_BYTES)?;
+        let answer = self.read(&steps);
         for step in steps {
             match step {
                 Step::Put { key, value, lease } => self.put(key, value, lease, false),
@@ -48,6 +42,29 @@ impl State {
             }
         }
         Ok(answer)
+    }
+
+    /// The keys that the steps read.
+    fn found<'a>(&'a self, steps: &'a [Step]) -> impl Iterator<Item = (&'a String, &'a Stored)> {
+        steps.iter().flat_map(|step| {
+            let (one, many) = match step {
+                Step::Get { key } => (self.keys.get_key_value(key), None),
+                Step::List { prefix } => (None, Some(self.with_prefix(prefix))),
+                _ => (None, None),
+            };
+            one.into_iter().chain(many.into_iter().flatten())
+        })
+    }
+
+    fn check_reads(&self, steps: &[Step], limit_bytes: usize) -> Result<usize, Error> {
+        let mut costs = self.found(steps).map(|(key, stored)| Item::cost_of(key, &stored.value));
+        let bytes = costs.try_fold(0, |sum, cost| Some(sum + cost).filter(|sum| *sum <= limit_bytes));
+        bytes.ok_or_else(|| Error::TooLarge(format!("the transaction reads more than {limit_bytes} bytes: read less")))
+    }
+
+    fn check_conditions(&self, steps: &[Step]) -> Result<(), Error> {
+        let failed = (0..).zip(steps).find_map(|(position, step)| Some((position, self.objection(step)?)));
+        failed.map_or(Ok(()), |(step, message)| Err(Error::Condition { step, message }))
     }
 
     /// Why this step is a condition that does not hold.
@@ -76,14 +93,19 @@ impl State {
                     if *lease != 0 && !self.leases.contains_key(lease) {
                         return Err(Error::LeaseEnded(*lease));
                     }
-                    added_bytes += cost_bytes(key, value, *lease);
+                    added_bytes += cost_bytes(key, value, *lease, false);
                     if let Some(stored) = self.keys.get(key) {
                         refuse_office((key, stored))?;
-                        replaced_bytes += cost_bytes(key, &stored.value, stored.lease);
+                        replaced_bytes += cost_bytes(key, &stored.value, stored.lease, false);
                     }
                 }
                 Step::Delete { key } => self.keys.get_key_value(key).into_iter().try_for_each(refuse_office)?,
-                Step::DeletePrefix { prefix } => self.with_prefix(prefix).try_for_each(refuse_office)?,
+                Step::DeletePrefix { prefix } => {
+                    let next =
+                        self.offices.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded)).next();
+                    let office = next.filter(|name| name.starts_with(prefix));
+                    office.into_iter().try_for_each(|name| refuse_office((name, &self.keys[name])))?;
+                }
                 _ => {}
             }
         }
