@@ -31,8 +31,9 @@ pub(crate) enum Command {
         lease: u64,
         owner: u64,
     },
-    /// The time of these leases is over. Each comes with the revision of its last renewal, as the proposer knew it.
-    Expire(Vec<(u64, u64)>),
+    /// Each lease comes with the revision of its last renewal as the proposer knew it, and with the time that is left of that
+    /// renewal. It ends if none is left.
+    Expire(Vec<(u64, u64, Duration)>),
     /// The processes of these leases seem dead.
     EndEarly(Vec<u64>),
     /// The leader hears all members but these.

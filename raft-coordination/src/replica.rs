@@ -4,6 +4,8 @@
 //! Log time moves only with commands, so the leader must propose each expiry. It does so when the whole lease has passed *on
 //! its own clock since it applied the last renewal*. That moment is after the holder began to count. So no jump of the log
 //! time can end a lease too soon.
+//!
+//! A restart loses that count. So the leader also records in the log how much time is left, and every server counts on from there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,10 +15,12 @@ use raft_engine::service::{decode, encode};
 
 use crate::command::{Command, MAX_LEASES, Outcome, Process};
 use crate::error::Error;
-use crate::state::State;
+use crate::state::{Lease, State};
 
 /// A command that has had no effect is proposed again after this time.
 const RETRY: Duration = Duration::from_millis(100);
+/// The leader first records the time of a lease after so long.
+const FIRST_RECORD: Duration = Duration::from_secs(1);
 /// How often the leader looks which members it hears. A member is silent if two looks in a row miss it.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The first field of a snapshot: "coo", and the version of the format.
@@ -41,12 +45,25 @@ pub(crate) struct Duties {
     pub(crate) next: Option<Duration>,
 }
 
+/// This server's count of one renewal.
+#[derive(Clone, Copy, Debug)]
+struct Timer {
+    renewed: u64,
+    ends: Duration,
+    /// When a leader proposes what is left.
+    due: Duration,
+    /// If the lease may end early.
+    process: Option<Process>,
+}
+
 /// All times are readings of this server's clock.
 #[derive(Debug, Default)]
 pub(crate) struct Replica {
     pub(crate) state: State,
-    /// When each lease is to expire, and its process if it may end early.
-    timers: BTreeMap<u64, (Duration, Option<Process>)>,
+    timers: BTreeMap<u64, Timer>,
+    /// When it set its first timer.
+    began: Option<Duration>,
+    /// Each lease, at its `due`.
     by_time: BTreeSet<(Duration, u64)>,
     by_process: BTreeSet<(Process, u64)>,
     /// The leases that have ended since the host last took this list.
@@ -71,7 +88,7 @@ impl Replica {
         encode(&(FORMAT, &self.state))
     }
 
-    /// Replaces the state. The server does not know how old the renewals in it are, so it counts each lease anew.
+    /// Replaces the state. The server does not know how old it is, so it counts the time that is left of each lease from now.
     pub(crate) fn restore(&mut self, snapshot: &[u8], now: Duration) -> Result<(), String> {
         let state = snapshot.strip_prefix(&FORMAT).ok_or("the snapshot is not one of this version of coordination")?;
         self.state = decode(state).map_err(|error| format!("the snapshot cannot be read: {error}"))?;
@@ -80,17 +97,30 @@ impl Replica {
         Ok(())
     }
 
-    /// A lease was granted, renewed or ended.
+    /// A lease was granted, changed or ended.
     fn set_timer(&mut self, id: u64, now: Duration) {
-        if let Some((at, process)) = self.timers.remove(&id) {
-            self.by_time.remove(&(at, id));
+        let lease = self.state.leases.get(&id);
+        if let Some(&Timer { renewed, ends, due, process }) = self.timers.get(&id) {
+            if lease.is_some_and(|lease| lease.renewed == renewed && ends <= now + lease.left) {
+                return;
+            }
+            self.timers.remove(&id);
+            self.by_time.remove(&(due, id));
             process.inspect(|process| _ = self.by_process.remove(&(*process, id)));
         }
-        let Some(lease) = self.state.leases.get(&id) else { return self.ended.push(id) };
-        let at = now + lease.ttl;
-        self.timers.insert(id, (at, lease.process));
-        self.by_time.insert((at, id));
-        self.by_process.extend(lease.process.map(|process| (process, id)));
+        let Some(&Lease { ttl, renewed, left, process, .. }) = lease else { return self.ended.push(id) };
+        let ends = now + left;
+        let due = ends.min(self.next_record(ttl, now));
+        self.timers.insert(id, Timer { renewed, ends, due, process });
+        self.by_time.insert((due, id));
+        self.by_process.extend(process.map(|process| (process, id)));
+    }
+
+    /// The intervals double, so a run of any length records about half of its time or more. They grow to half of the ttl, so
+    /// a lease that is renewed in time soon needs no record.
+    fn next_record(&mut self, ttl: Duration, now: Duration) -> Duration {
+        let counted = now.saturating_sub(*self.began.get_or_insert(now));
+        now + counted.max(FIRST_RECORD).min(ttl / 2)
     }
 
     pub(crate) fn duties(&mut self, view: &View, now: Duration) -> Duties {
@@ -104,9 +134,9 @@ impl Replica {
             self.look = None;
             return Duties { commands, next: retry };
         }
-        let expired = self.expired(now);
-        if !expired.is_empty() {
-            commands.push(Command::Expire(expired));
+        let due = self.count_down(now);
+        if !due.is_empty() {
+            commands.push(Command::Expire(due));
         }
         commands.extend(self.silent(view, now).filter(|silent| *silent != self.state.silent).map(Command::Silent));
         let times =
@@ -123,15 +153,17 @@ impl Replica {
         ranges.flat_map(|range| self.by_process.range(range)).map(|(_, lease)| *lease).take(MAX_LEASES).collect()
     }
 
-    /// The leases whose time is over, with their last renewals. Their timers go off again if they do not end.
-    fn expired(&mut self, now: Duration) -> Vec<(u64, u64)> {
-        let due: Vec<_> = self.by_time.range(..=(now, u64::MAX)).take(MAX_LEASES).copied().collect();
-        for &(at, id) in &due {
-            self.by_time.remove(&(at, id));
-            self.by_time.insert((now + RETRY, id));
-            self.timers.entry(id).and_modify(|(at, _)| *at = now + RETRY);
-        }
-        due.into_iter().map(|(_, id)| (id, self.state.leases[&id].renewed)).collect()
+    /// The leases whose timers are due, with their last renewals and what is left of them. The timers go off again.
+    fn count_down(&mut self, now: Duration) -> Vec<(u64, u64, Duration)> {
+        let leases: Vec<_> = self.by_time.extract_if(..=(now, u64::MAX), |_| true).take(MAX_LEASES).collect();
+        let count = |(_, id)| {
+            let (timer, record) = (self.timers[&id], self.next_record(self.state.leases[&id].ttl, now));
+            let due = if now < timer.ends { timer.ends.min(record) } else { now + RETRY };
+            self.timers.insert(id, Timer { due, ..timer });
+            self.by_time.insert((due, id));
+            (id, timer.renewed, timer.ends.saturating_sub(now))
+        };
+        leases.into_iter().map(count).collect()
     }
 
     /// The silent members, if it is time to say so.

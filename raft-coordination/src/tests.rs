@@ -50,15 +50,75 @@ fn the_leader_counts_a_whole_lease_on_its_own_clock() {
     replica.apply(&encode(&grant(None)), 1, LogTime(0), at(100)).unwrap();
     // A new leader may know a much later log time.
     replica.apply(&encode(&Command::Silent(vec![])), 2, LogTime(1 << 50), at(101)).unwrap();
-    assert_eq!(replica.duties(&view, at(110) - Duration::from_nanos(1)).next, Some(at(110)));
-    assert_eq!(replica.duties(&view, at(110)).commands, [Command::Expire(vec![(1, 1)])]);
+    let (nanosecond, just_before) = (Duration::from_nanos(1), replica.duties(&view, at(110) - Duration::from_nanos(1)));
+    assert_eq!(
+        (just_before.commands, just_before.next),
+        (vec![Command::Expire(vec![(1, 1, nanosecond)])], Some(at(110)))
+    );
+    assert_eq!(replica.duties(&view, at(110)).commands, [Command::Expire(vec![(1, 1, Duration::ZERO)])]);
     assert_eq!(replica.duties(&view, at(110)).commands, []);
     assert_eq!(replica.duties(&view, at(111)).commands.len(), 1, "the first one was lost");
 
     let mut restarted = Replica::default();
     restarted.restore(&replica.snapshot(), at(500)).unwrap();
-    assert_eq!([509, 510].map(|now| restarted.duties(&view, at(now)).commands.len()), [0, 1]);
+    assert_eq!(restarted.duties(&view, at(509)).commands, [Command::Expire(vec![(1, 1, at(1))])]);
     assert!(restarted.restore(b"coo2", at(0)).is_err());
+}
+
+/// Applies what a leader owes at a time. The log time is far ahead, so it protects no lease.
+fn lead(replica: &mut Replica, now: Duration) -> Vec<Command> {
+    let commands = replica.duties(&leader(&[], &[]), now).commands;
+    for command in &commands {
+        replica.apply(&encode(command), replica.state.revision + 1, LogTime(1 << 50), now).unwrap();
+    }
+    commands
+}
+
+#[test]
+fn restarts_delay_the_end_of_a_lease_only_so_far() {
+    for (run_seconds, has_snapshots) in [(1, false), (1, true), (3, false), (7, true)] {
+        let (mut log, mut replica, mut seconds) = (vec![grant(None)], Replica::default(), 0);
+        while replica.state.expired_leases == 0 {
+            assert!(seconds < 2 * TTL.as_secs(), "the lease outlives runs of {run_seconds} s");
+            // The clock of each run has another origin.
+            let (before, origin) = (std::mem::take(&mut replica), 1000 - 7 * seconds);
+            if has_snapshots && seconds > 0 {
+                replica.restore(&before.snapshot(), at(origin)).unwrap();
+            } else {
+                for (revision, command) in (1..).zip(&log) {
+                    replica.apply(&encode(command), revision, LogTime(0), at(origin)).unwrap();
+                }
+            }
+            for second in 1..=run_seconds {
+                seconds += 1;
+                log.extend(lead(&mut replica, at(origin + second)));
+                assert!(replica.state.expired_leases == 0 || at(seconds) >= TTL, "it ends after {seconds} s");
+            }
+        }
+        assert_eq!(lead(&mut replica, at(9999)), [], "a group without leases writes nothing");
+    }
+}
+
+#[test]
+fn a_renewal_voids_the_time_that_was_recorded() {
+    let (mut replica, record) = (Replica::default(), Command::Expire(vec![(1, 1, at(2))]));
+    for (revision, command) in (1..).zip([grant(None), record.clone(), Command::Renew(vec![1]), record]) {
+        replica.apply(&encode(&command), revision, LogTime(0), at(0)).unwrap();
+    }
+    assert_eq!(lead(&mut replica, at(9)), [Command::Expire(vec![(1, 3, at(1))])]);
+}
+
+#[test]
+fn a_lease_that_is_renewed_in_time_soon_needs_no_record() {
+    let mut replica = Replica::default();
+    replica.apply(&encode(&grant(None)), 1, LogTime(1 << 50), at(0)).unwrap();
+    for second in 1..60 {
+        assert!(lead(&mut replica, at(second)).is_empty() || at(second) < TTL);
+        if second % 4 == 0 {
+            let (renewal, revision) = (encode(&Command::Renew(vec![1])), replica.state.revision + 1);
+            replica.apply(&renewal, revision, LogTime(1 << 50), at(second)).unwrap();
+        }
+    }
 }
 
 #[test]
@@ -91,7 +151,7 @@ fn no_changed_command_harms_the_state() {
         Command::Transact { steps, state_bytes: 1 << 16 },
         Command::Renew(vec![1]),
         Command::Release { lease: 1, owner: 1 },
-        Command::Expire(vec![(1, 1)]),
+        Command::Expire(vec![(1, 1, Duration::ZERO)]),
         Command::EndEarly(vec![1]),
     ]
     .map(|command| encode(&command));

@@ -22,6 +22,8 @@ pub(crate) struct Lease {
     pub(crate) renewed: u64,
     /// The log time of that command.
     renewed_at: LogTime,
+    /// The ttl, less the time that has certainly passed since that command.
+    pub(crate) left: Duration,
     /// The lease may end early, when this process seems dead.
     pub(crate) process: Option<Process>,
 }
@@ -63,7 +65,7 @@ impl State {
         // Keys that fill the state must not prevent a failover.
         self.check_room(LEASE_BYTES + office_bytes, state_bytes.saturating_add(state_bytes / 8))?;
         self.bytes += LEASE_BYTES;
-        self.leases.insert(id, Lease { owner, call, ttl, renewed: id, renewed_at: time, process });
+        self.leases.insert(id, Lease { owner, call, ttl, renewed: id, renewed_at: time, left: ttl, process });
         self.touched.push(id);
         if let Some((name, value)) = office {
             self.put(name, value, id, true);
@@ -74,7 +76,7 @@ impl State {
     /// Returns false if it is too late.
     pub(super) fn renew(&mut self, id: u64, time: LogTime) -> bool {
         let Some(lease) = self.leases.get_mut(&id).filter(|lease| !lease.is_over(time)) else { return false };
-        (lease.renewed, lease.renewed_at) = (self.revision, time);
+        (lease.renewed, lease.renewed_at, lease.left) = (self.revision, time, lease.ttl);
         self.touched.push(id);
         true
     }
@@ -90,8 +92,11 @@ impl State {
     }
 
     /// A renewal that has overtaken the expiry wins, whatever the log time says.
-    pub(super) fn expire(&mut self, id: u64, renewed: u64, time: LogTime) {
-        if self.leases.get(&id).is_some_and(|lease| lease.renewed == renewed && lease.is_over(time)) {
+    pub(super) fn expire(&mut self, id: u64, renewed: u64, left: Duration, time: LogTime) {
+        let Some(lease) = self.leases.get_mut(&id).filter(|lease| lease.renewed == renewed) else { return };
+        lease.left = lease.left.min(left);
+        self.touched.push(id);
+        if left.is_zero() && lease.is_over(time) {
             self.expired_leases += 1;
             self.end(id);
         }

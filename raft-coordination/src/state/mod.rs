@@ -39,7 +39,7 @@ pub(crate) struct State {
     pub(crate) bytes: usize,
     pub(crate) expired_leases: u64,
     pub(crate) early_ends: u64,
-    /// The leases that were granted, renewed or ended since the replica last took this list.
+    /// The leases that were granted, changed or ended since the replica last took this list.
     #[serde(skip)]
     pub(crate) touched: Vec<u64>,
 }
@@ -79,7 +79,7 @@ impl State {
             }
             Command::Release { lease, owner } => self.release(lease, owner)?,
             Command::Expire(leases) => {
-                leases.into_iter().for_each(|(lease, renewed)| self.expire(lease, renewed, time))
+                leases.into_iter().for_each(|(lease, renewed, left)| self.expire(lease, renewed, left, time))
             }
             Command::EndEarly(leases) => leases.into_iter().for_each(|lease| self.end_early(lease)),
             Command::Silent(members) => self.silent = members,

@@ -128,7 +128,7 @@ fn keys_end_with_the_lease_that_they_were_put_with_last() {
     let (first, second) = (state.grants(0, 1, None), state.grants(0, 1, None));
     state.does(&[put("a", "", first), put("b", "", first), put("c", "", first)]).unwrap();
     state.does(&[put("b", "", second), put("c", "", 0)]).unwrap();
-    state.at(10, Command::Expire(vec![(first, first)])).unwrap();
+    state.at(10, Command::Expire(vec![(first, first, Duration::ZERO)])).unwrap();
     assert_eq!(state.names(), ["b", "c"]);
 }
 
@@ -138,11 +138,12 @@ fn a_lease_lasts_its_whole_time_from_the_last_renewal() {
     let lease = state.grants(0, 1, Some("boss"));
     assert_eq!(state.at(9, Command::Renew(vec![lease, 99])), Ok(Outcome::Renewed { ended: vec![99] }));
     let renewed = state.revision;
-    state.at(18, Command::Expire(vec![(lease, renewed)])).unwrap();
+    state.at(18, Command::Expire(vec![(lease, renewed, Duration::ZERO)])).unwrap();
     assert_eq!(state.at(19, Command::Renew(vec![lease])), Ok(Outcome::Renewed { ended: vec![lease] }));
-    state.at(19, Command::Expire(vec![(lease, lease)])).unwrap();
-    assert_eq!(state.names(), ["boss"], "one expiry was too early, and the other did not know of the renewal");
-    state.at(19, Command::Expire(vec![(lease, renewed)])).unwrap();
+    state.at(19, Command::Expire(vec![(lease, lease, Duration::ZERO)])).unwrap();
+    state.at(19, Command::Expire(vec![(lease, renewed, Duration::from_nanos(1))])).unwrap();
+    assert_eq!(state.names(), ["boss"], "two expiries were too early, and one did not know of the renewal");
+    state.at(19, Command::Expire(vec![(lease, renewed, Duration::ZERO)])).unwrap();
     assert!(state.names().is_empty());
 }
 
@@ -216,7 +217,7 @@ fn commands_and_snapshots_keep_their_bytes() {
         Command::Transact { steps, state_bytes: 7 },
         Command::Renew(vec![1]),
         Command::Release { lease: 8, owner: 9 },
-        Command::Expire(vec![(10, 11)]),
+        Command::Expire(vec![(10, 11, Duration::ZERO)]),
         Command::EndEarly(vec![12]),
         Command::Silent(vec![13]),
     ];
@@ -224,5 +225,5 @@ fn commands_and_snapshots_keep_their_bytes() {
     let results = commands.clone().map(|command| state.at(1, command));
     assert!(results[0].is_ok());
     let hash = |bytes: Vec<u8>| u64::from_be_bytes(Sha256::digest(bytes)[..8].try_into().unwrap());
-    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [18353409738693628268, 11582449599061001725]);
+    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [13557827157965300390, 5649530809203214815]);
 }
