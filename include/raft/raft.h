@@ -2387,8 +2387,8 @@ int32_t raft_client_transact(raft_client *client,
  * - `out`: receives the changes in order. If none came in time, the call succeeds, and the answer has no items.
  *
  * Ask next for those after raft_answer_revision: then no change is missed, and none comes twice. To begin, list the
- * keys, and take the revision of that answer. A member that is cut off sees no changes, so silence does not prove that
- * nothing has changed. For a client that is no member, the call may take a second longer than `timeout_ms`.
+ * keys, and take the revision of that answer. Only a member that is up to date answers without items. If the client
+ * reaches none, the call fails with RAFT_ERR_UNAVAILABLE. It may take a second longer than `timeout_ms`.
  * Errors: RAFT_ERR_BEHIND.
  */
 int32_t raft_client_changes(raft_client *client,

@@ -145,8 +145,8 @@ impl Client {
     /// Waits for changes of keys with this prefix that have a higher revision than `after`. If none comes in time, the answer
     /// has no items. Ask next for those after the revision of the answer: then none is missed, and none comes twice.
     ///
-    /// A member that is cut off sees no changes. So silence does not prove that nothing has changed. Over the channel, the
-    /// call may take a second longer than `timeout`.
+    /// Only a member that is up to date answers without items. If the client reaches none, the call fails with
+    /// [`Error::Unavailable`]. It may take a second longer than `timeout`.
     ///
     /// # Errors
     /// [`Error::Behind`].

@@ -10,12 +10,15 @@ use raft_engine::{CallError, Consistency, Group, MemberRole, NotApplied, Refused
 use crate::clock::{Deadline, lock, wait};
 use crate::command::{Command, Outcome, Process};
 use crate::error::Error;
+use crate::keys::Answer;
 use crate::machine::Shared;
 use crate::metrics::{self, ChannelCounts};
 use crate::request::{MemberState, Reply, Request};
 
 /// A member without a leader gives a request back after this time, so that the client can try another member.
 const LEADER_WAIT: Duration = Duration::from_millis(200);
+/// A watch that has seen no change gives the member so much more time to show that it is up to date.
+const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 
 /// Which client asks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,6 +58,8 @@ impl Member {
         let command = match request {
             Request::Transact(steps) if writes => Command::Transact { steps, state_bytes },
             Request::Grant { grant, may_end_early } => {
+                // A member that applies nothing would take the office, and its client would never know.
+                self.catch_up(deadline)?;
                 // The death of this process says nothing about a remote client.
                 let process = (may_end_early && caller == Caller::Own).then(|| self.process());
                 Command::Grant { grant, process, state_bytes }
@@ -67,7 +72,9 @@ impl Member {
                 reserve(state.check_query(&steps)?)?;
                 return Ok(Reply::Outcome(Outcome::Answer(state.read(&steps))));
             }
-            Request::Changes { prefix, after } => return self.changes(&prefix, after, caller, deadline),
+            Request::Changes { prefix, after } => {
+                return Ok(Reply::Outcome(Outcome::Answer(self.changes(&prefix, after, caller, deadline)?)));
+            }
             Request::Members => return self.members(deadline),
             Request::Metrics => {
                 let state = &lock(&self.shared.replica).state;
@@ -87,14 +94,29 @@ impl Member {
     /// Returns when the replica has every write that had ended before the call.
     fn catch_up(&self, deadline: Deadline) -> Result<(), Error> {
         self.find_leader(deadline)?;
-        Ok(self.group.read(Consistency::Linearizable, deadline.left()).map(drop)?)
+        self.group.read(Consistency::Linearizable, deadline.left()).map(drop).map_err(|error| match error.into() {
+            Error::Unknown(_) => Error::Unavailable("the member did not catch up with its group in time".into()),
+            other => other,
+        })
     }
 
-    fn changes(&self, prefix: &str, mut after: u64, caller: Caller, deadline: Deadline) -> Result<Reply, Error> {
-        if caller == Caller::Remote {
-            // A member that is cut off would show no change for ever, and another member would.
-            self.find_leader(Deadline::after(LEADER_WAIT))?;
+    /// A member that is cut off, or applies nothing, would show no change for ever. So it must prove that there is none.
+    fn changes(&self, prefix: &str, after: u64, caller: Caller, deadline: Deadline) -> Result<Answer, Error> {
+        let answer = self.wait_for_changes(prefix, after, caller, deadline)?;
+        if !answer.items.is_empty() {
+            return Ok(answer);
         }
+        self.catch_up(Deadline::after(CATCH_UP_WAIT))?;
+        self.wait_for_changes(prefix, answer.revision, caller, deadline)
+    }
+
+    fn wait_for_changes(
+        &self,
+        prefix: &str,
+        mut after: u64,
+        caller: Caller,
+        deadline: Deadline,
+    ) -> Result<Answer, Error> {
         let mut replica = lock(&self.shared.replica);
         loop {
             if self.shared.is_closed() || (caller == Caller::Own && self.shared.holding.is_closed()) {
@@ -102,7 +124,7 @@ impl Member {
             }
             let answer = replica.state.changes(prefix, after)?;
             if !answer.items.is_empty() || deadline.is_over() {
-                return Ok(Reply::Outcome(Outcome::Answer(answer)));
+                return Ok(answer);
             }
             // Changes of other keys must not leave this watch behind.
             after = answer.revision;

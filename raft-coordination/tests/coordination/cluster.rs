@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use raft_coordination::{Client, Error, Settings, Terms};
-use raft_engine::{Config, Group, GroupId, GroupSettings, MemberArgument, Server, ServerId, StartHow};
+use raft_engine::{Config, Dispatch, Group, GroupId, GroupSettings, MemberArgument, Server, ServerId, StartHow};
 
 /// The longest time that a test waits for anything.
 pub(crate) const BOUND: Duration = Duration::from_secs(60);
@@ -73,7 +73,20 @@ impl Cluster {
     }
 
     pub(crate) fn open(&mut self, id: usize) {
-        let server = Server::open(self.config(id)).unwrap();
+        self.open_with(id, self.config(id));
+    }
+
+    /// Restarts a member, which then knows its leader and applies nothing.
+    pub(crate) fn stall(&mut self, id: usize) {
+        self.stop(id);
+        let mut config = self.config(id);
+        config.dispatch = Dispatch::Host;
+        self.open_with(id, config);
+        self.group(id).wait_leader(BOUND).unwrap();
+    }
+
+    fn open_with(&mut self, id: usize, config: Config) {
+        let server = Server::open(config).unwrap();
         let members = (1..=self.running.len()).map(|id| MemberArgument::new(ServerId(id as u64), self.address(id)));
         let how = StartHow::Bootstrap { members: members.collect(), settings: GroupSettings::default() };
         let mut settings = self.settings.clone();

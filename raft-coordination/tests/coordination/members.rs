@@ -88,6 +88,24 @@ fn a_watch_continues_at_a_member_that_restored_a_snapshot() {
 }
 
 #[test]
+fn a_watch_leaves_a_member_that_applies_nothing() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.stall(1);
+    put(&cluster.own(2), "k", b"");
+    assert_eq!(cluster.remote().changes("", 0, BOUND).unwrap().items[0].key, "k");
+    assert!(matches!(cluster.own(1).changes("", 0, Duration::ZERO), Err(Error::Unavailable(_))));
+}
+
+#[test]
+fn a_member_that_applies_nothing_takes_no_office() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.stall(1);
+    let stalled = cluster.own(1).try_acquire("boss", b"", LONG, Duration::from_secs(1));
+    assert!(matches!(stalled, Err(Error::Unavailable(_))), "{stalled:?}");
+    cluster.remote().try_acquire("boss", b"", LONG, BOUND).unwrap();
+}
+
+#[test]
 fn all_clients_see_which_members_are_alive() {
     let mut cluster = Cluster::start(3, &[]);
     let client = cluster.remote();
