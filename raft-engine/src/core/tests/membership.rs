@@ -454,6 +454,22 @@ fn a_joint_change_outlives_its_deadline_and_its_leader() {
 }
 
 #[test]
+fn a_joint_change_is_not_given_up_at_its_deadline() {
+    let mut cluster = led_by_1(3);
+    cluster.start_joiner(10, 3);
+    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.pass(300);
+    cluster.change_until_joint(1, &[MemberChange::SetRole { id: ServerId(10), role: MemberRole::Voter }]);
+    // The leader stays, but no other server gets the joint entry onto its disk in time.
+    for (is_stuck, milliseconds) in [(true, 61_000), (false, 400)] {
+        [2, 3, 10].iter().for_each(|id| cluster.nodes.get_mut(id).expect("a server").is_disk_stuck = is_stuck);
+        cluster.pass(milliseconds);
+    }
+    assert_eq!(cluster.ends(1), [ChangeEnd::Done; 2]);
+    assert_eq!(cluster.voters(1), [1, 2, 3, 10]);
+}
+
+#[test]
 fn a_configuration_is_in_force_as_long_as_its_entry_exists() {
     let mut cluster = led_by_1(3);
     cluster.isolate(1);

@@ -375,6 +375,26 @@ fn an_entry_that_found_no_room_is_not_read_again_before_it_fits() {
 }
 
 #[test]
+fn entries_from_the_disk_keep_to_frames_and_the_window() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    cluster.pass(100);
+    let (now, last) = (cluster.now, cluster.raft(1).last().index);
+    // Twice as much as the window of server 2 takes. It leaves the memory before it can be sent.
+    cluster.raft(1).set_room(ServerId(2), Room { bytes: 0, is_idle: false });
+    (0..64).for_each(|_| _ = cluster.propose(1, &[0; 64 << 10]));
+    let entries = cluster.nodes[&1].log[last as usize..].to_vec();
+    let raft = cluster.raft(1);
+    raft.shrink_cache(0);
+    raft.set_room(ServerId(2), Room { bytes: usize::MAX, is_idle: true });
+    raft.flush(now);
+    assert!(raft.is_fetching(ServerId(2)));
+    raft.fetched(now, ServerId(2), entries);
+    let ends: Vec<_> = requests_to_2(raft).into_iter().map(|(_, through)| through - last).collect();
+    assert_eq!(ends, (1..=32).collect::<Vec<_>>());
+}
+
+#[test]
 fn a_slow_window_is_not_sent_again() {
     let mut cluster = Cluster::new(3);
     cluster.elect(1);

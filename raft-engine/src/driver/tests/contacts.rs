@@ -78,6 +78,21 @@ fn contacts_are_dialled_only_while_a_server_waits_to_join() {
     assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
 }
 
+/// A server dials its contacts before a configuration tells it its own address.
+#[test]
+fn a_new_leader_gets_answers_from_a_member_that_lags() {
+    let mut cluster = Cluster::new(3);
+    let (leader, _, lagging) = cluster.roles();
+    cluster.start_joiner(4, 4);
+    cluster.held.insert((leader, lagging));
+    cluster.add_4();
+    let request = Request::TransferLeadership { to: Some(ServerId(4)), give_up_after: Duration::from_secs(1) };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    cluster.pass(500);
+    assert_eq!(cluster.leader(), Some(4));
+    assert_eq!(cluster.observed(lagging).last, cluster.observed(4).last);
+}
+
 /// One contact was removed from the group. Another one waits to join it, too.
 #[test]
 fn a_contact_need_not_be_a_member_of_the_group() {

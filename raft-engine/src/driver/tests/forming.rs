@@ -56,6 +56,35 @@ fn founders_with_different_lists_are_forming_and_say_why() {
     }
 }
 
+/// A server ignores what it hears of a group before its host has started it. No timer is needed to make up for that.
+#[test]
+fn a_group_forms_as_soon_as_its_last_member_starts_it() {
+    let mut cluster = Cluster::new(3);
+    for id in [3, 2, 1] {
+        cluster.found(id, &[1, 2, 3]);
+    }
+    (1..=3).for_each(|id| assert_eq!(cluster.status(id, NEW).not_formed, None, "server {id}"));
+}
+
+#[test]
+fn a_member_that_starts_its_group_late_offers_entry_1() {
+    let mut cluster = Cluster::new(3);
+    cluster.found(1, &[1, 2, 3]);
+    cluster.found(2, &[1, 2, 3]);
+    // The group is formed, and server 3 does not learn it.
+    cluster.held.extend([(1, 3), (2, 3)]);
+    cluster.found(3, &[1, 2, 3]);
+    cluster.kill(1);
+    cluster.kill(2);
+    cluster.held.clear();
+    // It asks server 2 on the new connection, before the host has started the group there.
+    cluster.start(2);
+    cluster.pass(1_000);
+    assert_eq!(cluster.status(3, NEW).role, Role::Forming);
+    cluster.found(2, &[1, 2, 3]);
+    assert_eq!(cluster.status(3, NEW).not_formed, None);
+}
+
 /// Members can tell it the first entry of the log before that, if they know its address.
 #[test]
 fn a_server_is_forming_until_it_is_added() {

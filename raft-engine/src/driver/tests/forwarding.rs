@@ -166,6 +166,24 @@ fn a_forward_that_was_taken_and_never_committed_is_unknown() {
     assert_eq!(cluster.end_of(follower, tag), Some(&LOST));
 }
 
+/// One message deposes the leader, replaces its entry, and commits the replacement.
+#[test]
+fn a_proposal_whose_entry_was_replaced_is_not_applied() {
+    let mut cluster = Cluster::new(3);
+    let (old, new, other) = cluster.roles();
+    let before = cluster.observed(old);
+    cluster.held.extend([(old, new), (old, other)]);
+    let tag = cluster.propose_one(old, b"lost");
+    cluster.settle();
+    let (term, index) = (before.term + 1, before.last.index + 1);
+    let entries =
+        vec![Entry::numbered(Position { term, index }, before.log_time, 0, NewEntry::command(None, b"other"))];
+    let append = Message::Append { term, number: 1, previous: before.last, commit: index, entries };
+    cluster.forge(new, old, &PeerMessage::Raft(append));
+    assert_eq!(cluster.applied(old), [b"other"]);
+    assert_eq!(cluster.end_of(old, tag), Some(&LOST));
+}
+
 #[test]
 fn a_leader_of_another_term_refuses_forwards_and_reads() {
     let mut cluster = Cluster::new(3);

@@ -197,6 +197,28 @@ fn an_idle_server_finds_damage_and_repairs_it() {
     }
 }
 
+/// The group is stopped, so neither a repair nor a snapshot frees its segment.
+#[test]
+fn entries_that_cannot_be_moved_are_not_tried_in_each_turn() {
+    let mut cluster = Cluster::of_groups(1, 2, |_, settings| settings.log_bytes = 2 << 20);
+    cluster.commit(&COMMANDS);
+    cluster.handle(1, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    let disk = cluster.files.get_mut(&1).expect("a directory");
+    let (file, offset) = place_of(disk, COMMANDS[1]).expect("the command is in the log");
+    disk.damage(&file, |bytes| bytes[offset / 4096 * 4096..][..8192].fill(0));
+    let write = |cluster: &mut Cluster, bytes| {
+        for _ in 0..200 {
+            cluster.propose_in(cluster.group_ids()[1], 1, &[&vec![7; bytes]]);
+            cluster.pass(5);
+        }
+    };
+    write(&mut cluster, 20_000);
+    let before = cluster.driver(1).observe_rare().relocations;
+    write(&mut cluster, 1);
+    let attempts = cluster.driver(1).observe_rare().relocations - before;
+    assert!((1..20).contains(&attempts), "{attempts} attempts in a second");
+}
+
 #[test]
 fn a_damaged_snapshot_is_replaced_by_a_new_one() {
     let mut cluster = Cluster::with_commands(1, &COMMANDS);

@@ -156,6 +156,65 @@ fn a_snapshot_that_is_checked_for_long_is_not_replaced() {
     assert!(lags.last().is_some_and(|&lag| lag < 100), "{lags:?}");
 }
 
+/// A follower returns and needs a snapshot. Its host begins to restore the one that the follower has, and stands still.
+fn with_a_slow_restore() -> Busy {
+    let mut busy = Busy::new(0, 1 << 30);
+    busy.write(1_000);
+    busy.cluster.kill(busy.slow);
+    busy.write(3_000);
+    busy.cluster.still_machine = Some((busy.slow, Vec::new()));
+    busy.cluster.start(busy.slow);
+    busy
+}
+
+/// The host that stood still reports what it has done.
+fn resume_host(cluster: &mut Cluster) {
+    let (id, reports) = cluster.still_machine.take().expect("a host that stands still");
+    reports.into_iter().for_each(|report| cluster.handle(id, report));
+    cluster.pass(1_000);
+}
+
+#[test]
+fn no_snapshot_replaces_one_that_the_host_still_reads() {
+    let mut busy = with_a_slow_restore();
+    let (_, file) = busy.cluster.driver(busy.slow).shared.log.storage.snapshot(GROUP).expect("a snapshot");
+    busy.cluster.pass(2_000);
+    assert!(busy.cluster.files[&busy.slow].names().contains(&file));
+    resume_host(&mut busy.cluster);
+    assert!(!busy.cluster.files[&busy.slow].names().contains(&file));
+    assert_eq!(busy.lag(), 0);
+}
+
+#[test]
+fn a_restore_that_ends_after_a_stop_is_no_progress() {
+    let Busy { mut cluster, slow, .. } = with_a_slow_restore();
+    let applied = cluster.observed(slow).applied;
+    cluster.handle(slow, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    resume_host(&mut cluster);
+    assert_eq!(cluster.observed(slow).applied, applied);
+}
+
+#[test]
+fn a_group_that_stops_ends_the_snapshot_that_it_receives() {
+    let mut busy = Busy::new(50 << 10, 1 << 30);
+    busy.leave_behind();
+    busy.cluster.pass(1_000);
+    let Busy { mut cluster, leader, slow } = busy;
+    // The next piece has come and is not written yet, when the host fails.
+    cluster.held.insert((leader, slow));
+    while !cluster.wire.iter().any(|(.., bytes)| bytes.len() > 1_000) {
+        cluster.pass(5);
+    }
+    for (_, _, connection, bytes) in std::mem::take(&mut cluster.wire) {
+        cluster.handle(slow, Event::Received { connection, bytes });
+    }
+    let streams = cluster.streams.len();
+    cluster.handle(slow, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    cluster.end_turn(slow);
+    assert_eq!(cluster.streams.len(), streams - 1, "the connection of the snapshot is closed");
+    assert_eq!(cluster.driver(slow).server_status().stopped, None);
+}
+
 /// Thirty groups. Server 3 comes back after all of them have written more than their logs keep.
 fn with_many_groups_left_behind(snapshot_bytes_per_second: u64) -> Cluster {
     let mut cluster = Cluster::of_groups(3, 30, |_, settings| {

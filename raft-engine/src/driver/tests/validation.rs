@@ -153,6 +153,22 @@ fn no_forged_message_stops_a_group() {
     assert!(found.is_empty(), "{} forgeries work:\n{}", found.len(), found.join("\n"));
 }
 
+/// The revisions of this log say nothing about entries that follow another one.
+#[test]
+fn entries_behind_a_conflict_are_no_forgery() {
+    let mut cluster = Cluster::new(3);
+    let (old, new, other) = cluster.roles();
+    cluster.held.extend([(old, new), (old, other)]);
+    cluster.propose_one(old, b"lost");
+    cluster.settle();
+    // The next leader has put an entry with five commands in its place.
+    let Observed { term, last, .. } = cluster.observed(old);
+    let (term, entries) = (term + 1, vec![entry(term + 1, last.index + 1, 5)]);
+    let append = Message::Append { term, number: 1, previous: at(term, last.index), commit: 0, entries };
+    cluster.forge(new, old, &PeerMessage::Raft(append));
+    assert_eq!(cluster.observed(old).leader, Some(ServerId(new)));
+}
+
 #[test]
 fn a_term_far_ahead_is_followed_only_with_a_quorum() {
     let mut cluster = Cluster::new(3);
