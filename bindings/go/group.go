@@ -403,7 +403,7 @@ type Result struct {
 }
 
 // ProposeAll proposes many commands in this order, and returns when all have ended. If the error is not nil, none of them
-// was applied, or the context ended.
+// was applied, or the context ended. No command is applied after one that was proposed later, also by another call.
 func (g *Group) ProposeAll(ctx context.Context, commands ...[]byte) ([]Result, error) {
 	return g.proposeAll(ctx, nil, commands)
 }
@@ -460,7 +460,7 @@ func (s *Session) Propose(ctx context.Context, data []byte) (Applied, error) {
 	return applied, err
 }
 
-// ProposeAll is as [Group.ProposeAll], in the session. The commands may be applied in another order if the leader changes.
+// ProposeAll is as [Group.ProposeAll], in the session. The commands of a session keep their order among themselves.
 func (s *Session) ProposeAll(ctx context.Context, commands ...[]byte) ([]Result, error) {
 	all, err := s.group.proposeAll(ctx, s.handle, commands)
 	runtime.KeepAlive(s)

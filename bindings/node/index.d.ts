@@ -152,6 +152,8 @@ export class Session {
  *
  * Any server takes requests, and forwards them to the leader. The error `overloaded` says that too much is in progress: wait for the
  * end of other requests.
+ *
+ * No command is applied after one that was proposed later. The commands of a session keep their order among themselves.
  */
 export class Node {
   private constructor();

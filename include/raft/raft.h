@@ -1313,8 +1313,8 @@ uint64_t raft_result_term(const raft_result *result);
 void raft_result_free(raft_result *result);
 
 /**
- * Submitting. Proposes many commands, in this order. The library accepts all of them or none. Each accepted proposal
- * has a completion of its own. Proposals with and without a session may be mixed.
+ * Submitting. Proposes many commands, in this order: see ORDER at the top of this file. The library accepts all of
+ * them or none. Each accepted proposal has a completion of its own. Proposals with and without a session may be mixed.
  *
  * Everything that waits for the library becomes one entry of the log, up to 96 KiB. So one write to the disk serves
  * many commands, whether one call proposed them or many: single proposals are nearly as fast as arrays.
@@ -1368,8 +1368,8 @@ int32_t raft_session_propose(raft_session *session,
                              raft_error **error);
 
 /**
- * Submitting. Proposes many commands. The library accepts all of them or none. Each accepted command has a
- * completion of its own, at the group. If the leader changes, they may be applied in another order.
+ * Submitting. Proposes many commands, in this order: see ORDER at the top of this file. The library accepts all of
+ * them or none. Each accepted command has a completion of its own, at the group.
  *
  * - `proposals`, `count`: the commands. Their `session`, `sequence` and `lowest_outstanding` are 0.
  * - `give_up_after_ms`: a command without an answer after so many milliseconds ends as unknown; or as not applied,

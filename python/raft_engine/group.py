@@ -61,6 +61,8 @@ class Group(OfOneProcess):
         the engine waits for one, until the timeout. `query` and `read` do the same. `OverloadedError` says that too
         much is in progress: wait for the end of other requests.
 
+        No command is applied after one that was proposed later at this server. One that fails gives up its place.
+
         `key` makes the proposal a command of a session: see `open_session`.
         """
         return self._requester.wait(self._calls.propose(data, key), timeout)

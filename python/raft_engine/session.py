@@ -34,9 +34,8 @@ class Session(_Proposer):
         session = node.session()
         session.propose(b"5", timeout=10)
 
-    The session numbers its commands, and proposes them again until their end is known. All threads may use it. Commands
-    that are in progress together may be applied in another order if the leader changes. The session ends when nothing
-    refers to it any more.
+    The session numbers its commands, and proposes them again until their end is known. All threads may use it. Its
+    commands keep their order among themselves. The session ends when nothing refers to it any more.
 
     An outcome is unknown only if the time is over, if the server is closed, or if this server had no contact to the
     group for `GroupSettings.session_expiry` seconds.

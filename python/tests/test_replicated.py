@@ -414,6 +414,17 @@ class Clusters(NodeTest):
         self.assertEqual((other.stock["a"], other.sold, other.visits.value), (2600, 400, 400))
         self.assertEqual(other._core.machine.digest(), follower._core.machine.digest())
 
+    def test_tasks_keep_their_order_while_one_refreshes(self):
+        [shop] = self.shops([Shop]).values()
+        shop.deliver.wait("a", 1, timeout=SECONDS)
+        # As if the first command raised an exception, because the state here is old.
+        shop._core.fails = lambda version, data: data == version.encode(("a", 10), {})
+
+        async def deliver():
+            return await asyncio.gather(*(asyncio.create_task(shop.deliver("a", count)) for count in (10, 100)))
+
+        self.assertEqual(asyncio.run(deliver()), [11, 111])
+
     def test_a_mistake_in_a_command_does_not_reach_the_log(self):
         [shop] = self.shops([Shop]).values()
         shop.deliver.wait("a", 1, timeout=SECONDS)

@@ -65,8 +65,8 @@ pub unsafe extern "C" fn raft_session_propose(
     unsafe { entry(error, || body().map_err(not_applied)) }
 }
 
-/// Submitting. Proposes many commands. The library accepts all of them or none. Each accepted command has a
-/// completion of its own, at the group. If the leader changes, they may be applied in another order.
+/// Submitting. Proposes many commands, in this order: see ORDER at the top of this file. The library accepts all of
+/// them or none. Each accepted command has a completion of its own, at the group.
 ///
 /// - `proposals`, `count`: the commands. Their `session`, `sequence` and `lowest_outstanding` are 0.
 /// - `give_up_after_ms`: a command without an answer after so many milliseconds ends as unknown; or as not applied,

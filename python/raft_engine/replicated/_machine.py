@@ -5,12 +5,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import hashlib
 import os
 import time
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Optional, Union
 
 import msgspec
@@ -194,6 +195,8 @@ class Core:
         self.node: Optional[Node] = None
         self._id = 0
         self._session: Optional[Session] = None
+        # An event loop has a lock here only while some of its tasks wait to propose.
+        self._turns: MutableMapping[object, asyncio.Lock] = weakref.WeakValueDictionary()
         for name, functions in commands.items():
             for number, function in functions.items():
                 self._add(name, number, function, owner)
@@ -316,19 +319,35 @@ class Core:
 
     async def call_async(self, name: str, args: Any, kwargs: Any) -> Any:
         """Run a command on all servers, and wait in this coroutine."""
-        chosen = self._choose(name, args, kwargs)
-        if chosen is None:
-            watch = self.versions.watch()
-            while (chosen := self._choose(name, args, kwargs)) is None:
-                if await _next(watch, self) is self:
-                    raise self._ended()
+        chosen = None if self._turns else self._choose(name, args, kwargs)
+        if chosen is None or self.fails(*chosen):
+            chosen = await self._choose_in_turn(name, args, kwargs)
         version, data = chosen
-        if self.fails(version, data):
-            await self.refresh_async()
-            self._try(version, data)
         if self._session is None:
             return version.result(self.run_here(data))
         return version.result((await self._session.aio.propose(data)).result)
+
+    async def _choose_in_turn(self, name: str, args: Any, kwargs: Any) -> tuple[Version, bytes]:
+        """Wait until a command can be proposed. Later tasks of the event loop wait behind it, to keep their order."""
+        turn = self._turns.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+        watch = self.versions.watch()
+
+        async def next_versions() -> None:
+            if await _next(watch, self) is self:
+                raise self._ended()
+
+        while True:
+            async with turn:
+                while self._session is not None and not self.versions.in_use:
+                    await next_versions()
+                chosen = self._choose(name, args, kwargs)
+                if chosen is not None:
+                    if self.fails(*chosen):
+                        await self.refresh_async()
+                        self._try(*chosen)
+                    return chosen
+            # An upgrade may take days. The other commands continue meanwhile.
+            await next_versions()
 
     def run_here(self, data: bytes) -> bytes:
         """Run a command of an object in memory."""

@@ -6,8 +6,11 @@
 //! Two rules make this safe. After an attempt with an unknown end, only reads and commands of sessions are tried again,
 //! because another command could be applied twice. And the end of a request is that of *all* its attempts: a refusal says
 //! nothing of the attempts before it.
+//!
+//! Proposals keep their order. While one waits here, no later one begins an attempt. If later ones are under way when an
+//! attempt fails, they fail with it (`group/forwarding.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::time::Duration;
 
 use super::event::Consistency;
@@ -34,6 +37,10 @@ pub(super) enum Asked {
 }
 
 impl Asked {
+    fn queue(&self) -> Queue {
+        if matches!(self, Self::Read(_)) { Queue::Reads } else { Queue::Proposals }
+    }
+
     /// Whether doing it twice has the effect of doing it once.
     fn is_idempotent(&self) -> bool {
         match self {
@@ -52,11 +59,24 @@ impl Asked {
     }
 }
 
+/// Where refused requests wait. A read never waits for a proposal, nor a proposal for a read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Queue {
+    Proposals,
+    Reads,
+}
+
+/// The queue of a request, and a number that grows with each request.
+type Place = (Queue, u64);
+
 /// A request that has not ended.
 #[derive(Debug)]
 struct Request {
     asked: Asked,
+    place: Place,
     deadline: Time,
+    /// See [`Event::ProposePersistently`](super::Event::ProposePersistently).
+    is_persistent: bool,
     /// An earlier attempt may still take effect.
     may_be_applied: bool,
     /// Why the last attempt failed.
@@ -81,7 +101,7 @@ pub(super) struct Attempts {
     /// When they end at the latest.
     deadlines: BTreeSet<(Time, Ticket)>,
     /// Those of which no attempt is under way, oldest first.
-    refused: BTreeSet<Ticket>,
+    refused: BTreeMap<Place, Ticket>,
     /// What the refused ones hold.
     refused_bytes: usize,
     /// They ended at their deadline during an attempt, whose end counts no more.
@@ -89,13 +109,20 @@ pub(super) struct Attempts {
     /// The refused ones wait until then, or until the prospect changes. `None` at the turn of the refusal.
     next: Option<(Time, Prospect)>,
     pause: Duration,
+    /// How many requests have begun.
+    begun: u64,
+    /// Persistent requests that are tried again after an unknown end. The I/O layer was not told yet.
+    repeated: Vec<Ticket>,
 }
 
 impl Attempts {
     /// A first attempt begins.
-    pub(super) fn begin(&mut self, ticket: Ticket, asked: Asked, deadline: Time) {
+    pub(super) fn begin(&mut self, ticket: Ticket, asked: Asked, deadline: Time, is_persistent: bool) {
+        self.begun += 1;
+        let place = (asked.queue(), self.begun);
         self.deadlines.insert((deadline, ticket));
-        self.open.insert(ticket, Request { asked, deadline, may_be_applied: false, refusal: None });
+        self.open
+            .insert(ticket, Request { asked, place, deadline, is_persistent, may_be_applied: false, refusal: None });
     }
 
     /// When the group must be looked at for a request here.
@@ -116,12 +143,17 @@ impl Attempts {
 
     /// Whether this one does.
     pub(super) fn is_refused(&self, ticket: Ticket) -> bool {
-        self.refused.contains(&ticket)
+        self.open.get(&ticket).is_some_and(|request| self.refused.contains_key(&request.place))
     }
 
-    /// Why the oldest of these requests waits.
+    /// The requests that wait in a queue, oldest first.
+    fn queued(&self, queue: Queue) -> btree_map::Range<'_, Place, Ticket> {
+        self.refused.range((queue, 0)..=(queue, u64::MAX))
+    }
+
+    /// Why the oldest refused proposal waits.
     pub(super) fn refusal(&self) -> Option<NotApplied> {
-        self.refused.first().and_then(|ticket| self.open.get(ticket)?.refusal.clone())
+        self.queued(Queue::Proposals).next().and_then(|(_, ticket)| self.open.get(ticket)?.refusal.clone())
     }
 
     /// Whether no request is open.
@@ -132,8 +164,8 @@ impl Attempts {
     }
 
     /// A request does not wait for its next attempt any more.
-    fn leave(&mut self, ticket: Ticket, bytes: usize) {
-        if self.refused.remove(&ticket) {
+    fn leave(&mut self, place: Place, bytes: usize) {
+        if self.refused.remove(&place).is_some() {
             self.refused_bytes -= bytes;
         }
         if self.refused.is_empty() {
@@ -144,7 +176,7 @@ impl Attempts {
     fn remove(&mut self, ticket: Ticket) -> Option<Request> {
         let request = self.open.remove(&ticket)?;
         self.deadlines.remove(&(request.deadline, ticket));
-        self.leave(ticket, request.asked.cost_bytes());
+        self.leave(request.place, request.asked.cost_bytes());
         Some(request)
     }
 
@@ -206,11 +238,15 @@ impl Attempts {
         let refusal = match outcome {
             Outcome::Unknown(Unknown::LeadershipLost | Unknown::DiskStalled) if request.asked.is_idempotent() => {
                 request.may_be_applied |= matches!(request.asked, Asked::Entry(_));
+                self.repeated.extend(request.is_persistent.then_some(ticket));
                 NotApplied::NotLeader { leader: None }
             }
             Outcome::NotApplied(reason) if reason.passes_by_itself(settings.forwarding) => reason.clone(),
             // Another server could say how the attempts before ended. This one can only continue.
             Outcome::NotApplied(NotApplied::DiskStalled) if request.may_be_applied => NotApplied::DiskStalled,
+            Outcome::NotApplied(reason @ (NotApplied::DiskFull | NotApplied::DiskStalled)) if request.is_persistent => {
+                reason.clone()
+            }
             _ => return false,
         };
         request.refusal = Some(refusal);
@@ -219,12 +255,22 @@ impl Attempts {
 
     /// Keeps a request for its next attempt, if there is room.
     fn keep(&mut self, settings: &Settings, ticket: Ticket) -> bool {
-        let bytes = self.open.get(&ticket).map_or(0, |request| request.asked.cost_bytes());
-        if self.refused_bytes + bytes > settings.forward_bytes && !self.refused.is_empty() {
+        let Some(Request { asked, place, is_persistent, .. }) = self.open.get(&ticket) else { return false };
+        let bytes = asked.cost_bytes();
+        let is_full = self.refused_bytes + bytes > settings.forward_bytes && !self.refused.is_empty();
+        // Later requests do not take the room of one that was under way. The limits of the attempts count that one.
+        let is_latest = self.queued(place.0).next_back().is_none_or(|(last, _)| last < place);
+        if is_full && is_latest && !is_persistent {
             return false;
         }
         self.refused_bytes += bytes;
-        self.refused.insert(ticket)
+        self.refused.insert(*place, ticket);
+        true
+    }
+
+    /// Takes the persistent requests that are tried again although an attempt may have been applied.
+    pub(super) fn take_repeated(&mut self) -> Vec<Ticket> {
+        std::mem::take(&mut self.repeated)
     }
 
     /// Takes the requests whose deadline has come, and how they end.
@@ -250,11 +296,11 @@ impl Attempts {
         self.next.take_if(|(at, before)| *at <= now || *before != prospect).is_some()
     }
 
-    /// Begins the next attempt of the oldest refused request.
-    pub(super) fn next(&mut self) -> Option<(Ticket, Asked)> {
-        let ticket = *self.refused.first()?;
+    /// Begins the next attempt of the oldest request in a queue.
+    pub(super) fn next(&mut self, queue: Queue) -> Option<(Ticket, Asked)> {
+        let (&place, &ticket) = self.queued(queue).next()?;
         let asked = self.open.get(&ticket)?.asked.clone();
-        self.leave(ticket, asked.cost_bytes());
+        self.leave(place, asked.cost_bytes());
         Some((ticket, asked))
     }
 
@@ -269,7 +315,7 @@ impl Attempts {
     /// No further attempt can succeed. Takes the refused requests: those that an earlier attempt may have applied, and the
     /// others.
     pub(super) fn end(&mut self) -> (Vec<Ticket>, Vec<Ticket>) {
-        let refused: Vec<_> = self.refused.iter().copied().collect();
+        let refused: Vec<_> = self.refused.values().copied().collect();
         refused.into_iter().partition(|&ticket| self.remove(ticket).is_some_and(|request| request.may_be_applied))
     }
 }

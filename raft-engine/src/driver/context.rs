@@ -309,6 +309,10 @@ impl Context<'_> {
         let tickets = tickets.into_iter().collect();
         let ended = self.core.attempts.failed(self.now, self.settings, tickets, outcome);
         ended.into_iter().for_each(|(tickets, outcome)| self.end(tickets, outcome));
+        let tickets = self.core.attempts.take_repeated();
+        if !tickets.is_empty() {
+            self.effects.push(Effect::Repeating { tickets });
+        }
     }
 
     /// Ends requests for good.

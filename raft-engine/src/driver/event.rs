@@ -174,8 +174,11 @@ pub enum Event {
     StartGroup { group: GroupId, how: StartHow, applied: Revision },
     /// The host proposes entries, at any server of the group. Each ends under its own ticket, whatever it holds. With a
     /// `deadline`, they are tried again until then if that is safe, and end then at the latest, unless the state machine has
-    /// them.
+    /// them. No entry is applied for the first time after one that this process proposed later, however either of them ends.
     Propose { group: GroupId, entries: Vec<(Ticket, NewEntry)>, deadline: Option<Time> },
+    /// The same for a session object, which limits the bytes of its commands itself. They also wait while too much else waits,
+    /// and for a disk that is full or stalled.
+    ProposePersistently { group: GroupId, entries: Vec<(Ticket, NewEntry)>, deadline: Time },
     /// The host asks for something else.
     Request { group: GroupId, ticket: Ticket, request: Request },
     /// The state machine did something.
@@ -207,6 +210,9 @@ pub enum Effect {
     Apply { group: GroupId, entries: Vec<Entry>, tickets: Vec<(u32, Ticket)> },
     /// These requests ended.
     Complete { group: GroupId, tickets: Vec<Ticket>, outcome: Outcome },
+    /// These entries of [`Event::ProposePersistently`] are tried again, although an attempt may have been applied. If their
+    /// session turns out to have expired, they must not be proposed in another one.
+    Repeating { tickets: Vec<Ticket> },
     /// Answer the read from the state machine once this is applied.
     ReadReady { group: GroupId, ticket: Ticket, after: ReadPoint },
     /// End the reads that wait until something is applied, after everything handed to the state machine is: nothing more

@@ -99,7 +99,7 @@ use self::operators::Operators;
 use self::peers::Peers;
 use self::scrub::Scrub;
 use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
-use crate::types::{GroupId, ReadFiles, ServerId, Time, WallTime};
+use crate::types::{GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
 
 /// While groups wait for room on a connection, each sends about this many bytes of entries before it is the next one's
 /// turn.
@@ -279,10 +279,10 @@ impl Driver {
                 warnings.into_iter().for_each(|message| self.shared.warn(message));
                 self.report_damage(now, group);
             }
-            Event::Propose { group, entries, deadline } => match self.enter(now, group) {
-                Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline),
-                None => self.refuse(group, entries.into_iter().map(|(ticket, _)| ticket).collect()),
-            },
+            Event::Propose { group, entries, deadline } => self.propose(now, group, entries, deadline, false),
+            Event::ProposePersistently { group, entries, deadline } => {
+                self.propose(now, group, entries, Some(deadline), true);
+            }
             Event::Request { group, ticket, request } => match self.enter(now, group) {
                 Some((group, mut cx)) => group.request(&mut cx, ticket, request),
                 None => self.refuse(group, vec![ticket]),
@@ -444,6 +444,20 @@ impl Driver {
     fn for_each_group(&mut self, now: Time, step: impl FnMut(&mut Group, &mut Context<'_>)) {
         let ids = self.groups.ids();
         self.for_each(now, &ids, step);
+    }
+
+    fn propose(
+        &mut self,
+        now: Time,
+        id: GroupId,
+        entries: Vec<(Ticket, NewEntry)>,
+        deadline: Option<Time>,
+        is_persistent: bool,
+    ) {
+        match self.enter(now, id) {
+            Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline, is_persistent),
+            None => self.refuse(id, entries.into_iter().map(|(ticket, _)| ticket).collect()),
+        }
     }
 
     /// Ends requests to a group that is not started here.

@@ -274,11 +274,24 @@ impl EventLoop {
         self.take_polled();
         self.take_inputs();
         self.drive();
+        // Sessions know better than a waiting thread how a late command ended.
+        self.wake_sessions();
         self.timed_out.drain(..).for_each(|waiter| waiter.give_up());
         self.announce_room();
         self.publish();
         lock(&self.shared.peers).update(&self.driver, &self.clock);
         Ok(())
+    }
+
+    fn wake_sessions(&mut self) {
+        if self.sleeping.is_empty() {
+            return;
+        }
+        let now = self.clock.now();
+        for (_, session) in self.sleeping.extract_if(.., |(at, _)| *at <= now) {
+            let group = session.group_id();
+            session.wake(self.stream.of(group));
+        }
     }
 
     /// Lets the driver close its log. Only events of the disk count; requests that still come are refused at the end.
@@ -358,10 +371,6 @@ impl EventLoop {
         self.work.extend(self.postponed.extract_if(.., |(at, _)| *at <= now).map(|(_, work)| work));
         let late = self.late_reads.extract_if(.., |_, until| *until <= now);
         self.work.extend(late.map(|(group, _)| Work::EndLateReads { group }));
-        for (_, session) in self.sleeping.extract_if(.., |(at, _)| *at <= now) {
-            let group = session.group_id();
-            session.wake(self.stream.of(group));
-        }
         self.sockets.tick(now, &mut self.events);
         self.sockets.read(now, |id| self.driver.can_wait(id), &mut self.events);
     }
@@ -385,7 +394,7 @@ impl EventLoop {
 
     fn take_input(&mut self, input: Input) {
         match input {
-            Input::Propose { group, entries, deadline } => {
+            Input::Propose { group, entries, deadline, is_persistent } => {
                 let (requests, at) = (&mut self.requests, self.clock.now());
                 if let Some(cell) = self.cells.get(&group) {
                     cell.counters.proposed(entries.iter().map(|entry| entry.responders.len()).sum());
@@ -394,7 +403,10 @@ impl EventLoop {
                     (requests.insert(Open::Entry { group, responders, at }), NewEntry::commands(commands))
                 });
                 let entries = entries.collect();
-                self.events.push(Event::Propose { group, entries, deadline });
+                self.events.push(match deadline {
+                    Some(deadline) if is_persistent => Event::ProposePersistently { group, entries, deadline },
+                    _ => Event::Propose { group, entries, deadline },
+                });
             }
             Input::Session { group, entry, responder, deadline } => {
                 let responders = Responders::one(responder);
@@ -416,7 +428,7 @@ impl EventLoop {
             }
             Input::Disk((id, result)) => self.events.push(Event::Disk { id, result }),
             Input::Postponed(work) => self.postponed.push((self.clock.now() + POSTPONED_FOR, work)),
-            Input::Wake(session, after) => self.sleeping.push((self.clock.now() + after, session)),
+            Input::Wake(session, at) => self.sleeping.push((at, session)),
             Input::Resolved(resolved) => self.sockets.resolved(resolved, &mut self.events),
             Input::Credentials(Update::Credentials(new)) => self.sockets.use_credentials(new, &mut self.events),
             Input::Credentials(Update::Warning(message)) => self.sockets.warn(message),
@@ -518,6 +530,7 @@ impl EventLoop {
                         self.requests.take(ticket).answer(&completion, self.stream.of(group));
                     }
                 }
+                Effect::Repeating { tickets } => tickets.into_iter().for_each(|it| self.requests.note_repeated(it)),
                 Effect::ReadReady { ticket, after, .. } => match self.requests.take(ticket) {
                     Open::Request(request) => self.work.push(Work::Read { request, after }),
                     Open::Entry { .. } => panic!("{ticket:?} is not that of a read"),

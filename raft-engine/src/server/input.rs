@@ -1,7 +1,6 @@
 //! What goes into the loop: requests of the host, and reports of the server's own threads.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::disk::{Completed, Written};
 use super::proposal::OpenEntry;
@@ -17,7 +16,8 @@ use crate::types::{GroupId, NewEntry, Revision, Time};
 /// One thing for the loop to take.
 pub(super) enum Input {
     /// Commands, in as many entries as they need. The driver tries them again until the deadline, if there is one.
-    Propose { group: GroupId, entries: Vec<OpenEntry>, deadline: Option<Time> },
+    /// Those of session objects are [persistent](Event::ProposePersistently).
+    Propose { group: GroupId, entries: Vec<OpenEntry>, deadline: Option<Time>, is_persistent: bool },
     /// An entry that opens, renews or closes a session.
     Session { group: GroupId, entry: NewEntry, responder: Responder, deadline: Option<Time> },
     /// Any other request to a group.
@@ -40,8 +40,8 @@ pub(super) enum Input {
     Defect(String),
     /// An address that was looked up.
     Resolved(Resolved),
-    /// A session object that the loop wakes after this time.
-    Wake(Arc<dyn Recipient>, Duration),
+    /// A session object that the loop wakes at this time.
+    Wake(Arc<dyn Recipient>, Time),
     /// Work that the dispatch could not do now. It gets it again in a moment.
     Postponed(Work),
     /// New credentials for connections, or a warning about them.

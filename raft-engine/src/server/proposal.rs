@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::Completion;
-use super::responder::Responder;
+use super::responder::{Responder, SessionAnswer};
 use crate::types::{CommandsBuilder, Entry, SessionKey};
 
 /// A command to append to a group's log, for [`super::Group::propose_submit`].
@@ -55,6 +55,15 @@ impl Responders {
     fn push_other(&mut self, responder: Responder) {
         self.others.push((u32::try_from(self.tags.len()).expect("an entry has room for less"), responder));
         self.tags.push(0);
+    }
+
+    /// Their entry is tried again, although it may have been applied. Session objects learn this with the answer.
+    pub(super) fn note_repeated(&mut self) {
+        for (_, responder) in &mut self.others {
+            if let Responder::Session(_, SessionAnswer::Command { is_repeated, .. }) = responder {
+                *is_repeated = true;
+            }
+        }
     }
 
     /// How many requests there are.

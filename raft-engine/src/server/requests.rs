@@ -87,6 +87,13 @@ impl Requests {
         request
     }
 
+    /// The driver tries an entry again, although it may have been applied.
+    pub(super) fn note_repeated(&mut self, ticket: Ticket) {
+        if let Some(Some((_, Open::Entry { responders, .. }))) = self.slots.get_mut(ticket.0 as u32 as usize) {
+            responders.note_repeated();
+        }
+    }
+
     /// Removes all requests, in no particular order.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = Open> + use<> {
         self.free.clear();

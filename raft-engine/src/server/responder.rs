@@ -15,7 +15,7 @@ pub(super) enum Responder {
     Stream(u64),
     /// A thread that waits for it.
     Waiter(Arc<Waiter>),
-    /// A session object, which proposes the command again if it must.
+    /// A session object.
     Session(Arc<dyn Recipient>, SessionAnswer),
 }
 
@@ -24,8 +24,8 @@ pub(super) enum Responder {
 pub(super) enum SessionAnswer {
     /// To open the session.
     Opened,
-    /// The command with this revision, in the order of the calls.
-    Command(u64),
+    /// The command with this number, in the order of the calls. `is_repeated`: an earlier attempt may have been applied.
+    Command { id: u64, is_repeated: bool },
     /// To renew this session.
     Renewed(SessionId),
     /// To close the session.

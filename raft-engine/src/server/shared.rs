@@ -34,8 +34,6 @@ pub(super) struct Shared {
     pub(super) signal: Arc<Signal>,
     pub(super) dispatch: Dispatch,
     pub(super) max_entry_bytes: usize,
-    /// Whether requests go to the leader if this server does not lead.
-    pub(super) forwarding: bool,
     pub(super) groups: Mutex<BTreeMap<GroupId, Arc<GroupCell>>>,
     pub(super) status: Mutex<Arc<ServerStatus>>,
     pub(super) cluster: String,
@@ -90,7 +88,6 @@ impl Shared {
             signal,
             dispatch: config.dispatch,
             max_entry_bytes: config.settings.max_entry_bytes,
-            forwarding: config.settings.forwarding,
             groups: Mutex::default(),
             status: Mutex::new(Arc::new(status)),
             cluster: config.cluster.clone(),

@@ -1,6 +1,6 @@
 //! The requests of clients and how each ended. The checks: every request ends exactly once. A command answered as *not
-//! applied* is in no log. No command is committed twice. A linearizable read covers everything that was acknowledged
-//! before it began.
+//! applied* is in no log. No command is committed twice. The commands of one process are applied in their order. A
+//! linearizable read covers everything that was acknowledged before it began.
 
 use std::collections::BTreeMap;
 
@@ -71,6 +71,9 @@ struct Record {
     applied: Option<Revision>,
 }
 
+/// A server, and one of its epochs.
+type Process = (usize, u32);
+
 /// All requests of a run, by tag.
 #[derive(Debug, Default)]
 pub struct History {
@@ -79,6 +82,8 @@ pub struct History {
     commands: BTreeMap<u32, u64>,
     /// The last command acknowledged, by group.
     acknowledged: BTreeMap<usize, Revision>,
+    /// By group: the last command that any server applied, and the tag of the last one of each process.
+    order: BTreeMap<usize, (Revision, BTreeMap<Process, u64>)>,
     /// The first request that can still be open: all earlier ones have ended.
     first_open: usize,
 }
@@ -149,6 +154,7 @@ impl History {
 
     /// The group was recovered from the loss of a quorum. Acknowledged commands after `through` are lost.
     pub fn goes_back(&mut self, group: usize, through: Revision) {
+        self.order.insert(group, (through, BTreeMap::new()));
         let acknowledged = self.acknowledged.entry(group).or_default();
         *acknowledged = (*acknowledged).min(through);
     }
@@ -248,6 +254,21 @@ impl History {
         if let Some(&first) = self.commands.get(&payload_crc) {
             self.records[(first + position) as usize].applied = Some(revision);
         }
+    }
+
+    /// A server applies a command, as in [`History::applied`]. No later one of the same process was applied before it, even if
+    /// this one has ended as unknown.
+    pub fn check_order(&mut self, payload_crc: u32, position: u64, revision: Revision) -> Result<(), Violation> {
+        let Some(tag) = self.tag(payload_crc).map(|first| first + position) else { return Ok(()) };
+        let Record { group, server, epoch, .. } = self.records[tag as usize];
+        let (last, tags) = self.order.entry(group).or_default();
+        if revision <= *last {
+            return Ok(());
+        }
+        *last = revision;
+        let Some(later) = tags.insert((server, epoch), tag).filter(|before| *before > tag) else { return Ok(()) };
+        let what = format!("tag {tag} of server {server} is applied as {revision}, after its tag {later}");
+        Err(Violation::new("the commands of one caller are applied in their order", what))
     }
 
     /// Where the command with this tag took effect, if it did. A command of a session can be committed without an

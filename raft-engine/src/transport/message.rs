@@ -138,6 +138,8 @@ pub enum PeerMessage {
     Forward {
         /// Identifies the request. The answer repeats it.
         request: RequestId,
+        /// The leader takes the proposals only if this is the last forward that it took from the sender.
+        previous: Option<RequestId>,
         /// The term that the receiver leads, as far as the sender knows. A leader of another term refuses the request.
         term: Term,
         /// The proposals, in order. Never empty.
@@ -414,10 +416,10 @@ impl PeerMessage {
             }
             Self::SnapshotRefused { term, number, position, reason } => plain!(term, number, position, reason),
             Self::SnapshotWanted { number, ranges } => plain!(number, ranges),
-            Self::Forward { request, term, proposals } => {
+            Self::Forward { request, previous, term, proposals } => {
                 assert!(!proposals.is_empty(), "a forward holds at least one proposal");
                 let rows: Vec<_> = proposals.iter().map(ForwardRow::of).collect();
-                let draft = FrameDraft::with(&(request, term, &rows), 32 + rows.len() * ForwardRow::BYTES);
+                let draft = FrameDraft::with(&(request, previous, term, &rows), 49 + rows.len() * ForwardRow::BYTES);
                 encoded(draft, gather(proposals, |proposed| &proposed.payload))
             }
             Self::ForwardReply { request, answer } => plain!(request, answer),
@@ -517,10 +519,10 @@ impl PeerMessage {
             }
             FrameKind::SnapshotWanted => plain!(|number, ranges| Self::SnapshotWanted { number, ranges }),
             FrameKind::Forward => {
-                let (request, term, rows): (_, _, Vec<ForwardRow>) = read_metadata(kind, metadata)?;
+                let (request, previous, term, rows): (_, _, _, Vec<ForwardRow>) = read_metadata(kind, metadata)?;
                 let named = rows.iter().map(|row| u64::from(row.length)).sum();
                 exactly(kind, named, &payload)?;
-                Self::Forward { request, term, proposals: forward::scatter(rows, payload)? }
+                Self::Forward { request, previous, term, proposals: forward::scatter(rows, payload)? }
             }
             FrameKind::ForwardReply => plain!(|request, answer| Self::ForwardReply { request, answer }),
             FrameKind::ReadIndex => plain!(|request, term| Self::ReadIndex { request, term }),

@@ -80,7 +80,54 @@ fn a_session_applies_each_command_once_when_leaders_change() {
     let state = seen.state.lock().unwrap();
     assert!(state.completions.iter().all(|completion| completion.outcome == Outcome::Applied));
     assert_eq!(state.items.len() as u64, COMMANDS + 1);
-    assert_eq!(state.items.iter().collect::<BTreeSet<_>>().len() as u64, COMMANDS + 1, "none was applied twice");
+    let texts = (0..COMMANDS).map(|tag| tag.to_string().into_bytes());
+    assert!(state.items[1..].iter().cloned().eq(texts), "each was applied once, and in its place");
+}
+
+/// Keeps hundreds of long commands outstanding at one server, while leadership goes round.
+fn assert_order_during_transfers(in_session: bool) {
+    const ROUNDS: u64 = 6;
+    const IN_A_ROUND: u64 = 300;
+    let cluster = Cluster::new(3, Dispatch::Threaded, &[("log_bytes", "1073741824"), ("segment_bytes", "8388608")]);
+    cluster.propose("first");
+    let Node { seen, .. } = &cluster.nodes[0];
+    let (group, mut data) = (cluster.nodes[0].group(), vec![0; 20_000]);
+    let session = group.session();
+    for round in 0..ROUNDS {
+        for tag in round * IN_A_ROUND..(round + 1) * IN_A_ROUND {
+            data[..8].copy_from_slice(&tag.to_le_bytes());
+            let proposal = [Proposal { tag, data: &data, session: None }];
+            until("room", || match in_session {
+                true => session.propose_submit(proposal, BOUND).is_ok(),
+                false => group.propose_submit(proposal, BOUND).is_ok(),
+            });
+            if tag % 100 == 50 {
+                cluster
+                    .leader()
+                    .group()
+                    .transfer_leadership_submit(u64::MAX, Some(ServerId(1 + tag / 100 % 3)), BOUND)
+                    .unwrap();
+            }
+        }
+        let count = (round + 1) * IN_A_ROUND;
+        seen.wait("every end", |state| state.completions.iter().filter(|end| end.tag < count).count() as u64 == count);
+    }
+    let applied: Vec<_> = seen.items()[1..].iter().map(|item| number(&item[..8])).collect();
+    assert_eq!(applied.windows(2).find(|pair| pair[0] >= pair[1]), None);
+    let state = seen.state.lock().unwrap();
+    let failed = state.completions.iter().filter(|end| end.tag != u64::MAX && end.outcome != Outcome::Applied);
+    // Without a session, a lost leader leaves commands unknown.
+    assert_eq!(failed.into_iter().find(|end| in_session || !matches!(end.outcome, Outcome::Unknown(_))), None);
+}
+
+#[test]
+fn commands_keep_their_order_when_leaders_change() {
+    assert_order_during_transfers(false);
+}
+
+#[test]
+fn a_session_keeps_its_order_when_leaders_change() {
+    assert_order_during_transfers(true);
 }
 
 #[test]

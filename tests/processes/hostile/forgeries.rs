@@ -134,7 +134,7 @@ pub(crate) fn greatest_values(targets: &Targets) {
     let far_term =
         PeerMessage::Raft(Message::VoteReply { term: MAX_TERM - 1, granted: false, clock: WallTime(u64::MAX) });
     let of_follower = [
-        PeerMessage::Forward { request, term, proposals: unknown },
+        PeerMessage::Forward { request, previous: None, term, proposals: unknown },
         PeerMessage::ReadIndex { request, term },
         PeerMessage::Raft(Message::HeartbeatReply {
             term,
@@ -231,7 +231,12 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         PeerMessage::SnapshotProgress { term, number: 1, position: last, written_bytes: MOST, is_installed: true },
         PeerMessage::SnapshotWanted { number: 1, ranges: vec![0..MOST, MOST..MOST] },
         PeerMessage::SnapshotRefused { term, number: 1, position: last, reason: SnapshotRefusal::Damaged },
-        PeerMessage::Forward { request, term: MOST, proposals: vec![NewEntry::command(None, b"forged")] },
+        PeerMessage::Forward {
+            request,
+            previous: None,
+            term: MOST,
+            proposals: vec![NewEntry::command(None, b"forged")],
+        },
         PeerMessage::ForwardReply { request, answer: ForwardAnswer::Taken(last) },
         PeerMessage::ForwardReply { request, answer: ForwardAnswer::Refused(ForwardRefusal::NotLeader(None)) },
         PeerMessage::ReadIndex { request, term: MOST },
@@ -264,7 +269,7 @@ pub(crate) fn invented_identities(targets: &Targets) {
 /// Strangers that begin long messages and do not end them.
 pub(crate) fn endless_messages(targets: &Targets) {
     let (request, command) = (RequestId { incarnation: 1, number: 1 }, NewEntry::command(None, &vec![7; 7 << 20]));
-    let message = PeerMessage::Forward { request, term: 1, proposals: vec![command] };
+    let message = PeerMessage::Forward { request, previous: None, term: 1, proposals: vec![command] };
     hoard(targets, |to| {
         let mut forger = Forger::dial(to, Mask::invented())?;
         forger.begin(GROUP, &message).then_some(forger)

@@ -5,6 +5,11 @@
 //! the route changes, every request without an answer ends: proposals as unknown, and reads as not applied, since a
 //! read changes nothing.
 //!
+//! Proposals keep their order, as in go-back-N. A forward names the one before it while that has no answer, and the leader
+//! takes it only if it took that one. So a refusal also stands for all later proposals, and the follower begins again with the
+//! first of them. A forward that is lost with its route cannot come late: a leader takes it only in its term, and closes a
+//! server's older connection before it accepts a new one.
+//!
 //! When the leader has appended a proposal, its answer names the place in the log. From then on the proposal waits for
 //! its entry like any other (`proposals.rs`).
 
@@ -35,6 +40,7 @@ struct Route {
 /// Proposals that the leader was asked to append in one message.
 #[derive(Debug)]
 struct Forward {
+    /// Empty if they have ended, because an earlier forward was refused.
     tickets: Vec<Ticket>,
     bytes: usize,
 }
@@ -55,6 +61,8 @@ pub(in crate::driver) struct Forwarding {
     bytes: usize,
     /// No number is used twice.
     last_number: u64,
+    /// At a leader: the last forward that it took from each server. A new server removes those that are not connected.
+    taken: BTreeMap<ServerId, RequestId>,
 }
 
 /// Proposals that the leader appended.
@@ -92,7 +100,7 @@ impl Forwarding {
     /// Takes proposals for the leader.
     pub(super) fn propose(&mut self, cx: &mut Context<'_>, entries: Vec<(Ticket, NewEntry)>) {
         let bytes: usize = entries.iter().map(|(_, entry)| entry.cost_bytes()).sum();
-        let refusal = if route(cx).is_none() {
+        let refusal = if self.follow_route(cx).is_none() {
             NotApplied::NotLeader { leader: cx.core.leader() }
         } else if self.bytes > 0 && self.bytes + bytes > cx.settings.forward_bytes {
             NotApplied::Overloaded
@@ -122,29 +130,38 @@ impl Forwarding {
         self.fresh.is_empty() && self.fresh_reads.is_empty() && self.proposals.is_empty() && self.reads.is_empty()
     }
 
-    /// Ends the requests whose route is lost, and sends those of this turn.
-    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+    /// Ends the requests whose route is lost, and returns the present one.
+    fn follow_route(&mut self, cx: &mut Context<'_>) -> Option<Route> {
         let present = route(cx);
-        let lost = NotApplied::NotLeader { leader: cx.core.leader() };
         if self.route != present {
+            let lost = NotApplied::NotLeader { leader: cx.core.leader() };
             let (proposals, reads) = self.take_unanswered(cx);
             cx.counts.forwards.broken += proposals.len() as u64;
             cx.complete(proposals, Outcome::Unknown(Unknown::LeadershipLost));
-            cx.refuse(reads, lost.clone());
+            // On the next route, they would overtake the retries of those.
+            self.refuse_fresh(cx, lost.clone());
+            cx.refuse(reads, lost);
             self.route = present;
         }
-        let fresh = std::mem::take(&mut self.fresh);
-        let reads = std::mem::take(&mut self.fresh_reads);
-        match present {
-            Some(route) => {
-                self.send_proposals(cx, route, fresh);
-                self.send_reads(cx, route, reads);
-            }
-            None => {
-                self.bytes -= fresh.iter().map(|(_, entry)| entry.cost_bytes()).sum::<usize>();
-                cx.refuse(fresh.into_iter().map(|(ticket, _)| ticket).chain(reads), lost);
-            }
+        present
+    }
+
+    /// Ends the requests whose route is lost.
+    pub(super) fn end_lost(&mut self, cx: &mut Context<'_>) {
+        if !self.is_idle() {
+            self.follow_route(cx);
         }
+    }
+
+    /// Ends the requests whose route is lost, and sends those of this turn.
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        let reads = std::mem::take(&mut self.fresh_reads);
+        let Some(route) = self.follow_route(cx) else {
+            return cx.refuse(reads, NotApplied::NotLeader { leader: cx.core.leader() });
+        };
+        let fresh = std::mem::take(&mut self.fresh);
+        self.send_proposals(cx, route, fresh);
+        self.send_reads(cx, route, reads);
     }
 
     fn send_proposals(&mut self, cx: &mut Context<'_>, route: Route, entries: Vec<(Ticket, NewEntry)>) {
@@ -161,7 +178,9 @@ impl Forwarding {
             let bytes = rest.as_slice()[..count].iter().map(|(_, entry)| entry.cost_bytes()).sum();
             let (tickets, proposals): (Vec<_>, Vec<_>) = rest.by_ref().take(count).unzip();
             let request = self.next_request(cx);
-            let message = PeerMessage::Forward { request, term: route.term, proposals };
+            let previous = self.proposals.last_key_value().filter(|(_, last)| !last.tickets.is_empty());
+            let previous = previous.map(|(&number, _)| RequestId { number, ..request });
+            let message = PeerMessage::Forward { request, previous, term: route.term, proposals };
             let may_forward = cx.peers.may_forward(route.there, cx.core.id, bytes);
             if may_forward && cx.send_on(route.there, &message) {
                 cx.peers.forwarded(route.there, bytes);
@@ -173,9 +192,10 @@ impl Forwarding {
                 return cx.peers.wait_for_room();
             } else {
                 // The connection has room, and refuses the message all the same: nothing would tell when to try again.
-                cx.peers.stop_forwarding(route.there, cx.core.id);
                 self.bytes -= bytes;
                 cx.refuse(tickets, NotApplied::Overloaded);
+                self.fresh = rest.collect();
+                return self.refuse_fresh(cx, NotApplied::Overloaded);
             }
         }
     }
@@ -211,9 +231,12 @@ impl Forwarding {
         cx.peers.answered(route.there, bytes);
         let count = tickets.len() as u64;
         match answer {
+            _ if tickets.is_empty() => None,
             ForwardAnswer::Refused(refusal) => {
                 cx.counts.forwards.refused += count;
                 cx.refuse(tickets, refusal.into());
+                let reason = if refusal == ForwardRefusal::TooLarge { NotApplied::Overloaded } else { refusal.into() };
+                self.refuse_behind(cx, request, reason);
                 None
             }
             ForwardAnswer::Taken(first) if first.term == route.term && first.index.checked_add(count).is_some() => {
@@ -225,6 +248,24 @@ impl Forwarding {
                 None
             }
         }
+    }
+
+    /// The leader refused a forward, so it refuses all that follow. Their bytes count until its answers come.
+    fn refuse_behind(&mut self, cx: &mut Context<'_>, refused: RequestId, reason: NotApplied) {
+        let behind = self.proposals.range_mut(refused.number..).flat_map(|(_, it)| std::mem::take(&mut it.tickets));
+        let behind: Vec<_> = behind.collect();
+        cx.counts.forwards.refused += behind.len() as u64;
+        cx.refuse(behind, reason.clone());
+        self.refuse_fresh(cx, reason);
+    }
+
+    /// Refuses the proposals that are not sent yet.
+    fn refuse_fresh(&mut self, cx: &mut Context<'_>, reason: NotApplied) {
+        if let Some(route) = self.route {
+            cx.peers.stop_forwarding(route.there, cx.core.id);
+        }
+        self.bytes -= self.fresh.iter().map(|(_, entry)| entry.cost_bytes()).sum::<usize>();
+        cx.refuse(self.fresh.drain(..).map(|(ticket, _)| ticket), reason);
     }
 
     /// The leader said what reads must cover: they may be answered once that is applied here.
@@ -261,7 +302,6 @@ impl Forwarding {
         self.bytes -= bytes;
         if let Some(route) = self.route {
             cx.peers.answered(route.there, bytes);
-            cx.peers.stop_forwarding(route.there, cx.core.id);
         }
         let proposals = forwards.into_values().flat_map(|forward| forward.tickets);
         (proposals.collect(), std::mem::take(&mut self.reads).into_values().flatten().collect())
@@ -271,9 +311,8 @@ impl Forwarding {
     pub(super) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown, not_applied: &NotApplied) {
         let (proposals, mut rest) = self.take_unanswered(cx);
         cx.complete(proposals, Outcome::Unknown(unknown));
-        self.bytes = 0;
+        self.refuse_fresh(cx, not_applied.clone());
         rest.append(&mut self.fresh_reads);
-        rest.extend(self.fresh.drain(..).map(|(ticket, _)| ticket));
         cx.refuse(rest, not_applied.clone());
     }
 
@@ -292,20 +331,32 @@ impl Forwarding {
 
 // ---- at a leader ----
 
-/// A follower forwards proposals. It is answered before the entries are sent.
-pub(super) fn on_forward(
-    cx: &mut Context<'_>,
-    from: ServerId,
-    request: RequestId,
-    term: Term,
-    proposals: Vec<NewEntry>,
-) {
-    if let Some(answer) = append(cx, from, term, proposals) {
+impl Forwarding {
+    /// A follower forwards proposals, behind its `previous` ones. It is answered before the entries are sent.
+    pub(super) fn on_forward(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: ServerId,
+        (request, previous): (RequestId, Option<RequestId>),
+        term: Term,
+        proposals: Vec<NewEntry>,
+    ) {
+        let is_next = previous.is_none_or(|previous| self.taken.get(&from) == Some(&previous));
+        let Some(answer) = append(cx, from, term, is_next, proposals) else { return };
+        if matches!(answer, ForwardAnswer::Taken(_)) && self.taken.insert(from, request).is_none() {
+            self.taken.retain(|id, _| *id == from || cx.peers.peer(*id).is_some());
+        }
         answer_follower(cx, from, &PeerMessage::ForwardReply { request, answer });
     }
 }
 
-fn append(cx: &mut Context<'_>, from: ServerId, term: Term, proposals: Vec<NewEntry>) -> Option<ForwardAnswer> {
+fn append(
+    cx: &mut Context<'_>,
+    from: ServerId,
+    term: Term,
+    is_next: bool,
+    proposals: Vec<NewEntry>,
+) -> Option<ForwardAnswer> {
     let (now, most_bytes) = (cx.now, cx.settings.max_entry_bytes);
     let raft = cx.core.raft()?;
     let refusal = if !raft.is_leader() || raft.hard_state().term != term {
@@ -317,6 +368,8 @@ fn append(cx: &mut Context<'_>, from: ServerId, term: Term, proposals: Vec<NewEn
         ForwardRefusal::TooLarge
     } else if let Some(refusal) = cx.lacks_room() {
         if refusal == NotApplied::DiskFull { ForwardRefusal::DiskFull } else { ForwardRefusal::Overloaded }
+    } else if !is_next {
+        ForwardRefusal::Overloaded
     } else {
         let appended = cx.core.run(|raft| {
             let indexes = raft.propose(now, proposals)?;

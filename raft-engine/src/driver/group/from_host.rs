@@ -2,7 +2,7 @@
 
 use super::{Group, forwarding, prospect};
 use crate::apply::Stop;
-use crate::driver::attempts::Asked;
+use crate::driver::attempts::{Asked, Queue};
 use crate::driver::context::Context;
 use crate::driver::event::{Consistency, Report, Request};
 use crate::driver::outcome::{NotApplied, Ticket};
@@ -15,16 +15,24 @@ impl Group {
         cx: &mut Context<'_>,
         entries: Vec<(Ticket, NewEntry)>,
         deadline: Option<Time>,
+        is_persistent: bool,
     ) {
-        let Some(deadline) = deadline else { return self.propose(cx, entries) };
-        for (ticket, entry) in &entries {
-            cx.core.attempts.begin(*ticket, Asked::Entry(entry.clone()), deadline);
+        self.end_lost_attempts(cx);
+        if let Some(deadline) = deadline {
+            for (ticket, entry) in &entries {
+                cx.core.attempts.begin(*ticket, Asked::Entry(entry.clone()), deadline, is_persistent);
+            }
         }
-        match cx.core.attempts.refusal() {
-            // It waits behind the earlier ones.
-            Some(refusal) => cx.refuse(entries.into_iter().map(|(ticket, _)| ticket), refusal),
-            None => self.propose(cx, entries),
-        }
+        let Some(refusal) = cx.core.attempts.refusal() else { return self.propose(cx, entries) };
+        // They wait behind the earlier ones, or end if they have one attempt.
+        let refusal = if refusal.passes_by_itself(cx.settings.forwarding) { refusal } else { NotApplied::Overloaded };
+        cx.refuse(entries.into_iter().map(|(ticket, _)| ticket), cx.stall_reason().unwrap_or(refusal));
+    }
+
+    /// Ends the attempts whose leader or route is lost. This comes before any new attempt, which would overtake their retries.
+    fn end_lost_attempts(&mut self, cx: &mut Context<'_>) {
+        self.proposals.resolve(cx);
+        self.forwarding.end_lost(cx);
     }
 
     /// Tries again what was refused, and ends what is late.
@@ -37,7 +45,13 @@ impl Group {
         if !cx.core.attempts.are_due(cx.now, prospect) {
             return;
         }
-        while let Some((ticket, asked)) = cx.core.attempts.next() {
+        self.end_lost_attempts(cx);
+        self.try_queue(cx, Queue::Proposals);
+        self.try_queue(cx, Queue::Reads);
+    }
+
+    fn try_queue(&mut self, cx: &mut Context<'_>, queue: Queue) {
+        while let Some((ticket, asked)) = cx.core.attempts.next(queue) {
             match asked {
                 Asked::Entry(entry) => self.propose(cx, vec![(ticket, entry)]),
                 Asked::Read(consistency) => self.read(cx, ticket, consistency),
@@ -72,7 +86,7 @@ impl Group {
     pub(in crate::driver) fn request(&mut self, cx: &mut Context<'_>, ticket: Ticket, request: Request) {
         if let Request::Read { consistency, deadline } = request {
             if let Some(deadline) = deadline {
-                cx.core.attempts.begin(ticket, Asked::Read(consistency), deadline);
+                cx.core.attempts.begin(ticket, Asked::Read(consistency), deadline, false);
             }
             return self.read(cx, ticket, consistency);
         }

@@ -107,8 +107,8 @@ impl Group {
             PeerMessage::SnapshotRefused { number, reason, .. } => {
                 self.snapshots.on_receiver_refusal(cx, from, number, reason);
             }
-            PeerMessage::Forward { request, term, proposals } => {
-                forwarding::on_forward(cx, from, request, term, proposals);
+            PeerMessage::Forward { request, previous, term, proposals } => {
+                self.forwarding.on_forward(cx, from, (request, previous), term, proposals);
             }
             PeerMessage::ForwardReply { request, answer } => {
                 if let Some(taken) = self.forwarding.on_reply(cx, connection, request, answer) {

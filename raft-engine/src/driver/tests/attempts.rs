@@ -75,6 +75,57 @@ fn later_proposals_wait_behind_refused_ones() {
 }
 
 #[test]
+fn a_leader_takes_no_forward_behind_a_refused_one() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.uncommitted_bytes = 250_000);
+    let (_, follower, _) = cluster.roles();
+    // The leader has room for the first and the third.
+    let commands = [vec![b'a'; 150_000], vec![b'b'; 150_000], vec![b'c']];
+    for command in &commands {
+        cluster.propose_for(follower, None, command, 5_000);
+    }
+    cluster.pass(200);
+    let applied: Vec<_> = cluster.applied(follower).iter().map(|command| command[0]).collect();
+    assert_eq!(applied, b"abc");
+}
+
+#[test]
+fn a_single_attempt_does_not_pass_a_proposal_that_waits() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.uncommitted_bytes = 10_000);
+    let (leader, ..) = cluster.roles();
+    for command in [b'a', b'b'] {
+        cluster.propose_for(leader, None, &[command; 6_000], 5_000);
+    }
+    let single = cluster.propose_one(leader, b"c");
+    cluster.pass(200);
+    assert_eq!(cluster.end_of(leader, single), Some(&End::Ended(Outcome::NotApplied(NotApplied::Overloaded))));
+    assert_eq!(cluster.applied(leader).len(), 2);
+}
+
+#[test]
+fn no_proposal_passes_the_retry_of_one_whose_leader_is_lost() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    let key = cluster.open_session(leader);
+    cluster.held.extend([(leader, follower), (leader, other), (follower, leader), (other, leader)]);
+    cluster.propose_for(leader, Some(key), b"first", 5_000);
+    // The old leader stands still while the others elect a new one.
+    let paused = cluster.servers.remove(&leader).expect("a server");
+    let next = cluster.until_led();
+    cluster.servers.insert(leader, paused);
+    // It learns of that in the turn in which its host proposes again.
+    for (from, to, connection, bytes) in std::mem::take(&mut cluster.wire) {
+        if (from, to) == (next, leader) {
+            cluster.handle(leader, Event::Received { connection, bytes });
+        }
+    }
+    cluster.propose_for(leader, None, b"second", 5_000);
+    cluster.held.clear();
+    cluster.pass(1_000);
+    let applied = cluster.applied(next);
+    assert!(matches!(applied[..], [.., first, b"second"] if first.ends_with(b"first")), "{applied:?}");
+}
+
+#[test]
 fn a_request_ends_at_its_deadline_with_the_last_refusal() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, other) = cluster.roles();

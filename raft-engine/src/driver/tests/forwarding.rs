@@ -193,7 +193,7 @@ fn a_leader_of_another_term_refuses_forwards_and_reads() {
     for other in [term - 1, term + 1] {
         let proposals = vec![NewEntry::command(None, b"x")];
         cluster.held.insert((leader, follower));
-        let forward = PeerMessage::Forward { request, term: other, proposals };
+        let forward = PeerMessage::Forward { request, previous: None, term: other, proposals };
         let connection = cluster.heard_on(follower, leader);
         cluster.take(leader, follower, connection, forward);
         cluster.take(leader, follower, connection, PeerMessage::ReadIndex { request, term: other });

@@ -166,7 +166,8 @@ fn a_forged_forward_does_not_silence_a_member() {
     let term = cluster.observed(leader).term;
     for incarnation in [1, u64::MAX] {
         let request = RequestId { incarnation, number: u64::MAX };
-        let forward = PeerMessage::Forward { request, term, proposals: vec![NewEntry::command(None, b"forged")] };
+        let forward =
+            PeerMessage::Forward { request, previous: None, term, proposals: vec![NewEntry::command(None, b"forged")] };
         cluster.forge(follower, leader, &forward);
         let tag = cluster.propose_one(follower, b"x");
         cluster.pass(200);

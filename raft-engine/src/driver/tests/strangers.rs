@@ -15,7 +15,7 @@ fn unfinished_messages_of_strangers_have_a_common_limit() {
     let mut cluster = Cluster::new(3);
     let request = RequestId { incarnation: 1, number: 1 };
     let proposals = vec![NewEntry::command(None, &vec![7; 2 << 20])];
-    let message = PeerMessage::Forward { request, term: 1, proposals };
+    let message = PeerMessage::Forward { request, previous: None, term: 1, proposals };
     for id in 100..110 {
         let (mut stranger, _) = cluster.let_in(1, id, None);
         assert!(stranger.send(GROUP, Some(Lineage([7; 32])), &message));

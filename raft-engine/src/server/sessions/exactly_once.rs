@@ -1,31 +1,33 @@
-//! The session object: proposes every command until its end is known, so that it is applied exactly once.
+//! The session object: gives every command a key, so that the driver can repeat it until its end is known.
 //!
 //! The answers arrive on the thread that calls the state machines, or on the loop. They bring the next commands on. If
 //! there is none to wait for, the loop calls [`Inner::wake`] after a pause.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::plan::{CommandId, Plan, Step, Unanswered};
+use super::plan::{Command, Plan};
 use crate::server::input::Input;
-use crate::server::responder::{Recipient, Responder, SessionAnswer as Answer, Waiter};
+use crate::server::responder::{Recipient, Responder, SessionAnswer as Answer};
 use crate::server::sync::{Mutex, lock};
 use crate::server::{
     Applied, CallError, Completion, Group, GroupSettings, NotApplied, Outcome, Proposal, Refused, Unknown,
 };
-use crate::types::{GroupId, NewEntry, SessionId};
+use crate::types::{GroupId, NewEntry, SessionId, Time};
 
-/// The first pause before commands are proposed again. Each further one is twice as long, up to the longest.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const LONGEST_PAUSE: Duration = Duration::from_millis(20);
+/// The pause after the queue into the loop was full, or the group opened no session.
+const PAUSE: Duration = Duration::from_millis(5);
 
 /// A session that applies each command exactly once, also if the leader dies meanwhile.
 ///
 /// It numbers its commands, proposes them again while their outcome is unknown, and keeps itself from expiring. The group
 /// opens the session with the first command. Any thread may use it. After the last handle is dropped, commands in
 /// progress continue, and then the session is closed.
+///
+/// Its commands keep their order, as those of [`Group::propose_submit`] do. They may wait in the session, so commands that
+/// do not use this session can overtake them.
 ///
 /// An outcome is unknown only if the time ends, the server is closed, or the session expires because its server had no
 /// contact to the group for [`GroupSettings::session_expiry`]. New commands then use the next session.
@@ -35,25 +37,19 @@ pub struct Session {
     inner: Arc<Inner>,
 }
 
-/// What is kept of the proposer of a command.
-struct Proposer {
-    responder: Responder,
-    /// `None`: no limit.
-    deadline: Option<Instant>,
-    /// Why the last proposal was refused.
-    refused: Option<NotApplied>,
-}
-
+#[derive(Default)]
 struct State {
-    plan: Plan<Proposer>,
-    /// The length of the next pause.
-    pause: Duration,
-    /// Until then nothing is proposed, because of this refusal.
-    paused: Option<(Instant, NotApplied)>,
+    plan: Plan<Responder>,
+    /// The group was asked for a session, and has not answered.
+    is_opening: bool,
+    /// Why the group refused to open a session the last time.
+    refusal: Option<NotApplied>,
+    /// Nothing is proposed until the loop calls [`Inner::wake`].
+    is_paused: bool,
     /// The loop calls [`Inner::wake`] by this time.
-    wakes_at: Option<Instant>,
+    wakes_at: Option<Time>,
     /// When the group last heard of the session.
-    used_at: Instant,
+    used_at: Time,
     /// The handle was dropped.
     is_released: bool,
 }
@@ -64,23 +60,10 @@ struct Inner {
     state: Mutex<State>,
 }
 
-#[allow(clippy::disallowed_methods, reason = "deadlines of a host are real time")]
-fn now() -> Instant {
-    Instant::now()
-}
-
 impl Group {
     /// A new session object. Does not block: the group opens the session with the first command.
     pub fn session(&self) -> Session {
-        let state = State {
-            plan: Plan::default(),
-            pause: FIRST_PAUSE,
-            paused: None,
-            wakes_at: None,
-            used_at: now(),
-            is_released: false,
-        };
-        Session { inner: Arc::new(Inner { group: self.clone(), state: Mutex::new(state) }) }
+        Session { inner: Arc::new(Inner { group: self.clone(), state: Mutex::new(State::default()) }) }
     }
 }
 
@@ -91,32 +74,17 @@ impl Session {
     /// As [`Group::propose`]. [`Unknown::SessionExpired`]: see [`Session`]. [`CallError::ReplyForgotten`]: the command
     /// was applied, and its result is longer than [`GroupSettings::session_reply_bytes`].
     pub fn propose(&self, data: impl AsRef<[u8]>, timeout: Duration) -> Result<Applied, CallError> {
-        self.inner.group.refuse_in_callback()?;
         let deadline = self.inner.group.deadline(timeout);
         let proposal = Proposal { tag: 0, data: data.as_ref(), session: None };
-        // The session repeats a command that it has. It may have no room for another one.
-        let (waiter, ids) = self.inner.group.submit_by(deadline, || {
-            let waiter = Arc::new(Waiter::default());
-            // The thread itself ends the wait.
-            let ids = self.inner.submit([(Responder::Waiter(waiter.clone()), proposal)].into_iter(), None)?;
-            Ok((waiter, ids))
-        })?;
-        let completion = match waiter.wait(self.inner.group.left(deadline)) {
-            Some(completion) => completion,
-            None => match self.inner.give_up(ids) {
-                Some(completion) => completion,
-                // The answer arrived at this moment.
-                None => waiter.wait(Duration::MAX).expect("it was answered"),
-            },
-        };
-        let completion = completion.into_result()?;
+        let submit = |waiter| self.inner.submit([(Responder::Waiter(waiter), proposal)].into_iter(), deadline);
+        let completion = self.inner.group.wait_by(deadline, submit)?;
         Ok(Applied { revision: completion.revision, term: completion.term, result: completion.result })
     }
 
-    /// Submits many commands. All of them are accepted or none, and each has a completion of its own. They may be
-    /// applied in another order if the leader changes. Their [`Proposal::session`] must be `None`.
+    /// Submits many commands, in this order. All of them are accepted or none, and each has a completion of its own.
+    /// Their [`Proposal::session`] must be `None`.
     ///
-    /// A command without an answer after `give_up_after` ends as unknown; or as not applied, if it was never proposed.
+    /// A command without an answer after `give_up_after` ends as unknown; or as not applied, if no leader took it.
     ///
     /// # Errors
     /// [`Refused::TooLarge`] names the proposal that is wrong. [`Refused::Full`]: too much is in progress.
@@ -126,7 +94,7 @@ impl Session {
         give_up_after: Duration,
     ) -> Result<(), Refused> {
         let proposals = proposals.into_iter().map(|proposal| (Responder::Stream(proposal.tag), proposal));
-        self.inner.submit(proposals, now().checked_add(give_up_after)).map(drop)
+        self.inner.submit(proposals, self.inner.group.deadline(give_up_after))
     }
 }
 
@@ -143,8 +111,8 @@ impl Inner {
     fn submit<'a>(
         self: &Arc<Self>,
         proposals: impl Iterator<Item = (Responder, Proposal<'a>)>,
-        deadline: Option<Instant>,
-    ) -> Result<Vec<CommandId>, Refused> {
+        deadline: Time,
+    ) -> Result<(), Refused> {
         let shared = self.group.shared();
         shared.check_process()?;
         let (limit_bytes, queue_bytes) = (shared.max_entry_bytes, shared.inbox.limit_bytes());
@@ -154,32 +122,30 @@ impl Inner {
             if bytes > limit_bytes {
                 return Err(Refused::TooLarge { position, bytes, limit_bytes });
             }
-            commands.push((Bytes::copy_from_slice(proposal.data), responder));
+            commands.push(Command { data: Bytes::copy_from_slice(proposal.data), deadline, responder });
         }
         let mut state = lock(&self.state);
-        let refused = state.paused.as_ref().map(|(_, refused)| refused.clone());
-        let more_bytes: usize = commands.iter().map(|(data, _)| data.len()).sum();
+        let more_bytes: usize = commands.iter().map(|command| command.data.len()).sum();
         if state.plan.bytes + more_bytes > queue_bytes && !state.plan.is_empty() {
             return Err(Refused::Full { limit_bytes: queue_bytes });
         }
-        let proposer = |responder| Proposer { responder, deadline, refused: refused.clone() };
-        let ids: Vec<_> =
-            commands.into_iter().map(|(data, responder)| state.plan.add(data, proposer(responder))).collect();
-        let proposed = self.propose_next(&mut state).and_then(|()| match deadline {
-            Some(deadline) => self.wake_by(&mut state, deadline),
-            None => Ok(()),
-        });
-        if let Err(refused) = proposed {
-            // The server is closed. Commands of earlier calls end with it, and so does this call if the loop has a part of it.
-            if ids.iter().any(|&id| state.plan.is_proposed(id)) {
-                return Ok(ids);
-            }
-            for &id in &ids {
-                state.plan.remove(id);
-            }
-            return Err(refused);
+        let ids: Vec<_> = commands.into_iter().map(|command| state.plan.add(command)).collect();
+        let (Some(&first), Some(&last)) = (ids.first(), ids.last()) else { return Ok(()) };
+        let mut proposed = self.propose_next(&mut state);
+        if state.plan.is_waiting(last) {
+            proposed = proposed.and_then(|()| self.wake_by(&mut state, deadline));
         }
-        Ok(ids)
+        // An error means that the server is closed. Commands of earlier calls end with it, and so does this call if the loop
+        // has a part of it.
+        if proposed.is_err() && state.plan.is_waiting(first) {
+            state.plan.remove_waiting(|id, _| id >= first);
+            return proposed;
+        }
+        Ok(())
+    }
+
+    fn now(&self) -> Time {
+        self.group.shared().clock.now()
     }
 
     /// Proposes everything that can be proposed now. If the queue is full, the loop tries again soon.
@@ -187,54 +153,45 @@ impl Inner {
     /// # Errors
     /// The server is closed or has stopped.
     fn propose_next(self: &Arc<Self>, state: &mut State) -> Result<(), Refused> {
-        if state.paused.is_some() {
+        if state.is_paused {
             return Ok(());
         }
-        let mut refused = None;
-        for step in state.plan.next() {
-            let submitted = match &step {
-                Step::Open => self.group.submit_session(
-                    NewEntry::session_open(),
-                    Responder::Session(self.clone(), Answer::Opened),
-                    None,
-                ),
-                Step::Propose { id, key, data } => {
-                    let responder = Responder::Session(self.clone(), Answer::Command(*id));
-                    let proposal = Proposal { tag: 0, data, session: Some(*key) };
-                    self.group.submit_proposals(std::iter::once(proposal), Some(responder), None)
-                }
-            };
-            if let Err(reason) = submitted {
-                match step {
-                    Step::Open => state.plan.not_opened(),
-                    Step::Propose { id, .. } => state.plan.repeat(id, false),
-                }
-                refused = Some(reason);
-            }
+        let submitted = match state.plan.needs_session() {
+            true => self.open(state),
+            false => state.plan.propose(|id, key, command| {
+                let responder = Responder::Session(self.clone(), Answer::Command { id, is_repeated: false });
+                let proposal = Proposal { tag: 0, data: &command.data, session: Some(key) };
+                self.group.submit_proposals(std::iter::once(proposal), Some(responder), Some(command.deadline))
+            }),
+        };
+        match submitted {
+            Err(Refused::Full { .. }) => self.pause(state),
+            submitted => submitted,
         }
-        match refused {
-            None | Some(Refused::Full { .. }) => (),
-            Some(reason) => return Err(reason),
-        }
-        if state.plan.is_stuck() { self.pause(state, NotApplied::Overloaded) } else { Ok(()) }
     }
 
-    /// Proposes nothing for a while, because the group cannot take it now.
-    fn pause(self: &Arc<Self>, state: &mut State, refused: NotApplied) -> Result<(), Refused> {
-        if state.paused.is_none() {
-            let until = now() + state.pause;
-            self.wake_by(state, until)?;
-            state.pause = LONGEST_PAUSE.min(state.pause * 2);
-            state.paused = Some((until, refused));
+    /// Asks the group for a session. The first request has one attempt, so that commands whose time ends get a reason.
+    fn open(self: &Arc<Self>, state: &mut State) -> Result<(), Refused> {
+        if !state.is_opening {
+            let deadline = state.refusal.as_ref().and_then(|_| state.plan.deadlines().max());
+            let responder = Responder::Session(self.clone(), Answer::Opened);
+            self.group.submit_session(NewEntry::session_open(), responder, deadline)?;
+            state.is_opening = true;
         }
         Ok(())
     }
 
+    /// Proposes nothing for a while, because the group cannot take it now.
+    fn pause(self: &Arc<Self>, state: &mut State) -> Result<(), Refused> {
+        self.wake_by(state, self.now() + PAUSE)?;
+        state.is_paused = true;
+        Ok(())
+    }
+
     /// Lets the loop call [`Inner::wake`] at this time, or earlier.
-    fn wake_by(self: &Arc<Self>, state: &mut State, at: Instant) -> Result<(), Refused> {
+    fn wake_by(self: &Arc<Self>, state: &mut State, at: Time) -> Result<(), Refused> {
         if state.wakes_at.is_none_or(|wakes_at| at < wakes_at) {
-            let after = at.saturating_duration_since(now());
-            if !self.group.shared().inbox.try_report(Input::Wake(self.clone(), after)) {
+            if !self.group.shared().inbox.try_report(Input::Wake(self.clone(), at)) {
                 return Err(Refused::Closed);
             }
             state.wakes_at = Some(at);
@@ -243,80 +200,17 @@ impl Inner {
     }
 
     /// Renews the session if it was not used for a third of its life.
-    fn keep_alive(self: &Arc<Self>, state: &mut State, now: Instant) -> Result<(), Refused> {
+    fn keep_alive(self: &Arc<Self>, state: &mut State, now: Time) -> Result<(), Refused> {
         let Some(session) = state.plan.session().filter(|_| !state.is_released) else { return Ok(()) };
         let settings = self.group.status().and_then(|status| status.configuration.map(|it| it.settings.session_expiry));
         let pause = settings.unwrap_or(GroupSettings::default().session_expiry) / 3;
-        if now.saturating_duration_since(state.used_at) >= pause {
+        if now.since(state.used_at) >= pause {
             state.used_at = now;
             let responder = Responder::Session(self.clone(), Answer::Renewed(session));
             // If the queue is full, the next time is early enough.
             let _ = self.group.submit_session(NewEntry::session_renewal(session), responder, None);
         }
         self.wake_by(state, state.used_at + pause)
-    }
-
-    fn command_answered(
-        self: &Arc<Self>,
-        state: &mut State,
-        id: CommandId,
-        completion: Completion,
-        stream: &mut Vec<Completion>,
-    ) {
-        match &completion.outcome {
-            Outcome::Unknown(Unknown::LeadershipLost | Unknown::DiskStalled) => return state.plan.repeat(id, true),
-            Outcome::Unknown(Unknown::SessionExpired) => {
-                if let Some(expired) = state.plan.expired(id) {
-                    expired.proposer.responder.answer(completion, stream);
-                }
-                return;
-            }
-            Outcome::NotApplied(reason) => {
-                let waits_for_disk = matches!(reason, NotApplied::DiskFull | NotApplied::DiskStalled);
-                if reason.passes_by_itself(self.group.shared().forwarding) || waits_for_disk {
-                    if let Some(proposer) = state.plan.proposer(id) {
-                        proposer.refused = Some(reason.clone());
-                    }
-                    state.plan.repeat(id, false);
-                    // If the server is closed, there is no pause, and the next proposal fails.
-                    let _ = self.pause(state, reason.clone());
-                    return;
-                }
-                if let Some(refused) = state.plan.refused(id) {
-                    let completion = match refused.may_be_applied {
-                        // The refusal says nothing of the earlier proposals.
-                        true => Completion::unknown(Unknown::LeadershipLost),
-                        false => completion,
-                    };
-                    refused.proposer.responder.answer(completion, stream);
-                }
-                return;
-            }
-            _ => {
-                (state.pause, state.paused) = (FIRST_PAUSE, None);
-                state.used_at = now();
-            }
-        }
-        if let Some(answered) = state.plan.remove(id) {
-            answered.proposer.responder.answer(completion, stream);
-        }
-    }
-
-    /// A thread waits no longer for these commands. Returns the end of the last one, or `None` if it has its answer.
-    fn give_up(self: &Arc<Self>, ids: Vec<CommandId>) -> Option<Completion> {
-        let mut state = lock(&self.state);
-        let removed = ids.into_iter().filter_map(|id| state.plan.remove(id)).last();
-        self.close_if_done(&mut state);
-        removed.map(|unanswered| unanswered.end(Unknown::TimedOut).1)
-    }
-
-    /// The server takes no more commands, for this reason.
-    fn end_waiting(&self, state: &mut State, reason: &NotApplied, stream: &mut Vec<Completion>) {
-        for mut unanswered in state.plan.remove_waiting() {
-            unanswered.proposer.refused = Some(reason.clone());
-            let (responder, completion) = unanswered.end(Unknown::Closed);
-            responder.answer(completion, stream);
-        }
     }
 
     /// Closes the session after the last command, if the handle was dropped.
@@ -350,22 +244,39 @@ impl Recipient for Inner {
             _ => None,
         };
         match answer {
-            Answer::Opened => match completion.outcome {
-                Outcome::Applied => {
-                    state.plan.opened(SessionId(completion.revision));
-                    (state.pause, state.paused) = (FIRST_PAUSE, None);
-                    state.used_at = now();
-                    let _ = self.keep_alive(state, state.used_at);
-                }
-                outcome => {
-                    state.plan.not_opened();
-                    if let Outcome::NotApplied(reason) = outcome {
-                        state.plan.waiting().for_each(|proposer| proposer.refused = Some(reason.clone()));
-                        let _ = self.pause(state, reason);
+            Answer::Opened => {
+                (state.is_opening, state.refusal) = (false, None);
+                // If these fail, the server is closed, and so does the next proposal.
+                let _ = match completion.outcome {
+                    Outcome::Applied => {
+                        state.plan.opened(SessionId(completion.revision));
+                        state.used_at = self.now();
+                        self.keep_alive(state, state.used_at)
                     }
+                    Outcome::NotApplied(reason) => {
+                        state.refusal = Some(reason);
+                        self.pause(state)
+                    }
+                    _ => Ok(()),
+                };
+            }
+            Answer::Command { id, is_repeated } => {
+                let ended = match completion.outcome {
+                    Outcome::Unknown(Unknown::SessionExpired) => {
+                        // After the pause, this object watches the deadline of the command again.
+                        let _ = self.pause(state);
+                        state.plan.expired(id, is_repeated)
+                    }
+                    Outcome::Unknown(_) | Outcome::NotApplied(_) => state.plan.answered(id),
+                    _ => {
+                        state.used_at = self.now();
+                        state.plan.answered(id)
+                    }
+                };
+                if let Some(command) = ended {
+                    command.responder.answer(completion, stream);
                 }
-            },
-            Answer::Command(id) => self.command_answered(state, id, completion, stream),
+            }
             Answer::Renewed(session) => {
                 if completion.outcome == Outcome::Unknown(Unknown::SessionExpired) {
                     state.plan.end_session(session);
@@ -377,36 +288,31 @@ impl Recipient for Inner {
             over = self.propose_next(state).err().map(|refused| over_by(&refused));
         }
         if let Some(reason) = over {
-            self.end_waiting(state, &reason, stream);
+            state.end_waiting(Time::NEVER, &reason, stream);
         }
         self.close_if_done(state);
     }
 
     fn wake(self: Arc<Self>, stream: &mut Vec<Completion>) {
-        let now = now();
+        let now = self.now();
         let mut state = lock(&self.state);
         if state.wakes_at.is_some_and(|at| at > now) {
             // An earlier wake-up was registered before this one.
             return;
         }
-        state.wakes_at = None;
-        state.paused.take_if(|(until, _)| *until <= now);
-        for id in state.plan.find(|proposer| proposer.deadline.is_some_and(|deadline| deadline <= now)) {
-            if let Some(unanswered) = state.plan.remove(id) {
-                let (responder, completion) = unanswered.end(Unknown::TimedOut);
-                responder.answer(completion, stream);
-            }
-        }
+        (state.is_paused, state.wakes_at) = (false, None);
+        let reason = state.refusal.clone().unwrap_or_else(|| match state.plan.session() {
+            Some(_) => NotApplied::Overloaded,
+            None => NotApplied::GivenUp("the group opened no session in time".into()),
+        });
+        state.end_waiting(now, &reason, stream);
         let mut proposed = self.propose_next(&mut state);
-        if let Some((until, _)) = state.paused {
-            proposed = proposed.and_then(|()| self.wake_by(&mut state, until));
-        }
-        if let Some(deadline) = state.plan.next_deadline() {
+        if let Some(deadline) = state.plan.deadlines().min() {
             proposed = proposed.and_then(|()| self.wake_by(&mut state, deadline));
         }
         proposed = proposed.and_then(|()| self.keep_alive(&mut state, now));
         if let Err(refused) = proposed {
-            self.end_waiting(&mut state, &over_by(&refused), stream);
+            state.end_waiting(Time::NEVER, &over_by(&refused), stream);
         }
         self.close_if_done(&mut state);
     }
@@ -414,8 +320,8 @@ impl Recipient for Inner {
     fn end(&self, stream: &mut Vec<Completion>) {
         let mut state = lock(&self.state);
         // The loop wakes this object no more. So the next command must find out that the server is closed.
-        (state.paused, state.wakes_at) = (None, None);
-        self.end_waiting(&mut state, &NotApplied::Closed, stream);
+        (state.is_paused, state.wakes_at) = (false, None);
+        state.end_waiting(Time::NEVER, &NotApplied::Closed, stream);
     }
 }
 
@@ -424,21 +330,11 @@ fn over_by(refused: &Refused) -> NotApplied {
     if *refused == Refused::Stopped { NotApplied::Stopped } else { NotApplied::Closed }
 }
 
-impl Plan<Proposer> {
-    fn next_deadline(&self) -> Option<Instant> {
-        self.responders().filter_map(|proposer| proposer.deadline).min()
-    }
-}
-
-impl Unanswered<Proposer> {
-    /// The end of a command without an answer, and where it goes.
-    fn end(self, reason: Unknown) -> (Responder, Completion) {
-        let Self { proposer, may_be_applied } = self;
-        let completion = match proposer.refused {
-            _ if may_be_applied => Completion::unknown(reason),
-            Some(refused) => Completion::not_applied(refused),
-            None => Completion::not_applied(NotApplied::GivenUp("the group opened no session in time".into())),
-        };
-        (proposer.responder, completion)
+impl State {
+    /// Ends the commands that wait to be proposed, and whose deadline is not after `until`.
+    fn end_waiting(&mut self, until: Time, reason: &NotApplied, stream: &mut Vec<Completion>) {
+        for command in self.plan.remove_waiting(|_, command| command.deadline <= until) {
+            command.responder.answer(Completion::not_applied(reason.clone()), stream);
+        }
     }
 }

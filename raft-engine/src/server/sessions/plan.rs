@@ -1,234 +1,136 @@
 //! The commands of a session, and which of them to propose next. Pure bookkeeping: no lock, no clock, no thread.
 //!
-//! A command is proposed until its end is known. Every proposal of a command has the same key, so the group applies the
-//! command once. If the session ends, a command that may have been applied cannot be proposed again: its outcome is
-//! unknown for ever. All other commands continue in the next session.
+//! Commands are proposed in the order of the calls. The driver repeats them with the same key, and keeps their order. So a
+//! command is proposed here a second time only if its session has ended: it continues in the next one, unless it may have been
+//! applied. The next session is opened behind all commands of the last one, so they are all back by then.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::types::{PortableSession, SessionId, SessionKey};
+use crate::types::{PortableSession, SessionId, SessionKey, Time};
 
 /// Which command of the session object it is, in the order of the calls.
 pub(super) type CommandId = u64;
 
-/// How far a command is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
-    /// It has no key: it waits for a session, or for room in the session.
-    New,
-    /// It was proposed with this key, and has no answer.
-    Proposed(SessionKey),
-    /// It must be proposed again, with the same key.
-    Again(SessionKey),
+/// A command without an answer. `R` is where the answer goes.
+pub(super) struct Command<R> {
+    pub(super) data: Bytes,
+    pub(super) deadline: Time,
+    pub(super) responder: R,
 }
 
-struct Command<P> {
-    stage: Stage,
-    data: Bytes,
-    proposer: P,
-    /// A proposal of it ended with an unknown outcome.
-    may_be_applied: bool,
-}
-
-/// A command that left the plan without an answer.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Unanswered<P> {
-    pub(super) proposer: P,
-    /// Whether the group may apply it or has applied it.
-    pub(super) may_be_applied: bool,
-}
-
-/// Something to propose.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Step {
-    /// Open a session.
-    Open,
-    /// Propose a command.
-    Propose { id: CommandId, key: SessionKey, data: Bytes },
-}
-
-/// The commands of one session object. `P` is what the object keeps of each proposer.
-pub(super) struct Plan<P> {
+/// The commands of one session object.
+pub(super) struct Plan<R> {
     /// The present session in the group.
     session: Option<PortableSession>,
-    is_opening: bool,
-    /// By id.
-    commands: BTreeMap<CommandId, Command<P>>,
+    /// Commands that wait for a session, or for room in it.
+    waiting: BTreeMap<CommandId, Command<R>>,
+    /// Commands that were proposed, and their keys.
+    proposed: BTreeMap<CommandId, (SessionKey, Command<R>)>,
     last_id: CommandId,
-    /// The commands without a key.
-    new: BTreeSet<CommandId>,
-    /// The commands to propose again.
-    again: BTreeSet<CommandId>,
     /// The sequences of the present session that have no answer.
     outstanding: BTreeSet<u64>,
     /// The length of all commands.
     pub(super) bytes: usize,
 }
 
-impl<P> Default for Plan<P> {
+impl<R> Default for Plan<R> {
     fn default() -> Self {
-        Self {
-            session: None,
-            is_opening: false,
-            commands: BTreeMap::new(),
-            last_id: 0,
-            new: BTreeSet::new(),
-            again: BTreeSet::new(),
-            outstanding: BTreeSet::new(),
-            bytes: 0,
-        }
+        let (waiting, proposed) = (BTreeMap::new(), BTreeMap::new());
+        Self { session: None, waiting, proposed, last_id: 0, outstanding: BTreeSet::new(), bytes: 0 }
     }
 }
 
-impl<P> Plan<P> {
+impl<R> Plan<R> {
     /// Adds a command.
-    pub(super) fn add(&mut self, data: Bytes, proposer: P) -> CommandId {
+    pub(super) fn add(&mut self, command: Command<R>) -> CommandId {
         self.last_id += 1;
-        self.bytes += data.len();
-        self.new.insert(self.last_id);
-        self.commands.insert(self.last_id, Command { stage: Stage::New, data, proposer, may_be_applied: false });
+        self.bytes += command.data.len();
+        self.waiting.insert(self.last_id, command);
         self.last_id
     }
 
-    /// Everything that can be proposed now. Each step must be followed by one of the methods below.
-    pub(super) fn next(&mut self) -> Vec<Step> {
-        let mut steps = Vec::new();
-        for id in std::mem::take(&mut self.again) {
-            let Some(command) = self.commands.get_mut(&id) else { continue };
-            let Stage::Again(key) = command.stage else { continue };
-            command.stage = Stage::Proposed(key);
-            steps.push(Step::Propose { id, key, data: command.data.clone() });
-        }
-        let Some(session) = &mut self.session else {
-            if !self.new.is_empty() && !std::mem::replace(&mut self.is_opening, true) {
-                steps.push(Step::Open);
-            }
-            return steps;
-        };
-        while let Some(&id) = self.new.first() {
-            let lowest = self.outstanding.first().copied().unwrap_or(session.next_sequence);
-            if session.next_sequence - lowest >= SessionKey::WINDOW {
+    /// Proposes the commands that the session has room for.
+    ///
+    /// # Errors
+    /// The first one of `submit`. That command and all later ones continue to wait.
+    pub(super) fn propose<E>(
+        &mut self,
+        mut submit: impl FnMut(CommandId, SessionKey, &Command<R>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        while let (Some(mut session), Some(first)) = (self.session, self.waiting.first_entry()) {
+            session.lowest_outstanding = self.outstanding.first().copied().unwrap_or(session.next_sequence);
+            if session.next_sequence - session.lowest_outstanding >= SessionKey::WINDOW {
                 break;
             }
-            session.lowest_outstanding = lowest;
-            let key = session.next_key();
-            self.new.remove(&id);
+            let (id, key) = (*first.key(), session.next_key());
+            submit(id, key, first.get())?;
+            self.session = Some(session);
             self.outstanding.insert(key.sequence);
-            let command = self.commands.get_mut(&id).expect("a new command is in the plan");
-            command.stage = Stage::Proposed(key);
-            steps.push(Step::Propose { id, key, data: command.data.clone() });
+            self.proposed.insert(id, (key, first.remove()));
         }
-        steps
+        Ok(())
     }
 
     /// The group opened this session.
     pub(super) fn opened(&mut self, id: SessionId) {
-        self.is_opening = false;
         self.session = Some(PortableSession::new(id));
-    }
-
-    /// No session was opened: [`Plan::next`] tries again.
-    pub(super) fn not_opened(&mut self) {
-        self.is_opening = false;
-    }
-
-    /// A proposal of a command ended without an answer: propose it again.
-    pub(super) fn repeat(&mut self, id: CommandId, may_be_applied: bool) {
-        if let Some(command) = self.commands.get_mut(&id)
-            && let Stage::Proposed(key) = command.stage
-        {
-            command.may_be_applied |= may_be_applied;
-            command.stage = Stage::Again(key);
-            self.again.insert(id);
-        }
     }
 
     /// The group does not know the session of a command any more. Returns the command if it may have been applied
     /// before. Else it continues in the next session.
-    pub(super) fn expired(&mut self, id: CommandId) -> Option<Unanswered<P>> {
-        let command = self.commands.get_mut(&id)?;
-        if let Stage::Proposed(key) = command.stage {
-            if command.may_be_applied {
-                self.end_session(key.session);
-                return self.remove(id);
-            }
-            command.stage = Stage::New;
-            self.new.insert(id);
-            self.end_session(key.session);
+    pub(super) fn expired(&mut self, id: CommandId, may_be_applied: bool) -> Option<Command<R>> {
+        self.end_session(self.proposed.get(&id)?.0.session);
+        if may_be_applied {
+            return self.answered(id);
         }
+        self.waiting.extend(self.proposed.remove(&id).map(|(_, command)| (id, command)));
         None
     }
 
     /// The group does not know this session any more.
     pub(super) fn end_session(&mut self, id: SessionId) {
-        if self.session.is_some_and(|session| session.id == id) {
+        if self.session() == Some(id) {
             self.session = None;
             self.outstanding.clear();
         }
     }
 
-    /// Removes a command: it has an answer, or its proposer waits no longer.
-    pub(super) fn remove(&mut self, id: CommandId) -> Option<Unanswered<P>> {
-        let Command { stage, data, proposer, may_be_applied } = self.commands.remove(&id)?;
-        self.bytes -= data.len();
-        self.new.remove(&id);
-        self.again.remove(&id);
-        if let Stage::Proposed(key) | Stage::Again(key) = stage
-            && self.session.is_some_and(|session| session.id == key.session)
-        {
+    /// Removes a command that was proposed, and has ended.
+    pub(super) fn answered(&mut self, id: CommandId) -> Option<Command<R>> {
+        let (key, command) = self.proposed.remove(&id)?;
+        self.bytes -= command.data.len();
+        if self.session() == Some(key.session) {
             self.outstanding.remove(&key.sequence);
         }
-        Some(Unanswered { proposer, may_be_applied: may_be_applied || matches!(stage, Stage::Proposed(_)) })
+        Some(command)
     }
 
-    /// Removes a command whose last proposal was certainly not applied. An earlier one may have been.
-    pub(super) fn refused(&mut self, id: CommandId) -> Option<Unanswered<P>> {
-        self.repeat(id, false);
-        self.remove(id)
+    /// Removes the waiting commands that meet a condition. They are certainly not applied.
+    pub(super) fn remove_waiting(&mut self, condition: impl Fn(CommandId, &Command<R>) -> bool) -> Vec<Command<R>> {
+        let removed = self.waiting.extract_if(.., |id, command| condition(*id, command));
+        removed.map(|(_, command)| command).inspect(|command| self.bytes -= command.data.len()).collect()
     }
 
-    /// Removes the commands that are not being proposed.
-    pub(super) fn remove_waiting(&mut self) -> Vec<Unanswered<P>> {
-        let waiting: Vec<_> = self.new.iter().chain(&self.again).copied().collect();
-        waiting.into_iter().filter_map(|id| self.remove(id)).collect()
+    /// The deadlines of the waiting commands.
+    pub(super) fn deadlines(&self) -> impl Iterator<Item = Time> {
+        self.waiting.values().map(|command| command.deadline)
     }
 
-    /// Whether a command was proposed and has no answer.
-    pub(super) fn is_proposed(&self, id: CommandId) -> bool {
-        self.commands.get(&id).is_some_and(|command| matches!(command.stage, Stage::Proposed(_)))
+    /// Whether a command waits to be proposed.
+    pub(super) fn is_waiting(&self, id: CommandId) -> bool {
+        self.waiting.contains_key(&id)
     }
 
-    /// The commands whose proposer meets a condition.
-    pub(super) fn find(&self, condition: impl Fn(&P) -> bool) -> Vec<CommandId> {
-        self.commands.iter().filter(|(_, command)| condition(&command.proposer)).map(|(id, _)| *id).collect()
-    }
-
-    /// The responders of all commands.
-    pub(super) fn responders(&self) -> impl Iterator<Item = &P> {
-        self.commands.values().map(|command| &command.proposer)
-    }
-
-    /// The proposer of a command.
-    pub(super) fn proposer(&mut self, id: CommandId) -> Option<&mut P> {
-        self.commands.get_mut(&id).map(|command| &mut command.proposer)
-    }
-
-    /// The responders of the commands that are not being proposed.
-    pub(super) fn waiting(&mut self) -> impl Iterator<Item = &mut P> {
-        let waits = |command: &&mut Command<P>| !matches!(command.stage, Stage::Proposed(_));
-        self.commands.values_mut().filter(waits).map(|command| &mut command.proposer)
-    }
-
-    /// Whether a command waits and no answer will bring it on: something must call [`Plan::next`] later.
-    pub(super) fn is_stuck(&self) -> bool {
-        !self.again.is_empty() || self.session.is_none() && !self.is_opening && !self.new.is_empty()
+    /// Whether commands wait, and there is no session.
+    pub(super) fn needs_session(&self) -> bool {
+        self.session.is_none() && !self.waiting.is_empty()
     }
 
     /// Whether there are no commands.
     pub(super) fn is_empty(&self) -> bool {
-        self.commands.is_empty()
+        self.waiting.is_empty() && self.proposed.is_empty()
     }
 
     /// The present session.
@@ -241,72 +143,55 @@ impl<P> Plan<P> {
 mod tests {
     use super::*;
 
-    fn open(count: u64) -> Plan<&'static str> {
+    fn add(plan: &mut Plan<()>) {
+        plan.add(Command { data: "data".into(), deadline: Time::NEVER, responder: () });
+    }
+
+    fn open(count: u64) -> Plan<()> {
         let mut plan = Plan::default();
-        for _ in 0..count {
-            plan.add("data".into(), "proposer");
-        }
-        assert_eq!(plan.next(), [Step::Open]);
-        assert_eq!(plan.next(), [], "one session is enough");
+        (0..count).for_each(|_| add(&mut plan));
+        assert!(plan.needs_session());
         plan.opened(SessionId(7));
         plan
     }
 
-    fn keys(steps: &[Step]) -> Vec<(CommandId, u64, u64, u64)> {
-        let key = |step: &Step| match step {
-            Step::Propose { id, key, .. } => (*id, key.session.0, key.sequence, key.lowest_outstanding),
-            Step::Open => panic!("{steps:?} opens a session"),
-        };
-        steps.iter().map(key).collect()
+    /// Proposes, and returns the ids and the keys.
+    fn keys(plan: &mut Plan<()>) -> Vec<(CommandId, u64, u64, u64)> {
+        let mut keys = Vec::new();
+        let submitted = plan.propose(|id, key, _| {
+            keys.push((id, key.session.0, key.sequence, key.lowest_outstanding));
+            Ok::<_, ()>(())
+        });
+        submitted.map(|()| keys).unwrap()
     }
 
     #[test]
-    fn a_command_keeps_its_key_until_it_is_answered() {
+    fn no_command_passes_one_that_found_the_queue_full() {
         let mut plan = open(3);
-        assert_eq!(keys(&plan.next()), [(1, 7, 1, 1), (2, 7, 2, 1), (3, 7, 3, 1)]);
-        plan.remove(1);
-        plan.repeat(2, true);
-        assert!(plan.is_stuck());
-        assert_eq!(keys(&plan.next()), [(2, 7, 2, 1)]);
-        plan.add("data".into(), "proposer");
-        assert_eq!(keys(&plan.next()), [(4, 7, 4, 2)]);
-        assert!(!plan.is_stuck());
+        assert_eq!(plan.propose(|id, _, _| if id == 2 { Err("full") } else { Ok(()) }), Err("full"));
+        plan.answered(1);
+        assert_eq!(keys(&mut plan), [(2, 7, 2, 2), (3, 7, 3, 2)]);
     }
 
     #[test]
     fn commands_wait_for_room_in_the_session() {
         let mut plan = open(SessionKey::WINDOW + 1);
-        assert_eq!(plan.next().len() as u64, SessionKey::WINDOW);
-        plan.remove(2);
-        assert_eq!(plan.next(), [], "the first one is still outstanding");
-        plan.remove(1);
-        assert_eq!(keys(&plan.next()), [(SessionKey::WINDOW + 1, 7, SessionKey::WINDOW + 1, 3)]);
-    }
-
-    #[test]
-    fn a_refusal_does_not_undo_an_earlier_proposal() {
-        let mut plan = open(2);
-        plan.next();
-        plan.repeat(1, true);
-        plan.next();
-        assert_eq!(plan.refused(1), Some(Unanswered { proposer: "proposer", may_be_applied: true }));
-        assert_eq!(plan.refused(2), Some(Unanswered { proposer: "proposer", may_be_applied: false }));
+        assert_eq!(keys(&mut plan).len() as u64, SessionKey::WINDOW);
+        plan.answered(2);
+        assert_eq!(keys(&mut plan), [], "the first one is still outstanding");
+        plan.answered(1);
+        assert_eq!(keys(&mut plan), [(SessionKey::WINDOW + 1, 7, SessionKey::WINDOW + 1, 3)]);
     }
 
     #[test]
     fn only_a_command_that_may_be_applied_ends_with_its_session() {
         let mut plan = open(3);
-        plan.next();
-        plan.repeat(1, true);
-        plan.repeat(2, false);
-        plan.next();
-        assert_eq!(plan.expired(1), Some(Unanswered { proposer: "proposer", may_be_applied: true }));
-        assert_eq!((plan.expired(2), plan.session()), (None, None));
-        assert_eq!(plan.next(), [Step::Open]);
+        keys(&mut plan);
+        assert!(plan.expired(1, true).is_some());
+        add(&mut plan);
+        assert!(plan.expired(2, false).is_none() && plan.expired(3, false).is_none());
+        assert!(plan.needs_session());
         plan.opened(SessionId(9));
-        assert_eq!(keys(&plan.next()), [(2, 9, 1, 1)]);
-        // An answer about the first session does not end the second.
-        assert_eq!((plan.expired(3), plan.session()), (None, Some(SessionId(9))));
-        assert_eq!(keys(&plan.next()), [(3, 9, 2, 1)]);
+        assert_eq!(keys(&mut plan), [(2, 9, 1, 1), (3, 9, 2, 1), (4, 9, 3, 1)]);
     }
 }

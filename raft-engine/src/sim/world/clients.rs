@@ -85,10 +85,9 @@ impl World {
             proposals.push((ticket, proposed));
         }
         self.note(server, Kind::Propose, [count as u64, first_tag, group as u64 + 1, total]);
-        self.feed(
-            server,
-            Event::Propose { group: group_id(group), entries: proposals, deadline: self.deadline(server) },
-        )
+        // Some have one attempt, among others that are tried again.
+        let deadline = self.deadline(server).filter(|_| !first_tag.is_multiple_of(8));
+        self.feed(server, Event::Propose { group: group_id(group), entries: proposals, deadline })
     }
 
     /// Until when a server tries a request again that it gets now, by its own clock.

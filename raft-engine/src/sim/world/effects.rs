@@ -71,6 +71,8 @@ impl World {
                     self.complete(server, group, ticket, &outcome)?;
                 }
             }
+            // Only session objects need to know.
+            Effect::Repeating { .. } => {}
             Effect::ReadReady { group, ticket, after } => {
                 let (ReadPoint::Index(numbered) | ReadPoint::Revision(numbered)) = after;
                 self.note(server, Kind::ReadReady, [group.0, tag_of(ticket), numbered]);

@@ -231,6 +231,9 @@ impl World {
                 }
                 let answer = host.state.apply(revision, command.data);
                 host.results.set(at, end_with(&answer), &answer);
+                if self.invariants[group].takes_part(server) {
+                    self.history.check_order(entry.payload_crc, position as u64, revision)?;
+                }
                 if let Some(key) = keys[position] {
                     self.coverage.session_commands_applied += 1;
                     self.history.applied(entry.payload_crc, position as u64, revision);

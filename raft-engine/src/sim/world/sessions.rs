@@ -210,11 +210,19 @@ impl World {
     fn propose_in_session(&mut self, server: usize, group: usize, tag: u64, proposed: NewEntry) -> Checked {
         self.note(server, Kind::Propose, [1, tag, group as u64 + 1, proposed.payload.len() as u64]);
         let deadline = self.deadline(server);
-        if deadline.is_some() && Commands::are_in_sessions(&proposed.payload) {
+        let may_repeat = deadline.is_some() && Commands::are_in_sessions(&proposed.payload);
+        if may_repeat {
             self.history.may_repeat(tag);
         }
-        let entries = vec![(ticket(3, tag), proposed)];
-        self.feed(server, Event::Propose { group: group_id(group), entries, deadline })
+        let (group, entries) = (group_id(group), vec![(ticket(3, tag), proposed)]);
+        let event = match deadline {
+            // As a session object does.
+            Some(deadline) if may_repeat && tag.is_multiple_of(2) => {
+                Event::ProposePersistently { group, entries, deadline }
+            }
+            _ => Event::Propose { group, entries, deadline },
+        };
+        self.feed(server, event)
     }
 
     /// A client with a session gets the answer to its request: its entry, its revision, and its key if it is a command.

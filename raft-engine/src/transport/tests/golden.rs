@@ -173,9 +173,9 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "Forward",
-        "726674 01 50 000000 0700000000000000 32000000 17000000 ff3e12d4 0600000000000000 2900000000000000 \
-         0400000000000000 0200000000000000 040d0000001e2325 12040a0000005901 278a68656c6c6f05 \
-         0000000100000001 0202000000010000 00",
+        "726674 01 50 000000 0700000000000000 43000000 17000000 4dbef0e0 0600000000000000 2900000000000000 01 \
+         0600000000000000 0100000000000000 0400000000000000 0200000000000000 040d0000001e2325 \
+         12040a0000005901 278a68656c6c6f05 0000000100000001 0202000000010000 00",
     ),
     (
         "ForwardReply, taken",
@@ -354,7 +354,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("SnapshotWanted", PeerMessage::SnapshotWanted { number: 2, ranges: vec![512..600, 1000..1029] }),
         ("Forward", {
             let proposals = vec![NewEntry::command(None, b"hello"), NewEntry::command(None, &[1, 2])];
-            PeerMessage::Forward { request, term: 4, proposals }
+            PeerMessage::Forward { request, previous: Some(RequestId { number: 1, ..request }), term: 4, proposals }
         }),
         ("ForwardReply, taken", answered(ForwardAnswer::Taken(Position { term: 4, index: 14 }))),
         ("ForwardReply, not the leader", refused(ForwardRefusal::NotLeader(Some(ServerId(2))))),

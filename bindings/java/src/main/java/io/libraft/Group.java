@@ -4,7 +4,9 @@ import java.lang.ref.Cleaner;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLong;
@@ -20,6 +22,8 @@ import java.util.function.LongConsumer;
  * request. While the group is being formed or has no leader, the library keeps a request, until its {@code giveUpAfter} is over.
  * Without one, only the end of the server ends it: {@code get(5, SECONDS)} ends the wait, and the command may still be applied.
  * {@link Status#OVERLOADED} says that too much is in progress: wait for the end of other requests.
+ *
+ * <p>No command is applied after one that was proposed later. The commands of a {@link Session} keep their order among themselves.
  *
  * <p>Dependent stages without {@code Async} run on the threads of this package, also on that of the state machine, and must not
  * block them.
@@ -60,22 +64,21 @@ public class Group {
         private final long session;
         private final long first;
         private final long giveUpAfterMs;
-        private byte[] data = new byte[4096];
-        private long[] ends = new long[16];
-        private int count;
+        private byte[] data;
+        private long[] ends;
+        private int count = 1;
 
-        private Run(long session, long first, long giveUpAfterMs) {
+        /** Takes the array of the first command, and does not copy it. */
+        private Run(long session, long first, long giveUpAfterMs, byte[] command) {
+            data = command;
+            ends = new long[] {command.length};
             this.session = session;
             this.first = first;
             this.giveUpAfterMs = giveUpAfterMs;
         }
 
-        private int length() {
-            return count == 0 ? 0 : (int) ends[count - 1];
-        }
-
         private void add(byte[] command) {
-            int from = length();
+            int from = (int) ends[count - 1];
             if (data.length - from < command.length) {
                 data = Arrays.copyOf(data, Math.max(2 * data.length, from + command.length));
             }
@@ -87,59 +90,65 @@ public class Group {
         }
     }
 
-    /** A thread that completes requests gathers what their listeners propose. */
-    private final ThreadLocal<List<Run>> gathered = new ThreadLocal<>();
+    /** What listeners have proposed, in order. A proposal of any other thread goes to the library behind it. */
+    private final List<Run> gathered = new ArrayList<>();
+    private final ThreadLocal<Boolean> isCompleting = ThreadLocal.withInitial(() -> false);
 
     /** Runs a task that completes requests, and then proposes what their listeners proposed meanwhile. */
     void completing(Runnable task) {
-        List<Run> runs = new ArrayList<>();
-        gathered.set(runs);
+        isCompleting.set(true);
         try {
             task.run();
         } finally {
-            gathered.remove();
-            runs.forEach(this::send);
+            isCompleting.set(false);
+            sendGathered();
         }
     }
 
-    private void send(Run run) {
+    private void sendGathered() {
+        Map<Long, RaftException> refused = new LinkedHashMap<>();
+        synchronized (gathered) {
+            gathered.forEach(run -> send(run, refused));
+            gathered.clear();
+        }
+        // Listeners may propose again.
+        refused.forEach((tag, failure) -> complete(tag, new End(null, 0, 0, 0, failure)));
+    }
+
+    private void send(Run run, Map<Long, RaftException> refused) {
         try {
             use(group -> {
                 Native.propose(group, run.session, run.first, run.data, Arrays.copyOf(run.ends, run.count),
                         run.giveUpAfterMs);
                 return null;
             });
-        } catch (RaftException refused) {
-            boolean isLongOne = run.count > 1 && refused.status() == Status.TOO_LARGE;
+        } catch (RaftException failure) {
+            boolean isLongOne = run.count > 1 && failure.status() == Status.TOO_LARGE;
             for (int i = 0; i < run.count; i++) {
                 if (isLongOne) {
                     // It was refused with all others: each is on its own then.
-                    Run alone = new Run(run.session, run.first + i, run.giveUpAfterMs);
-                    alone.add(Arrays.copyOfRange(run.data, i == 0 ? 0 : (int) run.ends[i - 1], (int) run.ends[i]));
-                    send(alone);
+                    byte[] command = Arrays.copyOfRange(run.data, i == 0 ? 0 : (int) run.ends[i - 1], (int) run.ends[i]);
+                    send(new Run(run.session, run.first + i, run.giveUpAfterMs, command), refused);
                 } else {
-                    complete(run.first + i, new End(null, 0, 0, 0, refused));
+                    refused.put(run.first + i, failure);
                 }
             }
         }
     }
 
     private void propose(long session, long tag, byte[] command, long giveUpAfterMs) {
-        List<Run> runs = gathered.get();
-        if (runs == null) {
-            use(group -> {
-                Native.propose(group, session, tag, command, new long[] {command.length}, giveUpAfterMs);
-                return null;
-            });
-            return;
+        synchronized (gathered) {
+            Run last = gathered.isEmpty() ? null : gathered.get(gathered.size() - 1);
+            boolean isAlike = last != null && last.session == session && last.giveUpAfterMs == giveUpAfterMs;
+            if (isAlike && last.first + last.count == tag) {
+                last.add(command);
+            } else {
+                gathered.add(new Run(session, tag, giveUpAfterMs, command));
+            }
         }
-        Run last = runs.isEmpty() ? null : runs.get(runs.size() - 1);
-        boolean isNext = last != null && last.session == session && last.giveUpAfterMs == giveUpAfterMs;
-        if (!isNext || last.first + last.count != tag) {
-            last = new Run(session, tag, giveUpAfterMs);
-            runs.add(last);
+        if (!isCompleting.get()) {
+            sendGathered();
         }
-        last.add(command);
     }
 
     void complete(long tag, End end) {

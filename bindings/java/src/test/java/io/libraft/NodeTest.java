@@ -153,6 +153,24 @@ class NodeTest {
     }
 
     @Test
+    void aProposalOfAListenerIsNotOvertaken() throws Exception {
+        Journal machine = new Journal();
+        Node node = open(config(1, addresses(1)), machine);
+        Thread caller = Thread.currentThread();
+        List<CompletableFuture<Applied>> proposed = Collections.synchronizedList(new ArrayList<>());
+        while (proposed.isEmpty()) {
+            get(node.propose("before".getBytes()).thenRun(() -> {
+                // If the command has ended already, this is no listener.
+                if (Thread.currentThread() != caller) {
+                    proposed.add(node.propose("first".getBytes()));
+                    CompletableFuture.runAsync(() -> proposed.add(node.propose("second".getBytes()))).join();
+                }
+            }));
+        }
+        assertTrue(get(proposed.get(0)).revision() < get(proposed.get(1)).revision());
+    }
+
+    @Test
     void everyRequestWorks() throws Exception {
         Journal machine = new Journal();
         Node node = open(config(1, addresses(1)), machine);
