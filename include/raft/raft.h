@@ -69,6 +69,17 @@
  *   - unknown: it may have been carried out, or may still be. A timeout is unknown. To repeat such a request safely,
  *     use a session (raft_session_new).
  *
+ * ORDER
+ *
+ *   Of the commands that you propose to one group at one open server, none is applied after a later one. A command is
+ *   later if it comes behind the other in one array, or if its call begins after the call of the other has returned.
+ *   This holds when the library tries again, when the leader changes, and for a command that has ended as unknown.
+ *   - A command that fails gives up its place: later ones may be applied without it. If you propose it again, it is a
+ *     later command. If B must not be applied without A, wait for A, or let your state machine check that.
+ *   - While a command waits to be tried again, a later one that has a single attempt is refused.
+ *   - The commands of a raft_session keep their order among themselves. They may wait in the session, so other commands
+ *     can overtake them.
+ *
  * COMMANDS AND THEIR REVISIONS
  *
  *   What you propose is a command. Every command has a revision: unique and ascending in its group, and the same on
