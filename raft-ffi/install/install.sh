@@ -13,7 +13,6 @@ PREFIX=${PREFIX:-/usr/local}
 LIBDIR=${LIBDIR:-$PREFIX/lib}
 INCLUDEDIR=${INCLUDEDIR:-$PREFIX/include}
 BINDIR=${BINDIR:-$PREFIX/bin}
-shared="lib$name lib$name-simulator"
 doc=$PREFIX/share/doc/lib$name
 
 fail() {
@@ -55,8 +54,8 @@ prepare() {
     if [ "${STRIP:-yes}" = no ]; then
         cp "$built/lib$name.so" "$built/lib$name-simulator.so" "$built/lib$name.a" "$built/raftctl" "$work"
     else
-        for library in $shared; do
-            debug=$work/$library.so.$version.debug
+        for kind in "" -simulator; do
+            library=lib$name$kind debug=$work/$stem$kind.so.$version.debug
             "$objcopy" --only-keep-debug "$built/$library.so" "$debug"
             "$objcopy" --strip-unneeded --add-gnu-debuglink="$debug" "$built/$library.so" "$work/$library.so"
         done
@@ -78,6 +77,12 @@ for directory in "$PREFIX" "$LIBDIR" "$INCLUDEDIR" "$BINDIR"; do
         *) fail "'$directory' is not an absolute path" ;;
     esac
 done
+# The files that the linker reads may be those of the other libraft, which has no function of ours.
+for file in "$DESTDIR$LIBDIR/lib$name.so" "$DESTDIR$LIBDIR/lib$name.a"; do
+    if [ -e "$file" ] && ! grep -qs raft_server_open "$file"; then
+        fail "$file belongs to another library. Choose another PREFIX or LIBNAME (docs/abi.md, The other libraft)"
+    fi
+done
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 [ "$action" = uninstall ] || prepare
@@ -90,12 +95,14 @@ place 644 "$header" "$INCLUDEDIR/raft/raft.h"
 place 644 "${header}pp" "$INCLUDEDIR/raft/raft.hpp"
 place 644 "${header%/*}/coordination.hpp" "$INCLUDEDIR/raft/coordination.hpp"
 place 644 "${header%/*}/types.hpp" "$INCLUDEDIR/raft/types.hpp"
-for library in $shared; do
-    place 755 "$work/$library.so" "$LIBDIR/$library.so.$version"
-    place_link "$library.so.$version" "$LIBDIR/$library.so.$abi"
-    place_link "$library.so.$abi" "$LIBDIR/$library.so"
+for kind in "" -simulator; do
+    real=$stem$kind.so.$version
+    place 755 "$work/lib$name$kind.so" "$LIBDIR/$real"
+    place_link "$real" "$LIBDIR/$stem$kind.so.$abi"
+    # Not a link to the soname: ldconfig may point the soname at this link.
+    place_link "$real" "$LIBDIR/lib$name$kind.so"
     if [ "$action" = uninstall ] || [ "${STRIP:-yes}" != no ]; then
-        place 644 "$work/$library.so.$version.debug" "$LIBDIR/.debug/$library.so.$version.debug"
+        place 644 "$work/$real.debug" "$LIBDIR/.debug/$real.debug"
     fi
 done
 place 644 "$work/lib$name.a" "$LIBDIR/lib$name.a"

@@ -37,15 +37,15 @@ ${CC:-cc} -r -nostdlib -o "$work/raft.o" "@$work/roots" -Wl,--gc-sections,--forc
 "${AR:-ar}" rcsD "$work/lib.a" "$work/raft.o"
 grep -v ' raft_simulat' "$work/versions" >"$work/versions-without-simulator"
 
-# shared LIBRARY VERSIONS: links a shared library with these functions.
+# shared LIBRARY SONAME VERSIONS: links a shared library with these functions.
 shared() {
     # shellcheck disable=SC2086
-    ${CC:-cc} -shared -o "$work/$1.so" "$work/raft.o" -Wl,--version-script="$2" -Wl,-soname,"$1.so.$abi" \
+    ${CC:-cc} -shared -o "$work/$1.so" "$work/raft.o" -Wl,--version-script="$3" -Wl,-soname,"$2" \
         -Wl,--build-id,--gc-sections,--as-needed,-O1,-z,relro,-z,now,-z,noexecstack,-z,defs ${LDFLAGS-} -lpthread -lm -ldl
     mv "$work/$1.so" .
     # A program that is linked in this tree looks for the soname.
-    ln -sf "$1.so" "$1.so.$abi"
+    ln -sf "$1.so" "$2"
 }
-shared "lib$name" "$work/versions-without-simulator"
-shared "lib$name-simulator" "$work/versions"
+shared "lib$name" "$soname" "$work/versions-without-simulator"
+shared "lib$name-simulator" "$stem-simulator.so.$abi" "$work/versions"
 mv "$work/lib.a" "lib$name.a"

@@ -10,4 +10,6 @@ name=${LIBNAME:-raft}
 case $name in
     *[!A-Za-z0-9_.-]*) echo "LIBNAME=$name: use letters, digits, '.', '_' and '-', as in LIBNAME=raft" >&2; exit 2 ;;
 esac
-soname=lib$name.so.$abi
+# LIBNAME is only the name that the linker reads. Another library has the soname libraft.so.0.
+stem=libraft-engine
+soname=$stem.so.$abi

@@ -56,7 +56,7 @@ fn uninstall_removes_what_install_installed_and_no_more() {
         files.iter().map(|path| path.strip_prefix(root.join("usr")).unwrap().display().to_string()).collect()
     };
     let version = env!("CARGO_PKG_VERSION");
-    let real = format!("lib/libraft.so.{version}");
+    let real = format!("lib/libraft-engine.so.{version}");
     let (pages, others_and_own): (Vec<_>, Vec<_>) =
         names(files(&root)).into_iter().partition(|name| name.starts_with("share/doc/libraft/"));
     assert!(pages.iter().any(|page| page.ends_with("docs/operations.md")), "the header names it: {pages:?}");
@@ -69,17 +69,17 @@ fn uninstall_removes_what_install_installed_and_no_more() {
             "include/raft/raft.hpp",
             "include/raft/types.hpp",
             "include/raft/uv.h",
-            &format!("lib/.debug/libraft-simulator.so.{version}.debug"),
-            &format!("lib/.debug/libraft.so.{version}.debug"),
+            &format!("lib/.debug/libraft-engine-simulator.so.{version}.debug"),
+            &format!("lib/.debug/libraft-engine.so.{version}.debug"),
             "lib/cmake/libraft/libraft-config-version.cmake",
             "lib/cmake/libraft/libraft-config.cmake",
+            "lib/libraft-engine-simulator.so.0",
+            &format!("lib/libraft-engine-simulator.so.{version}"),
+            "lib/libraft-engine.so.0",
+            &real,
             "lib/libraft-simulator.so",
-            "lib/libraft-simulator.so.0",
-            &format!("lib/libraft-simulator.so.{version}"),
             "lib/libraft.a",
             "lib/libraft.so",
-            "lib/libraft.so.0",
-            &real,
             "lib/pkgconfig/libraft.pc",
             "lib/pkgconfig/raft.pc",
             "share/bash-completion/completions/raftctl",
@@ -97,6 +97,42 @@ fn uninstall_removes_what_install_installed_and_no_more() {
     assert_eq!(files(&root), others);
     assert!(!root.join("usr/lib/cmake/libraft").exists() && !root.join("usr/lib/.debug").exists());
     assert!(!root.join("usr/share/doc/libraft").exists());
+}
+
+/// A stand-in has the soname and the files that Debian 13 gives to cowsql's library.
+#[test]
+fn the_other_libraft_survives_install_and_ldconfig() {
+    support::library_directory();
+    let directory = tempfile::tempdir().unwrap();
+    let shell = |script: &str| {
+        let output = Command::new("sh").args(["-ec", script]).current_dir(directory.path()).output().unwrap();
+        support::expect_success(script, &output);
+    };
+    shell(
+        "mkdir lib
+         echo 'int raft_init(void) { return 0; }' | ${CC:-cc} -shared -fPIC -Wl,-soname,libraft.so.0 -xc - -o lib/libraft.so.0.0.0
+         ln -s libraft.so.0.0.0 lib/libraft.so.0
+         echo 'int raft_init(void); int main(void) { return raft_init(); }' | ${CC:-cc} -xc - -Llib -l:libraft.so.0 -o theirs",
+    );
+    let (variables, before) = ([("PREFIX", directory.path().as_os_str())], files(directory.path()));
+    let run = |program| shell(&format!("PATH=$PATH:/sbin ldconfig -n lib; LD_LIBRARY_PATH=lib ./{program}"));
+    support::expect_success("make install", &make("install", &variables));
+    run("theirs");
+    shell(
+        "printf '#include <raft/raft.h>\nint main(void) { raft_config_free(0); }' | ${CC:-cc} -xc - -Iinclude -Llib -lraft -o ours",
+    );
+    run("ours && rm ours");
+    support::expect_success("make uninstall", &make("uninstall", &variables));
+    assert_eq!(files(directory.path()), before);
+    run("theirs");
+
+    // Its package for developers has the path that `-lraft` reads.
+    shell("ln -s libraft.so.0.0.0 lib/libraft.so");
+    for target in ["install", "uninstall"] {
+        let output = make(target, &variables);
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("another library"));
+        assert_eq!(fs::read_link(directory.path().join("lib/libraft.so")).unwrap(), Path::new("libraft.so.0.0.0"));
+    }
 }
 
 #[test]
