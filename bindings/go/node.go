@@ -32,7 +32,9 @@ func Open(config Config, machine StateMachine) (*Node, error) {
 	}
 	group := &Group{id: max(config.Group, 1), calls: map[uint64]*call{}}
 	node := &Node{Group: group, server: server, ended: make(chan struct{})}
-	worker := &worker{group: group, machine: machine, logger: logger.With("server", config.ID), least: least}
+	info := C.raft_server_info{size: C.sizeof_raft_server_info} // config.ID is 0 for a named server.
+	C.raft_server_status(server, &info, nil)
+	worker := &worker{group: group, machine: machine, logger: logger.With("server", uint64(info.id)), least: least}
 	go worker.run(server, node.ended)
 	group.handle, err = config.startGroup(server)
 	if err != nil {

@@ -761,7 +761,7 @@ private:
 struct options {
     /// The name that all servers of the cluster share.
     std::string cluster = {};
-    /// The server's id in the cluster; not 0. Never use an id again for another directory.
+    /// The server's id in the cluster. Never use an id again for another directory. A named server has 0 here.
     std::uint64_t id = 0;
     /// Where the server keeps its log and snapshots.
     std::string directory = {};

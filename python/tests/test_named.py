@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import raft_engine
+from raft_engine.coordination import Client
 from support import SECONDS, SETTINGS, Journal, NodeTest, free_ports, until
 
 
@@ -36,6 +37,15 @@ class Named(NodeTest):
         with raft_engine.Node(Journal(), config) as node:
             node.propose(b"first", timeout=SECONDS)
             self.assertEqual(node.status().settings, shared)
+
+    def test_a_member_for_coordination_logs_its_drawn_id(self):
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        settings = {**SETTINGS, "name": "shop", "founders": f"shop={address}"}
+        config = raft_engine.Config("test", 0, self.folder / "shop", listen=address, settings=settings)
+        with self.assertLogs("raft_engine", "INFO") as logs, Client.open(config) as client:
+            (member,) = client.members(timeout=SECONDS)
+            until(lambda: any(f"server {member.id}: " in line for line in logs.output), "a line with the id")
+        self.assertEqual([line for line in logs.output if "server 0: " in line], [])
 
     def test_the_id_0_needs_a_name(self):
         with self.assertRaisesRegex(raft_engine.ConfigError, "`name`"):

@@ -604,6 +604,22 @@ class Versions(Clusters):
         shops[1].refresh(SECONDS)
         self.assertEqual((shops[1].total, dict(shops[1].notes)), (8, {"note": 1}))
 
+    def test_named_servers_agree_on_versions_under_their_drawn_ids(self):
+        addresses = {name: f"127.0.0.1:{port}" for name, port in zip("abc", free_ports(3))}
+        founders = ",".join(f"{name}={address}" for name, address in addresses.items())
+        shared = {**SETTINGS, "founders": founders, "secret": raft_engine.generate_secret(), "replace_after_ms": 300}
+
+        def start(kind, name, directory):
+            settings = {**shared, "name": name}
+            return self.open(kind, Config("shop", 0, self.folder / directory, listen=addresses[name], settings=settings))
+
+        shops = {name: start(Old, name, name) for name in addresses}
+        self.assertEqual(shops["a"].add.wait(1, timeout=SECONDS), 1)
+        for name, directory in (("a", "a"), ("b", "b"), ("c", "empty")):
+            shops[name].close()
+            shops[name] = start(New, name, directory)
+        self.assertEqual(shops["c"].double.wait(timeout=SECONDS), 2)
+
     def test_an_old_program_stops_at_a_command_that_it_does_not_know(self):
         shops = self.shops([New])
         self.assertEqual(shops[1].add.wait(1, "a", timeout=SECONDS), 1)

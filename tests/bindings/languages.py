@@ -35,6 +35,8 @@ DRIVERS = {
 LANGUAGES = [language for language, (_, needed) in DRIVERS.items() if needed.exists()]
 ENVIRONMENT = os.environ | {"LD_LIBRARY_PATH": f"{BUILD}/installed/lib"}
 
+SETTINGS = {"segment_bytes": 16 << 20, "log_bytes": 256 << 20}
+
 WAIT = 120
 ENDED = "the process has ended"
 
@@ -50,14 +52,21 @@ def address() -> str:
 class Driver:
     """A server in some language."""
 
-    def __init__(self, language: str, id: int, directory: Path, how: str, members: dict[int, str]) -> None:
-        """Start a server. `how` says whether it forms a group of `members`, joins it, or was in it before."""
+    def __init__(self, language: str, id: int, directory: Path, how: str, members: dict[int, str], **settings) -> None:
+        """Start a server. `how` says whether it forms a group of `members`, joins it, or was in it before.
+
+        With "named", `members` are the founders, `id` makes only the name, and the directory draws the real id.
+        """
         self.language, self.id = language, id
         self.tags = itertools.count()
         self.pending: dict[str, Future[str]] = {"ready": Future()}
         self.lock = threading.Lock()
-        named = ",".join(f"{id}={address}" for id, address in members.items())
-        words = [*DRIVERS[language][0], str(id), directory, members[id], how, named]
+        listen, listed = members[id], ",".join(f"{id}={address}" for id, address in members.items())
+        if how == "named":
+            settings |= {"name": f"s{id}", "founders": "s" + listed.replace(",", ",s")}
+            id, how, listed = 0, "form", ""
+        words = [*DRIVERS[language][0], str(id), directory, listen, how, listed]
+        words += [str(word) for setting in (SETTINGS | settings).items() for word in setting]
         self.log = open(f"{directory}.{language}.log", "a")
         self.process = subprocess.Popen(
             words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log, text=True, env=ENVIRONMENT

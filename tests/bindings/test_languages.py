@@ -11,6 +11,7 @@ import collections
 import itertools
 import os
 import random
+import re
 import shutil
 import tempfile
 import time
@@ -18,12 +19,13 @@ import unittest
 from concurrent.futures import Future
 from pathlib import Path
 
+import raft_engine
 from languages import LANGUAGES, WAIT, Driver, address
 
 KILLS = int(os.environ.get("BINDINGS_KILLS", "12"))
 KEYS = 8
 
-# Requests to a server that is alone in its group, and what every language answers.
+# Requests to a server that is alone in its group, and what every language answers. ID stands for its id.
 REQUESTS = {
     "propose append a 1": "ok 2",
     "session append a 2": "ok 4",
@@ -40,15 +42,15 @@ REQUESTS = {
     "read": "ok",
     "snapshot": "ok",
     "digest": "ok agreed",
-    "members": "ok 1",
-    "status": "ok leader 1",
+    "members": "ok ID",
+    "status": "ok leader ID",
     "remove 9": "RAFT_ERR_INVALID not applied",
-    "remove 1": "RAFT_ERR_INVALID not applied",
+    "remove ID": "RAFT_ERR_INVALID not applied",
     "transfer 9": "RAFT_ERR_INVALID not applied",
-    "transfer 1": "RAFT_ERR_INVALID not applied",
+    "transfer ID": "RAFT_ERR_INVALID not applied",
     "cancel-change": "RAFT_ERR_INVALID not applied",
     "cancel-transfer": "RAFT_ERR_INVALID not applied",
-    "add 1 127.0.0.1:1": "RAFT_ERR_INVALID not applied",
+    "add ID 127.0.0.1:1": "RAFT_ERR_INVALID not applied",
     "add 2 no-port": "RAFT_ERR_INVALID not applied",
     "propose append long " + "y" * 60_000: "ok 60001",
 }
@@ -78,13 +80,14 @@ class Test(unittest.TestCase):
 
 class Alone(Test):
     def test_every_language_gives_the_same_answers(self) -> None:
-        for id, language in enumerate(LANGUAGES, 1):
-            members = {1: address()}
-            driver = Driver(language, 1, self.folder / language, "form", members).wait_ready()
-            self.drivers[id] = driver
-            answers = {request: driver.ask(request) for request in REQUESTS}
-            self.assertEqual(answers, REQUESTS, language)
-            self.stop(id)
+        for language, how in itertools.product(LANGUAGES, ("form", "named")):
+            self.drivers[1] = driver = Driver(language, 1, self.folder / f"{language}-{how}", how, {1: address()})
+            self.assertEqual(driver.wait_ready().ask("read"), "ok")
+            id = driver.ask("members").removeprefix("ok ")
+            self.assertEqual(id == "1", how == "form", id)
+            expected = {request.replace("ID", id): re.sub(r"\bID\b", id, answer) for request, answer in REQUESTS.items()}
+            self.assertEqual({request: driver.ask(request) for request in expected}, expected, (language, how))
+            self.stop(1)
         self.passed = True
 
     def test_every_language_restores_the_snapshots_of_the_others(self) -> None:
@@ -198,6 +201,27 @@ class Mixed(Test):
         self.assertEqual(self.stale, [])
         self.passed = True
         print(f"{KILLS} kills in {time.monotonic() - began:.0f} s; {len(acknowledged)} of {sent} commands acknowledged")
+
+    def test_named_servers_that_lose_their_directories_come_back(self) -> None:
+        """Each language takes the place of a lost server, and then does its part in the next replacement."""
+        members = {place: address() for place in (1, 2, 3)}
+        settings = {"secret": raft_engine.generate_secret(), "replace_after_ms": 300}
+
+        def start(place: int, language: str, directory: str) -> None:
+            self.drivers[place] = Driver(language, place, self.folder / directory, "named", members, **settings)
+
+        for place in members:
+            start(place, LANGUAGES[-place], str(place))
+        for count, language in enumerate(LANGUAGES):
+            self.assertEqual(self.ask("session append k x"), f"ok {2 * count + 2}")
+            before, place = set(self.ask("members").removeprefix("ok ").split(",")), count % 3 + 1
+            self.drivers[place].kill()
+            start(place, language, language)
+            end = time.monotonic() + WAIT
+            while any(len(ids) != 3 or len(ids & before) != 2 for ids in self.member_ids()):
+                self.assertLess(time.monotonic(), end, f"the server in {language} did not get its place")
+            self.assertEqual(self.drivers[place].ask("query get k"), "ok " + "x," * (count + 1), language)
+        self.passed = True
 
 
 if __name__ == "__main__":

@@ -55,7 +55,7 @@ class Client(OfOneProcess):
         engine = [word for word in words if word not in own]
         directory = os.fsdecode(config.data_dir)
         server = _native.Server.open(config.cluster, config.id, directory, config.listen, engine, is_threaded=True)
-        member = _Member(server, config.id)
+        member = _Member(server, server.status()["id"])
         try:
             return cls(server.start_coordination(config.group, start, own), member)
         except BaseException:

@@ -218,15 +218,15 @@ class Core:
 
     def connect(self, config: Config) -> None:
         """Open a server, and run commands on all servers of its group."""
-        self._id = config.id
         self.node = Node(self.machine, config)
+        self._id = self.node.server.status().id  # That in `config` is 0 for a named server.
         self._connected.add(self)
         bridge = self.node._requester.bridge
         bridge.at_end = self.end_watches
         if bridge.ended() is not None:
             self.end_watches()
         self._session = self.node.session()
-        self._session.propose_submit(self.commands[".know", 1].encode((config.id, self.known), {}))
+        self._session.propose_submit(self.commands[".know", 1].encode((self._id, self.known), {}))
 
     def end_watches(self) -> None:
         """End the loops over `watch`, after the changes that they have not seen. Later loops end at once."""

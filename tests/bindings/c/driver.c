@@ -283,7 +283,7 @@ static void *serve(void *argument) {
 
 /* driver ID DIRECTORY LISTEN form|join|restart MEMBERS, with members as ID=HOST:PORT,... */
 int main(int argc, char **argv) {
-    if (argc != 6) return 2;
+    if (argc < 6) return 2;
     raft_error *error = NULL;
     raft_config *config = NULL;
     raft_member members[MAX_MEMBERS] = {{0}};
@@ -301,9 +301,9 @@ int main(int argc, char **argv) {
     raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_RESTART};
     if (strcmp(argv[4], "form") == 0) start.how = RAFT_START_BOOTSTRAP, start.members = members, start.member_count = count;
     if (strcmp(argv[4], "join") == 0) start.how = RAFT_START_JOIN, start.contacts = contacts, start.contact_count = count;
-    if (raft_config_new("bindings", strtoull(argv[1], NULL, 10), argv[2], argv[3], &config, &error) != RAFT_OK ||
-        raft_config_set(config, "segment_bytes", "16777216", &error) != RAFT_OK ||
-        raft_config_set(config, "log_bytes", "268435456", &error) != RAFT_OK ||
+    int32_t status = raft_config_new("bindings", strtoull(argv[1], NULL, 10), argv[2], argv[3], &config, &error);
+    for (int i = 6; i < argc && status == RAFT_OK; i += 2) status = raft_config_set(config, argv[i], argv[i + 1], &error);
+    if (status != RAFT_OK ||
         raft_server_open(config, &server, &error) != RAFT_OK ||
         raft_server_start_group(server, &start, &machine, &group, &error) != RAFT_OK ||
         raft_session_new(group, &session, &error) != RAFT_OK) {

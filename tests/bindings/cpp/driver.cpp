@@ -98,7 +98,7 @@ std::string obey(raft::group &group, raft::session &session, const texts &machin
 
 } // namespace
 
-int main(int, char **argv) try {
+int main(int argc, char **argv) try {
     std::vector<raft::member> members;
     std::vector<std::string> contacts;
     std::istringstream list(argv[5]);
@@ -106,8 +106,9 @@ int main(int, char **argv) try {
         contacts.push_back(member.substr(member.find('=') + 1));
         members.push_back({std::stoull(member), contacts.back()});
     }
-    auto server = raft::server::open({"bindings", std::stoull(argv[1]), argv[2], argv[3],
-                                      {{"segment_bytes", "16777216"}, {"log_bytes", "268435456"}}});
+    raft::options options{"bindings", std::stoull(argv[1]), argv[2], argv[3]};
+    for (int i = 6; i < argc; i += 2) options.settings.insert(options.settings.end(), {argv[i], argv[i + 1]});
+    auto server = raft::server::open(options);
     auto machine = std::make_unique<texts>();
     const texts &state = *machine;
     const std::string how = argv[4];

@@ -199,11 +199,14 @@ func main() {
 		ID:       id,
 		Dir:      os.Args[2],
 		Listen:   os.Args[3],
-		Settings: map[string]string{"segment_bytes": "16777216", "log_bytes": "268435456"},
+		Settings: map[string]string{},
 		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}
+	for i := 6; i < len(os.Args); i += 2 {
+		config.Settings[os.Args[i]] = os.Args[i+1]
+	}
 	members := map[uint64]string{}
-	for _, member := range strings.Split(os.Args[5], ",") {
+	for _, member := range strings.FieldsFunc(os.Args[5], func(r rune) bool { return r == ',' }) {
 		id, address, _ := strings.Cut(member, "=")
 		number, _ := strconv.ParseUint(id, 10, 64)
 		members[number] = address

@@ -160,9 +160,10 @@ public final class Driver {
 
     public static void main(String[] arguments) throws IOException {
         Config.Builder config = Config.of("bindings", Long.parseLong(arguments[0]), Path.of(arguments[1]))
-                .listen(arguments[2])
-                .set("segment_bytes", 16 << 20)
-                .set("log_bytes", 256 << 20);
+                .listen(arguments[2]);
+        for (int i = 5; i < arguments.length; i += 2) {
+            config.set(arguments[i], arguments[i + 1]);
+        }
         String[] members = arguments[4].isEmpty() ? new String[0] : arguments[4].split(",");
         if (arguments[3].equals("join")) {
             config.join(java.util.Arrays.stream(members).map(member -> member.split("=")[1]).toArray(String[]::new));

@@ -98,9 +98,10 @@ function describe(error) {
 }
 
 async function main() {
-  const [id, directory, listen, how, members] = process.argv.slice(2);
+  const [id, directory, listen, how, members, ...words] = process.argv.slice(2);
   const pairs = members.split(',').filter(Boolean).map((member) => member.split('='));
-  const config = { cluster: 'bindings', id: Number(id), directory, listen, settings: { segment_bytes: 16 << 20, log_bytes: 256 << 20 } };
+  const config = { cluster: 'bindings', id: Number(id), directory, listen, settings: {} };
+  for (let i = 0; i < words.length; i += 2) config.settings[words[i]] = words[i + 1];
   if (how === 'form') config.members = Object.fromEntries(pairs);
   if (how === 'join') config.join = pairs.map(([, address]) => address);
   const machine = new Texts();

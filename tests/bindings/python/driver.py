@@ -125,16 +125,16 @@ async def obey(node: raft_engine.Node, session: raft_engine.Session, machine: Te
 
 
 async def main() -> None:
-    id, directory, listen, how, members = sys.argv[1:]
+    id, directory, listen, how, members, *words = sys.argv[1:]
     addresses = dict(member.split("=") for member in members.split(",") if member)
     config = raft_engine.Config(
         "bindings",
         int(id),
         directory,
-        {int(id): address for id, address in addresses.items()} if how == "form" else None,
+        {int(id): address for id, address in addresses.items()} if how == "form" and addresses else None,
         listen=listen,
         join=list(addresses.values()) if how == "join" else None,
-        settings={"segment_bytes": 16 << 20, "log_bytes": 256 << 20},
+        settings=dict(zip(words[::2], words[1::2])),
     )
     machine = Texts()
     async with raft_engine.Node.open(machine, config) as node:

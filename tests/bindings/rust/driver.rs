@@ -157,8 +157,7 @@ fn describe(error: &CallError) -> String {
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = env::args().collect();
     let mut config = Config::new("bindings", arguments[1].parse()?, &arguments[2], &arguments[3]);
-    config.set("segment_bytes", "16777216")?;
-    config.set("log_bytes", "268435456")?;
+    arguments[6..].chunks(2).try_for_each(|setting| config.set(&setting[0], &setting[1]))?;
     let members = arguments[5].split(',').filter_map(|member| member.split_once('='));
     let members: Vec<(u64, &str)> = members.filter_map(|(id, address)| Some((id.parse().ok()?, address))).collect();
     let how = match arguments[4].as_str() {

@@ -52,7 +52,7 @@ def _member(cluster: str, section: Mapping[str, Any], settings: Mapping[str, Any
 
 
 def _id(given: object) -> int:
-    if not str(given).isdecimal():
+    if not str(given).isdecimal() or int(str(given)) == 0:
         raise ConfigError(f"the id of a member is a number from 1 on, and not {given!r}")
     return int(str(given))
 
