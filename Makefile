@@ -32,7 +32,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
 .PHONY: help test check demo build sim exhaustive torture bench bench-languages kills offices losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
-    deny kv-c examples python wheel wheels pytests patroni patroni-behaviours patroni-failovers bindings \
+    deny kv-c examples python wheel wheels pytests fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser runtimes tools clean
 
 help: ## Lists the targets
@@ -161,6 +161,10 @@ pytests: python ## Tests the Python package and its example
 	@cd python && $(VENV_PYTHON) -m mypy raft_engine tests/typed.py
 	@cd python && $(VENV_PYTHON) -W error -m unittest discover -s tests
 	@cd examples && $(VENV_PYTHON) -W error -m unittest test_tickets
+
+fragments: library $(VENV)/ready ## Compiles or runs the code in the documents; `make bindings` does so for its languages
+	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-engine)
+	@BUILT="$(BUILT)" $(VENV_PYTHON) -W error tests/fragments/test_fragments.py Pages Shell C Rust Python Sql Maven
 
 PATRONI := PYTHONPATH=$(ROOT)/python:$(ROOT)/python/patroni_libraft/tests $(ROOT)/.tools/patroni/bin/python -B
 

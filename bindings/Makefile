@@ -34,6 +34,7 @@ MISSING := $(filter-out $(PRESENT),$(ALL))
 JNI := java/target/native/native/linux-$(JAVA_SYSTEM)/libraftjni.so
 ADDON := node/prebuilds/linux-$(NODE_SYSTEM)/libraft.node
 DRIVERS := $(ROOT)/tests/bindings
+FRAGMENTS := $(or $(PYTHON),python3) $(ROOT)/tests/fragments/test_fragments.py
 
 .PHONY: all test drivers missing $(ALL) $(ALL:%=test-%) $(ALL:%=driver-%)
 
@@ -72,6 +73,7 @@ go: $(INSTALLED)/lib/libraft.so
 test-go: go
 	cd go && go test -race ./...
 	cd go && CGO_ENABLED=0 go build . 2>&1 | grep -q "undefined: needs_cgo"
+	$(FRAGMENTS) Go
 
 driver-go: go
 	cd $(DRIVERS)/go && go vet . && go build -o $(BUILD)/driver-go .
@@ -87,6 +89,7 @@ java: $(JNI)
 
 test-java: $(JNI)
 	cd java && mvn -B -ntp -q verify
+	$(FRAGMENTS) Java
 
 driver-java: java
 	@mkdir -p $(BUILD)/driver-java
@@ -102,5 +105,6 @@ node: $(ADDON)
 
 test-node: $(ADDON)
 	cd node && npm test --silent
+	$(FRAGMENTS) JavaScript
 
 driver-node: $(ADDON)

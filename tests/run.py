@@ -96,6 +96,7 @@ STEPS = [
     # The last one in the back lane, because it can use all processors when the front lane has ended.
     Step("sim", f"{SEEDS} seeds of the simulator", [PROGRAMS / "raft-sim", "--seeds", SEEDS, "--threads", CORES], ("build",), back=True),
     Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",)),
+    Step("fragments", "the code in the documents compiles", make("fragments", "PROFILE=checked"), ("build",)),
     Step("patroni", "Patroni and PostgreSQL run on the library", make("patroni", "PROFILE=checked"), ("pytests",)),
     Step("bindings", "the bindings for Go, Java and Node.js, and the same program in seven languages", make("bindings", "PROFILE=checked"), ("tools", "examples", "pytests")),
     Step("browser", "the pages, in headless Chromium", make("browser", "PROFILE=checked"), ("tools", "build", "wasm")),

@@ -1,4 +1,4 @@
-// What the snippets of docs/c-guide.md use and do not declare.
+// What the fragments in C use and do not declare.
 #define _GNU_SOURCE
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,11 +12,14 @@ bool run(sqlite3 *database, const char *sql);
 bool write_dump(void *snapshot, const char *path);
 bool load_dump(void *user, const char *path);
 bool apply_all(sqlite3 *database, const raft_command *commands, size_t count, raft_results *results);
+int32_t new_state_machine(void *user, raft_state_machine *machine);
 
 extern raft_config *config;
 extern raft_group *group;
 extern raft_error *error;
 extern const raft_member *members;
-extern const uint8_t *data;
+extern raft_client *client;
+extern const raft_item *item;
+extern const uint8_t *data, *value;
 extern size_t length;
 extern uint64_t number_in_database;

@@ -1,0 +1,48 @@
+"""What the fragments in Python use and do not define. Only mypy reads this file."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from random import Random
+from typing import Any, Callable, TypeVar
+
+import raft_engine
+from raft_engine import Config, Dict, Election, Lock, Queue, Rejected, Replicated, Set, command
+from raft_engine.coordination import Client
+
+Machine = TypeVar("Machine")
+
+
+class Shop(Replicated):
+    stock: Dict[str, int]
+    jobs: Queue[str]
+    nightly: Lock
+    boss: Election
+    tags: Set[str]
+    a: int
+    b: int
+    sold: int = 0
+
+    @command
+    def deliver(self, sku: str, count: int) -> int: ...
+
+    @command
+    def reserve(self, sku: str, count: int) -> int: ...
+
+    @command
+    def set(self, sku: str, count: int) -> None: ...
+
+    @command
+    def bill(self, token: int) -> None: ...
+
+
+def raft_sim(create: type[Machine], commands: Callable[[Machine, Random], object]) -> None: ...
+def work(token: int) -> None: ...
+
+
+config: Config
+self: Shop
+shop: Shop
+jobs: Shop
+node: raft_engine.Node
+client: Client
+JSONResponse: Any
