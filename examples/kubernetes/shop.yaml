@@ -60,7 +60,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 300
-          # Ready: a linearizable read succeeds here, so this server has applied all that the group had committed.
+          # Ready: a linearizable read succeeds here. So this server has its vote, and has applied all that was committed.
           readinessProbe:
             exec: {command: [redis-cli, -e, EXISTS, ready]}
             periodSeconds: 2

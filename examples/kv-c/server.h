@@ -31,7 +31,7 @@ struct server {
 /* Submits the batch. True if requests can be answered or taken now. */
 bool submit_batch(struct server *server);
 
-/* The id of this server. One that was drawn may change until the group has added the server. */
+/* The id of this server. */
 uint64_t server_id(const struct server *server);
 
 /* Names the leader, to which a client must go. */

@@ -520,7 +520,7 @@ inline constexpr std::int32_t last_priority = RAFT_PRIORITY_LAST;
 /// One part of a membership change.
 class change {
 public:
-    /// Adds a server, under an id higher than any that the group ever used.
+    /// Adds a server, under an id that the group has never used.
     static change add(const member &member);
     static change remove(std::uint64_t id) { return change(RAFT_CHANGE_REMOVE, id); }
     /// Promotes a learner, or demotes a voter.

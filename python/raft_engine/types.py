@@ -100,7 +100,7 @@ class AddMember:
     """Adds a server to the group. The server runs already, started with `join`.
 
     Attributes:
-        id: The server's id. Higher than every id that the group has ever used (`GroupStatus.highest_id`).
+        id: The server's id. One that the group has never used, such as one above `GroupStatus.highest_id`.
         address: Where the other members connect to it, as `host:port`.
         context: As in `Member`.
         role: The role that it has once it has caught up.
@@ -326,7 +326,7 @@ class GroupStatus(GroupState):
     Attributes:
         members: The members in force. Empty until the group is formed.
         outgoing_voters: While a membership change is joint, the ids of the voters before the change.
-        highest_id: The highest server id that the group has ever used. An added server needs a higher one.
+        highest_id: The highest id of a member or of a removed server. Every higher one is free for a new server.
         settings: The settings that all replicas share. None until the group is formed.
         change: The membership change in progress. None if there is none.
         followers: On the leader, the index of the last entry that each other member has on its disk, by the member's

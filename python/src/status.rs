@@ -13,7 +13,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
     fields.set_item("members", notice::members(py, members)?)?;
     let voters = configuration.map_or(&[][..], |configuration| &configuration.outgoing_voters);
     fields.set_item("outgoing_voters", voters.iter().map(|id| id.0).collect::<Vec<_>>())?;
-    fields.set_item("highest_id", configuration.map_or(0, |configuration| configuration.highest_id.0))?;
+    fields.set_item("highest_id", configuration.map_or(0, |configuration| configuration.highest_id().0))?;
     fields.set_item("settings", configuration.map(settings))?;
     let change = configuration.and_then(|configuration| configuration.change.as_ref());
     fields.set_item("change", change.map(|change| of_change(py, change)).transpose()?)?;

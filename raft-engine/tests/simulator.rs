@@ -82,7 +82,7 @@ fn configuration(voters: &[u64], outgoing: &[u64]) -> Arc<Configuration> {
     Arc::new(Configuration {
         members: voters.iter().map(member).collect(),
         outgoing_voters: outgoing.iter().map(|&id| ServerId(id)).collect(),
-        highest_id: ServerId(3),
+        removed: Vec::new(),
         change: None,
         settings: GroupSettings::default(),
     })

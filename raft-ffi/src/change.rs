@@ -11,7 +11,7 @@ use crate::live::raft_group;
 use crate::request::{submit, wait, wait_for_number};
 use crate::start::{MAX_MEMBERS, context};
 
-/// Add a server, under an id higher than any that the group ever used. Fields: `id`, `address`, `role` (0 is
+/// Add a server, under an id that the group has never used. Fields: `id`, `address`, `role` (0 is
 /// RAFT_MEMBER_VOTER), `priority`, `context`.
 pub const RAFT_CHANGE_ADD: u32 = 1;
 /// Remove a member. Fields: `id`.

@@ -34,7 +34,7 @@ pub const RAFT_START_BOOTSTRAP: u32 = 1;
 /// settings for the group.
 pub const RAFT_START_RESTART: u32 = 2;
 /// Join a group that runs elsewhere: wait until its leader adds this server by raft_group_change_members. Until then
-/// the server's role is RAFT_ROLE_FORMING. The server's id must be higher than any that the group ever used. If the
+/// the server's role is RAFT_ROLE_FORMING. The server's id must be one that the group has never used. If the
 /// directory holds the group already, continue it.
 pub const RAFT_START_JOIN: u32 = 3;
 

@@ -176,7 +176,7 @@ pub struct raft_group_info {
     pub removed_index: u64,
     /// The server to which this leader is transferring leadership; else 0.
     pub transferring_to: u64,
-    /// The highest server id that the group ever used. A server that you add needs a higher one. 0 before the group is
+    /// The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group is
     /// formed.
     pub highest_id: u64,
     /// How far the membership change in progress is, RAFT_PHASE_...; raft_group_members tells what each member becomes.
@@ -273,7 +273,7 @@ pub unsafe extern "C" fn raft_group_status(
             stopped_reason: text(stopped.as_deref()),
             removed_index: removed.unwrap_or(0),
             transferring_to: transferring_to.map_or(0, |to| to.0),
-            highest_id: configuration.map_or(0, |configuration| configuration.highest_id.0),
+            highest_id: configuration.map_or(0, |configuration| configuration.highest_id().0),
             change_phase: match change {
                 None => RAFT_PHASE_NONE,
                 Some(_) if configuration.is_some_and(Configuration::is_joint) => RAFT_PHASE_JOINT,

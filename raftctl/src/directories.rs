@@ -192,7 +192,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         target.cluster.as_ref().ok_or_else(|| Failure::usage("give --cluster NAME: see `raftctl inspect`"))?;
     accept(risk, RECOVERY_RISK)?;
     let recovered = offline::recover_quorum(directory, cluster, *id, group, *last)?;
-    let new = recovered.recovery.configuration.highest_id.0.saturating_add(1);
+    let new = recovered.recovery.configuration.highest_id().0.saturating_add(1);
     let text = format!(
         "Server {id} is now the only member of group {group}.\n  What to do:\n    \
          1. Start it with the same arguments as always, and check your data.\n    \

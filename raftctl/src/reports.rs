@@ -34,8 +34,8 @@ pub(crate) fn members(target: &Target, output: Output) -> Result<Exit, Failure> 
             json!({ "id": id.0, "name": name, "address": address, "role": role, "priority": priority, "context": context(member) }),
         );
     }
-    let highest_id = configuration.highest_id.0;
-    let text = format!("{}\nA new server needs an id above {highest_id}.", table(&rows));
+    let highest_id = configuration.highest_id().0;
+    let text = format!("{}\nA new server may take an id above {highest_id}.", table(&rows));
     output.finish(&json!({ "members": json, "highest_id": highest_id }), &text)
 }
 

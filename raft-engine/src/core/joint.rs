@@ -7,8 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::types::{
-    Change, Configuration, GroupSettings, Identity, LogTime, MAX_STEP, Member, MemberChange, MemberRole, ServerId,
-    ServerName,
+    Change, Configuration, GroupSettings, Identity, LogTime, Member, MemberChange, MemberRole, ServerId, ServerName,
 };
 
 /// What the handshakes of servers told: the data directory and the name of each.
@@ -33,18 +32,10 @@ pub(super) fn target_of(
                 if members.contains_key(id) {
                     return Err(format!("server {id} is a member already"));
                 }
-                if *id <= configuration.highest_id {
+                if configuration.member(*id).is_some() || configuration.removed.contains(id) {
                     return Err(format!(
-                        "id {id} is not above {}, the highest that the group ever used, and an id is never used again: \
-                         give the new server a higher one",
-                        configuration.highest_id
-                    ));
-                }
-                if id.0 - configuration.highest_id.0 > MAX_STEP {
-                    return Err(format!(
-                        "id {id} is more than 2^52 above {}, the highest that the group ever used. Each new id must be \
-                         higher than all before it, so such steps would use them up: give the new server a lower one",
-                        configuration.highest_id
+                        "server {id} was a member of the group, and an id is never used again: add a server with a new id \
+                         and an empty directory"
                     ));
                 }
                 let Some(&(identity, name)) = identities.get(id) else {
@@ -109,7 +100,7 @@ impl Configuration {
         Self {
             members: members.into_values().collect(),
             outgoing_voters: Vec::new(),
-            highest_id: highest_id(self, &target),
+            removed: self.removed.clone(),
             change: Some(Change { target, added, deadline }),
             settings,
         }
@@ -126,7 +117,7 @@ impl Configuration {
         Self {
             members: members.into_values().collect(),
             outgoing_voters: self.voters().collect(),
-            highest_id: highest_id(self, &change.target),
+            removed: self.removed.clone(),
             change: Some(change.clone()),
             settings: self.settings.clone(),
         }
@@ -134,24 +125,19 @@ impl Configuration {
 
     /// The configuration at the end of a change.
     pub(super) fn reached(&self, target: Vec<Member>, settings: GroupSettings) -> Self {
-        let highest_id = highest_id(self, &target);
-        Self { members: target, outgoing_voters: Vec::new(), highest_id, change: None, settings }
+        Self { settings, ..self.with_members(target) }
     }
 
     /// The configuration after a change was given up: the servers that it had added are removed.
     pub(super) fn given_up(&self, change: &Change) -> Self {
         let stays = |member: &&Member| !change.added.contains(&member.id);
-        Self { members: self.members.iter().filter(stays).cloned().collect(), change: None, ..self.clone() }
+        self.with_members(self.members.iter().filter(stays).cloned().collect())
     }
 }
 
 /// The voters among `members`.
 pub(super) fn voters_among(members: &[Member]) -> impl Iterator<Item = ServerId> + '_ {
     members.iter().filter(|member| member.role == MemberRole::Voter).map(|member| member.id)
-}
-
-fn highest_id(configuration: &Configuration, members: &[Member]) -> ServerId {
-    members.iter().map(|member| member.id).fold(configuration.highest_id, ServerId::max)
 }
 
 #[cfg(test)]
@@ -181,18 +167,25 @@ mod tests {
     }
 
     #[test]
-    fn no_id_uses_up_all_others() {
+    fn any_id_may_be_added_but_that_of_a_removed_server() {
+        let (learning, target) = replace_1_by_10();
+        let replaced = learning.reached(target, learning.settings.clone());
         let add = |id| {
             let (role, priority, address, context) = (MemberRole::Voter, 1, String::new(), Vec::new());
             let id = ServerId(id);
             let add = MemberChange::Add { id, role, priority, address, context };
-            target_of(&configuration(1..=3), &[add], &BTreeMap::from([(id, (Identity([10; 16]), None))]))
+            target_of(&replaced, &[add], &BTreeMap::from([(id, (Identity([10; 16]), None))]))
         };
-        let highest = configuration(1..=3).highest_id.0;
-        assert!(add(highest + MAX_STEP).is_ok());
-        for id in [highest + MAX_STEP + 1, u64::MAX] {
-            assert!(add(id).expect_err("a refusal").contains("give the new server a lower one"));
-        }
+        assert!(add(4).is_ok() && add(u64::MAX).is_ok());
+        assert!(add(1).expect_err("a refusal").contains("never used again"));
+    }
+
+    #[test]
+    fn a_group_remembers_its_latest_removals() {
+        let earlier = Vec::from_iter((100..).take(Configuration::MAX_REMOVED).map(ServerId));
+        let (learning, target) = replace_1_by_10();
+        let replaced = Configuration { removed: earlier.clone(), ..learning }.with_members(target);
+        assert_eq!(replaced.removed, [&earlier[1..], &[ServerId(1)]].concat());
     }
 
     #[test]
@@ -200,7 +193,7 @@ mod tests {
         let (learning, _) = replace_1_by_10();
         assert_eq!(voters(&learning), [1, 2, 3]);
         assert_eq!(learning.member(ServerId(10)).map(|member| member.role), Some(MemberRole::Learner));
-        assert_eq!(learning.highest_id, ServerId(10));
+        assert!(!learning.is_placed(ServerId(10)) && learning.is_placed(ServerId(1)));
     }
 
     #[test]
@@ -221,6 +214,6 @@ mod tests {
         let (learning, _) = replace_1_by_10();
         let given_up = learning.given_up(learning.change.as_ref().expect("a change in progress"));
         assert_eq!(given_up.members, configuration(1..=3).members);
-        assert_eq!(given_up.highest_id, ServerId(10), "the id is used, and is never used again");
+        assert_eq!(given_up.removed, [ServerId(10)], "the id is used, and is never used again");
     }
 }

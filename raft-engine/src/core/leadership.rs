@@ -45,7 +45,6 @@ impl Leader {
             sent_rounds: SentRounds::default(),
             is_lease_void: false,
             change: ChangeState::default(),
-            first_waiting: None,
             transfer: None,
             no_transfer_before: now,
             failed_transfers: 0,

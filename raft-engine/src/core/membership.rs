@@ -258,7 +258,7 @@ impl Leader {
         self.peers.retain(|&id, _| configuration.member(id).is_some());
         replica.effects.push(Effect::ChangeEnded { index, end });
         let earlier = replica.configurations.iter().rev().skip(1).flat_map(|(_, earlier)| &earlier.members);
-        let removed = earlier.map(|member| member.id).filter(|&id| configuration.member(id).is_none());
+        let removed = earlier.map(|member| member.id).filter(|id| configuration.removed.contains(id));
         let removed: BTreeSet<_> = removed.filter(|&id| id != replica.id).collect();
         for id in removed {
             replica.send(id, Message::Removed { index });
@@ -290,9 +290,15 @@ impl Leader {
 // ---- what is known of the members ----
 
 impl Raft {
-    /// Whether no configuration has named this server yet. A new member gets a higher id than all before it.
+    /// Whether the group, as this server knows it, neither names this server nor has removed it.
     pub fn waits_to_be_added(&self) -> bool {
-        self.replica.id > self.configuration().highest_id
+        let (id, committed) = (self.replica.id, self.replica.configuration_at(self.replica.commit).1);
+        self.configuration().member(id).is_none() && committed.member(id).is_none() && !committed.removed.contains(&id)
+    }
+
+    /// Whether the committed configuration gives a server [its place](Configuration::is_placed).
+    pub fn is_placed(&self, id: ServerId) -> bool {
+        self.replica.configuration_at(self.replica.commit).1.is_placed(id)
     }
 
     /// The identity of a server in the latest configuration that names it. Removed servers are found as long as such a

@@ -158,8 +158,6 @@ struct Leader {
     is_lease_void: bool,
     /// The state of a membership change that no log entry holds.
     change: ChangeState,
-    /// The lowest id among the empty servers that ask for the place of a member, and when it last asked.
-    first_waiting: Option<(ServerId, Time)>,
     /// The leadership transfer in progress.
     transfer: Option<Transfer>,
     /// When this leader may next begin a transfer of its own accord.

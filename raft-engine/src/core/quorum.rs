@@ -47,7 +47,7 @@ mod tests {
         Configuration {
             members,
             outgoing_voters: outgoing.iter().map(|id| ServerId(*id)).collect(),
-            highest_id: ServerId(9),
+            removed: Vec::new(),
             change: None,
             settings: GroupSettings::default(),
         }

@@ -38,11 +38,11 @@ impl Reports {
 }
 
 impl Replica {
-    /// The index of the committed configuration without `id`, if the server was a member once. An id is never used
-    /// again, so a removed server stays removed.
+    /// The index of the committed configuration that records the removal of `id`. Such an id is not added again, so a
+    /// removed server stays removed.
     pub(super) fn removed_by(&self, id: ServerId) -> Option<Index> {
         let (at, configuration) = self.configuration_at(self.commit);
-        (id <= configuration.highest_id && configuration.member(id).is_none()).then_some(at)
+        (configuration.member(id).is_none() && configuration.removed.contains(&id)).then_some(at)
     }
 }
 

@@ -1,6 +1,7 @@
-//! Automatic replacement: an empty server takes the place of the member whose name it has (ours).
+//! Automatic replacement: a server that the group does not count takes the place of the member whose name it has (ours).
+//! It may be empty, or have been a member before. Then it keeps its id, its vote and its log, as a member does that was cut off.
 //!
-//! 1. The leader adds it as a learner. A learner with the name of an older voter is that voter's *successor*.
+//! 1. The leader adds it as a learner. A learner with the name of a voter is that voter's *successor*.
 //! 2. When the successor has caught up, the leader swaps it and its *predecessor* in one joint change.
 //!
 //! Before each step, the leader has heard nothing from the predecessor for `replace_after`, in its own term, and the other
@@ -17,11 +18,8 @@ use super::replica::Replica;
 use super::{Leader, Raft};
 use crate::types::{Change, Identity, Member, MemberChange, MemberRole, ServerId, ServerName, Time};
 
-/// An empty server asks once in an election timeout. After so many without a request, it has given up.
-const TIMEOUTS_OF_A_REQUEST: u32 = 3;
-
 impl Raft {
-    /// An empty server asks for the place of the member with its name, and answers at that member's address. Returns
+    /// A server asks for the place of the member with its name, and answers at that member's address. Returns
     /// whether this leader added it. If not, nothing has changed, and the server asks again.
     pub fn admit_successor(&mut self, now: Time, id: ServerId, identity: Identity, name: ServerName) -> bool {
         let Some((leader, replica)) = self.leading() else { return false };
@@ -34,7 +32,7 @@ impl Leader {
     /// The first step, if its time has come. It leaves the voters as they are. It removes the learners of this name, which
     /// lost their directories too, and the successor of a replacement that does not run any more.
     fn plan_admission(
-        &mut self,
+        &self,
         replica: &Replica,
         now: Time,
         id: ServerId,
@@ -42,9 +40,6 @@ impl Leader {
     ) -> Option<Vec<MemberChange>> {
         let configuration = replica.configuration();
         let namesakes = || configuration.members.iter().filter(|member| member.name == Some(name));
-        if namesakes().any(|member| self.is_heard(replica, now, member.id)) || !self.is_first(replica, now, id) {
-            return None;
-        }
         let predecessor = configuration.named(name)?;
         let is_due = namesakes().all(|member| self.is_gone(replica, now, member.id));
         if !is_due || !self.can_do_without(replica, now, predecessor.id) {
@@ -61,19 +56,6 @@ impl Leader {
         let Member { priority, address, context, .. } = predecessor.clone();
         let add = MemberChange::Add { id, role: MemberRole::Learner, priority, address, context };
         Some(removed.into_iter().map(|member| MemberChange::Remove { id: member.id }).chain([add]).collect())
-    }
-
-    /// Whether no server with a lower id waits. Ids ascend, so that one could not follow this one. It could take a higher id
-    /// only while no other group has added it.
-    fn is_first(&mut self, replica: &Replica, now: Time, id: ServerId) -> bool {
-        let is_usable = |id| id > replica.configuration().highest_id;
-        let has_asked = |at| now.since(at) < replica.options.election_timeout * TIMEOUTS_OF_A_REQUEST;
-        let is_first = is_usable(id)
-            && !self.first_waiting.is_some_and(|(first, at)| first < id && is_usable(first) && has_asked(at));
-        if is_first {
-            self.first_waiting = Some((id, now));
-        }
-        is_first
     }
 
     /// Takes the second step if its time has come. Removes a successor that is gone while its predecessor is back.

@@ -110,6 +110,8 @@ pub(super) struct Core {
     pub(super) formed: Option<Box<Formed>>,
     /// Why the group stopped, if it did. Then nothing happens in it any more.
     pub(super) stopped: Option<String>,
+    /// A member has told this named server that the group does not count it: what it waits for. A leader ends that.
+    pub(super) left_out: Option<String>,
     pub(super) machine: Machine,
     pub(super) contact: LeaderContact,
     pub(super) attempts: Attempts,
@@ -121,6 +123,7 @@ impl Core {
             id,
             formed: formed.map(Box::new),
             stopped: None,
+            left_out: None,
             machine: Machine::default(),
             contact: LeaderContact::default(),
             attempts: Attempts::default(),
@@ -149,7 +152,8 @@ impl Core {
 
     /// What this server is in the group.
     pub(super) fn role(&self) -> Role {
-        let Some(formed) = self.formed.as_ref().filter(|formed| !formed.raft.waits_to_be_added()) else {
+        let waits = |raft: &Raft| raft.waits_to_be_added() || self.left_out.is_some() && raft.leader().is_none();
+        let Some(formed) = self.formed.as_ref().filter(|formed| !waits(&formed.raft)) else {
             return Role::Forming;
         };
         match formed.raft.role() {
@@ -256,11 +260,6 @@ impl Context<'_> {
     /// This server's id.
     pub(super) fn me(&self) -> ServerId {
         self.server.me.id
-    }
-
-    /// Whether the directory is getting another id. Until that is durable, the server takes no entry 1.
-    pub(super) fn is_renumbering(&self) -> bool {
-        self.log.storage.server() != self.me()
     }
 
     // ---- requests ----

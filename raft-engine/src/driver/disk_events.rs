@@ -59,7 +59,8 @@ impl Driver {
                     self.shared.warn(format!("{error}: a part of the log cannot be read. Replace this disk"));
                 }
                 StorageEvent::DirectoryRefused => {}
-                StorageEvent::OwnerRecorded => self.on_owner_recorded(now),
+                // A founder says that it is empty only when it cannot forget its promise.
+                StorageEvent::Promised => self.for_each_group(now, |group, _| group.ask_at = now),
                 StorageEvent::Lacking { what, error } => self.shared.warn(match what {
                     Lack::Room => format!("{error}: work that needs room on the disk waits, and is tried again"),
                     Lack::Length => format!(
@@ -97,19 +98,6 @@ impl Driver {
                 StorageEvent::Failed { error } => self.stop_server(now, error.to_string()),
             }
         }
-    }
-
-    /// The manifest of this named server has a new id, or a new maker. It says so only now that it cannot forget them.
-    fn on_owner_recorded(&mut self, now: Time) {
-        let Shared { server, log, peers, effects, .. } = &mut self.shared;
-        if !log.storage.is_owner_durable() {
-            return;
-        }
-        if server.me.id != log.storage.server() {
-            server.me.id = log.storage.server();
-            peers.renumber(server.me.id, effects);
-        }
-        self.for_each_group(now, |group, _| group.ask_at = now);
     }
 
     /// Tells a group that runs which of its entries are damaged, and the host what recovery has repaired.

@@ -15,8 +15,8 @@ use super::settings::Founder;
 use super::validation::{check_configuration, check_received_configuration};
 use crate::codec;
 use crate::types::{
-    ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Identity, Lineage, LogTime,
-    Member, MemberRole, Position, ServerId,
+    Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Identity, Lineage,
+    LogTime, Member, MemberRole, Position, ServerId,
 };
 
 /// The payload of entry 1.
@@ -25,6 +25,8 @@ pub(super) struct EntryOne {
     cluster: ClusterId,
     group: GroupId,
     configuration: Configuration,
+    /// The ballot under which named servers formed the group.
+    pub(super) ballot: Option<Ballot>,
 }
 
 /// The arguments of a bootstrap, in the form that is hashed. Members are sorted by id.
@@ -65,15 +67,14 @@ impl EntryOne {
         settings: &GroupSettings,
     ) -> Self {
         members.sort_by_key(|member| member.id);
-        let highest_id = members[members.len() - 1].id;
         let configuration = Configuration {
             members,
             outgoing_voters: Vec::new(),
-            highest_id,
+            removed: Vec::new(),
             change: None,
             settings: settings.clone(),
         };
-        Self { cluster: cluster.clone(), group, configuration }
+        Self { cluster: cluster.clone(), group, configuration, ballot: None }
     }
 
     /// Reads the payload of an entry 1.

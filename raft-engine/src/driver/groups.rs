@@ -47,7 +47,10 @@ impl Wants {
         match (&slot.group.bootstrap, &slot.core.formed) {
             (Bootstrap::Forming(forming), _) => wants.others.extend(forming.members.iter().map(|member| member.id)),
             (Bootstrap::Joining(_), _) => wants.is_joining = true,
-            (_, Some(formed)) => wants.configuration = Some(formed.raft.configuration().clone()),
+            (_, Some(formed)) => {
+                wants.configuration = Some(formed.raft.configuration().clone());
+                wants.is_joining = slot.group.asks_for_place;
+            }
             _ => {}
         }
         wants

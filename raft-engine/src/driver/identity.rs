@@ -28,6 +28,8 @@ pub(super) struct Identities {
     bound: BTreeMap<ServerId, Identity>,
     /// The names that these configurations give them.
     names: BTreeMap<ServerId, Option<ServerName>>,
+    /// The last newcomer of a member's directory, and its disproof (`transport/handshake.rs`).
+    newcomers: BTreeMap<Identity, (Incarnation, Option<Incarnation>)>,
 }
 
 impl Identities {
@@ -36,7 +38,15 @@ impl Identities {
         (key, accepted): (DirectoryKey, u64),
         remembered: BTreeMap<Identity, Incarnation>,
     ) -> Self {
-        Self { history, key, accepted, remembered, bound: BTreeMap::new(), names: BTreeMap::new() }
+        Self {
+            history,
+            key,
+            accepted,
+            remembered,
+            bound: BTreeMap::new(),
+            names: BTreeMap::new(),
+            newcomers: BTreeMap::new(),
+        }
     }
 
     /// Binds the id of a member to its directory and its name. Returns whether that is new.
@@ -62,21 +72,49 @@ impl Identities {
             && self.remembered.insert(peer.identity, peer.incarnation) != Some(peer.incarnation)
     }
 
+    /// A newcomer was refused. Returns whether its disproof is still to be asked for.
+    pub(super) fn note_newcomer(&mut self, &Peer { identity, incarnation, .. }: &Peer) -> bool {
+        let disproof = self.newcomers.get(&identity).filter(|(known, _)| *known == incarnation).and_then(|it| it.1);
+        self.newcomers.insert(identity, (incarnation, disproof));
+        disproof.is_none()
+    }
+
+    /// Whether a newcomer of this directory waits for a decision.
+    pub(super) fn is_contested(&self, identity: Identity) -> bool {
+        self.newcomers.get(&identity).is_some_and(|(_, disproof)| disproof.is_none())
+    }
+
+    /// A handshake is done. The peer may have disproved a newcomer of its directory, or be that newcomer.
+    pub(super) fn settle_newcomer(&mut self, peer: &Peer) {
+        if let Some((newcomer, disproof)) = peer.disproved {
+            self.newcomers.insert(peer.identity, (newcomer, Some(disproof)));
+        } else if self.newcomers.get(&peer.identity).is_some_and(|(newcomer, _)| *newcomer == peer.incarnation) {
+            self.newcomers.remove(&peer.identity);
+        }
+    }
+
     /// How many directories are remembered.
     #[cfg(test)]
     pub(super) fn remembered(&self) -> usize {
         self.remembered.len()
     }
 
-    /// Answers the questions of a handshake. `connected` holds the directories that are connected now.
-    pub(super) fn registry(&self, connected: BTreeMap<ServerId, Identity>) -> impl Registry + '_ {
-        Known { identities: self, connected }
+    /// Answers the questions of a handshake. `connected` holds the directories that are connected now, and `dialled` the
+    /// peers that this server has dialled for messages.
+    pub(super) fn registry(
+        &self,
+        connected: BTreeMap<ServerId, Identity>,
+        dialled: Vec<&Peer>,
+    ) -> impl Registry + use<'_> {
+        let members = dialled.into_iter().filter(|peer| self.bound.get(&peer.id) == Some(&peer.identity));
+        Known { identities: self, connected, dialled: members.map(|peer| (peer.identity, peer.incarnation)).collect() }
     }
 }
 
 struct Known<'a> {
     identities: &'a Identities,
     connected: BTreeMap<ServerId, Identity>,
+    dialled: BTreeMap<Identity, Incarnation>,
 }
 
 impl Registry for Known<'_> {
@@ -125,5 +163,23 @@ impl Registry for Known<'_> {
         } else {
             Holds::No
         }
+    }
+
+    fn has_other_name(&self, id: ServerId, name: ServerName) -> bool {
+        self.identities.names.get(&id).is_some_and(|bound| *bound != Some(name))
+    }
+
+    fn connected(&self, identity: Identity) -> Option<Incarnation> {
+        self.dialled.get(&identity).copied()
+    }
+
+    fn newcomer(&self, identity: Identity) -> Option<(Incarnation, Option<Incarnation>)> {
+        self.identities.newcomers.get(&identity).copied()
+    }
+
+    /// A disproof could stop this server, too. So only a peer gets it that could do so anyway, with the newcomer's incarnation.
+    fn disprove(&self, newcomer: Incarnation) -> Option<Incarnation> {
+        let is_copy = self.history_has(newcomer) == Holds::No;
+        is_copy.then(|| self.identities.key.incarnation(newcomer.number, !newcomer.nonce))
     }
 }

@@ -50,6 +50,8 @@ pub(crate) enum Topic {
     Digest(GroupId),
     /// The connection is not encrypted, and should be.
     Plaintext,
+    /// The setting `founders` lacks a voter.
+    Founders,
 }
 
 impl Topic {
@@ -61,7 +63,7 @@ impl Topic {
             | Self::LostData(group)
             | Self::Snapshot(group)
             | Self::Digest(group) => Some(group),
-            Self::Refusal | Self::Violation | Self::Plaintext => None,
+            Self::Refusal | Self::Violation | Self::Plaintext | Self::Founders => None,
         }
     }
 }

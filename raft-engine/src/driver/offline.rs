@@ -440,13 +440,7 @@ impl Recovery {
 /// The configuration whose only member is `member`, as a voter. Ids that were used stay used. A membership change that
 /// was in progress is dropped.
 fn alone(former: &Configuration, member: &Member) -> Configuration {
-    Configuration {
-        members: vec![Member { role: MemberRole::Voter, ..member.clone() }],
-        outgoing_voters: Vec::new(),
-        highest_id: former.highest_id,
-        change: None,
-        settings: former.settings.clone(),
-    }
+    former.with_members(vec![Member { role: MemberRole::Voter, ..member.clone() }])
 }
 
 /// The first term of the recovered group. It is far above all that the old group can reach, so no entry of the new group has

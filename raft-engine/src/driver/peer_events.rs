@@ -6,9 +6,11 @@
 use bytes::Bytes;
 
 use super::Driver;
+use super::context::Shared;
 use super::entry_one::lineage_of;
 use super::event::ConnectionId;
 use super::group::bootstrap::Bootstrap;
+use super::group::replacement;
 use super::groups::Slot;
 use super::notices::{About, Topic};
 use super::peers::{Ended, Established};
@@ -116,7 +118,10 @@ impl Driver {
         if self.operators.closed(id) {
             return;
         }
-        let Ended { dead, silent } = self.shared.peers.closed(now, id, refused);
+        let Ended { dead, silent, outlived } = self.shared.peers.closed(now, id, refused);
+        if let Some(peer) = outlived {
+            self.shared.peers.hang_up(peer, &mut self.shared.effects);
+        }
         if let Some(peer) = dead {
             self.suspect(now, peer);
         }
@@ -145,11 +150,13 @@ impl Driver {
                 ConnectionEvent::Established(peer) => self.on_established(now, id, &peer),
                 ConnectionEvent::Operator => self.on_operator(now, id),
                 ConnectionEvent::Refused { by, peer, refusal } => {
-                    let refused = self.shared.peers.refused(now, id, by, peer, &refusal, &mut self.shared.effects);
+                    let Shared { peers, random, effects, .. } = &mut self.shared;
+                    let refused = peers.refused(now, id, by, peer, &refusal, || random.u64(..), effects);
                     if let Some((peer, reason)) = refused {
                         self.on_peer_refused(now, peer, &reason);
                     }
                 }
+                ConnectionEvent::Newcomer(peer) => self.shared.peers.on_newcomer(now, &peer, &mut self.shared.effects),
                 ConnectionEvent::CopyDetected { reported_by, incarnation } => {
                     let reason = format!(
                         "server {reported_by} knows this data directory as incarnation {}, which its own key proves and its \
@@ -257,7 +264,9 @@ impl Driver {
         let own = self.groups.get(id).and_then(|slot| slot.core.active()).map(|formed| formed.lineage);
         let named = match message {
             PeerMessage::Lineage(lineage) => Some(lineage),
-            PeerMessage::Introduce { formed, .. } => formed.filter(|lineage| own.is_some_and(|own| own != *lineage)),
+            PeerMessage::Introduce { formed: lineage, .. } | PeerMessage::PlaceRequest { lineage } => {
+                lineage.filter(|lineage| own.is_some_and(|own| own != *lineage))
+            }
             _ => None,
         };
         let is_news = named.is_some_and(|lineage| self.shared.peers.note_lineage(connection, id, lineage));
@@ -288,7 +297,9 @@ impl Driver {
                     }
                 }
             }
-            PeerMessage::Introduce { .. } if named.is_some() => self.check_lineage(now, connection, id, peer, is_news),
+            PeerMessage::Introduce { .. } | PeerMessage::PlaceRequest { .. } if named.is_some() => {
+                self.check_lineage(now, connection, id, peer, is_news)
+            }
             PeerMessage::Lineage(_) => {
                 self.on_bootstrap_message(now, connection, id, peer.id, message);
                 self.check_lineage(now, connection, id, peer, is_news);
@@ -301,6 +312,8 @@ impl Driver {
             PeerMessage::Introduce { .. }
             | PeerMessage::EntryOneRequest { .. }
             | PeerMessage::EntryOne { .. }
+            | PeerMessage::Founding { .. }
+            | PeerMessage::PlaceRequest { .. }
             | PeerMessage::NotMember { .. }
             | PeerMessage::FormationRefused { .. } => {
                 self.on_bootstrap_message(now, connection, id, peer.id, message);
@@ -474,5 +487,8 @@ impl Driver {
             )
         };
         self.shared.notice_refusal(now, peer, Topic::OtherGroup(id), reason);
+        if let Some((_, mut cx)) = self.enter(now, id) {
+            replacement::on_other_lineage(&mut cx, from);
+        }
     }
 }

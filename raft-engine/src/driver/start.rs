@@ -7,12 +7,13 @@ use super::event::{MemberArgument, StartHow};
 use super::group::Group;
 use super::group::bootstrap::{Bootstrap, Joining};
 use super::group::forming::Forming;
-use super::group::founding::Founding;
+use super::group::founding::{Founding, check_voters};
+use super::notices::Topic;
 use crate::core::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::{
-    Configuration, Entry, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, Position, Reached, Revision,
-    SnapshotMeta, Time,
+    Configuration, Entry, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, MemberRole, Position, Reached,
+    Revision, SnapshotMeta, Time,
 };
 
 /// The configurations in a group's log, by the index of their entries, ascending. The last one is in force.
@@ -195,6 +196,10 @@ impl Driver {
         let members = cx.core.raft().map(|raft| raft.configuration().members.clone()).unwrap_or_default();
         let others = members.iter().map(|member| member.id).filter(|&other| other != me);
         others.for_each(|other| group.bootstrap.introduce(&mut cx, other));
+        let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
+        if let Err(reason) = check_voters(cx.settings, voters.map(|voter| (voter.id, voter.name))) {
+            cx.warn_about(me, Topic::Founders, reason);
+        }
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ impl Driver {
         let Some(slot) = self.groups.get(id) else { return false };
         let (core, group) = (&slot.core, &slot.group);
         let waits = core.stopped.is_none() && core.role() == Role::Forming;
-        let not_formed = waits.then(|| group.bootstrap.obstacle(self.shared.server.me.id, &self.shared.peers));
+        let not_formed = waits.then(|| group.bootstrap.obstacle(core, self.shared.server.me.id, &self.shared.peers));
         let contact = core.leader().and_then(|leader| group.rest.contact(leader)).unwrap_or(&core.contact);
         let leader_silence_ms = contact.silence_ms(self.shared.now);
         let Some(formed) = &core.formed else {

@@ -205,16 +205,19 @@ pub(super) fn check_received_configuration(configuration: &Configuration) -> Res
 
 /// Checks a configuration that another server made, or that this one is about to make.
 pub(super) fn check_configuration(configuration: &Configuration) -> Result<(), &'static str> {
-    let Configuration { members, outgoing_voters, highest_id, change, .. } = configuration;
+    let Configuration { members, outgoing_voters, removed, change, .. } = configuration;
     let all = || members.iter().chain(change.iter().flat_map(|change| &change.target));
     let targets = change.as_ref().map_or(&[][..], |change| &change.target);
     if members.len() > 2 * Configuration::MAX_MEMBERS || targets.len() > Configuration::MAX_MEMBERS {
         return Err("a configuration with too many members");
     }
+    if removed.len() > Configuration::MAX_REMOVED {
+        return Err("a configuration with too many removed servers");
+    }
     if !members.is_sorted_by(|a, b| a.id < b.id) || !targets.is_sorted_by(|a, b| a.id < b.id) {
         return Err("a configuration whose members are not in order");
     }
-    if all().any(|member| member.id.0 == 0 || member.id > *highest_id) {
+    if all().any(|member| member.id.0 == 0 || removed.contains(&member.id)) {
         return Err("a configuration with an impossible server id");
     }
     if configuration.voters().next().is_none() {
@@ -312,7 +315,7 @@ fn check_entries(raft: &Raft, term: Term, previous: Position, entries: &[Entry])
 fn check_uncommitted(raft: &Raft, commit: Index, entries: &[Entry]) -> Result<(), GroupViolation> {
     // A leader counts at most half of this.
     let longest_pause = LogTime(0) + 2 * MAX_PAUSE;
-    let (mut log_time, mut highest_id) = (raft.last_log_time(), raft.configuration().highest_id);
+    let mut log_time = raft.last_log_time();
     for entry in entries.iter().skip_while(|entry| !is_new(raft, entry)) {
         let is_committed = entry.index <= commit;
         let impossible = |what| Err(GroupViolation::Entry { index: entry.index, what });
@@ -323,14 +326,6 @@ fn check_uncommitted(raft: &Raft, commit: Index, entries: &[Entry]) -> Result<()
         // The only voter of that time has committed it.
         if !is_committed && entry.kind == EntryKind::Recovery {
             return impossible("it is the recovery of a group, and not committed");
-        }
-        if matches!(entry.kind, EntryKind::Configuration | EntryKind::Recovery)
-            && let Ok(Some(configuration)) = configuration_in(entry)
-        {
-            if !is_committed && configuration.highest_id.0 > highest_id.0.saturating_add(MAX_STEP) {
-                return impossible("its configuration uses up server ids");
-            }
-            highest_id = configuration.highest_id;
         }
     }
     Ok(())

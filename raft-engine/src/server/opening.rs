@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use super::callback::caught;
-use super::clock::Clock;
 use super::disk::{Directory, DirectoryFiles};
 use super::{Config, OpenError, set_aside};
 use crate::driver::{self, Driver, Me};
@@ -45,7 +44,7 @@ fn recover(config: &Config, directory: &Arc<Directory>) -> Result<Result<Driver,
     let mut files = DirectoryFiles::new(directory.clone());
     let open = || {
         let id = match config.id {
-            0 => Driver::id_in(&mut files)?.unwrap_or_else(|| ServerId::draw(Clock::new().wall().1, random)),
+            0 => Driver::id_in(&mut files)?.unwrap_or(ServerId::draw(random)),
             id => ServerId(id),
         };
         let driver = Driver::open(config.settings.clone(), Me { cluster, id }, &mut files, seed)?;

@@ -58,6 +58,21 @@ exemptions! {
     FoundersAfterRecovery: "operations.md",
         "such servers must join: with the arguments that once formed the group, they could form a second one.";
 
+    // ---- named servers ----
+
+    /// One founder keeps its volume, and only one loses it before all have the group.
+    AllFoundersLost: "protocol.md", "If empty servers answer under the names of *all* founders, they form a new group.";
+    /// The operator stops a server that still runs although its address leads to another one.
+    PredecessorRuns: "operations.md",
+        "While the old server of that name still runs and reaches the leader, it keeps its place: stop it.";
+    /// A group that has lost the volumes of a majority does not converge.
+    MajorityOfVolumesLost: "operations.md", "If a majority of the directories is lost, the empty servers wait until";
+    /// A group does not form after the maker has lost its volume, if no founder can know that an entry 1 is chosen.
+    MakerLostWhileForming: "operations.md",
+        "If the first founder loses its directory while the group is formed, the others may be left without a majority";
+    /// A maker that comes back with an entry 1 of its own gets no place in the group that another maker has formed.
+    OtherLineage: "operations.md", "gets no place and is not changed. It may have the last copy of your data.";
+
     // ---- damage ----
 
     /// A server that was damaged while it ran is restarted, which repairs the tables of its log.

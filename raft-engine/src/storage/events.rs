@@ -231,8 +231,8 @@ pub enum StorageEvent {
     },
     /// The refusal of [`super::Storage::refuse_directory`] is durable.
     DirectoryRefused,
-    /// A call of [`super::Storage::set_owner`] is durable. A later one may not be.
-    OwnerRecorded,
+    /// A call of [`super::Storage::promise`] is durable. A later one may not be.
+    Promised,
     /// The system lacks something that the log needs. Storage tries again by itself. Reported once, until
     /// [`StorageEvent::Available`].
     Lacking {

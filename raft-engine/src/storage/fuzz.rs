@@ -212,13 +212,7 @@ pub(crate) mod tests {
             name: None,
         };
         let settings = GroupSettings::default();
-        Configuration {
-            members: vec![member],
-            outgoing_voters: vec![],
-            highest_id: ServerId(1),
-            change: None,
-            settings,
-        }
+        Configuration { members: vec![member], outgoing_voters: vec![], removed: Vec::new(), change: None, settings }
     }
 
     fn entries() -> Vec<Entry> {
@@ -303,7 +297,7 @@ pub(crate) mod tests {
             key: DirectoryKey::new([5; 32]),
             refused: None,
             accepted: 0,
-            maker: None,
+            promised: None,
             segments: vec![segment(1, Some(8192)), segment(2, None)],
         };
         let refused = Some(Refused { reason: "a copy".to_owned(), incarnation: 4 });

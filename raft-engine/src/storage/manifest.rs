@@ -9,7 +9,7 @@ use super::names::{manifest_name, new_manifest_name};
 use super::segment::{SegmentId, SegmentNonce};
 use super::{DirectoryKey, StorageError};
 use crate::codec;
-use crate::types::{ClusterId, DiskStep, Identity, ServerId};
+use crate::types::{Ballot, ClusterId, DiskStep, Identity, ServerId};
 
 const MAGIC: [u8; 8] = *b"raftmani";
 const VERSION: u32 = 1;
@@ -26,8 +26,8 @@ pub(super) struct Manifest {
     pub(super) refused: Option<Refused>,
     /// An operator reopened the refused directory: incarnations through this number no longer prove that it is a copy.
     pub(super) accepted: u64,
-    /// The server whose entry 1 this one takes as a founder (`driver/group/founding.rs`).
-    pub(super) maker: Option<ServerId>,
+    /// The ballot whose entry 1 this server takes as a founder (`driver/group/founding.rs`).
+    pub(super) promised: Option<Ballot>,
     /// The live segments, in order and without gaps. Writes go to the last one.
     pub(super) segments: Vec<LiveSegment>,
 }

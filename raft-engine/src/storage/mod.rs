@@ -24,7 +24,7 @@
 //! | entries read back, or copied out of the oldest segment | `reads.rs`, `places.rs` |
 //! | snapshots: written, received, verified, removed | `snapshots.rs` |
 //! | the files of a host in a snapshot, and receiving only the blocks that changed | `listing.rs`, `snapshots/delta.rs` |
-//! | the id of a named server that has no group yet | `owner.rs` |
+//! | the promise of a founder | `promise.rs` |
 //! | closing | `closing.rs` |
 //! | the proof that a directory is a copy | `key.rs` |
 //! | names and bytes of the files | `names.rs`, `manifest.rs`, `segment.rs`, `batch.rs`, `marks.rs`, `snapshot_file.rs` |
@@ -47,8 +47,8 @@ mod marks;
 mod names;
 mod opening;
 mod outline;
-mod owner;
 mod places;
+mod promise;
 mod reads;
 mod record;
 mod recovery;

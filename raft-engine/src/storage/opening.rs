@@ -104,7 +104,7 @@ impl Storage {
                     key: DirectoryKey::new(entropy),
                     refused: None,
                     accepted: 0,
-                    maker: None,
+                    promised: None,
                     segments: Vec::new(),
                 };
                 let mut storage = Self::new(options, random, manifest);

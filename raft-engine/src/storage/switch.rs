@@ -146,8 +146,8 @@ enum Goal {
     Released { dead: Vec<LiveSegment> },
     /// The directory is refused. Report it.
     Refused,
-    /// The id of the server and its maker are recorded. Report it.
-    Owner,
+    /// A promise is recorded. Report it.
+    Promise,
     /// The end of the log is recorded. The log is closed.
     Closed,
 }
@@ -416,7 +416,7 @@ impl Storage {
                     }
                 }
                 Goal::Refused => self.events.push(StorageEvent::DirectoryRefused),
-                Goal::Owner => self.events.push(StorageEvent::OwnerRecorded),
+                Goal::Promise => self.events.push(StorageEvent::Promised),
                 Goal::Closed => self.closing = Closing::Done,
             }
         }
@@ -560,19 +560,19 @@ impl Storage {
         self.pump_manifest();
     }
 
-    pub(super) fn record_owner(&mut self) {
-        self.switching.goals.push(Goal::Owner);
+    pub(super) fn record_promise(&mut self) {
+        self.switching.goals.push(Goal::Promise);
         self.pump_manifest();
     }
 
-    /// Whether every call of [`Storage::set_owner`] is durable.
-    pub fn is_owner_durable(&self) -> bool {
+    /// Whether every call of [`Storage::promise`] is durable.
+    pub fn is_promise_durable(&self) -> bool {
         !self
             .switching
             .goals
             .iter()
             .chain(self.switching.goals_under_way.iter().flatten())
-            .any(|goal| *goal == Goal::Owner)
+            .any(|goal| *goal == Goal::Promise)
     }
 
     /// Whether the directory is refused.

@@ -61,6 +61,9 @@ impl Default for ConnectionLimits {
 pub enum ConnectionEvent {
     /// The handshake is done.
     Established(Peer),
+    /// The peer is a later incarnation of a directory whose earlier one is still connected. It was refused for now, and the
+    /// connection is closed.
+    Newcomer(Peer),
     /// One side refused the other. Both sides report it.
     Refused {
         /// Which side.
@@ -387,6 +390,10 @@ impl Connection {
             End::Refused { by, peer, refusal } => {
                 self.close();
                 ConnectionEvent::Refused { by, peer, refusal }
+            }
+            End::Newcomer(peer) => {
+                self.close();
+                ConnectionEvent::Newcomer(peer)
             }
             End::Copy { reported_by, incarnation } => {
                 self.close();

@@ -18,6 +18,11 @@
 //! bound, which incarnations are remembered, and what the server's own history has. This file only decides. A refusal tells
 //! the peer nothing that it has not said itself: it may be a stranger.
 //!
+//! A *newcomer* is a later incarnation of a directory whose earlier one is still connected. It is refused until the server has
+//! dialled the directory's address again. If the earlier incarnation answers, both run, so the newcomer is a copy. The Confirm
+//! names the newcomer, and the Ready has a *disproof*: an incarnation under the directory's key that no history has. The
+//! newcomer's next Welcome says that the server remembers this one.
+//!
 //! The acceptor's number is a challenge. Without encryption, anybody on the way can record what a server sends and send it
 //! again. The recording answers an old challenge, so the handshake fails before it can replace a living connection.
 
@@ -106,6 +111,26 @@ pub trait Registry {
 
     /// Whether the server's own history has this incarnation. The present one counts.
     fn history_has(&self, pair: Incarnation) -> Holds;
+
+    /// Whether a committed configuration gives this id another name, or none.
+    fn has_other_name(&self, _id: ServerId, _name: ServerName) -> bool {
+        false
+    }
+
+    /// The incarnation of a member's directory to which this server has a connection that it dialled.
+    fn connected(&self, _identity: Identity) -> Option<Incarnation> {
+        None
+    }
+
+    /// The last newcomer of a directory that this server refused, and its disproof if there is one yet.
+    fn newcomer(&self, _identity: Identity) -> Option<(Incarnation, Option<Incarnation>)> {
+        None
+    }
+
+    /// The disproof of an incarnation that a copy of this server's directory began. `None` for every other incarnation.
+    fn disprove(&self, _newcomer: Incarnation) -> Option<Incarnation> {
+        None
+    }
 }
 
 /// The server at the other end of a connection, known after the handshake.
@@ -128,6 +153,8 @@ pub struct Peer {
     /// The peer's present incarnation is new, and may be remembered in place of the earlier one. The peer has confirmed
     /// that its history has that one, or there was none.
     pub may_remember: bool,
+    /// The newcomer of the peer's directory that this server named, and the disproof that the peer gave.
+    pub disproved: Option<(Incarnation, Incarnation)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -166,12 +193,16 @@ pub(super) struct Confirm {
     holds: Holds,
     /// The incarnation that the dialler remembers of the acceptor's identity.
     remembered: Option<Incarnation>,
+    /// A newcomer of the acceptor's identity.
+    newcomer: Option<Incarnation>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Ready {
     /// Whether the acceptor's history has the incarnation in the Confirm.
     holds: Holds,
+    /// The disproof of the newcomer in the Confirm.
+    disproof: Option<Incarnation>,
 }
 
 /// One side of a handshake in progress.
@@ -185,8 +216,8 @@ pub(super) struct Handshake {
 enum State {
     /// The dialler has sent Hello.
     SentHello { to: Option<ServerId>, purpose: Purpose },
-    /// The dialler has sent Confirm, with the incarnation that it remembers of the acceptor.
-    SentConfirm { peer: Peer, remembered: Option<Incarnation> },
+    /// The dialler has sent this Confirm.
+    SentConfirm { peer: Peer, confirm: Confirm },
     /// The acceptor has sent nothing. It will send this challenge.
     Silent { challenge: u64 },
     /// The acceptor has sent Welcome, with a challenge and the incarnation that it remembers of the dialler.
@@ -211,6 +242,8 @@ pub(super) enum End {
         peer: Option<(ServerId, Identity)>,
         refusal: Refusal,
     },
+    /// The peer is a newcomer, and was refused.
+    Newcomer(Peer),
     /// The peer has met an incarnation that our own history lacks: our data directory is a copy.
     Copy {
         reported_by: ServerId,
@@ -290,8 +323,8 @@ impl Handshake {
                 }
                 on_confirm(peer.clone(), *remembered, &confirm, registry)
             }
-            (State::SentConfirm { peer, remembered }, FrameKind::Ready) => {
-                on_ready(peer.clone(), *remembered, &read_metadata(kind, metadata)?)
+            (State::SentConfirm { peer, confirm }, FrameKind::Ready) => {
+                on_ready(peer.clone(), confirm, &read_metadata(kind, metadata)?)
             }
             _ => Err(Violation::OutOfTurn { kind }),
         }
@@ -322,7 +355,8 @@ impl Handshake {
         if let Err(refusal) = checked {
             return Ok(refuse(Some((hello.from, hello.identity)), refusal));
         }
-        let remembered = registry.remembered(hello.identity);
+        let newcomer = registry.newcomer(hello.identity).filter(|(newcomer, _)| *newcomer == hello.incarnation);
+        let remembered = newcomer.and_then(|(_, disproof)| disproof).or_else(|| registry.remembered(hello.identity));
         let welcome = Welcome {
             version,
             id: self.local.id,
@@ -341,6 +375,7 @@ impl Handshake {
             address: Some(hello.address).filter(|address| !address.is_empty()),
             name: hello.name,
             may_remember: false,
+            disproved: None,
         };
         self.state = State::SentWelcome { peer, challenge, remembered };
         Ok(Step { reply: Some(handshake_frame(FrameKind::Welcome, &welcome)), end: None })
@@ -364,7 +399,8 @@ impl Handshake {
             );
             return Err(Refusal::new(RefusalKind::Cluster, text));
         }
-        if hello.to != *id && hello.to != ANYBODY {
+        // Only the dialler knows whether it wants the former holder of this server's name.
+        if hello.to != *id && hello.to != ANYBODY && self.local.name.is_none() {
             let text = format!("another server than server {} has this address: check the address", hello.to);
             return Err(Refusal::new(RefusalKind::WrongServer, text));
         }
@@ -397,25 +433,45 @@ impl Handshake {
         if id.0 == 0 {
             return Err(Violation::Value { kind: FrameKind::Welcome, field: "server id" });
         }
-        if let Some(to) = to.filter(|to| id != *to) {
-            let text = format!("the address of server {to} leads to server {id}: check the address");
-            return Ok(refuse(Some((id, identity)), Refusal::new(RefusalKind::WrongServer, text)));
-        }
         let checked = check_certificate(self.authenticated, Subject::of_server(id, name))
+            .and_then(|()| check_wanted(to.unwrap_or(id), id, name, registry))
             .and_then(|()| self.check_other(id, identity, incarnation))
             .and_then(|()| registry.check_peer(id, identity, name));
         if let Err(refusal) = checked {
             return Ok(refuse(Some((id, identity)), refusal));
         }
         let holds = holds(handed_back, registry);
-        let remembered = registry.remembered(identity);
-        let reply = Some(handshake_frame(FrameKind::Confirm, &Confirm { challenge, holds, remembered }));
+        let newcomer = registry.newcomer(identity).map(|(newcomer, _)| newcomer);
+        let confirm = Confirm { challenge, holds, remembered: registry.remembered(identity), newcomer };
+        let reply = Some(handshake_frame(FrameKind::Confirm, &confirm));
         if let (Holds::No, Some(pair)) = (holds, handed_back) {
             return Ok(Step { reply, end: Some(End::Copy { reported_by: id, incarnation: pair }) });
         }
-        let peer = Peer { id, identity, incarnation, version, purpose, address: None, name, may_remember: false };
-        self.state = State::SentConfirm { peer, remembered };
+        let peer = Peer {
+            id,
+            identity,
+            incarnation,
+            version,
+            purpose,
+            address: None,
+            name,
+            may_remember: false,
+            disproved: None,
+        };
+        self.state = State::SentConfirm { peer, confirm };
         Ok(Step { reply, end: None })
+    }
+}
+
+/// Checks that the server which answers is the one that was dialled.
+fn check_wanted(to: ServerId, id: ServerId, name: Option<ServerName>, registry: &dyn Registry) -> Result<(), Refusal> {
+    let text = || format!("the address of server {to} leads to server {id}");
+    match name {
+        _ if id == to => Ok(()),
+        Some(name) if !registry.has_other_name(to, name) => {
+            Err(Refusal::new(RefusalKind::Namesake, format!("{}, which has the name {name} now", text())))
+        }
+        _ => Err(Refusal::new(RefusalKind::WrongServer, format!("{}: check the address", text()))),
     }
 }
 
@@ -441,8 +497,15 @@ fn on_confirm(
         Ok(may_remember) => may_remember,
         Err(refusal) => return Ok(refuse(Some((peer.id, peer.identity)), refusal)),
     };
+    // This comes first: a newcomer may have met copies of other directories, among them that of this server.
+    if registry.connected(peer.identity).is_some_and(|connected| connected != peer.incarnation) {
+        let text = format!("an earlier start of the data directory of server {} is still connected", peer.id);
+        let reply = Some(refused_frame(&Refusal::new(RefusalKind::Contested, text)));
+        return Ok(Step { reply, end: Some(End::Newcomer(peer)) });
+    }
     let holds = holds(confirm.remembered, registry);
-    let reply = Some(handshake_frame(FrameKind::Ready, &Ready { holds }));
+    let disproof = confirm.newcomer.and_then(|newcomer| registry.disprove(newcomer));
+    let reply = Some(handshake_frame(FrameKind::Ready, &Ready { holds, disproof }));
     let end = match (holds, confirm.remembered) {
         (Holds::No, Some(pair)) => End::Copy { reported_by: peer.id, incarnation: pair },
         _ => End::Established(Peer { may_remember, ..peer }),
@@ -450,9 +513,11 @@ fn on_confirm(
     Ok(Step { reply, end: Some(end) })
 }
 
-fn on_ready(peer: Peer, remembered: Option<Incarnation>, ready: &Ready) -> Result<Step, Violation> {
-    let end = match judge(FrameKind::Ready, &peer, remembered, ready.holds)? {
-        Ok(may_remember) => End::Established(Peer { may_remember, ..peer }),
+fn on_ready(peer: Peer, confirm: &Confirm, ready: &Ready) -> Result<Step, Violation> {
+    let end = match judge(FrameKind::Ready, &peer, confirm.remembered, ready.holds)? {
+        Ok(may_remember) => {
+            End::Established(Peer { may_remember, disproved: confirm.newcomer.zip(ready.disproof), ..peer })
+        }
         Err(refusal) => End::Refused { by: RefusedBy::Us, peer: Some((peer.id, peer.identity)), refusal },
     };
     Ok(Step { reply: None, end: Some(end) })
@@ -480,8 +545,8 @@ fn judge(
         Holds::No => Err(Refusal::new(
             RefusalKind::Copy,
             format!(
-                "the data directory of server {id} does not know its own incarnation {}: it is a copy or was restored \
-                 from one, and must not take part; remove it and add the server under a new id",
+                "a data directory of server {id} does not know its own incarnation {}: it is a copy or was restored \
+                 from one, and stops. If the original is lost, replace the server",
                 pair.number
             ),
         )),

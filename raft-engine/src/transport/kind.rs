@@ -19,6 +19,8 @@ pub enum FrameKind {
     EntryOne = 0x1a,
     FormationRefused = 0x1b,
     NotMember = 0x1c,
+    PlaceRequest = 0x1d,
+    Founding = 0x1e,
     PreVote = 0x20,
     PreVoteReply = 0x21,
     Vote = 0x22,
@@ -50,7 +52,7 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 43] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -65,6 +67,8 @@ impl FrameKind {
         Self::EntryOne,
         Self::FormationRefused,
         Self::NotMember,
+        Self::PlaceRequest,
+        Self::Founding,
         Self::PreVote,
         Self::PreVoteReply,
         Self::Vote,
@@ -139,6 +143,8 @@ impl FrameKind {
             | Self::EntryOne
             | Self::FormationRefused
             | Self::NotMember
+            | Self::PlaceRequest
+            | Self::Founding
             | Self::ServerHeartbeat
             | Self::Fragment
             | Self::OperatorRequest

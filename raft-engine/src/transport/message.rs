@@ -17,8 +17,8 @@ use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ServerHeartbeat};
 use super::kind::FrameKind;
 use super::text::{cut, received};
 use crate::types::{
-    AppendOutcome, Entry, EntryKind, FIRST_INDEX, GroupId, Index, Lineage, LogTime, Message, NewEntry, Position,
-    Revision, ServerId, SnapshotMeta, StateDigest, Term,
+    AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, GroupId, Index, Lineage, LogTime, Message, NewEntry,
+    Position, Revision, ServerId, SnapshotMeta, StateDigest, Term,
 };
 
 /// How many bytes an entry takes in a frame beyond its payload.
@@ -63,6 +63,8 @@ pub enum PeerMessage {
     EntryOne {
         /// The group's lineage, which a server that joins adopts.
         lineage: Lineage,
+        /// The sender knows that a majority of the initial members has taken this entry.
+        is_chosen: bool,
         /// The entry.
         entry: Entry,
     },
@@ -71,12 +73,26 @@ pub enum PeerMessage {
         /// What differs, and what to do. Cut after 1 KiB.
         reason: String,
     },
-    /// The answer to the [`PeerMessage::EntryOneRequest`] of a named server: the group exists, and does not name it.
+    /// A named server that has no leader asks for the place of its name, unless the group counts it.
+    PlaceRequest {
+        /// The lineage of its group. `None`: it lacks the group, and asks for entry 1, too.
+        lineage: Option<Lineage>,
+    },
+    /// The answer to a [`PeerMessage::PlaceRequest`]: the group exists, and does not count the receiver.
     NotMember {
-        /// The highest id that any member ever had. The receiver needs a higher one.
-        highest_id: ServerId,
+        /// The index of the committed configuration that says so.
+        index: Index,
         /// The leader that the sender knows of, and its address.
         leader: Option<(ServerId, String)>,
+        /// What the receiver waits for. Cut after 1 KiB.
+        reason: String,
+    },
+    /// A founder lacks the group. The maker asks the others to promise its ballot; they answer with the one that they have promised.
+    Founding {
+        /// The digest of cluster id, group id, founders and group settings.
+        digest: [u8; 32],
+        /// The ballot.
+        ballot: Ballot,
     },
     /// Begins a snapshot. Its chunks follow on the same connection (§7).
     SnapshotStart {
@@ -336,6 +352,8 @@ impl PeerMessage {
             Self::EntryOne { .. } => FrameKind::EntryOne,
             Self::FormationRefused { .. } => FrameKind::FormationRefused,
             Self::NotMember { .. } => FrameKind::NotMember,
+            Self::PlaceRequest { .. } => FrameKind::PlaceRequest,
+            Self::Founding { .. } => FrameKind::Founding,
             Self::SnapshotStart { .. } => FrameKind::SnapshotStart,
             Self::SnapshotChunk { .. } => FrameKind::SnapshotChunk,
             Self::SnapshotProgress { .. } => FrameKind::SnapshotProgress,
@@ -396,13 +414,15 @@ impl PeerMessage {
             Self::Lineage(lineage) | Self::LineageRefused(lineage) => plain!(lineage),
             Self::Introduce { digest, formed } => plain!(digest, formed),
             Self::EntryOneRequest { digest } => plain!(digest),
-            Self::EntryOne { lineage, entry } => {
-                let fields = (lineage, entry_one_row(entry));
+            Self::EntryOne { lineage, is_chosen, entry } => {
+                let fields = (lineage, is_chosen, entry_one_row(entry));
                 let payloads = gather(std::slice::from_ref(entry), |entry| &entry.payload);
-                encoded(FrameDraft::with(&fields, 32 + ENTRY_ROW_BYTES), payloads)
+                encoded(FrameDraft::with(&fields, 33 + ENTRY_ROW_BYTES), payloads)
             }
             Self::FormationRefused { reason } => plain!(cut(reason)),
-            Self::NotMember { highest_id, leader } => plain!(highest_id, leader),
+            Self::NotMember { index, leader, reason } => plain!(index, leader, cut(reason)),
+            Self::PlaceRequest { lineage } => plain!(lineage),
+            Self::Founding { digest, ballot } => plain!(digest, ballot),
             Self::SnapshotStart { term, number, meta, entry_one } => {
                 let fields = (*term, *number, meta, entry_one_row(entry_one));
                 encoded(FrameDraft::with(&fields, 512), gather(std::slice::from_ref(entry_one), |entry| &entry.payload))
@@ -492,12 +512,16 @@ impl PeerMessage {
             FrameKind::Introduce => plain!(|digest, formed| Self::Introduce { digest, formed }),
             FrameKind::EntryOneRequest => plain!(|digest| Self::EntryOneRequest { digest }),
             FrameKind::EntryOne => {
-                let (lineage, row): (Lineage, EntryRow) = read_metadata(kind, metadata)?;
+                let (lineage, is_chosen, row): (_, _, EntryRow) = read_metadata(kind, metadata)?;
                 exactly(kind, row.length.into(), &payload)?;
-                Self::EntryOne { lineage, entry: row.entry(kind, FIRST_INDEX, payload)? }
+                Self::EntryOne { lineage, is_chosen, entry: row.entry(kind, FIRST_INDEX, payload)? }
             }
             FrameKind::FormationRefused => plain!(|reason| Self::FormationRefused { reason: received(reason) }),
-            FrameKind::NotMember => plain!(|highest_id, leader| Self::NotMember { highest_id, leader }),
+            FrameKind::NotMember => {
+                plain!(|index, leader, reason| Self::NotMember { index, leader, reason: received(reason) })
+            }
+            FrameKind::PlaceRequest => plain!(|lineage| Self::PlaceRequest { lineage }),
+            FrameKind::Founding => plain!(|digest, ballot| Self::Founding { digest, ballot }),
             FrameKind::SnapshotStart => {
                 let (term, number, meta, row): (_, _, _, EntryRow) = read_metadata(kind, metadata)?;
                 exactly(kind, row.length.into(), &payload)?;

@@ -39,12 +39,17 @@ pub enum RefusalKind {
     OperatorsBusy,
     /// The server dialled itself. This is no mistake: its own address may be among its contacts.
     Itself,
+    /// The name of the wanted server has passed to another one, which answers at its address. This is no mistake.
+    Namesake,
+    /// An earlier incarnation of the peer's directory is still connected. The server finds out whether that one runs, and the
+    /// peer dials again. This is no mistake either: a machine that dies closes no connection.
+    Contested,
     /// A reason of a later protocol version.
     Other(u16),
 }
 
 impl RefusalKind {
-    const NUMBERED: [(u16, Self); 13] = [
+    const NUMBERED: [(u16, Self); 15] = [
         (1, Self::Version),
         (2, Self::Cluster),
         (3, Self::WrongServer),
@@ -58,6 +63,8 @@ impl RefusalKind {
         (11, Self::Certificate),
         (12, Self::OperatorsBusy),
         (13, Self::Itself),
+        (14, Self::Namesake),
+        (15, Self::Contested),
     ];
 
     /// The number on the wire.

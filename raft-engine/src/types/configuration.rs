@@ -31,7 +31,7 @@ pub struct Member {
     pub address: String,
     /// Bytes that the host chooses, for example an address for clients. The engine does not read them. At most 1 KiB.
     pub context: Vec<u8>,
-    /// Its name, if it drew its id. An empty server that comes under this name may replace it.
+    /// Its name, if it drew its id. Another server that comes under this name may replace it.
     pub name: Option<ServerName>,
 }
 
@@ -49,8 +49,9 @@ pub struct Configuration {
     /// The voters of the old configuration in the joint phase of a change; empty otherwise. Sorted. Each is in
     /// `members`, too. There it is a learner if it leaves the group or loses its vote.
     pub outgoing_voters: Vec<ServerId>,
-    /// The highest id that any member ever had. A new member gets a higher one, so no id is used again.
-    pub highest_id: ServerId,
+    /// The last [`Configuration::MAX_REMOVED`] servers that were removed, the latest one last. None of these ids is added again.
+    /// A server whose name passed to another member is not among them: it may ask for that place again.
+    pub removed: Vec<ServerId>,
     /// The change in progress. If the leader fails, the next leader continues it.
     pub change: Option<Change>,
     /// The settings that all replicas share.
@@ -72,7 +73,7 @@ pub struct Change {
 /// One step of a membership change, as an operator requests it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// Adds a server. Its id must be higher than any that the group ever used, and it must answer at this address.
+    /// Adds a server. It must answer at this address, and the group must not have removed its id.
     Add {
         /// Its id.
         id: ServerId,
@@ -172,23 +173,52 @@ impl Configuration {
     /// The most members of a group after a change. During a change, there can be twice as many.
     pub const MAX_MEMBERS: usize = 128;
 
+    /// How many removed servers a group remembers. An earlier one that comes back is not told of its removal.
+    pub const MAX_REMOVED: usize = 256;
+
+    /// The highest id of a member or of a removed server. Every higher one is free.
+    pub fn highest_id(&self) -> ServerId {
+        self.members.iter().map(|member| member.id).chain(self.removed.iter().copied()).max().unwrap_or(ServerId(0))
+    }
+
+    /// The configuration in which `members` are the members, and no change is in progress. It records the servers that leave.
+    pub(crate) fn with_members(&self, members: Vec<Member>) -> Self {
+        let has_place =
+            |old: &Member| members.iter().any(|it| it.id == old.id || old.name.is_some() && it.name == old.name);
+        let mut removed = self.removed.clone();
+        removed.extend(self.members.iter().filter(|old| !has_place(old)).map(|old| old.id));
+        removed.drain(..removed.len().saturating_sub(Self::MAX_REMOVED));
+        Self { members, outgoing_voters: Vec::new(), removed, change: None, settings: self.settings.clone() }
+    }
+
     /// The member with this id, voter or learner.
     pub fn member(&self, id: ServerId) -> Option<&Member> {
         self.members.binary_search_by_key(&id, |member| member.id).ok().map(|at| &self.members[at])
     }
 
-    /// The member that an empty server with this name would replace: the voter, or else a learner.
+    /// The member that another server with this name would replace: the voter, or else a learner.
     pub fn named(&self, name: ServerName) -> Option<&Member> {
         self.members.iter().filter(|member| member.name == Some(name)).min_by_key(|member| member.role)
     }
 
-    /// The replacement in progress: a voter, and the later learner with its name that is to take its place.
+    /// The replacement in progress: a voter, and the learner with its name that is to take its place.
     pub fn succession(&self) -> Option<(&Member, &Member)> {
         let mut learners = self.members.iter().filter(|member| member.role == MemberRole::Learner);
         learners.find_map(|new| {
             let old = self.named(new.name?)?;
-            (old.role == MemberRole::Voter && old.id < new.id).then_some((old, new))
+            (old.role == MemberRole::Voter && !self.is_joint()).then_some((old, new))
         })
+    }
+
+    /// Whether a server has the place that it came for: it is a member, and does not wait for the vote of a new voter.
+    pub fn is_placed(&self, id: ServerId) -> bool {
+        let Some(member) = self.member(id) else { return false };
+        let is_namesake = |other: &&Member| other.id != id && other.name.is_some() && other.name == member.name;
+        let is_new_voter = |change: &Change| {
+            change.added.contains(&id) && change.target.iter().any(|it| it.id == id && it.role == MemberRole::Voter)
+        };
+        !self.members.iter().filter(is_namesake).any(|other| self.is_voter(other.id))
+            && !self.change.as_ref().is_some_and(is_new_voter)
     }
 
     /// The voters of the new configuration, in order of id.

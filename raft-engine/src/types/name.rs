@@ -1,4 +1,4 @@
-//! The names of servers, and the ids that named servers draw.
+//! The names of servers, the ids that named servers draw, and the ballots with which they form a group.
 //!
 //! An id belongs to a data directory, and ends with it. A name belongs to a place, such as a pod or a machine, and passes
 //! from one directory to the next.
@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{ServerId, WallTime};
+use super::ServerId;
 
 /// The name of a server, which the operator chooses: [`ServerName::FORM`]. Names are ordered as texts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -91,22 +91,20 @@ impl fmt::Display for Subject {
 }
 
 impl ServerId {
-    /// So many of the lowest bits of a drawn id are random.
-    pub(crate) const RANDOM_BITS: u32 = 20;
-    const RANDOM_MASK: u64 = (1 << Self::RANDOM_BITS) - 1;
-
-    /// The id of a new data directory: Unix seconds × 2^20, and 20 random bits. It is below 2^52, whatever the clock shows.
-    pub fn draw(now: WallTime, random: u64) -> Self {
-        let seconds = (now.0 / 1_000_000_000).clamp(1, u32::MAX.into());
-        Self(seconds << Self::RANDOM_BITS | random & Self::RANDOM_MASK)
+    /// The id of a new data directory: 52 of these random bits, above 2^52. So JavaScript does not round it, and it is not one
+    /// that a person chose.
+    pub fn draw(random: u64) -> Self {
+        Self(1 << 52 | random >> 12)
     }
+}
 
-    /// The id with the same random bits in the second after `highest`. `None` from 2^53 on, where JavaScript rounds.
-    pub(crate) fn above(self, highest: Self) -> Option<Self> {
-        let seconds = (highest.0 >> Self::RANDOM_BITS) + 1;
-        (seconds < 1 << (53 - Self::RANDOM_BITS))
-            .then_some(Self(seconds << Self::RANDOM_BITS | self.0 & Self::RANDOM_MASK))
-    }
+/// One attempt of a maker to form groups (`driver/group/founding.rs`). Ballots are ordered, and no two makers have the same one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Ballot {
+    /// The maker raises it above that of other makers.
+    pub number: u64,
+    /// The server with the first name among the founders.
+    pub maker: ServerId,
 }
 
 #[cfg(test)]
@@ -124,13 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn drawn_ids_ascend_and_stay_below_2_to_the_53() {
-        let at = |seconds: u64, random| ServerId::draw(WallTime(seconds * 1_000_000_000), random);
-        assert_eq!(at(1_800_000_000, 5), ServerId((1_800_000_000 << 20) + 5));
-        assert!(at(7, u64::MAX) < at(8, 0));
-        assert!(at(0, 0).0 > 0 && ServerId::draw(WallTime(u64::MAX), u64::MAX).0 < 1 << 52);
-        assert_eq!(at(7, 5).above(at(9, 6)), Some(at(10, 5)));
-        assert_eq!(at(7, 5).above(ServerId((1 << 53) - 1)), None);
-        assert_eq!(at(7, 5).above(ServerId(u64::MAX)), None);
+    fn drawn_ids_stay_below_2_to_the_53() {
+        assert_eq!([0, u64::MAX].map(ServerId::draw), [1 << 52, (1 << 53) - 1].map(ServerId));
     }
 }

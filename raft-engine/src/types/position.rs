@@ -22,7 +22,7 @@ pub const MAX_TERM: Term = 1 << 53;
 /// Every index is below this, and so is every other number that servers count up.
 pub const MAX_INDEX: Index = 1 << 63;
 
-/// No server id, index or revision of a command exceeds the highest one before it by more than this. So none of them is used
+/// No index or revision of a command exceeds the highest one before it by more than this. So none of them is used
 /// up at once.
 pub const MAX_STEP: u64 = 1 << 52;
 

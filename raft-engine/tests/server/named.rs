@@ -96,7 +96,7 @@ fn only_encrypted_servers_replace_a_member() {
         credentials.set("secret", secret.unwrap()).unwrap();
         let mut operator = Operator::connect(&*places.addresses[2], &credentials, BOUND).unwrap();
         assert_eq!(operator.server_status(BOUND).unwrap().server.id, id);
-        assert!(old < id && id.0 < 1 << 53);
+        assert!(old != id && id.0 < 1 << 53);
     }
 }
 

@@ -90,7 +90,7 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
     }
     // Each absent member gets advice, and no two new servers may have one id.
     let absent = survey.servers.iter().filter(|asked| asked.result.is_err()).filter_map(Asked::id);
-    let new = configuration.highest_id.0.saturating_add(1 + absent.filter(|&id| id < old).count() as u64);
+    let new = configuration.highest_id().0.saturating_add(1 + absent.filter(|&id| id < old).count() as u64);
     let has_context = configuration.member(old).is_some_and(|member| !member.context.is_empty());
     let context = if has_context { " --context TEXT" } else { "" };
     format!(

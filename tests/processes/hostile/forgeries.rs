@@ -166,7 +166,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
     let nowhere = Configuration {
         members: Vec::new(),
         outgoing_voters: vec![ServerId(0)],
-        highest_id: ServerId(MOST),
+        removed: Vec::new(),
         change: None,
         settings: GroupSettings::default(),
     };
@@ -223,7 +223,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         PeerMessage::Introduce { digest: [7; 32], formed: None },
         PeerMessage::Introduce { digest: [7; 32], formed: Some(Lineage([7; 32])) },
         PeerMessage::EntryOneRequest { digest: Some([7; 32]) },
-        PeerMessage::EntryOne { lineage: Lineage([7; 32]), entry: entry_one.clone() },
+        PeerMessage::EntryOne { lineage: Lineage([7; 32]), is_chosen: true, entry: entry_one.clone() },
         PeerMessage::FormationRefused { reason: "\x1b[2J stop".repeat(100) },
         PeerMessage::SnapshotStart { term: MOST, number: 1, meta: meta(MOST, MOST), entry_one: entry_one.clone() },
         PeerMessage::SnapshotStart { term, number: MOST, meta: meta(term, 1), entry_one },

@@ -109,7 +109,7 @@ impl Script {
         let configuration = Configuration {
             members: vec![member],
             outgoing_voters: Vec::new(),
-            highest_id: ServerId(1),
+            removed: Vec::new(),
             change: None,
             settings,
         };

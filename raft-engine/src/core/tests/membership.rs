@@ -331,7 +331,6 @@ fn impossible_changes_are_refused() {
     assert!(
         refused(&mut cluster, &[add(10, MemberRole::Voter), add(10, MemberRole::Learner)]).contains("member already")
     );
-    assert!(refused(&mut cluster, &[add(9, MemberRole::Voter)]).contains("never used again"));
     assert!(refused(&mut cluster, &[remove(3), add(3, MemberRole::Voter)]).contains("never used again"));
     assert!(refused(&mut cluster, &[add(30, MemberRole::Voter)]).contains("handshake"));
     assert!(refused(&mut cluster, &[remove(4)]).contains("not a member"));

@@ -15,16 +15,16 @@
 use std::time::Duration;
 
 use super::forming::{Forming, Introduction};
-use super::founding::{Founding, check_maker};
+use super::founding::{Founding, check_ballot, is_chosen};
 use super::replacement;
 use crate::core::{Raft, Restored};
-use crate::driver::context::{Context, Formed};
+use crate::driver::context::{Context, Core, Formed};
 use crate::driver::entry_one::{EntryOne, lineage_of};
-use crate::driver::event::Notice;
+use crate::driver::event::{ConnectionId, Notice};
 use crate::driver::group::WARN_AFTER;
 use crate::driver::peers::Peers;
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Entry, HardState, Lineage, Position, Role, ServerId};
+use crate::types::{Ballot, Entry, HardState, Lineage, Position, Role, ServerId};
 
 /// How this server gets entry 1 of a group, until it has it.
 #[derive(Debug)]
@@ -47,13 +47,14 @@ pub(in crate::driver) struct Joining {
     refusal: Option<(ServerId, String)>,
     /// At a founder, until it has heard that the group exists.
     founding: Option<Founding>,
-    /// A member has said that the group does not name this server.
-    has_heard: bool,
 }
 
 impl Bootstrap {
     /// Why the role of this server is still [`Role::Forming`].
-    pub(in crate::driver) fn obstacle(&self, me: ServerId, peers: &Peers) -> String {
+    pub(in crate::driver) fn obstacle(&self, core: &Core, me: ServerId, peers: &Peers) -> String {
+        if let Some(reason) = &core.left_out {
+            return reason.clone();
+        }
         let refusal = match self {
             Self::Forming(forming) => &forming.refusal,
             Self::Joining(joining) => &joining.refusal,
@@ -66,11 +67,6 @@ impl Bootstrap {
                 missing(me, peers, members).unwrap_or_else(|| "not all members have started the group".into())
             }
             (None, Self::Joining(Joining { founding: Some(founding), .. })) => founding.obstacle(peers),
-            (None, Self::Joining(Joining { has_heard: true, .. })) => {
-                "the group exists, and this server waits until its leader adds it. A leader replaces the member with this name \
-                 by itself, if that stays silent and the other voters are a majority"
-                    .into()
-            }
             (None, Self::Joining(_) | Self::Done) => "this server waits until the group's leader adds it".into(),
         }
     }
@@ -79,10 +75,10 @@ impl Bootstrap {
     pub(super) fn warn(&self, cx: &mut Context<'_>) {
         match self {
             Self::Forming(_) => {
-                let obstacle = self.obstacle(cx.me(), cx.peers);
+                let obstacle = self.obstacle(cx.core, cx.me(), cx.peers);
                 cx.warn(format_args!("it is not formed yet, which needs all its members once: {obstacle}"));
             }
-            _ if cx.core.role() == Role::Forming => cx.warn(self.obstacle(cx.me(), cx.peers)),
+            _ if cx.core.role() == Role::Forming => cx.warn(self.obstacle(cx.core, cx.me(), cx.peers)),
             _ => {
                 let is_waiting = |raft: &&Raft| raft.leader().is_none() && raft.removed().is_none();
                 let Some(raft) = cx.core.raft().filter(is_waiting) else { return };
@@ -125,15 +121,13 @@ impl Bootstrap {
         cx.send(to, &message);
     }
 
-    /// Asks the other members again. Returns false if the group is formed.
-    pub(super) fn ask_again(&self, cx: &mut Context<'_>) -> bool {
-        let peers = match self {
-            Self::Forming(forming) => forming.others(cx.me()).collect(),
-            Self::Joining(_) => cx.peers.ids(),
-            Self::Done => return false,
-        };
-        peers.into_iter().for_each(|peer| self.introduce(cx, peer));
-        true
+    /// Asks the other members again for the group, or for a place in it.
+    pub(super) fn ask_again(&self, cx: &mut Context<'_>) {
+        match self {
+            Self::Forming(forming) => forming.others(cx.me()).for_each(|peer| self.introduce(cx, peer)),
+            Self::Joining(_) => cx.peers.ids().into_iter().for_each(|peer| self.introduce(cx, peer)),
+            Self::Done => cx.peers.ids().into_iter().for_each(|peer| replacement::ask(cx, peer)),
+        }
     }
 
     /// A peer said with which arguments it was started.
@@ -184,42 +178,28 @@ impl Bootstrap {
         self.form_if_complete(cx);
     }
 
-    /// A peer told this named server whether it has the group.
-    pub(super) fn on_named_introduce(
+    /// A founder told this named server that it is empty.
+    pub(super) fn on_founding(
         &mut self,
         cx: &mut Context<'_>,
-        peer: &Peer,
+        from: (&Peer, ConnectionId),
         digest: [u8; 32],
-        said: Introduction,
+        ballot: Ballot,
     ) {
-        let Self::Joining(joining) = self else { return };
-        if said.is_formed {
-            joining.founding = None;
-            return self.ask_to_join(cx, peer.id);
+        let Self::Joining(Joining { founding: Some(founding), refusal, .. }) = self else { return };
+        let id = from.0.id;
+        if let Err(reason) = founding.on_founding(cx, from, digest, ballot) {
+            cx.send(id, &PeerMessage::FormationRefused { reason: reason.clone() });
+            return self.on_refused(cx, id, reason);
         }
-        let Some(founding) = &mut joining.founding else { return };
-        if let Err(reason) = founding.on_introduce(cx, (peer, said.connection), digest) {
-            cx.send(peer.id, &PeerMessage::FormationRefused { reason: reason.clone() });
-            return self.on_refused(cx, peer.id, reason);
-        }
-        joining.refusal.take_if(|(by, _)| *by == peer.id);
+        refusal.take_if(|(by, _)| *by == id);
         self.form_if_complete(cx);
     }
 
-    /// A member told this named server that the group exists, and does not name it.
-    pub(super) fn on_not_member(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: ServerId,
-        highest_id: ServerId,
-        leader: Option<(ServerId, String)>,
-    ) {
-        let Self::Joining(joining @ Joining { entry: None, .. }) = self else { return };
-        (joining.founding, joining.has_heard) = (None, true);
-        if cx.settings.name.is_some()
-            && let Err(reason) = replacement::on_not_member(cx, highest_id, leader)
-        {
-            self.on_refused(cx, from, reason);
+    /// A member told this named server that the group exists: it takes no part in a founding any more.
+    pub(super) fn end_founding(&mut self) {
+        if let Self::Joining(joining) = self {
+            joining.founding = None;
         }
     }
 
@@ -247,13 +227,20 @@ impl Bootstrap {
     pub(super) fn on_entry_one_request(cx: &mut Context<'_>, from: ServerId, digest: Option<[u8; 32]>) {
         let Some(formed) = cx.core.active() else { return };
         if digest.is_none_or(|digest| digest == formed.digest) {
-            let (lineage, entry) = (formed.lineage, formed.entry_one.clone());
-            cx.send(from, &PeerMessage::EntryOne { lineage, entry });
+            let (lineage, is_chosen, entry) = (formed.lineage, is_chosen(formed), formed.entry_one.clone());
+            cx.send(from, &PeerMessage::EntryOne { lineage, is_chosen, entry });
         }
     }
 
     /// A peer sent entry 1.
-    pub(super) fn on_entry_one(&mut self, cx: &mut Context<'_>, from: ServerId, entry: Entry, lineage: Lineage) {
+    pub(super) fn on_entry_one(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: ServerId,
+        entry: Entry,
+        lineage: Lineage,
+        is_chosen: bool,
+    ) {
         if cx.core.stopped.is_some() {
             return;
         }
@@ -263,7 +250,9 @@ impl Bootstrap {
                 checked.map(|payload| forming.take_entry(cx, entry, &payload))
             }
             Self::Joining(joining) => EntryOne::read(&entry)
-                .and_then(|payload| payload.check_join(&cx.server.me.cluster, cx.id()).and(check_maker(cx, &payload)))
+                .and_then(|payload| {
+                    payload.check_join(&cx.server.me.cluster, cx.id()).and(check_ballot(cx, &payload, is_chosen))
+                })
                 .map(|()| joining.take_entry(cx, entry, lineage)),
             _ => Ok(()),
         };
@@ -286,7 +275,10 @@ impl Bootstrap {
     /// Asks a peer for entry 1, if this server is to join the group.
     pub(in crate::driver) fn ask_to_join(&self, cx: &mut Context<'_>, peer: ServerId) {
         if matches!(self, Self::Joining(Joining { entry: None, .. })) && cx.core.stopped.is_none() {
-            cx.send(peer, &PeerMessage::EntryOneRequest { digest: None });
+            match cx.settings.name {
+                Some(_) => replacement::ask(cx, peer),
+                None => _ = cx.send(peer, &PeerMessage::EntryOneRequest { digest: None }),
+            }
         }
     }
 
@@ -320,7 +312,7 @@ impl Bootstrap {
         };
         let raft = Raft::new(cx.me(), cx.settings.core_options(), restored, seed, cx.now);
         cx.core.formed = Some(Box::new(Formed { raft, entry_one, lineage, digest: payload.digest() }));
-        *self = Self::Done;
+        (*self, cx.core.left_out) = (Self::Done, None);
         cx.log.set_recorded_commit(cx.id(), 1);
         cx.notice(Notice::Formed { group: cx.id() });
         cx.know_members();
@@ -331,15 +323,12 @@ impl Bootstrap {
 impl Joining {
     /// `founding`: this server is a founder of the group.
     pub(in crate::driver) fn new(founding: Option<Founding>) -> Self {
-        Self { entry: None, refusal: None, founding, has_heard: false }
+        Self { entry: None, refusal: None, founding }
     }
 
     /// Makes entry 1, if this server is the maker and all other founders are empty.
     fn found(&mut self, cx: &mut Context<'_>) {
-        let founding = self
-            .founding
-            .as_ref()
-            .filter(|_| cx.server.takes_part() && cx.core.stopped.is_none() && !cx.is_renumbering());
+        let founding = self.founding.as_ref().filter(|_| cx.server.takes_part() && cx.core.stopped.is_none());
         if let Some(entry) = founding.and_then(|founding| founding.entry_one(cx)).map(|payload| payload.to_entry()) {
             let lineage = lineage_of(&entry);
             self.take_entry(cx, entry, lineage);
@@ -349,7 +338,7 @@ impl Joining {
     /// As [`Forming::take_entry`]. `lineage` is the one that the group has now.
     fn take_entry(&mut self, cx: &mut Context<'_>, entry: Entry, lineage: Lineage) {
         self.founding = None;
-        if self.entry.is_none() && !cx.is_renumbering() {
+        if self.entry.is_none() {
             cx.log.form(cx.id(), entry.clone(), lineage);
             self.entry = Some((entry, lineage));
         }

@@ -7,7 +7,7 @@ use crate::driver::context::Context;
 use crate::driver::entry_one::{EntryOne, digest_of_arguments, lineage_of};
 use crate::driver::event::{ConnectionId, MemberArgument};
 use crate::driver::settings::Settings;
-use crate::types::{ClusterId, Configuration, Entry, GroupId, GroupSettings, Identity, MAX_STEP, ServerId};
+use crate::types::{ClusterId, Configuration, Entry, GroupId, GroupSettings, Identity, ServerId};
 
 /// A member that was started with the same arguments, as it said on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,13 +78,6 @@ impl Forming {
         addresses.sort_unstable();
         if let Some(pair) = addresses.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(format!("two members have the address {}", pair[0]));
-        }
-        if let Some(member) = self.members.iter().find(|member| member.id.0 > MAX_STEP) {
-            return Err(format!(
-                "server id {} is above 2^52. Servers that are added later need higher ids, so such ids would use them up: \
-                 give the servers lower ids",
-                member.id
-            ));
         }
         server.check_new_group(&self.settings)
     }
@@ -192,14 +185,6 @@ mod tests {
             let forming = Forming::new(&cluster(), GroupId(1), ServerId(me), arguments(ids), settings);
             assert!(forming.is_err(), "{ids:?}");
         }
-    }
-
-    #[test]
-    fn a_group_with_the_highest_id_continues_and_is_not_formed() {
-        let mut forming = forming(&[1, 2], 1);
-        forming.members[1].id = ServerId(u64::MAX);
-        let refusal = forming.check_new(&Settings::default()).expect_err("a new group");
-        assert!(refusal.contains("lower ids"), "{refusal}");
     }
 
     #[test]

@@ -281,8 +281,9 @@ impl Forwarding {
         }
         let Some(tickets) = self.reads.remove(&request.number) else { return };
         let Some(index) = index else {
+            let is_placed = cx.core.raft().is_some_and(|raft| raft.is_placed(cx.me()) || raft.removed().is_some());
             let leader = cx.core.leader();
-            return cx.refuse(tickets, NotApplied::NotLeader { leader });
+            return cx.refuse(tickets, if is_placed { NotApplied::NotLeader { leader } } else { NotApplied::Forming });
         };
         cx.counts.forwards.reads += tickets.len() as u64;
         tickets.into_iter().for_each(|ticket| cx.read_ready(ticket, ReadPoint::Index(index)));

@@ -5,22 +5,29 @@
 //!
 //! 1. The founder with the first name is the *maker*. It makes entry 1 only while *every* other founder says that it is
 //!    empty. A founder that has the group never says so, nor does one that has heard of it.
-//! 2. A name may pass to another directory at any time, so there may be two makers. A founder speaks to one: it records
-//!    which, and takes no other maker's entry 1 that names it. Before it turns to another maker, it gives up its id. So the
-//!    earlier maker's entry 1 gets no majority.
+//! 2. A name may pass to another directory at any time, so there may be two makers. They are ordered as proposers are in Paxos.
+//!    A founder says that it is empty only under the highest *ballot* that it has promised, and takes no entry 1 of another
+//!    ballot. Every founder has promised the ballot of the later entry 1, so the earlier one gets no majority.
+//! 3. An entry 1 that a majority has taken is *chosen*. Those founders never say that they are empty, so no later one is made.
+//!    A founder takes a chosen entry 1 whatever it has promised: it may be the voter that the group needs.
 
 use std::collections::BTreeMap;
 
-use crate::driver::context::Context;
+use crate::driver::context::{Context, Formed};
 use crate::driver::entry_one::{EntryOne, digest_of_founders};
 use crate::driver::event::ConnectionId;
 use crate::driver::peers::Peers;
-use crate::driver::settings::Founder;
+use crate::driver::settings::{Founder, Settings};
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{ClusterId, GroupId, GroupSettings, Member, MemberRole, ServerId, ServerName, Time};
+use crate::types::{
+    Ballot, ClusterId, FIRST_INDEX, GroupId, GroupSettings, Member, MemberRole, ServerId, ServerName, Time,
+};
 
 /// A founder says that it is empty once in an election timeout. The maker relies on that for so many.
 const TIMEOUTS_OF_A_WORD: u32 = 3;
+
+/// A promise raises the number of the last one by at most this. So no peer uses up the numbers.
+const LONGEST_STEP: u64 = 1 << 16;
 
 /// A group that may not exist yet, at one of its founders.
 #[derive(Debug)]
@@ -31,7 +38,9 @@ pub(in crate::driver) struct Founding {
     settings: GroupSettings,
     /// The hash of all arguments.
     digest: [u8; 32],
-    /// At the maker: the connection on which each founder last said that it is empty, and when.
+    /// At the maker: the number of its ballot.
+    number: u64,
+    /// At the maker: the connection on which each founder last said under this ballot that it is empty, and when.
     empty: BTreeMap<ServerName, (ConnectionId, Time)>,
 }
 
@@ -46,7 +55,7 @@ impl Founding {
         founders.sort_by_key(|founder| founder.name);
         let digest = digest_of_founders(cluster, group, &founders, &settings);
         let is_founder = founders.iter().any(|founder| founder.name == me);
-        is_founder.then(|| Self { me, founders, settings, digest, empty: BTreeMap::new() })
+        is_founder.then(|| Self { me, founders, settings, digest, number: 0, empty: BTreeMap::new() })
     }
 
     fn maker(&self) -> ServerName {
@@ -57,23 +66,30 @@ impl Founding {
         self.founders.iter().any(|founder| founder.name == name)
     }
 
-    /// Says that this server is empty: the maker to every founder, and a founder to the maker that its directory records.
+    /// The ballot of this server, if it is the maker.
+    fn ballot(&self, cx: &Context<'_>) -> Option<Ballot> {
+        (self.me == self.maker()).then(|| Ballot { number: self.number, maker: cx.me() })
+    }
+
+    /// Says that this server is empty: the maker to every founder, and a founder to every maker, once its promise is durable.
     pub(super) fn introduce(&self, cx: &mut Context<'_>, to: ServerId) {
-        let is_listener = match self.me == self.maker() {
-            true => cx.peers.peer(to).and_then(|peer| peer.name).is_some_and(|name| self.is_founder(name)),
-            false => cx.log.storage.is_owner_durable() && cx.log.storage.maker() == Some(to),
+        let Some(name) = cx.peers.peer(to).and_then(|peer| peer.name).filter(|&name| name != self.me) else { return };
+        let ballot = match self.ballot(cx) {
+            Some(own) => self.is_founder(name).then_some(own),
+            None => cx.log.storage.promised().filter(|_| name == self.maker() && cx.log.storage.is_promise_durable()),
         };
-        if is_listener {
-            cx.send(to, &PeerMessage::Introduce { digest: self.digest, formed: None });
+        if let Some(ballot) = ballot {
+            cx.send(to, &PeerMessage::Founding { digest: self.digest, ballot });
         }
     }
 
     /// A peer said that it is empty. The error says why it cannot form the group with this server.
-    pub(super) fn on_introduce(
+    pub(super) fn on_founding(
         &mut self,
         cx: &mut Context<'_>,
         (peer, connection): (&Peer, ConnectionId),
         digest: [u8; 32],
+        ballot: Ballot,
     ) -> Result<(), String> {
         let Some(name) = peer.name.filter(|&name| digest == self.digest && self.is_founder(name)) else {
             let (group, me, other) = (cx.id(), self.me, peer.id);
@@ -81,13 +97,25 @@ impl Founding {
                 "{me} and server {other} were started for group {group} with different `founders`: give all the same"
             ));
         };
-        if self.me == self.maker() {
-            self.empty.insert(name, (connection, cx.now));
+        if let Some(own) = self.ballot(cx) {
+            if ballot > own {
+                self.number = ballot.number.saturating_add(u64::from(ballot.maker != own.maker));
+                self.empty.clear();
+            }
+            if Some(ballot) == self.ballot(cx) {
+                self.empty.insert(name, (connection, cx.now));
+            }
+            if Some(own) != self.ballot(cx) {
+                cx.peers.ids().into_iter().for_each(|to| self.introduce(cx, to));
+            }
         } else if name == self.maker() {
-            // A server that has lost the maker's address may still dial. Each turn to it and back would cost an id.
+            // A maker that has lost its address may still dial. The two makers would outbid each other without end.
             let is_reached = cx.peers.peer(peer.id).is_some_and(|dialled| dialled.identity == peer.identity);
-            if is_reached || cx.log.storage.maker().is_none() {
-                turn_to(cx, peer.id);
+            let promised = cx.log.storage.promised();
+            let highest = promised.map_or(0, |promised| promised.number).saturating_add(LONGEST_STEP);
+            let ballot = Ballot { number: ballot.number.min(highest), maker: peer.id };
+            if Some(ballot) > promised && (is_reached || promised.is_none()) {
+                cx.log.storage.promise(ballot);
             }
             self.introduce(cx, peer.id);
         }
@@ -109,8 +137,10 @@ impl Founding {
             let (role, priority) = (MemberRole::Voter, Member::DEFAULT_PRIORITY);
             Some(Member { id, role, priority, identity, address, context, name: Some(name) })
         };
-        let members = self.founders.iter().map(member).collect::<Option<_>>().filter(|_| self.me == self.maker())?;
-        Some(EntryOne::of_members(&cx.server.me.cluster, cx.id(), members, &self.settings))
+        let (ballot, members) = (self.ballot(cx)?, self.founders.iter().map(member).collect::<Option<_>>()?);
+        let mut payload = EntryOne::of_members(&cx.server.me.cluster, cx.id(), members, &self.settings);
+        payload.ballot = Some(ballot);
+        Some(payload)
     }
 
     /// Why the group is not formed yet.
@@ -126,31 +156,40 @@ impl Founding {
     }
 }
 
-/// Records the maker to which this server speaks from now on. A server that has another group cannot give up its id. It turns
-/// only to a later maker, and so never back to one whose entry 1 it would take. That cannot be undone, so it waits while its
-/// groups name only the earlier maker.
-fn turn_to(cx: &mut Context<'_>, maker: ServerId) {
-    let storage = &mut cx.log.storage;
-    let me = storage.server();
-    let id = match storage.maker() {
-        None => Some(me),
-        Some(before) if before == maker => None,
-        Some(_) if storage.is_empty() => me.above(me),
-        Some(before) if cx.peers.is_member(before) && !cx.peers.is_member(maker) => None,
-        Some(before) => (before < maker).then_some(me),
+/// Whether this server knows that a majority of the initial members has taken its entry 1: the group has elected a leader, or
+/// the maker and this server are that majority.
+pub(super) fn is_chosen(formed: &Formed) -> bool {
+    let are_majority = |payload: EntryOne| {
+        let (me, configuration) = (formed.raft.id(), payload.configuration());
+        let is_second = configuration.member(me).is_some() && payload.ballot.is_some_and(|ballot| ballot.maker != me);
+        is_second && configuration.members.len() <= 3
     };
-    if let Some(id) = id {
-        storage.set_owner(id, Some(maker));
-    }
+    formed.raft.last().index > FIRST_INDEX || EntryOne::read(&formed.entry_one).is_ok_and(are_majority)
 }
 
-/// Checks an entry 1 that a peer sent. If it names this server as a founder, its maker must be the recorded one.
-pub(super) fn check_maker(cx: &Context<'_>, payload: &EntryOne) -> Result<(), String> {
-    let members = &payload.configuration().members;
-    let maker = members.iter().filter(|member| member.name.is_some()).min_by_key(|member| member.name).map(|it| it.id);
-    if payload.configuration().member(cx.me()).is_none() || maker == cx.log.storage.maker() {
+/// Checks an entry 1 that a peer sent. If it names this server as a founder, it must be chosen, or of the promised ballot.
+pub(super) fn check_ballot(cx: &Context<'_>, payload: &EntryOne, is_chosen: bool) -> Result<(), String> {
+    if is_chosen || payload.configuration().member(cx.me()).is_none() || payload.ballot == cx.log.storage.promised() {
         return Ok(());
     }
-    Err("this server has since agreed to form the group with another first founder: start it with an empty directory"
+    Err("the first founder lost its directory while the group was formed, and the group has elected no leader since. If that \
+         lasts while all founders run, nothing was ever committed in it: start all founders with empty directories"
         .into())
+}
+
+/// Checks that `founders` names these voters, if this server has that setting. If all founders lose their directories, they form
+/// a new group. So no other voters may exist that could go on with the old one.
+pub(in crate::driver) fn check_voters(
+    settings: &Settings,
+    mut voters: impl Iterator<Item = (ServerId, Option<ServerName>)>,
+) -> Result<(), String> {
+    let is_founder = |name| settings.founders.iter().any(|founder| Some(founder.name) == name);
+    let Some((id, name)) = voters.find(|(_, name)| !settings.founders.is_empty() && !is_founder(*name)) else {
+        return Ok(());
+    };
+    let name = name.map_or_else(|| "which has no name".into(), |name| name.to_string());
+    Err(format!(
+        "the setting `founders` does not name server {id} ({name}). With such voters, founders that lose their directories \
+         could form a second group: add it to `founders` on every server, and restart one after the other"
+    ))
 }

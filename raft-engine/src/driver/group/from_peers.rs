@@ -37,20 +37,28 @@ impl Group {
             PeerMessage::Introduce { digest, formed } => {
                 let said = Introduction { identity: peer.identity, is_formed: formed.is_some(), connection };
                 match cx.settings.name {
-                    Some(_) => self.bootstrap.on_named_introduce(cx, &peer, digest, said),
+                    Some(_) => self.bootstrap.ask_to_join(cx, from),
                     None => self.bootstrap.on_introduce(cx, from, digest, said),
                 }
                 // From now on, the peer can answer. Before, its vote had no connection on which to leave.
                 cx.core.run(|raft| raft.ask_again(from));
             }
-            PeerMessage::EntryOneRequest { digest } => {
-                let may_have_it = peer.name.is_none_or(|name| replacement::on_request(cx, &peer, name));
-                if may_have_it {
-                    Bootstrap::on_entry_one_request(cx, from, digest);
+            PeerMessage::Founding { digest, ballot } => {
+                self.bootstrap.on_founding(cx, (&peer, connection), digest, ballot)
+            }
+            PeerMessage::EntryOneRequest { digest } => Bootstrap::on_entry_one_request(cx, from, digest),
+            PeerMessage::PlaceRequest { lineage } => {
+                if replacement::on_request(cx, &peer) && lineage.is_none() {
+                    Bootstrap::on_entry_one_request(cx, from, None);
                 }
             }
-            PeerMessage::NotMember { highest_id, leader } => self.bootstrap.on_not_member(cx, from, highest_id, leader),
-            PeerMessage::EntryOne { lineage, entry } => self.bootstrap.on_entry_one(cx, from, entry, lineage),
+            PeerMessage::NotMember { index, leader, reason } => {
+                self.bootstrap.end_founding();
+                replacement::on_not_member(cx, index, leader, reason);
+            }
+            PeerMessage::EntryOne { lineage, is_chosen, entry } => {
+                self.bootstrap.on_entry_one(cx, from, entry, lineage, is_chosen)
+            }
             PeerMessage::FormationRefused { reason } => self.bootstrap.on_refused(cx, from, reason),
             // A server that names a lineage is a member, and may not have heard yet that this one is to join.
             PeerMessage::Lineage(_) => self.bootstrap.ask_to_join(cx, from),

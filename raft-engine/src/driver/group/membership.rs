@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
+use super::founding::check_voters;
 use crate::core::{ChangeEnd, ChangeRefusal, Identities, TransferEnd};
 use crate::driver::context::Context;
 use crate::driver::event::MemberArgument;
 use crate::driver::outcome::{NotApplied, Outcome, Ticket, Unknown};
-use crate::types::{Index, MemberChange, ServerId, Term, Time};
+use crate::types::{Configuration, Index, MemberChange, MemberRole, ServerId, ServerName, Term, Time};
 
 /// The requests of operators that are in progress.
 #[derive(Debug, Default)]
@@ -52,6 +53,21 @@ struct Transfer {
 fn added(changes: &[MemberChange]) -> impl Iterator<Item = (ServerId, &str)> {
     changes.iter().filter_map(|change| match change {
         MemberChange::Add { id, address, .. } => Some((*id, address.as_str())),
+        _ => None,
+    })
+}
+
+/// The servers to which changes give a vote, and their names.
+fn new_voters<'a>(
+    configuration: &'a Configuration,
+    changes: &'a [MemberChange],
+    identities: &'a Identities,
+) -> impl Iterator<Item = (ServerId, Option<ServerName>)> + 'a {
+    changes.iter().filter_map(|change| match *change {
+        MemberChange::Add { id, role: MemberRole::Voter, .. } => Some((id, identities.get(&id)?.1)),
+        MemberChange::SetRole { id, role: MemberRole::Voter } => {
+            Some((id, configuration.member(id).map(|member| member.name).or_else(|| Some(identities.get(&id)?.1))?))
+        }
         _ => None,
     })
 }
@@ -137,7 +153,10 @@ impl Membership {
         let identities: Option<Identities> = added(&change.changes).map(|(id, _)| identity(id)).collect();
         let Some(identities) = identities else { return };
         let (now, give_up_after) = (cx.now, change.deadline.since(cx.now));
+        let settings = cx.settings;
         let begun = cx.ask(|raft| {
+            let voters = new_voters(raft.configuration(), &change.changes, &identities);
+            check_voters(settings, voters).map_err(ChangeRefusal::Invalid)?;
             let begun = unless_not_ready(raft.change_members(now, &change.changes, &identities, give_up_after))?;
             Ok::<_, ChangeRefusal>(begun.map(|()| (raft.hard_state().term, raft.configuration_at(Index::MAX).0)))
         });

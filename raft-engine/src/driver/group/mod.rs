@@ -36,7 +36,7 @@ mod membership;
 mod proposals;
 mod reads;
 mod repair;
-mod replacement;
+pub(super) mod replacement;
 mod rest;
 mod snapshots;
 
@@ -98,8 +98,10 @@ pub(super) struct Group {
     pub(super) bootstrap: Bootstrap,
     /// When to warn the host that the group is still not formed, or still has no leader.
     pub(super) warn_at: Time,
-    /// When to ask the other members again for what forms the group.
+    /// When to ask the other members again for what forms the group, or for a place in it.
     pub(super) ask_at: Time,
+    /// This named server has the group, and has asked for its place since it last had a leader.
+    pub(super) asks_for_place: bool,
     proposals: Proposals,
     reads: Reads,
     pub(super) forwarding: Forwarding,
@@ -130,6 +132,7 @@ impl Group {
             bootstrap,
             warn_at: now + WARN_AFTER,
             ask_at: if is_formed { Time::NEVER } else { now + ASK_AGAIN_AFTER },
+            asks_for_place: false,
             proposals: Proposals::default(),
             reads: Reads::default(),
             forwarding: Forwarding::default(),
@@ -216,13 +219,31 @@ impl Group {
             self.warn_at = Time::NEVER;
             self.bootstrap.warn(cx);
         }
-        if cx.now >= self.ask_at || matches!(self.bootstrap, Bootstrap::Done) {
-            let pause = if cx.settings.name.is_some() { cx.settings.election_timeout } else { ASK_AGAIN_AFTER };
-            self.ask_at = if self.bootstrap.ask_again(cx) { cx.now + pause } else { Time::NEVER };
-        }
+        self.ask_again(cx);
         if let Some(raft) = cx.core.raft() {
             let commit = raft.commit_index();
             cx.log.note_commit(cx.core.id, commit);
+        }
+    }
+
+    /// Asks the other members for the group while this server lacks it, and for a place in it while a named server has no leader.
+    fn ask_again(&mut self, cx: &mut Context<'_>) {
+        let is_formed = matches!(self.bootstrap, Bootstrap::Done);
+        let pause = if cx.settings.name.is_some() { cx.settings.election_timeout } else { ASK_AGAIN_AFTER };
+        if is_formed && !replacement::is_in_doubt(cx) {
+            (self.ask_at, cx.core.left_out) = (Time::NEVER, None);
+            if std::mem::take(&mut self.asks_for_place) {
+                cx.peers.choose_again();
+            }
+        } else if self.ask_at == Time::NEVER {
+            // An election ends sooner.
+            self.ask_at = cx.now + pause * 2;
+        } else if cx.now >= self.ask_at {
+            self.ask_at = cx.now + pause;
+            self.bootstrap.ask_again(cx);
+            if is_formed && !std::mem::replace(&mut self.asks_for_place, true) {
+                cx.peers.choose_again();
+            }
         }
     }
 

@@ -78,7 +78,10 @@ impl Reads {
         index: Option<Index>,
     ) -> Option<(PeerRead, Option<Index>)> {
         match (self.waiting.remove(&number)?, index) {
-            (Reader::Peer(read), index) => return Some((read, index)),
+            // A linearizable read is the test that a server is ready. A new voter is not ready before it votes.
+            (Reader::Peer(read), index) => {
+                return Some((read, index.filter(|_| cx.core.raft().is_some_and(|raft| raft.is_placed(read.from)))));
+            }
             (Reader::Host(ticket), Some(index)) => {
                 cx.read_ready(ticket, ReadPoint::Index(index));
             }

@@ -1,72 +1,96 @@
-//! What a member answers to a named server that lacks the group, and what that server does then.
+//! The one rule of named servers: a server that a committed configuration of its own lineage does not count asks for the place
+//! of its name (docs/protocol.md, "Names and replacement").
 //!
-//! The server asks every member for entry 1, once in an election timeout. It gets entry 1 only when a committed configuration
-//! names it. Until then its directory holds nothing, so it can still take a higher id. If it has the name of a member, its
-//! request also asks the leader for that member's place: `core/replacement.rs` decides. A server that has the group never asks.
+//! A server cannot know by itself whether it still counts. So it asks its peers, once in an election timeout, whenever it lacks
+//! the group or has no leader. It changes nothing for that: it keeps its id, its votes and its entries, in this group and in all
+//! others. The leader decides (`core/replacement.rs`). A server that lacks the group gets entry 1 only when it counts.
 
 use crate::driver::context::Context;
 use crate::driver::event::MemberArgument;
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{ServerId, ServerName};
+use crate::types::{Index, ServerId};
 
-/// A server with this name asks for entry 1. Returns whether it gets it.
-pub(super) fn on_request(cx: &mut Context<'_>, peer: &Peer, name: ServerName) -> bool {
-    let Some(raft) = cx.core.raft() else { return false };
+/// Whether this server has the group, and has reason to doubt that the group counts it.
+pub(super) fn is_in_doubt(cx: &Context<'_>) -> bool {
+    let may_be_replaced = cx.settings.name.is_some() && cx.settings.replace_after.is_some();
+    may_be_replaced && cx.core.raft().is_some_and(|raft| raft.leader().is_none() && raft.removed().is_none())
+}
+
+/// Asks a peer for the place of this server's name.
+pub(super) fn ask(cx: &mut Context<'_>, peer: ServerId) {
+    let lineage = cx.core.active().map(|formed| formed.lineage);
+    cx.send(peer, &PeerMessage::PlaceRequest { lineage });
+}
+
+/// A server that has no other lineage asks for the place of its name. Returns whether a committed configuration counts it.
+pub(super) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
+    let (Some(raft), Some(name)) = (cx.core.raft(), peer.name) else { return false };
     let (configuration, leader) = (raft.configuration().clone(), raft.leader());
-    if configuration.member(peer.id).is_some() {
-        return raft.configuration_at(raft.commit_index()).1.member(peer.id).is_some();
+    let (index, committed) = raft.configuration_at(raft.commit_index());
+    let is_counted = committed.member(peer.id).is_some();
+    if is_counted || configuration.member(peer.id).is_some() {
+        return is_counted;
     }
-    if let Some(predecessor) = configuration.named(name) {
-        // The server must answer where the members will dial it.
-        cx.know_peer(peer.id, &predecessor.address);
-        let is_reached = cx.peers.peer(peer.id).is_some_and(|dialled| dialled.identity == peer.identity);
-        if is_reached && leader == Some(cx.me()) && admit(cx, peer, name) {
-            return false;
+    let (now, id) = (cx.now, peer.id);
+    let reason = match (configuration.named(name), cx.settings.replace_after) {
+        _ if configuration.removed.contains(&id) => {
+            cx.core.run(|raft| raft.tell_if_removed(id));
+            format!("the group has removed server {id}: to add {name} again, start it with an empty directory")
         }
-    }
+        (None, _) => {
+            format!("the group has no member with the name {name}: this server waits until an operator adds it")
+        }
+        (Some(holder), None) => format!(
+            "server {} has the place of {name}, and the group replaces no member by itself. Give the servers a secret or \
+             certificates, and `replace_after_ms`; or replace the member by hand",
+            holder.id
+        ),
+        (Some(holder), Some(after)) => {
+            // The server must answer where the members will dial it.
+            cx.know_peer(id, &holder.address);
+            let is_reached = cx.peers.peer(id).is_some_and(|dialled| dialled.identity == peer.identity);
+            if is_reached && cx.core.run(|raft| raft.admit_successor(now, id, peer.identity, name)) == Some(true) {
+                cx.warn(format_args!(
+                    "server {} was silent for {after:?}: server {id} replaces it as {name}",
+                    holder.id
+                ));
+                return false;
+            }
+            format!(
+                "server {} has the place of {name}. The leader gives it to this server when that one was silent for {after:?}, \
+                 if the other voters are a majority",
+                holder.id
+            )
+        }
+    };
     let leader = leader.and_then(|id| Some((id, configuration.member(id)?.address.clone())));
-    cx.send(peer.id, &PeerMessage::NotMember { highest_id: configuration.highest_id, leader });
+    cx.send(id, &PeerMessage::NotMember { index, leader, reason });
     false
 }
 
-/// Returns whether this leader has added the server.
-fn admit(cx: &mut Context<'_>, peer: &Peer, name: ServerName) -> bool {
-    let (now, id) = (cx.now, peer.id);
-    let Some(after) = cx.settings.replace_after else {
-        let reason = format!(
-            "server {id} is empty and has the name of the member {name}, but the leader replaces no member by itself. Give the \
-             servers a secret or certificates, and `replace_after_ms`; or replace the member by hand"
-        );
-        cx.send(id, &PeerMessage::FormationRefused { reason });
-        return false;
-    };
-    let is_added = cx.core.run(|raft| raft.admit_successor(now, id, peer.identity, name)) == Some(true);
-    if is_added {
-        cx.warn(format_args!(
-            "{name} was silent for {after:?} and came back empty: as server {id}, it replaces its former self"
-        ));
+/// A member said that the configuration at `index` does not count this server. That changes only its status, and whom it asks.
+pub(super) fn on_not_member(cx: &mut Context<'_>, index: Index, leader: Option<(ServerId, String)>, reason: String) {
+    let knows_better =
+        cx.core.raft().is_some_and(|raft| !is_in_doubt(cx) || raft.configuration_at(Index::MAX).0 > index);
+    if cx.settings.name.is_none() || knows_better {
+        return;
     }
-    is_added
-}
-
-/// A member said that the group does not name this server. The error says why the group never will.
-pub(super) fn on_not_member(
-    cx: &mut Context<'_>,
-    highest_id: ServerId,
-    leader: Option<(ServerId, String)>,
-) -> Result<(), String> {
-    // The leader may be no founder.
-    if let Some((id, address)) = leader.filter(|(id, _)| id.0 != 0 && cx.peers.address_of(*id).is_none()) {
-        MemberArgument::check_address(&address)?;
+    cx.core.left_out = Some(reason);
+    // The leader may be no founder, and no member that this server knows.
+    let is_new = |(id, address): &(ServerId, String)| {
+        id.0 != 0 && cx.peers.address_of(*id).is_none() && MemberArgument::check_address(address).is_ok()
+    };
+    if let Some((id, address)) = leader.filter(is_new) {
         cx.know_peer(id, &address);
     }
-    let storage = &mut cx.log.storage;
-    let me = storage.server();
-    if me <= highest_id {
-        let id = me.above(highest_id).filter(|_| storage.is_empty()).ok_or_else(|| {
-            format!("id {me} is not above {highest_id}, the highest that the group ever used: start this server with an empty directory")
-        })?;
-        storage.set_owner(id, storage.maker());
+}
+
+/// A peer has the group in another lineage. Nothing tells which of the two has the data that people want, so both stay as they are.
+pub(in crate::driver) fn on_other_lineage(cx: &mut Context<'_>, peer: ServerId) {
+    let is_member = cx.core.raft().is_some_and(|raft| raft.identity_of(peer).is_some());
+    if is_in_doubt(cx) && !is_member {
+        cx.core.left_out = Some(format!(
+            "server {peer} has another lineage of the group, so the two do not talk: `raftctl status` names the choice"
+        ));
     }
-    Ok(())
 }

@@ -32,6 +32,7 @@ impl Peers {
     ) -> Established {
         self.have_changed = true;
         self.check_presence_soon();
+        self.identities.settle_newcomer(peer);
         self.close_older(id, peer, effects);
         let Some(stream) = self.streams.get_mut(&id) else { return Established::Redundant };
         stream.useful_at = now;
@@ -150,11 +151,16 @@ impl Peers {
         }
     }
 
-    /// This server has another id from now on. No connection under the old one stays.
-    pub(in crate::driver) fn renumber(&mut self, own: ServerId, effects: &mut Vec<Effect>) {
-        self.own = own;
-        self.contacts.iter_mut().for_each(|contact| contact.leads_to = None);
-        self.close_all(effects);
+    /// A later incarnation of a connected directory was refused. Finds out whether the earlier one still runs.
+    pub(in crate::driver) fn on_newcomer(&mut self, now: Time, newcomer: &Peer, effects: &mut Vec<Effect>) {
+        let Some(earlier) = self.peer(newcomer.id).map(|peer| peer.incarnation) else { return };
+        match self.address_of(newcomer.id) {
+            None => self.hang_up(newcomer.id, effects),
+            Some(_) if self.identities.note_newcomer(newcomer) => {
+                self.check_process(now, newcomer.id, earlier, effects)
+            }
+            Some(_) => {}
+        }
     }
 
     /// A handshake was refused, by this server or by the peer. Returns the peer, if it is known, and the reason.
@@ -165,17 +171,32 @@ impl Peers {
         by: RefusedBy,
         peer: Option<(ServerId, Identity)>,
         refusal: &Refusal,
+        seed: impl FnOnce() -> u64,
         effects: &mut Vec<Effect>,
     ) -> Option<(ServerId, String)> {
-        if refusal.kind == RefusalKind::Itself {
-            // A server's own address may be among its contacts.
-            let own = self.own;
-            self.contact_at(id).into_iter().for_each(|contact| contact.leads_to = Some(own));
-            return None;
-        }
         let dialled = self.streams.get(&id).and_then(|stream| stream.dialled).and_then(|(to, _)| to);
-        if let Some(gone) = dialled.filter(|_| refusal.kind == RefusalKind::WrongServer) {
-            self.forget_address(gone);
+        match (refusal.kind, dialled) {
+            (RefusalKind::Contested, _) | (RefusalKind::Namesake, None) => return None,
+            (RefusalKind::Itself, _) => {
+                // A server's own address may be among its contacts.
+                let own = self.own;
+                self.contact_at(id).into_iter().for_each(|contact| contact.leads_to = Some(own));
+                return None;
+            }
+            (RefusalKind::Namesake, Some(gone)) => {
+                // A server that looks for its group may know only members that were replaced.
+                let found = peer.zip(self.address_of(gone)).filter(|_| by == RefusedBy::Us && self.is_joining);
+                if let Some(((new, _), address)) =
+                    found.filter(|((new, _), _)| *new != self.own && self.address_of(*new).is_none())
+                {
+                    self.know(new, &address, seed(), effects);
+                }
+                self.forget_address(gone);
+                self.link_mut(gone).into_iter().for_each(|link| link.backoff.refused(now));
+                return Some((gone, refusal.to_string()));
+            }
+            (RefusalKind::WrongServer, Some(gone)) => self.forget_address(gone),
+            _ => {}
         }
         let peer_id = peer.map(|(id, _)| id).or(dialled);
         let reason = match by {

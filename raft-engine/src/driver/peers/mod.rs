@@ -126,6 +126,8 @@ pub(super) struct Ended {
     pub(super) dead: Option<ServerId>,
     /// This peer no longer sends to this server. Its process may be dead.
     pub(super) silent: Option<(ServerId, Incarnation)>,
+    /// This peer has a newcomer, and did not answer a new dial: the connection to it is dead.
+    pub(super) outlived: Option<ServerId>,
 }
 
 /// All peers and connections of a server.
@@ -203,11 +205,6 @@ impl Peers {
     /// The address at which a peer is dialled.
     pub(super) fn address_of(&self, id: ServerId) -> Option<String> {
         self.links.get(&id)?.address.clone()
-    }
-
-    /// Whether a group names this server.
-    pub(super) fn is_member(&self, id: ServerId) -> bool {
-        self.named.contains(&id)
     }
 
     /// All peers that this server has heard of.
@@ -471,13 +468,15 @@ impl Peers {
     pub(super) fn received(&mut self, now: Time, id: ConnectionId, bytes: Bytes) -> Vec<ConnectionEvent> {
         let mut events = Vec::new();
         // Only a handshake asks which directories are connected.
-        let connected = match self.streams.get(&id) {
-            Some(stream) if stream.peer().is_none() => self.directories(),
-            _ => BTreeMap::new(),
+        let registry = match self.streams.get(&id) {
+            Some(stream) if stream.peer().is_none() => self
+                .identities
+                .registry(self.directories(), self.links.keys().filter_map(|&id| self.peer(id)).collect()),
+            _ => self.identities.registry(BTreeMap::new(), Vec::new()),
         };
         if let Some(Stream { connection: Some(connection), statements, .. }) = self.streams.get_mut(&id) {
             statements.heard.set(now);
-            connection.receive(bytes, now, &self.identities.registry(connected), &mut events);
+            connection.receive(bytes, now, &registry, &mut events);
             self.to_send.push(id);
         }
         events
@@ -578,6 +577,8 @@ impl Peers {
             link.is_refusing = refused && peer.is_none();
             let was_check = link.check.take_if(|(check, _)| *check == id).is_some();
             ended.dead = (was_check && refused && peer.is_none()).then_some(to);
+            let is_contested = self.peer(to).is_some_and(|earlier| self.identities.is_contested(earlier.identity));
+            ended.outlived = (was_check && is_contested).then_some(to);
         }
         if let Some(peer) = peer.filter(|peer| stream.dialled.is_none() && peer.purpose == Purpose::Messages) {
             ended.silent = Some((peer.id, peer.incarnation));

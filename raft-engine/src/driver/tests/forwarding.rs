@@ -34,7 +34,7 @@ impl Cluster {
     }
 
     /// A server sends a message to a peer, if there is room for it.
-    fn say(&mut self, from: u64, to: u64, message: &PeerMessage) -> bool {
+    pub(super) fn say(&mut self, from: u64, to: u64, message: &PeerMessage) -> bool {
         let now = self.now;
         let (_, mut cx) = self.driver(from).enter(now, GROUP).expect("a group");
         cx.send(ServerId(to), message)
@@ -525,7 +525,7 @@ fn an_answer_that_finds_no_room_closes_the_connection() {
     let payload = Bytes::from(vec![0; 8 << 20]);
     let position = Position { term: 0, index: 1 };
     let entry = Entry::new(position, LogTime(0), EntryKind::EntryOne, payload);
-    cluster.say(leader, follower, &PeerMessage::EntryOne { lineage: Lineage([0; 32]), entry });
+    cluster.say(leader, follower, &PeerMessage::EntryOne { lineage: Lineage([0; 32]), is_chosen: true, entry });
     let question = PeerMessage::ReadIndex { request: RequestId { incarnation: 9, number: 9 }, term: 1 };
     while cluster.say(leader, follower, &question) {}
     let (_, to, connection, bytes) = cluster.wire.pop_front().expect("a forward");

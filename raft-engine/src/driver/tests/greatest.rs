@@ -78,8 +78,6 @@ fn greatest(configuration: &Configuration, to: &Observed) -> Vec<(&'static str, 
         |entry| Message::Append { term: next.term, number: u64::MAX, previous: last, commit: 0, entries: vec![entry] };
     let heartbeat =
         |round, log_time| Message::Heartbeat { term: next.term, round, commit: 0, log_time: LogTime(log_time) };
-    let far = Configuration { highest_id: ServerId(u64::MAX), ..configuration.clone() };
-    let far = NewEntry::of_engine(EntryKind::Configuration, crate::codec::encode(&far).into());
     let recovery = QuorumRecovery {
         configuration: configuration.clone(),
         cluster: ClusterId::new("test").expect("a name"),
@@ -98,7 +96,6 @@ fn greatest(configuration: &Configuration, to: &Observed) -> Vec<(&'static str, 
         ("the round of a heartbeat", heartbeat(LAST, 0)),
         ("the log time of an entry", append(Entry::new(next, LogTime(LAST), EntryKind::NoOp, Bytes::new()))),
         ("the number of a recovery", append(Entry::numbered(next, LogTime(0), LAST, recovery))),
-        ("the highest server id", append(Entry::numbered(next, LogTime(0), 0, far))),
         ("the last index of a candidate", {
             Message::Vote { term: next.term, last: Position { term, index: LAST }, is_transfer: true }
         }),

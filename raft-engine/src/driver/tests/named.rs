@@ -1,8 +1,9 @@
-//! Named servers: how they form a group, and how an empty one replaces a member.
+//! Named servers: how they form a group, and how one that the group does not count takes the place of its name.
 
 use super::*;
-use crate::driver::Founder;
-use crate::types::{Configuration, MemberChange, MemberRole, ServerName};
+use crate::driver::{Founder, NotApplied};
+use crate::transport::PeerMessage;
+use crate::types::{Ballot, Configuration, MemberChange, MemberRole, ServerName};
 
 const AFTER_MS: u64 = 3_000;
 /// A replacement that is due is done within this time.
@@ -52,11 +53,12 @@ impl Cluster {
 
     /// Starts a server under the name of a place, whose address leads to it from now on. A new directory draws `server` as its id.
     fn start_at(&mut self, place: u64, server: u64) {
+        let seed = std::array::from_fn(|at| [server, self.now.0 / 1_000_000][at % 2] as u8);
         let files = self.files.entry(server).or_default();
         let id = Driver::id_in(files).unwrap().unwrap_or(ServerId(server));
         let settings = Settings { name: Some(name(place)), ..self.settings[&1].clone() };
         let me = Me { cluster: ClusterId::new("test").unwrap(), id };
-        self.servers.insert(server, Server::new(Driver::open(settings, me, files, [server as u8; 32]).unwrap()));
+        self.servers.insert(server, Server::new(Driver::open(settings, me, files, seed).unwrap()));
         self.names.insert(format!("shop-{place}:1"), server);
         for group in self.group_ids() {
             self.handle(server, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
@@ -90,9 +92,41 @@ impl Cluster {
         panic!("server {learner} was not added");
     }
 
-    fn own_id(&mut self, server: u64) -> u64 {
-        self.driver(server).server_status().id.0
+    /// Delivers one frame after the other, until this server has entry 1.
+    fn until_formed(&mut self, server: u64) {
+        while self.known_members(server).is_none() {
+            assert!(self.now < Time(0) + Duration::from_secs(60), "server {server} got no entry 1");
+            if !self.deliver_one() {
+                self.now = self.now + Duration::from_millis(5);
+            }
+        }
     }
+
+    fn waits_for(&mut self, server: u64) -> String {
+        self.driver(server).group_status(GROUP).unwrap().not_formed.expect("a server that waits")
+    }
+
+    fn change(&mut self, changes: Vec<MemberChange>) -> String {
+        format!("{:?}", self.ask_leader(Request::ChangeMembers { changes, give_up_after: Duration::from_secs(9) }))
+    }
+
+    fn read_at(&mut self, server: u64) -> End {
+        self.last_tag += 1;
+        let request = Request::Read { consistency: Consistency::Linearizable, deadline: None };
+        self.handle(server, Event::Request { group: GROUP, ticket: Ticket(self.last_tag), request });
+        self.pass(50);
+        self.end_of(server, self.last_tag).expect("an end").clone()
+    }
+
+    /// The notices of all servers that have this text.
+    fn notices_with(&self, text: &str) -> Vec<String> {
+        let notices = self.servers.values().flat_map(|server| &server.notices).map(Notice::to_string);
+        notices.filter(|notice| notice.contains(text)).collect()
+    }
+}
+
+fn add(place: u64, id: u64, role: MemberRole) -> MemberChange {
+    MemberChange::Add { id: ServerId(id), role, priority: 1, address: format!("shop-{place}:1"), context: Vec::new() }
 }
 
 #[test]
@@ -109,6 +143,7 @@ fn an_empty_server_replaces_its_namesake_in_its_time() {
     assert_eq!(cluster.applied(13), [b"kept"]);
     let successor = cluster.known_members(1).unwrap().member(ServerId(13)).unwrap().clone();
     assert_eq!((successor.name, &*successor.address, successor.context), (Some(name(3)), "shop-3:1", vec![3]));
+    assert_eq!(cluster.notices_with("address"), [""; 0], "every address is right");
 }
 
 #[test]
@@ -168,14 +203,14 @@ fn a_successor_gets_no_vote_before_it_has_caught_up() {
 }
 
 #[test]
-fn one_replacement_runs_at_a_time_and_the_lower_id_first() {
+fn one_replacement_runs_at_a_time() {
     let mut cluster = Cluster::founded(5);
     cluster.lose_volume(4, 24);
     cluster.pass(500);
     cluster.lose_volume(5, 15);
-    cluster.hold_learner(1, 15);
+    cluster.hold_learner(1, 24);
     cluster.pass(AFTER_MS - 500);
-    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 5], vec![15]]);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 5], vec![24]]);
     cluster.held.clear();
     cluster.pass(2 * SOON_MS);
     assert_eq!(cluster.seats(1), [vec![1, 2, 3, 15, 24], vec![]]);
@@ -201,43 +236,139 @@ fn without_the_setting_no_member_is_replaced() {
     cluster.lose_volume(3, 13);
     cluster.pass(40_000);
     assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![]]);
-    assert!(cluster.driver(13).group_status(GROUP).unwrap().not_formed.unwrap().contains("by hand"));
+    assert!(cluster.waits_for(13).contains("by hand"));
 
-    let (id, address) = (ServerId(13), "shop-3:1".to_owned());
-    let add = MemberChange::Add { id, role: MemberRole::Voter, priority: 1, address, context: Vec::new() };
-    let change = |changes| Request::ChangeMembers { changes, give_up_after: Duration::from_secs(9) };
-    assert!(
-        format!("{:?}", cluster.ask_leader(change(vec![add.clone()])))
-            .contains("two voters would have the name shop-3")
-    );
-    let request = change(vec![add, MemberChange::Remove { id: ServerId(3) }]);
+    let add = add(3, 13, MemberRole::Voter);
+    assert!(cluster.change(vec![add.clone()]).contains("two voters would have the name shop-3"));
+    let changes = vec![add, MemberChange::Remove { id: ServerId(3) }];
+    let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(9) };
     cluster.handle(1, Event::Request { group: GROUP, ticket: Ticket(1_000), request });
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
 }
 
 #[test]
-fn an_id_that_is_too_low_is_raised_for_good() {
+fn a_successor_may_have_a_lower_id() {
     let mut cluster = Cluster::of_places(3);
     [(1, 11), (2, 12), (3, 13)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
     cluster.until_led();
     cluster.lose_volume(3, 3);
     cluster.pass(AFTER_MS + 2 * SOON_MS);
-    assert_eq!(cluster.seats(3), [vec![11, 12, (1 << 20) + 3], vec![]]);
-    cluster.kill(3);
-    cluster.start_at(3, 3);
-    assert_eq!(cluster.own_id(3), (1 << 20) + 3);
+    assert_eq!(cluster.seats(3), [vec![3, 11, 12], vec![]]);
 }
 
 #[test]
-fn a_removed_server_with_data_never_asks() {
+fn a_replaced_directory_gets_its_place_back() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.pass(AFTER_MS + SOON_MS);
+    cluster.propose_one(1, b"meanwhile");
+    cluster.lose_volume(3, 3);
+    cluster.pass(AFTER_MS - 500);
+    assert!(cluster.waits_for(3).contains("server 13 has the place of shop-3"));
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(3), [vec![1, 2, 3], vec![]]);
+    assert_eq!(cluster.applied(3), [b"meanwhile"]);
+    assert_eq!(cluster.notices_with("removed"), [""; 0]);
+}
+
+#[test]
+fn a_directory_that_knows_no_member_finds_its_group() {
+    let mut cluster = Cluster::founded(3);
+    for place in [3, 2, 1] {
+        cluster.lose_volume(place, 10 + place);
+        cluster.pass(AFTER_MS + 2 * SOON_MS);
+    }
+    cluster.lose_volume(3, 3);
+    cluster.pass(AFTER_MS + 2 * SOON_MS);
+    assert_eq!(cluster.seats(3), [vec![3, 11, 12], vec![]]);
+}
+
+#[test]
+fn a_successor_that_was_dropped_asks_again() {
+    let mut cluster = Cluster::founded(5);
+    cluster.kill(5);
+    cluster.lose_volume(4, 14);
+    cluster.until_formed(14);
+    cluster.kill(14);
+    cluster.start_at(5, 15);
+    cluster.pass(AFTER_MS + SOON_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 15], vec![]]);
+    cluster.start_at(4, 14);
+    cluster.pass(2 * SOON_MS);
+    assert_eq!(cluster.seats(14), [vec![1, 2, 3, 14, 15], vec![]]);
+}
+
+#[test]
+fn a_name_that_an_operator_removed_has_no_place() {
     let mut cluster = Cluster::founded(3);
     cluster.lose_volume(3, 13);
     cluster.pass(AFTER_MS + SOON_MS);
     cluster.kill(13);
-    cluster.start_at(3, 3);
+    assert!(cluster.change(vec![MemberChange::Remove { id: ServerId(13) }]).contains("MembersChanged"));
+    for server in [3, 23, 13] {
+        cluster.lose_volume(3, server);
+        cluster.pass(2 * AFTER_MS);
+        assert_eq!(cluster.seats(1), [vec![1, 2], vec![]]);
+        match server {
+            13 => assert!(cluster.driver(13).group_status(GROUP).unwrap().removed.is_some()),
+            _ => assert!(cluster.waits_for(server).contains("no member with the name shop-3")),
+        }
+    }
+}
+
+#[test]
+fn a_directory_of_another_lineage_gets_no_place() {
+    let mut cluster = Cluster::founded(3);
+    cluster.propose_one(1, b"the last copy");
+    cluster.pass(200);
+    let last = cluster.observed(3).last;
+    (1..=3).for_each(|place| cluster.kill(place));
+    (1..=3).for_each(|place| cluster.start_at(place, 10 + place));
+    cluster.until_led();
+    cluster.lose_volume(3, 3);
     cluster.pass(3 * AFTER_MS);
-    assert_eq!((cluster.seats(1), cluster.own_id(3)), ([vec![1, 2, 13], vec![]], 3));
+    assert_eq!([cluster.seats(11), cluster.seats(3)], [[vec![11, 12, 13], vec![]], [vec![1, 2, 3], vec![]]]);
+    assert_eq!(cluster.observed(3).last, last);
+    assert!(cluster.waits_for(3).contains("another lineage"));
+}
+
+#[test]
+fn a_successor_serves_no_read_before_it_votes() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.hold_learner(1, 13);
+    cluster.make_leader(2);
+    cluster.held.clear();
+    cluster.pass(AFTER_MS / 2);
+    assert_eq!(cluster.seats(13), [vec![1, 2, 3], vec![13]], "it has caught up");
+    assert_eq!(cluster.read_at(13), End::Ended(Outcome::NotApplied(NotApplied::Forming)));
+    cluster.pass(AFTER_MS);
+    assert!(matches!(cluster.read_at(13), End::Read(_)));
+}
+
+#[test]
+fn only_a_founder_gets_a_vote() {
+    let mut cluster = Cluster::of_places(1);
+    cluster.start_at(1, 1);
+    cluster.start_at(2, 2);
+    cluster.pass(SOON_MS);
+    let refusal = "`founders` does not name server 2 (shop-2)";
+    assert!(cluster.change(vec![add(2, 2, MemberRole::Voter)]).contains(refusal));
+    assert!(cluster.change(vec![add(2, 2, MemberRole::Learner)]).contains("MembersChanged"));
+    let promote = || vec![MemberChange::SetRole { id: ServerId(2), role: MemberRole::Voter }];
+    assert!(cluster.change(promote()).contains(refusal));
+
+    let second = Founder { name: name(2), address: "shop-2:1".into(), context: Vec::new() };
+    cluster.settings.get_mut(&1).unwrap().founders.push(second);
+    cluster.lose_volume(1, 1);
+    cluster.pass(SOON_MS);
+    assert!(cluster.change(promote()).contains("MembersChanged"));
+    // The setting is taken back.
+    cluster.settings.get_mut(&1).unwrap().founders.pop();
+    cluster.lose_volume(1, 1);
+    cluster.pass(100);
+    assert_eq!(cluster.notices_with(refusal).len(), 1);
 }
 
 #[test]
@@ -267,11 +398,7 @@ fn a_server_that_has_heard_of_the_group_forms_no_other() {
 fn two_makers_never_form_two_groups() {
     let mut cluster = Cluster::of_places(3);
     (1..=3).for_each(|place| cluster.start_at(place, place));
-    while cluster.known_members(1).is_none() {
-        if !cluster.deliver_one() {
-            cluster.now = cluster.now + Duration::from_millis(5);
-        }
-    }
+    cluster.until_formed(1);
     // Only the maker has entry 1. It is cut off, its name passes on, and server 2 restarts.
     cluster.held.extend([(1, 2), (1, 3), (11, 2)]);
     cluster.kill(2);
@@ -279,12 +406,7 @@ fn two_makers_never_form_two_groups() {
     cluster.break_streams(1, 3);
     cluster.held.remove(&(11, 2));
     cluster.start_at(1, 11);
-    while cluster.known_members(11).is_none() {
-        assert!(cluster.now < Time(0) + Duration::from_secs(60), "the second maker made no entry 1");
-        if !cluster.deliver_one() {
-            cluster.now = cluster.now + Duration::from_millis(5);
-        }
-    }
+    cluster.until_formed(11);
     // Server 2 has not got it, restarts again, and finds the first maker.
     cluster.kill(2);
     cluster.held = BTreeSet::from([(11, 2), (3, 2), (1, 3)]);
@@ -292,7 +414,61 @@ fn two_makers_never_form_two_groups() {
     cluster.start_at(2, 2);
     cluster.pass(AFTER_MS);
     assert_eq!(cluster.known_members(2), None);
-    assert_ne!(cluster.own_id(2), 2, "the first entry 1 does not name it any more");
+}
+
+/// The maker and server 2 have entry 1. Server 3 said that it is empty, and then met only the next maker.
+fn founder_turns_away(places: u64, pause_ms: u64) -> Cluster {
+    let mut cluster = Cluster::of_places(places);
+    (1..=places).for_each(|place| cluster.start_at(place, place));
+    cluster.until_formed(1);
+    cluster.kill(3);
+    cluster.until_formed(2);
+    cluster.pass(pause_ms);
+    (1..=places).for_each(|place| cluster.kill(place));
+    cluster.start_at(1, 11);
+    cluster.start_at(3, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.driver(3).shared.log.storage.promised().unwrap().maker, ServerId(11));
+    cluster
+}
+
+#[test]
+fn a_founder_keeps_its_vote_in_a_chosen_group() {
+    for (places, pause_ms) in [(3, 0), (3, SOON_MS), (4, SOON_MS)] {
+        let mut cluster = founder_turns_away(places, pause_ms);
+        (2..=places).filter(|&place| place != 3).for_each(|place| cluster.start_at(place, place));
+        cluster.pass(AFTER_MS + 3 * SOON_MS);
+        assert_eq!(cluster.seats(3), [Vec::from_iter((2..=places).chain([11])), vec![]], "{places} {pause_ms}");
+    }
+}
+
+#[test]
+fn a_later_maker_outbids_an_earlier_one_with_a_higher_id() {
+    let mut cluster = Cluster::of_places(3);
+    [(1, 11), (2, 2)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
+    cluster.pass(SOON_MS);
+    cluster.lose_volume(1, 1);
+    cluster.start_at(3, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(2), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn the_greatest_ballot_keeps_no_group_from_forming() {
+    let mut cluster = Cluster::of_places(3);
+    [(1, 11), (2, 2)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
+    cluster.pass(SOON_MS);
+    let (settings, cluster_id) = (&cluster.settings[&1], ClusterId::new("test").unwrap());
+    let digest =
+        crate::driver::entry_one::digest_of_founders(&cluster_id, GROUP, &settings.founders, &GroupSettings::default());
+    let greatest = PeerMessage::Founding { digest, ballot: Ballot { number: u64::MAX, maker: ServerId(11) } };
+    cluster.say(11, 2, &greatest);
+    cluster.pass(SOON_MS);
+    assert!(cluster.driver(2).shared.log.storage.promised().unwrap().number > 0);
+    cluster.lose_volume(1, 1);
+    cluster.start_at(3, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(2), [vec![1, 2, 3], vec![]]);
 }
 
 #[test]
@@ -304,9 +480,9 @@ fn a_maker_that_lost_its_address_keeps_no_founder_busy() {
     cluster.start_at(1, 11);
     cluster.break_streams(1, 2);
     cluster.pass(SOON_MS);
-    let id = cluster.own_id(2);
+    let promised = cluster.driver(2).shared.log.storage.promised();
     cluster.pass(SOON_MS);
-    assert_eq!(cluster.own_id(2), id);
+    assert_eq!(cluster.driver(2).shared.log.storage.promised(), promised);
     cluster.start_at(3, 3);
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(11)[0].len(), 3);
@@ -350,9 +526,7 @@ fn founders_with_other_lists_form_no_group() {
     cluster.start_at(2, 2);
     cluster.pass(SOON_MS);
     for server in [1, 2] {
-        assert!(
-            cluster.driver(server).group_status(GROUP).unwrap().not_formed.unwrap().contains("different `founders`")
-        );
+        assert!(cluster.waits_for(server).contains("different `founders`"));
     }
 }
 
@@ -375,4 +549,39 @@ fn a_server_whose_machine_was_lost_is_dialled_again_at_once() {
     cluster.propose_one(1, b"later");
     cluster.pass(100);
     assert_eq!(cluster.applied(3), [b"later"]);
+}
+
+#[test]
+fn clones_of_running_servers_stop_and_the_originals_stay() {
+    let mut cluster = Cluster::founded(3);
+    for place in 1..=3 {
+        cluster.files.insert(10 + place, cluster.files[&place].clone());
+        cluster.start_at(place, 10 + place);
+    }
+    // The addresses lead to the originals.
+    cluster.names = (1..=3).map(|place| (format!("shop-{place}:1"), place)).collect();
+    cluster.pass(SOON_MS);
+    for place in 1..=3 {
+        assert_eq!(cluster.driver(place).server_status().stopped, None);
+        assert!(cluster.driver(10 + place).shared.log.storage.is_directory_refused());
+        cluster.kill(10 + place);
+    }
+    cluster.lose_volume(3, 3);
+    cluster.propose_one(1, b"later");
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.applied(3), [b"later"], "the original also starts again");
+}
+
+#[test]
+fn an_original_stops_if_a_member_has_counted_its_clone() {
+    let mut cluster = Cluster::founded(3);
+    cluster.held.extend([(3, 1), (3, 2)]);
+    cluster.files.insert(13, cluster.files[&3].clone());
+    cluster.start_at(3, 13);
+    cluster.names.insert("shop-3:1".into(), 3);
+    cluster.pass(3 * SOON_MS);
+    cluster.held.clear();
+    cluster.pass(SOON_MS);
+    assert!(cluster.driver(3).server_status().stopped.is_some());
+    assert_eq!(cluster.driver(13).server_status().stopped, None);
 }

@@ -76,7 +76,7 @@ fn configuration(identity: Identity) -> Configuration {
     Configuration {
         members: (1..=4).map(member).collect(),
         outgoing_voters: vec![ServerId(1), ME],
-        highest_id: ServerId(7),
+        removed: Vec::new(),
         change: None,
         settings: GroupSettings { max_sessions: 5, ..GroupSettings::default() },
     }
@@ -207,7 +207,7 @@ fn a_recovery_records_in_the_log_what_it_did() {
         configuration: Configuration {
             members: vec![me],
             outgoing_voters: Vec::new(),
-            highest_id: ServerId(7),
+            removed: former.members.iter().map(|member| member.id).filter(|&id| id != ME).collect(),
             change: None,
             settings: former.settings.clone(),
         },

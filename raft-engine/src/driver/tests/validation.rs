@@ -64,7 +64,7 @@ fn configuration(index: u64, term: u64, change: impl FnOnce(&mut Configuration))
     let mut configuration = Configuration {
         members: Vec::new(),
         outgoing_voters: Vec::new(),
-        highest_id: ServerId(3),
+        removed: Vec::new(),
         change: None,
         settings: GroupSettings::default(),
     };

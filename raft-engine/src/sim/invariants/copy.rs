@@ -31,7 +31,7 @@ impl Log {
 }
 
 /// One server's log, as its present process shows it. Until that process is ready, also as the previous process had it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Copy {
     /// What the present process showed last.
     pub(super) view: Option<View>,

@@ -167,11 +167,13 @@ impl Invariants {
 
     /// Whether the server belongs to the group: it was not wiped, and its entry 1 is that of the group.
     pub fn takes_part(&self, server: usize) -> bool {
-        !self.copies[server].is_out
-            && match (self.record.committed(FIRST_INDEX), self.copies[server].entry_one) {
-                (Some(formed), Some(own)) => formed.entry == own.entry,
-                _ => true,
-            }
+        !self.copies[server].is_out && !self.has_other_entry_one(server)
+    }
+
+    /// Whether the group has formed, and the server has another entry 1.
+    pub(super) fn has_other_entry_one(&self, server: usize) -> bool {
+        let both = self.record.committed(FIRST_INDEX).zip(self.copies[server].entry_one);
+        both.is_some_and(|(formed, own)| formed.entry != own.entry)
     }
 
     /// A process starts on a server's directory.
@@ -183,6 +185,11 @@ impl Invariants {
     pub fn started(&mut self, server: usize, applied: Index) {
         self.copies[server].handed = applied;
         self.copies[server].held = applied;
+    }
+
+    /// A server gets a copy of the directory of another one.
+    pub(super) fn cloned(&mut self, original: usize, clone: usize) {
+        self.copies[clone] = self.copies[original].clone();
     }
 
     /// A server's directory is wiped. If the group has formed, the server can never take part again under its id.
@@ -420,7 +427,7 @@ impl Invariants {
                 (true, false) => earlier.voters().eq(later.voters()),
                 (true, true) => false,
             };
-            if !follows || later.highest_id < earlier.highest_id {
+            if !follows || earlier.removed.iter().any(|&id| later.member(id).is_some()) {
                 return broken(
                     "consecutive configurations' quorums meet (§6)",
                     format!("server {server} has {later:?} at {index} after {earlier:?}"),
@@ -589,8 +596,12 @@ impl Invariants {
     }
 }
 
-fn at(id: ServerId) -> usize {
-    usize::try_from(id.0 % (1 << ServerId::RANDOM_BITS) - 1).expect("ids are small")
+/// So many of the lowest bits of an id are the number of its server in the world. A named server draws the others.
+pub(super) const SERVER_BITS: u32 = 20;
+
+/// The number in the world of a server.
+pub(super) fn at(id: ServerId) -> usize {
+    usize::try_from(id.0 % (1 << SERVER_BITS) - 1).expect("ids are small")
 }
 
 /// Whether a majority agrees; in a joint configuration, a majority of both. This is written independently of the

@@ -103,7 +103,8 @@ impl World {
         }
         let Some(missing) = missing else {
             self.is_not_deposed()?;
-            if self.leave_behind()
+            if self.misuse_names()?
+                || self.leave_behind()
                 || self.stall()
                 || self.let_rest()
                 || self.begin_mistake()

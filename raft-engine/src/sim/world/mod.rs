@@ -17,6 +17,7 @@ mod laggard;
 mod limits;
 mod liveness;
 mod mistakes;
+mod misuse;
 mod operators;
 mod process;
 mod quorum;
@@ -55,7 +56,7 @@ use super::coverage::Coverage;
 use super::exemptions::{Exemption, Exemptions};
 use super::history::History;
 use super::host::{Host, State};
-use super::invariants::Invariants;
+use super::invariants::{Invariants, at as server_at};
 use super::network::{Arrival, Masks, Network, Place};
 use super::operations::Operations;
 use super::options::Options;
@@ -562,11 +563,6 @@ impl World {
 /// The id of a server, by its number in the world.
 fn server_id(server: usize) -> ServerId {
     ServerId(server as u64 + 1)
-}
-
-/// The number in the world of a server. A named server has it in the random bits of its id.
-fn server_at(id: ServerId) -> usize {
-    usize::try_from(id.0 % (1 << ServerId::RANDOM_BITS) - 1).expect("ids are small")
 }
 
 /// The id of a group, by its number in the world.

@@ -73,7 +73,9 @@ impl World {
 
     /// Draws a change of these members, mostly a possible one.
     fn draw_change(&mut self, configuration: &Configuration) -> MemberChange {
-        let is_new = |server: &usize| server_id(*server) > configuration.highest_id;
+        let is_new = |server: &usize| {
+            configuration.member(server_id(*server)).is_none() && !configuration.removed.contains(&server_id(*server))
+        };
         let new: Vec<usize> = (0..self.profile.servers).filter(is_new).collect();
         let member = configuration.members[self.rng.usize(..configuration.members.len())].id;
         let role = |world: &mut Self| match world.rng.u8(..4) {
@@ -82,8 +84,7 @@ impl World {
         };
         match self.rng.u8(..16) {
             0..6 if !new.is_empty() => {
-                // Ids can only grow. Mostly take the next one, so that some are left.
-                let server = if self.rng.u8(..4) == 0 { new[self.rng.usize(..new.len())] } else { new[0] };
+                let server = new[self.rng.usize(..new.len())];
                 let (role, priority) = (role(self), self.rng.u8(..3));
                 let address = self.address_of(server);
                 MemberChange::Add { id: server_id(server), role, priority, address, context: Vec::new() }

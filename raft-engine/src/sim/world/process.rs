@@ -193,6 +193,7 @@ impl World {
         self.judge_replacements(server)?;
         self.carry_out(server, effects)?;
         self.set_alarm(server);
+        self.ambush_the_maker(server);
         Ok(())
     }
 

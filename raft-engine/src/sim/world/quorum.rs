@@ -67,12 +67,11 @@ impl World {
             // The operator did not learn that the recovery is done, and it may not be durable.
             self.power_cut(server);
         }
-        let highest = after.configuration.highest_id;
         // If all founders came back with empty directories, they could form another group under the same name.
         let could_form = (0..self.profile.initial).all(|other| !left.contains(&other));
         self.exemptions.grant(Exemption::FoundersAfterRecovery, could_form);
         for other in (0..self.profile.servers).filter(|&other| other != server) {
-            let is_new = server_id(other) > highest;
+            let is_new = !after.configuration.removed.contains(&server_id(other));
             if is_new || !left.contains(&other) {
                 self.empty(other);
             }

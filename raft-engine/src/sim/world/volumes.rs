@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::super::invariants::is_quorum;
+use super::super::exemptions::Exemption;
+use super::super::invariants::{SERVER_BITS, is_quorum};
 use super::super::network::MAX_SERVERS;
 use super::super::random::Rng;
 use super::super::trace::Kind;
@@ -19,11 +20,14 @@ use crate::types::{Configuration, Index, Member, MemberRole, ServerId, ServerNam
 /// A group that has not converged so long after the faults may be one that needs a person.
 const NEEDS_A_PERSON_AFTER: Duration = Duration::from_secs(3);
 
+/// The place with the first name.
+const MAKER: usize = 0;
+
 /// The places of a run with named servers.
 pub(super) struct Volumes {
-    rng: Rng,
+    pub(super) rng: Rng,
     /// The place of each server so far.
-    places: Vec<usize>,
+    pub(super) places: Vec<usize>,
     /// The server that holds each place.
     holders: Vec<usize>,
     /// The place that keeps its volume.
@@ -32,6 +36,10 @@ pub(super) struct Volumes {
     is_founded: bool,
     /// The place that lost its volume before that. If several did, their old and their new servers could form a group each.
     lost_early: Option<usize>,
+    /// The maker is to lose its volume when only some founders have its entry 1.
+    is_maker_doomed: bool,
+    /// The server that a mistake has started (`misuse.rs`).
+    pub(super) misused: Option<usize>,
     /// What each leader has heard, by server and group.
     heard: BTreeMap<(usize, usize), Heard>,
     /// When the last turn of each server ended. What a turn shows has happened since.
@@ -52,12 +60,24 @@ impl Volumes {
     pub(super) fn new(places: usize, mut rng: Rng) -> Self {
         let (kept, all) = (rng.usize(..places), Vec::from_iter(0..places));
         let (heard, turns) = (BTreeMap::new(), [Time(0); MAX_SERVERS]);
-        Self { rng, places: all.clone(), holders: all, kept, is_founded: false, lost_early: None, heard, turns }
+        let is_maker_doomed = kept != MAKER && rng.u8(..3) == 0;
+        Self {
+            rng,
+            places: all.clone(),
+            holders: all,
+            kept,
+            is_founded: false,
+            lost_early: None,
+            is_maker_doomed,
+            misused: None,
+            heard,
+            turns,
+        }
     }
 
     /// The server to which the address of a place leads.
     pub(super) fn holder(&self, place: usize) -> Option<usize> {
-        self.holders.get(place).copied()
+        self.holders.get(place).copied().or(self.misused.filter(|&server| self.places[server] == place))
     }
 }
 
@@ -65,13 +85,17 @@ fn name(place: usize) -> ServerName {
     ServerName::new(&format!("s{place}")).expect("a name")
 }
 
+pub(super) fn address(place: usize) -> String {
+    format!("s{place}:1")
+}
+
 impl World {
-    /// What a server is opened with. A new directory draws its id by a clock that may be some seconds behind.
+    /// What a server is opened with. A new directory draws its id.
     pub(super) fn arguments(&mut self, server: usize, settings: Settings) -> (Settings, Me) {
         let Some(volumes) = &mut self.volumes else { return (settings, Self::me(server)) };
-        let drawn = ServerId(volumes.rng.u64(..4) << ServerId::RANDOM_BITS | server_id(server).0);
+        let drawn = ServerId(volumes.rng.u64(..4) << SERVER_BITS | server_id(server).0);
         let id = Driver::id_in(&mut self.servers[server].disk).ok().flatten().unwrap_or(drawn);
-        let founder = |place| Founder { name: name(place), address: format!("s{place}:1"), context: Vec::new() };
+        let founder = |place| Founder { name: name(place), address: address(place), context: Vec::new() };
         let founders = (0..volumes.holders.len()).map(founder).collect();
         (Settings { name: Some(name(volumes.places[server])), founders, ..settings }, Me { id, ..Self::me(server) })
     }
@@ -94,12 +118,8 @@ impl World {
         let Some(mut volumes) = self.volumes.take() else { return };
         let mean = if volumes.rng.u8(..3) == 0 { mean / 8 } else { mean };
         self.queue.after(mean * volumes.rng.u32(..200) / 100, Scheduled::LoseVolume);
-        if let Some((place, server)) = self.draw_holder(&mut volumes) {
-            let old = std::mem::replace(&mut volumes.holders[place], server);
-            self.note(server, Kind::TakesPlace, [old as u64 + 1]);
-            self.servers[server].is_gone = false;
-            let start = Scheduled::Start { server, epoch: self.servers[server].epoch };
-            self.queue.after(Duration::from_millis(volumes.rng.u64(..300)), start);
+        let place = volumes.rng.usize(..volumes.holders.len());
+        if let Some(old) = self.pass_place_on(&mut volumes, place) {
             match volumes.rng.u8(..6) {
                 // It keeps its connections.
                 0 => {}
@@ -117,31 +137,56 @@ impl World {
         self.volumes = Some(volumes);
     }
 
-    /// Draws a place, and its next holder. It seldom takes the majority from a group.
-    fn draw_holder(&mut self, volumes: &mut Volumes) -> Option<(usize, usize)> {
+    /// A founder has just got entry 1, which another one lacks. All processes end, and the maker loses its volume.
+    pub(super) fn ambush_the_maker(&mut self, server: usize) {
+        let has_it = |server: usize| self.invariants[0].has_entry_one(server);
+        let is_due = |it: &mut Volumes| it.is_maker_doomed && it.places[server] != MAKER && has_it(server);
+        let Some(mut volumes) = self.volumes.take_if(is_due) else { return };
+        volumes.is_maker_doomed = false;
+        if let Some(old) = (self.phase == Phase::Faults).then(|| self.pass_place_on(&mut volumes, MAKER)).flatten() {
+            self.coverage.makers_lost += 1;
+            self.servers[old].is_gone = true;
+            (0..self.profile.servers).for_each(|server| self.kill(server));
+        }
+        self.volumes = Some(volumes);
+    }
+
+    /// Gives a place to another server, which starts soon. Returns the one that held it.
+    fn pass_place_on(&mut self, volumes: &mut Volumes, place: usize) -> Option<usize> {
+        let server = self.draw_holder(volumes, place)?;
+        let old = std::mem::replace(&mut volumes.holders[place], server);
+        self.note(server, Kind::TakesPlace, [old as u64 + 1]);
+        self.servers[server].is_gone = false;
+        let start = Scheduled::Start { server, epoch: self.servers[server].epoch };
+        self.queue.after(Duration::from_millis(volumes.rng.u64(..300)), start);
+        Some(old)
+    }
+
+    /// Draws the next holder of a place. It seldom takes the majority from a group.
+    fn draw_holder(&mut self, volumes: &mut Volumes, place: usize) -> Option<usize> {
         let has_all = |&server: &usize| self.invariants.iter().all(|group| group.has_entry_one(server));
         volumes.is_founded |= volumes.holders.iter().all(has_all);
-        let place = volumes.rng.usize(..volumes.holders.len());
         let others: Vec<_> = volumes.holders.iter().copied().filter(|&other| other != volumes.holders[place]).collect();
         let is_safe = (0..self.profile.groups).all(|group| self.have_quorum(&others, group) != Some(false));
-        if place == volumes.kept || (!is_safe && volumes.rng.u8(..16) > 0) {
+        if !is_safe && volumes.rng.u8(..16) > 0 {
             return None;
         }
-        if !volumes.is_founded && *volumes.lost_early.get_or_insert(place) != place {
+        let is_kept = place == volumes.kept || !volumes.is_founded && *volumes.lost_early.get_or_insert(place) != place;
+        if self.exemptions.grant(Exemption::AllFoundersLost, is_kept) {
             return None;
         }
         let earlier =
             (0..self.profile.servers).rfind(|&it| volumes.places[it] == place && it != volumes.holders[place]);
-        if let Some(earlier) = earlier.filter(|_| volumes.rng.u8(..5) == 0) {
+        if let Some(earlier) = earlier.filter(|_| volumes.rng.u8(..3) == 0) {
             self.coverage.volumes_returned += 1;
-            return Some((place, earlier));
+            return Some(earlier);
         }
         let new = Some(self.profile.servers).filter(|&new| new < MAX_SERVERS)?;
         self.profile.servers += 1;
         volumes.places.push(place);
         self.coverage.volumes_lost += 1;
         self.coverage.volumes_lost_while_founding += u64::from(!volumes.is_founded);
-        Some((place, new))
+        Some(new)
     }
 
     /// Whether these servers are a quorum in the last configurations of the longest of their logs. `None`: none has the group.
@@ -151,18 +196,16 @@ impl World {
         let (observed, longest) = drivers.iter().max_by_key(|(observed, _)| observed.last)?;
         let configurations = longest.observe_configurations(group_id(group));
         let committed = configurations.iter().rposition(|(index, _)| *index <= observed.commit).unwrap_or(0);
-        let is_there =
-            |id| servers.contains(&server_at(id)) && (self.phase == Phase::Faults || self.id_of(server_at(id)) == id);
+        let is_there = |id| servers.contains(&server_at(id));
         Some(configurations[committed..].iter().all(|(_, configuration)| is_quorum(configuration, is_there)))
     }
 
     /// Faults end: the servers without a place die.
     pub(super) fn end_the_unplaced(&mut self) {
-        let Some(volumes) = &mut self.volumes else { return };
-        // Without any entry 1, nothing keeps the holders from forming the group.
-        volumes.lost_early.take_if(|_| self.invariants.iter().all(|group| group.first_entries() == 0));
+        let Some(volumes) = &self.volumes else { return };
         let unplaced: Vec<_> = (0..self.profile.servers).filter(|server| !volumes.holders.contains(server)).collect();
         for server in unplaced {
+            self.exemptions.grant(Exemption::PredecessorRuns, self.servers[server].process.is_some());
             self.servers[server].is_gone = true;
             self.kill(server);
             self.invariants.iter_mut().for_each(|group| group.not_named(server));
@@ -171,23 +214,30 @@ impl World {
 
     // ---- what must hold at the end ----
 
-    /// Whether a group has lost its majority, or a founder while it was formed.
-    pub(super) fn needs_a_person(&mut self, group: usize, passed: Duration) -> bool {
+    /// Whether a group has lost its majority, or its maker at a moment when the others cannot go on.
+    pub(super) fn needs_a_person(&self, group: usize, passed: Duration) -> bool {
         let Some(volumes) = self.volumes.as_ref().filter(|_| passed > NEEDS_A_PERSON_AFTER) else { return false };
-        let lacks_it = |&server: &usize| !self.invariants[group].has_entry_one(server);
-        let is_torn = volumes.lost_early.is_some() && volumes.holders.iter().filter(|it| lacks_it(it)).count() > 1;
-        let is_needed = is_torn || self.have_quorum(&volumes.holders, group) == Some(false);
-        self.coverage.majorities_of_volumes_lost += u64::from(is_needed);
-        is_needed
+        let last = |place: usize| self.status_of(volumes.holders[place], group).map_or(0, |status| status.last);
+        let places = || 0..volumes.holders.len();
+        let knows_of_majority = |place| last(place) > 1 || last(place) == 1 && place != MAKER && places().len() <= 3;
+        let is_torn = volumes.lost_early == Some(MAKER)
+            && places().any(|place| last(place) == 1)
+            && !places().any(knows_of_majority);
+        self.exemptions.grant(Exemption::MakerLostWhileForming, is_torn)
+            || self
+                .exemptions
+                .grant(Exemption::MajorityOfVolumesLost, self.have_quorum(&volumes.holders, group) == Some(false))
     }
 
-    /// Every holder must become a voter, unless it has data and the group has gone on without it.
+    /// Every holder must become a voter, and a clone must stop.
     pub(super) fn are_all_placed(&self, group: usize, configuration: &Configuration) -> Result<(), String> {
+        if let Some(clone) = self.running_clone() {
+            return Err(format!("server {clone} is a clone, and runs"));
+        }
         for &server in self.volumes.iter().flat_map(|volumes| &volumes.holders) {
             let id = self.id_of(server);
-            let has_data = self.invariants.iter().any(|group| group.has_entry_one(server));
-            let is_left_out = has_data && id <= configuration.highest_id && configuration.member(id).is_none();
-            if !configuration.is_voter(id) && !is_left_out {
+            let is_foreign = self.invariants[group].has_other_entry_one(server);
+            if !configuration.is_voter(id) && !self.exemptions.grant(Exemption::OtherLineage, is_foreign) {
                 let why = self.status_of(server, group).and_then(|status| status.not_formed);
                 return Err(format!(
                     "group {group}: server {server} with id {id} is no voter: {why:?}, {configuration:?}"
@@ -226,9 +276,9 @@ impl World {
                 self.coverage.replacements += u64::from(after.is_joint());
                 self.coverage.replacements_cancelled +=
                     u64::from(!before.is_joint() && after.members.len() < before.members.len());
-                let is_raised =
-                    after.highest_id > before.highest_id && after.highest_id.0 >> ServerId::RANDOM_BITS >= 4;
-                self.coverage.ids_raised += u64::from(is_raised);
+                let mut added = after.members.iter().filter(|member| before.member(member.id).is_none());
+                self.coverage.readmissions +=
+                    u64::from(added.any(|it| self.invariants[group].has_entry_one(server_at(it.id))));
             }
             heard.checked = latest;
             for (id, index) in status.followers {

@@ -31,7 +31,7 @@ pub(super) fn configuration() -> Configuration {
     Configuration {
         members: Vec::new(),
         outgoing_voters: Vec::new(),
-        highest_id: ServerId(3),
+        removed: Vec::new(),
         change: None,
         settings: GroupSettings::default(),
     }

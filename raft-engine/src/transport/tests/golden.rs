@@ -14,8 +14,8 @@ use super::super::{
 use super::{Book, GROUP, NOW, Side, append, entry, exchange, limits, snapshot_meta};
 use crate::transport::{Load, ServerHeartbeat};
 use crate::types::{
-    AppendOutcome, Entry, EntryKind, GroupId, HostDigest, Incarnation, Lineage, LogTime, Message, NewEntry, Position,
-    ServerId, StateDigest, WallTime,
+    AppendOutcome, Ballot, Entry, EntryKind, GroupId, HostDigest, Incarnation, Lineage, LogTime, Message, NewEntry,
+    Position, ServerId, StateDigest, WallTime,
 };
 
 /// A name, and the frame: magic, layout, kind, reserved, group, metadata length, payload length, CRC, metadata,
@@ -33,8 +33,16 @@ const FRAMES: &[(&str, &str)] = &[
          11111111111111111111111111111111 0900000000000000 9900000000000000 \
          a3a3a3a3a3a3a3a3a3a3a3a3a3a3a3a3 a1c4000000000000 01 0500000000000000 efbe000000000000 a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1 00",
     ),
-    ("Confirm", "726674 01 03 000000 0000000000000000 0d000000 00000000 af3986b3 a1c4000000000000 00000000 00"),
-    ("Ready", "726674 01 04 000000 0000000000000000 04000000 00000000 6c1c48c3 00000000"),
+    (
+        "Confirm",
+        "726674 01 03 000000 0000000000000000 0e000000 00000000 366fa84a \
+         a1c4000000000000 000000000000",
+    ),
+    (
+        "Ready",
+        "726674 01 04 000000 0000000000000000 05000000 00000000 9a7fe94e \
+         0000000000",
+    ),
     (
         "Refused",
         "726674 01 05 000000 0000000000000000 19000000 00000000 297c552a 0200 0f00000000000000 \
@@ -68,9 +76,9 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "EntryOne",
-        "726674 01 1a 000000 0700000000000000 45000000 04000000 cf89d318 0001020304050607 08090a0b0c0d0e0f \
-         1011121314151617 18191a1b1c1d1e1f 0000000000000000 0000000000000000 0000000000000000 \
-         0000000001040000 006008d3dc666f72 6d",
+        "726674 01 1a 000000 0700000000000000 46000000 04000000 97aec5bf \
+         0001020304050607 08090a0b0c0d0e0f 1011121314151617 18191a1b1c1d1e1f 0100000000000000 0000000000000000 \
+         0000000000000000 0000000000010400 00006008d3dc666f 726d",
     ),
     (
         "FormationRefused",
@@ -79,8 +87,18 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "NotMember",
-        "726674 01 1c 000000 0700000000000000 1c000000 00000000 77d43d5d \
-         0900000000000000 01 0200000000000000 0300000000000000 623a32",
+        "726674 01 1c 000000 0700000000000000 28000000 00000000 8291aa28 \
+         0900000000000000 0102000000000000 0003000000000000 00623a3204000000 0000000077616974",
+    ),
+    (
+        "PlaceRequest",
+        "726674 01 1d 000000 0700000000000000 21000000 00000000 05f3a24d \
+         0100010203040506 0708090a0b0c0d0e 0f10111213141516 1718191a1b1c1d1e 1f",
+    ),
+    (
+        "Founding",
+        "726674 01 1e 000000 0700000000000000 30000000 00000000 f8e0970f \
+         dddddddddddddddd dddddddddddddddd dddddddddddddddd dddddddddddddddd 0300000000000000 0200000000000000",
     ),
     (
         "PreVote",
@@ -143,13 +161,13 @@ const FRAMES: &[(&str, &str)] = &[
     ("Removed", "726674 01 29 000000 0700000000000000 08000000 00000000 0b5d842b 0f00000000000000"),
     (
         "SnapshotStart",
-        "726674 01 30 000000 0700000000000000 0d010000 04000000 28de0706 \
+        "726674 01 30 000000 0700000000000000 15010000 04000000 24275f4a \
          0600000000000000 0200000000000000 0500000000000000 5a00000000000000 4d00000000000000 4200000000000000 \
          0200000000000000 0100000000000000 0000000011111111 1111111111111111 1111111111030000 0000000000613a31 \
          0100000000000000 c100020000000000 0000010000002222 2222222222222222 2222222222222203 0000000000000062 \
-         3a32000000000000 0000000100000000 0000000100000000 0000000200000000 0000000000000000 0000000000a0b830 \
-         4603000000100000 0000010004000000 0000000000100000 0000000004030201 0002000000000000 0000000000000000 \
-         0000000000000000 0000000000000000 0000000001040000 006008d3dc666f72 6d",
+         3a32000000000000 0000000100000000 0000000100000000 0000000100000000 0000000900000000 0000000000000000 \
+         0000000000a0b830 4603000000100000 0000010004000000 0000000000100000 0000000004030201 0002000000000000 \
+         0000000000000000 0000000000000000 0000000000000000 0000000001040000 006008d3dc666f72 6d",
     ),
     (
         "SnapshotChunk",
@@ -297,9 +315,14 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("Introduce, not formed", PeerMessage::Introduce { digest, formed: None }),
         ("Introduce, formed", PeerMessage::Introduce { digest, formed: Some(lineage) }),
         ("EntryOneRequest", PeerMessage::EntryOneRequest { digest: Some(digest) }),
-        ("EntryOne", PeerMessage::EntryOne { lineage, entry: form() }),
+        ("EntryOne", PeerMessage::EntryOne { lineage, is_chosen: true, entry: form() }),
         ("FormationRefused", PeerMessage::FormationRefused { reason: "other members".to_owned() }),
-        ("NotMember", PeerMessage::NotMember { highest_id: ServerId(9), leader: Some((ServerId(2), "b:2".into())) }),
+        (
+            "NotMember",
+            PeerMessage::NotMember { index: 9, leader: Some((ServerId(2), "b:2".into())), reason: "wait".into() },
+        ),
+        ("PlaceRequest", PeerMessage::PlaceRequest { lineage: Some(lineage) }),
+        ("Founding", PeerMessage::Founding { digest, ballot: Ballot { number: 3, maker: ServerId(2) } }),
         ("PreVote", raft(Message::PreVote { campaign_term: 4, last })),
         ("PreVoteReply", raft(Message::PreVoteReply { term: 3, campaign_term: 4, granted: true })),
         ("Vote", raft(Message::Vote { term: 4, last, is_transfer: true })),

@@ -238,7 +238,7 @@ pub(super) fn snapshot_meta() -> SnapshotMeta {
                 member(2, MemberRole::Learner, 0x22, "b:2", &[]),
             ],
             outgoing_voters: vec![ServerId(1)],
-            highest_id: ServerId(2),
+            removed: vec![ServerId(9)],
             change: None,
             settings: GroupSettings::default(),
         }),

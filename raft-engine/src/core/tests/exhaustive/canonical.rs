@@ -271,7 +271,6 @@ impl Words<'_> {
             sent_rounds: _,   // For leases only.
             is_lease_void: _, // Likewise.
             change: _,        // For membership changes only.
-            first_waiting: _, // Likewise.
             transfer,
             no_transfer_before: _, // For servers that should not lead.
             failed_transfers: _,   // Likewise.

@@ -1,0 +1,57 @@
+//! Mistakes with named servers, after they have converged. Neither may harm the group.
+//!
+//! - The disk of a running server is cloned, and the clone starts at another address. The clone must stop, and not the original.
+//! - The operator asks for a vote for a server that `founders` does not name.
+
+use std::time::Duration;
+
+use super::super::history::Request;
+use super::super::network::MAX_SERVERS;
+use super::volumes::address;
+use super::{Checked, Scheduled, World, group_id};
+use crate::driver::{Event, Request as Wish};
+use crate::types::{MemberChange, MemberRole};
+
+impl World {
+    /// Makes one of these mistakes, if the servers have names and none was made yet. Returns whether it did.
+    pub(super) fn misuse_names(&mut self) -> Checked<bool> {
+        let (Some((leader, voters)), new) = (self.leader_and_voters(), self.profile.servers) else { return Ok(false) };
+        let Some(volumes) = self.volumes.as_mut().filter(|it| it.misused.is_none() && new < MAX_SERVERS) else {
+            return Ok(false);
+        };
+        let original = volumes.rng.bool().then(|| voters[volumes.rng.usize(..voters.len())]);
+        let place = original.map_or(self.profile.initial, |original| volumes.places[original]);
+        volumes.places.push(place);
+        volumes.misused = Some(new);
+        self.profile.servers += 1;
+        // A member that cannot reach the original in time counts the clone.
+        self.network.profile.slow_permille = 0;
+        if let Some(original) = original {
+            self.coverage.clones += 1;
+            self.servers[new].disk = self.servers[original].disk.clone();
+            self.servers[new].saved = self.servers[original].saved.clone();
+            self.invariants.iter_mut().for_each(|group| group.cloned(original, new));
+        }
+        self.start(new, self.servers[new].epoch)?;
+        if original.is_some() {
+            self.expect_stop(new, None, "the directory is a copy");
+            // It never starts again.
+            self.servers[new].is_gone = true;
+        } else if let Some((_, ticket)) = self.begin_operation(leader, 0, Request::Change) {
+            self.coverage.outsiders += 1;
+            let (id, role, address, context) = (self.id_of(new), MemberRole::Voter, address(place), Vec::new());
+            let changes = vec![MemberChange::Add { id, role, priority: 1, address, context }];
+            let request = Wish::ChangeMembers { changes, give_up_after: Duration::from_secs(5) };
+            self.feed(leader, Event::Request { group: group_id(0), ticket, request })?;
+        }
+        self.expect_convergence();
+        self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+        Ok(true)
+    }
+
+    /// The clone, until it has stopped.
+    pub(super) fn running_clone(&self) -> Option<usize> {
+        let misused = self.volumes.as_ref()?.misused;
+        misused.filter(|&server| self.servers[server].is_gone && self.servers[server].process.is_some())
+    }
+}
