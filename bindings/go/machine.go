@@ -53,7 +53,7 @@ type Command struct {
 	// LogTime is the group's own time, in nanoseconds since the group was formed. It is the same on every server.
 	LogTime uint64
 	// WallTime is the time of day, in nanoseconds since 1970 as time.Time.UnixNano gives it. It is the same on every
-	// server, never goes back, and follows the median of the voters' clocks.
+	// server, goes back only if an operator resets it, and follows the median of the voters' clocks.
 	WallTime int64
 	// Data is what was proposed. You may keep it.
 	Data []byte

@@ -21,8 +21,8 @@ export interface Command {
   /** The group's own time, in nanoseconds since the group was formed. It is the same on every server. */
   logTime: bigint;
   /**
-   * The time of day, in nanoseconds since 1970. It is the same on every server, never goes back, and follows the median of
-   * the voters' clocks.
+   * The time of day, in nanoseconds since 1970. It is the same on every server, goes back only if an operator resets it,
+   * and follows the median of the voters' clocks.
    */
   wallTime: bigint;
   /** What was proposed. */

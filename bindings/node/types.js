@@ -141,6 +141,7 @@ const CHANGE = Object.freeze({
   SET_ADDRESS: 5,
   SET_CONTEXT: 6,
   SET_SETTINGS: 7,
+  RESET_WALL_TIME: 8,
 });
 exports.CHANGE = CHANGE;
 

@@ -837,9 +837,10 @@ typedef struct raft_command {
     uint32_t reserved;
     /**
      * The time of day when the command was appended, in nanoseconds since 1970-01-01 00:00 UTC. It is the same on
-     * every server and never goes back. It follows the median of the voters' clocks, so a minority of wrong clocks
-     * does not move it ahead. If it is behind, as after all servers were stopped, it jumps. If it is ahead, it runs at
-     * half speed until the clocks have caught up.
+     * every server, and goes back only by RAFT_CHANGE_RESET_WALL_TIME. It follows the median of the voters' clocks, so
+     * a minority of wrong clocks does not move it ahead. If it is behind, as after all servers were stopped, it jumps: by
+     * up to 40 days at once, and by as many in each further hour. If it is ahead, it runs at half speed until the clocks
+     * have caught up.
      */
     uint64_t wall_time;
 } raft_command;
@@ -1660,6 +1661,11 @@ enum {
     RAFT_CHANGE_SET_CONTEXT = 6,
     /** Replace the group's settings. Fields: `settings`. */
     RAFT_CHANGE_SET_SETTINGS = 7,
+    /**
+     * Set the group's wall time to that of the voters' clocks, however far that is. Only this lets
+     * raft_command.wall_time go back. Queries get the wall time 0 until the next command. No fields.
+     */
+    RAFT_CHANGE_RESET_WALL_TIME = 8,
 };
 
 /** One part of a membership change. Zero it, then set `kind` and the fields that belong to that kind. */

@@ -300,7 +300,7 @@ struct command {
     /// The group's time since it was formed, the same on every server. It also passes while the group is idle. A state
     /// machine may look at no clock but this one and `wall_time`.
     std::chrono::nanoseconds log_time{};
-    /// The time of day: the same on every server, and it never goes back. It follows the median of the voters' clocks.
+    /// The time of day: the same on every server. It follows the median of the voters' clocks, and only a reset sets it back.
     raft::wall_time wall_time{};
     /// What was proposed. It lives until `apply` returns.
     std::string_view data;
@@ -530,6 +530,8 @@ public:
     static change set_context(std::uint64_t id, bytes_view context);
     /// Replaces the group's settings, all of them.
     static change set_settings(const group_settings &settings);
+    /// Sets the group's wall time to that of the voters' clocks, also backwards.
+    static change reset_wall_time() { return change(RAFT_CHANGE_RESET_WALL_TIME, 0); }
 
     /// The same for C. It points into this object.
     raft_member_change native() const;

@@ -130,6 +130,7 @@ class GroupState:
             never heard from one, since the server was opened.
         damage: If the disk has damaged entries of the log: which one this server waits for, and what the other
             members answered.
+        wall_time_fault: If the wall time of commands is far from the voters' clocks: how far, and what it does.
     """
 
     role: Role
@@ -149,6 +150,7 @@ class GroupState:
     removed: Optional[int]
     leader_silence_ms: int
     damage: Optional[str]
+    wall_time_fault: Optional[str]
 
 
 @dataclass(frozen=True)

@@ -34,7 +34,7 @@ class Command:
     @property
     def wall_time(self) -> int:
         """The time of day when the command was appended, as `time.time_ns` gives it. It is the same on all replicas,
-        never goes back, and follows the median of the voters' clocks."""
+        goes back only if an operator resets it, and follows the median of the voters' clocks."""
     @property
     def data(self) -> bytes:
         """The proposed bytes."""

@@ -23,6 +23,7 @@ from .types import (
     Notice,
     NoticeKind,
     RemoveMember,
+    ResetWallTime,
     ReplicaDigest,
     Role,
     SetAddress,
@@ -141,4 +142,6 @@ def change_row(change: MemberChange) -> tuple[Any, ...]:
         return "context", change.id, "", 0, "", change.context, None
     if isinstance(change, SetSettings):
         return "settings", 0, "", 0, "", b"", settings_row(change.settings)
+    if isinstance(change, ResetWallTime):
+        return "wall time", 0, "", 0, "", b"", None
     raise TypeError(f"expected a membership change such as AddMember, got {change!r}")

@@ -44,6 +44,7 @@ __all__ = [
     "PortableSession",
     "RemoveMember",
     "ReplicaDigest",
+    "ResetWallTime",
     "Role",
     "ServerStatus",
     "SessionKey",
@@ -160,7 +161,12 @@ class SetSettings:
     settings: GroupSettings
 
 
-MemberChange = Union[AddMember, RemoveMember, SetRole, SetPriority, SetAddress, SetContext, SetSettings]
+@dataclass(frozen=True)
+class ResetWallTime:
+    """Sets the wall time of the group to that of the voters' clocks. Only this lets `Command.wall_time` go back."""
+
+
+MemberChange = Union[AddMember, RemoveMember, SetRole, SetPriority, SetAddress, SetContext, SetSettings, ResetWallTime]
 """One part of a membership change, for `Group.change_members`."""
 
 

@@ -41,6 +41,7 @@ pub(crate) fn change((kind, id, role, priority, address, context, new): ChangeRo
         ("address", _) => MemberChange::SetAddress { id, address },
         ("context", _) => MemberChange::SetContext { id, context },
         ("settings", Some(new)) => MemberChange::SetSettings(settings(new)?),
+        ("wall time", _) => MemberChange::ResetWallTime,
         _ => return Err(PyValueError::new_err(format!("unknown membership change: {kind}"))),
     })
 }

@@ -24,6 +24,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
     fields.set_item("removed", status.removed)?;
     fields.set_item("leader_silence_ms", status.leader_silence_ms)?;
     fields.set_item("damage", &status.damage)?;
+    fields.set_item("wall_time_fault", &status.wall_time_fault)?;
     Ok(fields)
 }
 

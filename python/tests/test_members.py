@@ -148,6 +148,11 @@ class Members(NodeTest):
         self.assertEqual(self.lead().status().settings, raft_engine.GroupSettings(max_sessions=5))
         self.assertEqual(self.lead().query(b"a", raft_engine.LEASE, SECONDS), b"1")
 
+    def test_the_wall_time_can_be_reset(self):
+        self.change(raft_engine.ResetWallTime())
+        self.lead().propose(b"a", timeout=SECONDS)
+        self.assertIsNone(self.lead().status().wall_time_fault)
+
     def test_a_change_can_be_cancelled(self):
         self.lead().propose(b"a", timeout=SECONDS)
         self.start(3)

@@ -26,6 +26,9 @@ pub const RAFT_CHANGE_SET_ADDRESS: u32 = 5;
 pub const RAFT_CHANGE_SET_CONTEXT: u32 = 6;
 /// Replace the group's settings. Fields: `settings`.
 pub const RAFT_CHANGE_SET_SETTINGS: u32 = 7;
+/// Set the group's wall time to that of the voters' clocks, however far that is. Only this lets raft_command.wall_time go
+/// back. Queries get the wall time 0 until the next command. No fields.
+pub const RAFT_CHANGE_RESET_WALL_TIME: u32 = 8;
 
 /// One part of a membership change. Zero it, then set `kind` and the fields that belong to that kind.
 #[repr(C)]
@@ -268,6 +271,7 @@ unsafe fn part(position: usize, given: &raft_member_change) -> Result<MemberChan
         RAFT_CHANGE_SET_PRIORITY => MemberChange::SetPriority { id, priority: priority()? },
         RAFT_CHANGE_SET_ADDRESS => MemberChange::SetAddress { id, address: address()? },
         RAFT_CHANGE_SET_CONTEXT => MemberChange::SetContext { id, context: context()? },
+        RAFT_CHANGE_RESET_WALL_TIME => MemberChange::ResetWallTime,
         // SAFETY: as above.
         _ => MemberChange::SetSettings(unsafe { group::settings(given.settings) }?),
     })
@@ -284,6 +288,7 @@ fn refuse_unused(position: usize, given: &raft_member_change) -> Result<(), Fail
         RAFT_CHANGE_SET_ADDRESS => Fields { address: true, ..member },
         RAFT_CHANGE_SET_CONTEXT => Fields { context: true, ..member },
         RAFT_CHANGE_SET_SETTINGS => Fields { settings: true, ..Fields::default() },
+        RAFT_CHANGE_RESET_WALL_TIME => Fields::default(),
         other => return Err(argument(format!("change {position}: the kind is {other}; expected RAFT_CHANGE_..."))),
     };
     let is = Fields {

@@ -254,6 +254,7 @@ pub unsafe extern "C" fn raft_group_status(
             divergence,
             leader_silence_ms,
             damage,
+            wall_time_fault: _, // a warning has it
             contact: _,
         } = status;
         let configuration = configuration.as_deref();

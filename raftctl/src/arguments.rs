@@ -212,6 +212,11 @@ pub(crate) enum Change {
         #[command(flatten)]
         limit: Limit,
     },
+    /// Set the group's wall time to that of the voters' clocks. Check these first: it may go back, or make data expire
+    ResetTime {
+        #[command(flatten)]
+        limit: Limit,
+    },
     /// Take a snapshot on the server at --address
     Snapshot {
         #[command(flatten)]

@@ -37,6 +37,11 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let text = format!("server {id} has the address {address} now");
             change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], limit, text)
         }
+        Change::ResetTime { limit } => change_members(
+            vec![MemberChange::ResetWallTime],
+            limit,
+            "the wall time is that of the voters' clocks now".into(),
+        ),
         Change::Cancel { limit } => finish(cancel(target, limit.give_up_after)?),
         Change::Transfer { to, limit } => finish(transfer(target, to, limit.give_up_after)?),
         Change::Snapshot { limit } => {

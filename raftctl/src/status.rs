@@ -182,6 +182,7 @@ fn group_json(status: &GroupStatus) -> Value {
         "stopped": status.stopped,
         "not_formed": status.not_formed,
         "damage": status.damage,
+        "wall_time_fault": status.wall_time_fault,
         "followers": status.followers.iter().map(|(id, durable)| json!({ "id": id.0, "durable": durable })).collect::<Value>(),
         "transferring_to": status.transferring_to.map(|id| id.0),
         "removed": status.removed,

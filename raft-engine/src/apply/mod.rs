@@ -41,8 +41,8 @@ pub use self::stop::Stop;
 
 use self::sessions::Admitted;
 use crate::types::{
-    Entry, EntryKind, HostDigest, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId, SnapshotMeta,
-    StateDigest, WallTime,
+    Entry, EntryKind, GroupClock, HostDigest, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId,
+    SnapshotMeta, StateDigest, WallTime,
 };
 
 /// What decides about the committed entries of a group, and about reads of its state. `R` is who reads.
@@ -104,6 +104,11 @@ impl<R> Applier<R> {
     /// What the state machine has applied.
     pub(crate) fn reached(&self) -> Reached {
         self.reached
+    }
+
+    /// The group's clock, as far as the state machine has applied.
+    pub(crate) fn clock(&self) -> GroupClock {
+        self.sessions.clock()
     }
 
     /// Whether the state machine gets no more entries and reads.

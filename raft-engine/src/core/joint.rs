@@ -62,6 +62,7 @@ pub(super) fn target_of(
                 given.check()?;
                 settings.clone_from(given);
             }
+            MemberChange::ResetWallTime => {}
         }
     }
     let members: Vec<_> = members.into_values().collect();

@@ -104,6 +104,9 @@ impl Raft {
     ) -> Result<(), ChangeRefusal> {
         let (leader, replica) = self.leading().ok_or(ChangeRefusal::NotLeader)?;
         let (target, settings) = leader.plan_change(replica, now, changes, identities)?;
+        if changes.contains(&MemberChange::ResetWallTime) {
+            leader.reset_wall_time(replica, now);
+        }
         let configuration = replica.configuration().clone();
         if voters_among(&target).eq(configuration.voters()) {
             leader.end_change(replica, now, configuration.reached(target, settings), ChangeEnd::Done);
@@ -162,7 +165,8 @@ impl Leader {
                 settings.lease, replica.options.election_timeout
             )));
         }
-        if target == configuration.members && settings == configuration.settings {
+        let is_same = target == configuration.members && settings == configuration.settings;
+        if is_same && !changes.contains(&MemberChange::ResetWallTime) {
             return Err(ChangeRefusal::Invalid("nothing would change".into()));
         }
         self.check_ready(replica)?;

@@ -9,6 +9,9 @@
 //! - It passes as the log time does.
 //! - If it is before a reading, it jumps forward to the earlier bound. A quorum of clocks has reached that.
 //! - If it is beyond a reading, it runs at half speed until the later bound has caught up. So it never goes back.
+//! - It jumps by 40 days at most. A longer stop of all servers looks like a start with wrong clocks, but these are soon set
+//!   right. So the wall time then runs on from where it was, and makes one such jump for each hour in which the clocks insist.
+//! - An operator can reset it. It then begins anew with the readings, as in a new group.
 //!
 //! Only a command makes a time final, because only commands show it to a state machine. Until then the next reading
 //! replaces the last one. So an entry that a confused member left in a log is undone by the no-op of the next leader.
@@ -46,6 +49,13 @@ impl Leader {
         let reading = replica.read_clocks(now);
         self.last_reading = (reading, self.log_time(replica, now));
         NewEntry::of_engine(EntryKind::NoOp, reading.payload())
+    }
+
+    /// Appends the entries after which the wall time is that of the clocks, wherever it was.
+    pub(super) fn reset_wall_time(&mut self, replica: &mut Replica, now: Time) {
+        let reset = NewEntry::of_engine(EntryKind::NoOp, GroupClock::RESET.into());
+        let entries = vec![self.no_op_with_reading(replica, now), reset];
+        self.append(replica, replica.next_entries(self.log_time(replica, now), entries));
     }
 
     /// The next entry has this log time. If the wall time may not make the whole step, the last reading no longer holds.

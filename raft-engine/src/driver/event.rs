@@ -14,9 +14,9 @@ use super::outcome::{NotApplied, Outcome, Ticket};
 use crate::apply::Stop;
 use crate::transport::{Frame, OperatorAnswer};
 use crate::types::{
-    Configuration, DigestCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, Entry, FileName, GroupId,
-    GroupSettings, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Reached, ReadPoint, Revision,
-    Role, ServerId, SnapshotMeta, SnapshotSection, StateDigest, Subject, Term, Time, is_plain,
+    Configuration, DigestCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, Entry, FileName, GroupClock,
+    GroupId, GroupSettings, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Reached, ReadPoint,
+    Revision, Role, ServerId, SnapshotMeta, SnapshotSection, StateDigest, Subject, Term, Time, is_plain,
 };
 
 /// One connection to or from a peer. The driver gives even numbers to connections that it dials; the I/O layer gives
@@ -123,8 +123,8 @@ pub enum Request {
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// It has applied this much.
-    Applied(Reached),
+    /// It has applied this much, and the group's clock stands so.
+    Applied(Reached, GroupClock),
     /// It failed, or differs from the majority: the group stops.
     Stopped(Stop),
     /// The digest of its state at the digest request at `index`, with everything through it applied

@@ -55,6 +55,7 @@ impl Driver {
             divergence: group.digests.divergence.clone(),
             leader_silence_ms,
             damage: group.repair.describe(raft),
+            wall_time_fault: group.wall_time.fault(),
             contact: contact.clone(),
         };
         true

@@ -84,7 +84,10 @@ impl Machine {
         let stop = applied.stop.take();
         self.publish_stop(stop.as_ref());
         // Report this before the completions: if the host answers them with proposals, the loop wakes once for both.
-        let reached = Event::Report { group: self.cell.id, report: Report::Applied(self.applier.reached()) };
+        let reached = Event::Report {
+            group: self.cell.id,
+            report: Report::Applied(self.applier.reached(), self.applier.clock()),
+        };
         shared.inbox.report_quietly(Input::Event(reached));
         let digest_request = applied.digest_request;
         self.end_requests(applied, results, shared);

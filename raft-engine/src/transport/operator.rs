@@ -128,7 +128,9 @@ impl OperatorAnswer {
         match self {
             Self::ServerStatus { server, .. } => server.stopped.iter_mut().collect(),
             Self::GroupStatus(status) => {
-                status.stopped.iter_mut().chain(&mut status.not_formed).chain(&mut status.damage).collect()
+                let texts =
+                    [&mut status.stopped, &mut status.not_formed, &mut status.damage, &mut status.wall_time_fault];
+                texts.into_iter().flatten().collect()
             }
             Self::Ended(Outcome::NotApplied(
                 NotApplied::Invalid(text) | NotApplied::GivenUp(text) | NotApplied::Failed(text),

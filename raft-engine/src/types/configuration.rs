@@ -121,6 +121,9 @@ pub enum MemberChange {
     },
     /// Changes the group's settings.
     SetSettings(GroupSettings),
+    /// Sets the group's wall time to that of the voters' clocks, however far that is. Only this lets it go back. Queries get
+    /// the wall time 0 until the next command.
+    ResetWallTime,
 }
 
 /// The settings of a group. They are replicated, because all replicas must decide alike.

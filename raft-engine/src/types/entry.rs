@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Commands, CommandsBuilder, Index, LogTime, Position, Revision, SessionId, SessionKey, Term, WallTime};
+use super::{
+    Commands, CommandsBuilder, GroupClock, Index, LogTime, Position, Revision, SessionId, SessionKey, Term, WallTime,
+};
 
 /// The kind of an entry, which says what its payload is. The numbers are on disk and on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -12,7 +14,8 @@ pub enum EntryKind {
     /// Entry 1: the arguments that the group was formed with, and the identity of every member.
     EntryOne = 1,
     /// The first entry of a leader's term. Once it is committed, so are the entries of earlier terms (§5.4.2, §8).
-    /// An idle leader also appends one an hour, for its log time. Empty, or a [`Reading`] of the clocks.
+    /// An idle leader also appends one an hour, for its log time. Empty, a [`Reading`] of the clocks, or
+    /// [`GroupClock::RESET`].
     NoOp = 2,
     /// A [`super::Configuration`], in force from the moment it is appended (§6).
     Configuration = 3,
@@ -67,7 +70,7 @@ impl EntryKind {
     pub fn admits(self, payload: &[u8], count: u32) -> bool {
         match self {
             Self::EntryOne | Self::Configuration | Self::Recovery | Self::DigestVerdict => count == 0,
-            Self::NoOp => (payload.is_empty() || Reading::read(payload).is_some()) && count == 0,
+            Self::NoOp => (matches!(payload, [] | GroupClock::RESET) || Reading::read(payload).is_some()) && count == 0,
             Self::DigestRequest => payload.is_empty() && count == 0,
             Self::Commands => Commands::read(payload).is_some_and(|commands| commands.count() == count),
             Self::SessionOpen => payload.is_empty() && count == 1,

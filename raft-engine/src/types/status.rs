@@ -87,6 +87,8 @@ pub struct GroupStatus {
     pub leader_silence_ms: u64,
     /// If the disk has damaged entries of the log: which one this server waits for, and what the other members answered.
     pub damage: Option<String>,
+    /// If the wall time of commands is far from the voters' clocks: how far, and what it does.
+    pub wall_time_fault: Option<String>,
     /// When this server last heard from the leader. Operators do not get it, because they have other clocks.
     #[serde(skip)]
     pub contact: LeaderContact,

@@ -19,6 +19,7 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
         survey.configuration.as_ref().and_then(|it| no_quorum(survey, it).or_else(|| no_room(survey, it)));
     let mut findings: Vec<_> = of_majority.or_else(|| no_leader(survey)).into_iter().collect();
     findings.extend(split(survey));
+    findings.extend(wall_time(survey));
     findings.extend(other_groups(survey));
     findings
 }
@@ -130,6 +131,19 @@ fn split(survey: &Survey) -> Option<Finding> {
             .step(format!("Replace the others, one at a time: {}.", command(survey, "add NEW HOST:PORT --replace OLD")))
             .step(format!("Run {} again.", command(survey, "compare")))
             .step(NOT_DETERMINISTIC),
+    )
+}
+
+fn wall_time(survey: &Survey) -> Option<Finding> {
+    let fault = survey.best_informed()?.1.wall_time_fault.as_ref()?;
+    Some(
+        Finding::degraded("wall-time", format!("in group {}, {fault}", survey.group))
+            .step("Check the clocks of the voters' machines, and set wrong ones right. That may end it.")
+            .step(format!(
+                "If they are right, set the wall time to them: {}. If it goes back, data that were given a time to live \
+                 meanwhile stay longer.",
+                command(survey, "reset-time")
+            )),
     )
 }
 

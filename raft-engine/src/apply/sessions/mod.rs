@@ -110,9 +110,9 @@ pub struct Command<'a> {
     /// The group's time, in nanoseconds since the group was formed. It is the same on every server and never goes back.
     /// Use it for durations, such as leases. A state machine may look at no clock but this one and `wall_time`.
     pub log_time: LogTime,
-    /// The time of day when the command was appended. It is the same on every server and never goes back. It follows the
-    /// median of the voters' clocks, so a minority of wrong clocks does not move it ahead. If it is behind, as after all
-    /// servers were stopped, it jumps. If it is ahead, it runs at half speed.
+    /// The time of day when the command was appended. It is the same on every server, and never goes back unless an
+    /// operator resets it. It follows the median of the voters' clocks, so a minority of wrong clocks does not move it ahead.
+    /// If it is behind, as after all servers were stopped, it jumps, by up to 40 days. If it is ahead, it runs at half speed.
     pub wall_time: WallTime,
     /// The bytes that were proposed.
     pub data: &'a [u8],
@@ -416,6 +416,11 @@ impl Sessions {
     /// The wall time of the last command.
     pub fn wall_time(&self) -> WallTime {
         self.clock.shown()
+    }
+
+    /// The group's clock after the last entry.
+    pub fn clock(&self) -> GroupClock {
+        self.clock
     }
 
     /// The number of sessions. Sessions that have expired may still be among them.

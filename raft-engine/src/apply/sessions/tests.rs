@@ -638,7 +638,7 @@ fn sessions_have_the_documented_bytes() {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let expected = [
         // Length, head: log time, expiry, most sessions, bytes of replies, sessions, replies.
-        "4c000000",
+        "6c000000",
         "00000000",
         "0300000000000000",
         "0201000000000000",
@@ -646,8 +646,10 @@ fn sessions_have_the_documented_bytes() {
         "40000000",
         "0100000000000000",
         "0100000000000000",
-        // The clock: the wall time of the last command, two estimates, the time at half speed.
-        &"0300000000000000".repeat(4),
+        // The clock: the wall time of the last command, two estimates, the times at half and at full speed. No jump is held
+        // back, and there was none.
+        &"0300000000000000".repeat(5),
+        &"0000000000000000".repeat(3),
         // Length, session: id, used by, used at, lowest, one sequence applied: 9 as command 3; known from 1 on, one range
         // abandoned: 1 to 7.
         "5c000000",

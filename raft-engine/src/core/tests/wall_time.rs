@@ -1,13 +1,14 @@
 //! The time of day that all replicas agree on: it follows the median of the clocks, and never goes back.
 
 use super::*;
-use crate::types::{GroupClock, Reading, WallTime};
+use crate::types::{GroupClock, MemberChange, Reading, WallTime};
 
 const SECOND: i64 = 1_000;
 const HOUR: i64 = 3_600 * SECOND;
-const YEAR: i64 = 365 * 24 * HOUR;
+const DAY: i64 = 24 * HOUR;
+const YEAR: i64 = 365 * DAY;
 /// The true time of day when a test begins, in milliseconds.
-const BEGIN: i64 = 50 * YEAR;
+const BEGIN: i64 = 60 * YEAR;
 
 impl Cluster {
     /// Servers whose clocks are ahead by so many milliseconds. Server 1 leads.
@@ -52,7 +53,7 @@ fn wall_time_follows_the_median_of_the_clocks() {
 
 #[test]
 fn one_wrong_clock_does_not_move_the_wall_time() {
-    for (wrong, error) in (1..=3).flat_map(|id| [(id, YEAR), (id, -YEAR), (id, 240 * YEAR)]) {
+    for (wrong, error) in (1..=3).flat_map(|id| [(id, YEAR), (id, -YEAR), (id, 230 * YEAR)]) {
         let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
         assert_eq!(cluster.error_at(1), 0);
         cluster.set_clock(wrong, error);
@@ -89,9 +90,58 @@ fn a_wall_time_that_is_ahead_runs_at_half_speed() {
 fn the_first_command_after_a_long_stop_has_the_time_of_day() {
     let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
     assert_eq!(cluster.error_at(1), 0);
-    (1..=3).for_each(|id| cluster.set_clock(id, YEAR));
+    (1..=3).for_each(|id| cluster.set_clock(id, 31 * DAY));
     cluster.elect(2);
-    assert_eq!(cluster.error_at(2), YEAR);
+    assert_eq!(cluster.error_at(2), 31 * DAY);
+}
+
+#[test]
+fn a_start_with_a_clock_years_ahead_costs_nothing() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    for error in [10 * YEAR, 0] {
+        cluster.set_clock(1, error);
+        cluster.pass(1_000);
+        assert_eq!(cluster.error_at(1), 0);
+    }
+}
+
+#[test]
+fn clocks_that_stay_far_ahead_are_reached_in_steps() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.set_clock(1, 100 * DAY);
+    cluster.pass(200);
+    let errors = [(); 4].map(|()| {
+        cluster.now = cluster.now + Duration::from_secs(1_800);
+        cluster.error_at(1)
+    });
+    assert_eq!(errors, [0, 40 * DAY, 40 * DAY, 100 * DAY]);
+}
+
+#[test]
+fn clocks_that_were_never_set_are_no_reason_to_wait() {
+    let mut cluster = Cluster::with_clocks(&[YEAR - BEGIN]);
+    assert_eq!(cluster.error_at(1), YEAR - BEGIN);
+    cluster.set_clock(1, 0);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 0);
+}
+
+#[test]
+fn a_reset_sets_the_wall_time_to_the_clocks() {
+    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
+    assert_eq!(cluster.error_at(1), 0);
+    for (leader, error) in [(1, 10 * YEAR), (2, 0)] {
+        (1..=3).for_each(|id| cluster.set_clock(id, error));
+        cluster.pass(200);
+        let (now, changes) = (cluster.now, [MemberChange::ResetWallTime]);
+        cluster.raft(leader).change_members(now, &changes, &BTreeMap::new(), Duration::MAX).expect("a valid change");
+        cluster.pass(200);
+        // The next reading does not undo it.
+        cluster.elect(leader + 1);
+        assert_eq!(cluster.error_at(leader + 1), error);
+    }
 }
 
 #[test]

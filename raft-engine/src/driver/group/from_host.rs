@@ -126,7 +126,10 @@ impl Group {
     /// The state machine did something.
     pub(in crate::driver) fn report(&mut self, cx: &mut Context<'_>, report: Report) {
         match report {
-            Report::Applied(reached) => self.apply.applied(cx, reached),
+            Report::Applied(reached, clock) => {
+                self.apply.applied(cx, reached);
+                self.wall_time.applied(cx, reached.index, clock);
+            }
             Report::Digested { index, digest } => self.digests.digested(cx, index, digest),
             Report::Stopped(stop) => {
                 let reason = stop.to_string();

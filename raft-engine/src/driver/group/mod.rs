@@ -18,6 +18,7 @@
 //! | `repair` | gets copies of entries that the disk has damaged, and gives such copies |
 //! | `rest` | stops the timers of an idle group |
 //! | `snapshots` | takes, sends and receives snapshots, and truncates the log |
+//! | `wall_time` | warns when the wall time jumps, or is far from the clocks |
 //!
 //! *Entry 1* is the first entry of a group's log. It holds the arguments with which the group was formed. Its hash is
 //! the group's *lineage*, unless the group was recovered from the loss of its quorum. A *turn* is any number of events
@@ -39,6 +40,7 @@ mod repair;
 pub(super) mod replacement;
 mod rest;
 mod snapshots;
+mod wall_time;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,6 +56,7 @@ use self::reads::{PeerRead, Reads};
 use self::repair::Repair;
 use self::rest::Rest;
 use self::snapshots::Snapshots;
+use self::wall_time::WallTimeWarnings;
 use super::attempts::Prospect;
 use super::campaigns::Campaign;
 use super::context::Context;
@@ -111,6 +114,7 @@ pub(super) struct Group {
     pub(super) snapshots: Snapshots,
     pub(super) repair: Repair,
     pub(super) rest: Rest,
+    pub(super) wall_time: WallTimeWarnings,
     pub(super) campaign: Campaign,
     elections: Elections,
     notified: Notified,
@@ -142,6 +146,7 @@ impl Group {
             snapshots: Snapshots::default(),
             repair: Repair::default(),
             rest: Rest::default(),
+            wall_time: WallTimeWarnings::default(),
             campaign: Campaign::default(),
             elections: Elections::default(),
             notified: Notified {

@@ -140,10 +140,10 @@ impl World {
         if !entries.is_empty() {
             host.tasks.push_front(Task::Apply { entries, tickets, done });
         }
-        let reached = host.applier.reached();
+        let report = Report::Applied(host.applier.reached(), host.applier.clock());
         self.note(server, Kind::HostApplied, [group as u64 + 1, last]);
         self.answer_reads(server, group)?;
-        self.feed(server, Event::Report { group: group_id(group), report: Report::Applied(reached) })?;
+        self.feed(server, Event::Report { group: group_id(group), report })?;
         match (stop, digest_request) {
             (Some(stop), _) => self.stop(server, group, stop),
             (None, Some(request)) => self.digest(server, group, request),

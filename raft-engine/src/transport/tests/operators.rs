@@ -75,7 +75,7 @@ pub(super) const FRAMES: &[(&str, &str)] = &[
          dddddddddddddddd dddddddddddddd07 0000000200000000 0000000100000003 0000000000000002 000000010f000000 \
          0000000001dddddd dddddddddddddddd dddddddddddddddd dddddddddddddddd dddddddddd070000 0003000000000000 \
          0001000000000000 0000000000dddddd dddddddddddddddd dddddddddddddddd dddddddddddddddd dddddddddd070000 \
-         0002000000000000 0001000000030000 0000000000020000 0000",
+         0002000000000000 0001000000030000 0000000000020000 000000",
     ),
     (
         "answer: invalid",

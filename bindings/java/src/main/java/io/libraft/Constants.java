@@ -17,6 +17,7 @@ final class Constants {
     static final int CHANGE_SET_ADDRESS = 5;
     static final int CHANGE_SET_CONTEXT = 6;
     static final int CHANGE_SET_SETTINGS = 7;
+    static final int CHANGE_RESET_WALL_TIME = 8;
     static final int WORK_APPLY = 1;
     static final int WORK_QUERY = 2;
     static final int WORK_SNAPSHOT = 3;

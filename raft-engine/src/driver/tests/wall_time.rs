@@ -1,0 +1,50 @@
+//! What the host and operators hear of the wall time.
+
+use super::*;
+use crate::types::{MemberChange, WallTime};
+
+impl Cluster {
+    /// Sets all clocks to a day, counted from one in the year 2030, and applies a command.
+    fn command_on_day(&mut self, day: u64) {
+        let now = self.now;
+        let time = WallTime(now.0) + Duration::from_secs((22_000 + day) * 24 * 3600);
+        (1..=3).for_each(|id| self.driver(id).set_wall_clock(now, time));
+        self.pass(500);
+        self.propose_one(self.roles().0, b"x");
+        self.pass(500);
+    }
+
+    /// Takes the warnings that a server gave, without the remedy, and returns them with the fault in its status.
+    fn said_of_time(&mut self, id: u64) -> (Vec<String>, Option<String>) {
+        let server = self.servers.get_mut(&id).expect("a server");
+        let warnings = server.notices.drain(..).filter_map(|notice| match notice {
+            Notice::Warning { message, .. } if message.contains("raftctl reset-time") => {
+                Some(message.split(['.', ',']).next()?.split_once("the wall time ")?.1.to_owned())
+            }
+            _ => None,
+        });
+        (warnings.collect(), server.driver.group_status(GROUP).expect("a group").wall_time_fault)
+    }
+}
+
+#[test]
+fn a_wrong_wall_time_is_reported_until_it_is_reset() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    cluster.command_on_day(0);
+    assert_eq!(cluster.said_of_time(follower), (vec![], None));
+    cluster.command_on_day(3_650);
+    assert_eq!(cluster.said_of_time(follower).0, ["is 3650 days behind the voters' clocks"]);
+    cluster.command_on_day(30);
+    assert_eq!(cluster.said_of_time(follower), (vec!["has jumped ahead by 30 days".into()], None));
+    cluster.command_on_day(0);
+    assert_eq!(cluster.said_of_time(follower).0, ["is 30 days ahead of the voters' clocks"]);
+    cluster.command_on_day(0);
+    assert!(matches!(cluster.said_of_time(follower), (warnings, Some(_)) if warnings.is_empty()), "one is enough");
+
+    let request = Request::ChangeMembers { changes: vec![MemberChange::ResetWallTime], give_up_after: Duration::MAX };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(1_000), request });
+    cluster.pass(500);
+    assert!(matches!(cluster.end_of(leader, 1_000), Some(End::Ended(Outcome::MembersChanged { .. }))));
+    assert_eq!(cluster.said_of_time(follower), (vec![], None));
+}
