@@ -371,9 +371,13 @@ impl Profile {
         self
     }
 
-    /// In some seeds, the servers themselves try requests again.
+    /// In some seeds, the servers themselves try requests again. In half of these, leaders have little room, so they refuse
+    /// some of the commands that a server has under way, and would take others.
     pub(super) fn with_deadlines(mut self, rng: &mut Rng) -> Self {
         self.attacks.deadline = (rng.u8(..3) == 0).then(|| Duration::from_millis(rng.u64(20..2_000)));
+        if self.attacks.deadline.is_some() && rng.bool() {
+            self.settings.uncommitted_bytes = (self.max_command_bytes + 1_000).max(4_096);
+        }
         self
     }
 
