@@ -124,6 +124,12 @@ exemptions! {
     /// In runs with leases, the rates of the clocks differ by a tenth at most.
     ClockRates: "operations.md",
         "Use them only if the monotonic clocks of all machines run at rates within a tenth of each other";
+    /// The wall time may be far behind while one clock is.
+    ClockBehind: "operations.md",
+        "if one of them is behind, and the right ones that answer are no quorum, the wall time cannot catch up";
+    /// The wall time may drift with the monotonic clocks, in runs with a wrong wall clock or with groups at rest.
+    WallTimeDrifts: "operations.md",
+        "While a group rests, or while the right clocks that answer are no quorum, it passes by the leader's monotonic clock.";
     /// Forged messages contradict what their receiver knows, or have the greatest value of a field. Only one member forges votes.
     MembersThatLie: "security.md", "nothing in Raft protects a group from a member that lies.";
     /// A server may keep `uncommitted_bytes` in memory for each leader whose entries it has.

@@ -52,6 +52,15 @@ fn wall_time_follows_the_median_of_the_clocks() {
 }
 
 #[test]
+fn wall_time_stays_within_a_quarter_of_a_second() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.set_clock(1, 260);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 260);
+}
+
+#[test]
 fn one_wrong_clock_does_not_move_the_wall_time() {
     for (wrong, error) in (1..=3).flat_map(|id| [(id, YEAR), (id, -YEAR), (id, 230 * YEAR)]) {
         let mut cluster = Cluster::with_clocks(&[0, 0, 0]);

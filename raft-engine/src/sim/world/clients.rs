@@ -123,6 +123,7 @@ impl World {
     /// Begins a request for each command of an entry. Returns the tag of the first one; the others follow it.
     pub(super) fn begin_entry(&mut self, server: usize, group: usize, payload_crc: u32, count: usize) -> u64 {
         let epoch = self.servers[server].epoch;
+        self.wall_clocks.proposed.insert(payload_crc, self.queue.now());
         let first = self.history.begin(group, server, epoch, Request::Propose { payload_crc });
         for _ in 1..count {
             self.history.begin(group, server, epoch, Request::Joins);

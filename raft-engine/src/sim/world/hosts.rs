@@ -169,7 +169,7 @@ impl World {
         }
         let (ended, wall_time) = (host.applier.sessions().ended(), host.applier.sessions().wall_time());
         let batch = host.applier.committed(entries.clone(), proposed);
-        self.judge_wall_times((server, group), wall_time, &batch)?;
+        self.judge_wall_times((server, group), wall_time, (&entries, &batch))?;
         if let Some(calls) = &mut self.calls {
             calls.apply(self.steps, server, (0..batch.len()).map(|at| batch.command(at)));
         }

@@ -6,13 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::super::attacks::Clocks;
+use super::super::exemptions::Exemption;
 use super::super::profile::Profile;
 use super::super::random::Rng;
 use super::super::violation::Violation;
 use super::{Checked, World, group_id, server_id};
 use crate::apply::Batch;
 use crate::driver::Ticket;
-use crate::types::{Revision, Term, Time, WallTime};
+use crate::types::{Entry, Revision, Term, Time, WallTime};
 
 const HOUR: u64 = 3_600_000_000_000;
 /// The true time of day when a run begins: in January 2030.
@@ -21,6 +23,9 @@ const BEGIN: WallTime = WallTime(526_000 * HOUR);
 const JUMP_INTERVAL: Duration = Duration::from_secs(3);
 /// Right clocks differ by up to so many nanoseconds.
 const SKEW: u64 = 40_000_000;
+/// The wall time differs from the true time by at most so many nanoseconds: a quarter of a second, what right clocks differ by,
+/// and the time that the report of a clock takes.
+const ACCURACY: u64 = 250_000_000 + SKEW + 110_000_000;
 
 /// Which clocks are wrong in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,6 +43,8 @@ pub(super) struct WallClocks {
     faults_end: Time,
     /// The wall times that commands had, by group, term and revision.
     seen: BTreeMap<(usize, Term, Revision), WallTime>,
+    /// When entries with commands were proposed, by the CRC of their payload, until a server applies them.
+    pub(super) proposed: BTreeMap<u32, Time>,
     /// The groups in which the server with the wrong clock was the only voter.
     misled: BTreeSet<usize>,
 }
@@ -54,7 +61,7 @@ impl WallClocks {
             _ => Wrong::None,
         };
         let faults_end = Time(0) + profile.faults_end;
-        Self { seed, wrong, faults_end, seen: BTreeMap::new(), misled: BTreeSet::new() }
+        Self { seed, wrong, faults_end, seen: BTreeMap::new(), proposed: BTreeMap::new(), misled: BTreeSet::new() }
     }
 
     /// No clock is wrong from now on.
@@ -75,6 +82,18 @@ impl WallClocks {
             _ => right,
         })
     }
+
+    /// The true time of day.
+    fn right(&self, now: Time) -> u64 {
+        BEGIN.0 + now.0
+    }
+
+    /// Whether one clock was behind at some time since shortly before `from`.
+    fn was_one_behind(&self, from: Time, to: Time) -> bool {
+        let (Wrong::One(wrong), interval) = (self.wrong, JUMP_INTERVAL.as_nanos() as u64) else { return false };
+        let mut times = (from.0.saturating_sub(interval)..to.0).step_by(interval as usize).map(Time).chain([to]);
+        times.any(|at| self.read(wrong, at).0 < self.right(at))
+    }
 }
 
 impl World {
@@ -83,7 +102,7 @@ impl World {
         &mut self,
         (server, group): (usize, usize),
         mut before: WallTime,
-        batch: &Batch<Ticket>,
+        (entries, batch): (&[Entry], &Batch<Ticket>),
     ) -> Checked {
         let clocks = &mut self.wall_clocks;
         if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {
@@ -118,6 +137,34 @@ impl World {
             return Err(Violation::new(rule, format!("{what}, and had {first:?}; wrong clocks: {:?}", clocks.wrong)));
         }
         self.coverage.wall_times_ahead += u64::from(before > latest);
-        Ok(())
+        if !has_right_quorum || has_intruders {
+            return Ok(());
+        }
+        let commands = (0..batch.len()).map(|at| batch.command(at));
+        let mut of_entries = commands.filter_map(|command| {
+            Some((entries.get(entries.partition_point(|it| it.last_revision < command.revision))?, command.wall_time))
+        });
+        of_entries.try_for_each(|(entry, time)| self.judge_accuracy(entry, time))
+    }
+
+    /// An entry was appended after it was proposed, and before a server first applies it. Its wall time is one between the two.
+    fn judge_accuracy(&mut self, entry: &Entry, time: WallTime) -> Checked {
+        let Some(proposed_at) = self.wall_clocks.proposed.remove(&entry.payload_crc) else { return Ok(()) };
+        let (clocks, now) = (&self.wall_clocks, self.queue.now());
+        let (behind, ahead) =
+            (clocks.right(proposed_at).saturating_sub(time.0), time.0.saturating_sub(clocks.right(now)));
+        let error = behind.max(ahead);
+        // The rates of monotonic clocks are wrong by less than a sixteenth.
+        let may_drift = self.profile.attacks.clocks != Clocks::Alike && error <= ACCURACY + now.0 / 16;
+        let is_unchecked = clocks.wrong != Wrong::None || self.profile.client_pause.is_some();
+        if error <= ACCURACY
+            || self.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
+            || self.exemptions.grant(Exemption::WallTimeDrifts, may_drift && is_unchecked)
+        {
+            return Ok(());
+        }
+        let what =
+            format!("entry {} is {behind} ns behind, {ahead} ns ahead; wrong clocks: {:?}", entry.index, clocks.wrong);
+        Err(Violation::new("the wall time is within a quarter of a second of the clocks", what))
     }
 }
