@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_engine::{
     Bytes, CallError, Consistency, Dispatch, GroupSettings, MemberChange, NotApplied, Outcome, Proposal, Refused,
-    ServerId, StartHow,
+    ServerId, StartHow, Unknown,
 };
 
 use super::cluster::{Cluster, Node};
@@ -288,6 +288,27 @@ fn a_command_of_a_session_is_repeated_when_the_leader_is_lost() {
     call.join().unwrap().unwrap();
     let items = cluster.nodes[leader].seen.items();
     assert_eq!(items.iter().filter(|item| *item == b"repeated").count(), 1);
+}
+
+#[test]
+fn a_repeated_command_does_not_move_to_the_next_session() {
+    const EXPIRY_MS: u64 = 1_000;
+    let mut cluster = Cluster::new(3, Dispatch::Threaded, &[]);
+    cluster.propose("first");
+    let settings = GroupSettings { session_expiry: Duration::from_millis(EXPIRY_MS), ..GroupSettings::default() };
+    cluster.leader().group().change_members(vec![MemberChange::SetSettings(settings)], BOUND, BOUND).unwrap();
+    let sessions: Vec<_> = cluster.nodes.iter().map(|node| node.group().session()).collect();
+    sessions.iter().for_each(|session| drop(session.propose("opens it", BOUND).unwrap()));
+    let leader = leader_alone(&mut cluster);
+    let (group, seen) = (cluster.nodes[leader].group().clone(), cluster.nodes[leader].seen.clone());
+    sessions[leader].propose_submit([Proposal { tag: 7, data: b"once", session: None }], BOUND).unwrap();
+    until("it leads no more", || group.status().unwrap().leader.is_none());
+    let expired_ms = group.status().unwrap().leader_silence_ms + 2 * EXPIRY_MS;
+    until("the session has expired", || group.status().unwrap().leader_silence_ms > expired_ms);
+    // Only the former leader can win. It commits the first attempt, and the second one finds no session.
+    cluster.restart((leader + 1) % 3);
+    seen.wait("the end", |state| !state.completions.is_empty());
+    assert_eq!(seen.state.lock().unwrap().completions[0].outcome, Outcome::Unknown(Unknown::SessionExpired));
 }
 
 #[test]

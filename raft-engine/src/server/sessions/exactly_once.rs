@@ -208,7 +208,7 @@ impl Inner {
             state.used_at = now;
             let responder = Responder::Session(self.clone(), Answer::Renewed(session));
             // If the queue is full, the next time is early enough.
-            let _ = self.group.submit_session(NewEntry::session_renewal(session), responder, None);
+            let _ = self.group.submit_session(NewEntry::session_renewal(session), responder, Some(now + pause));
         }
         self.wake_by(state, state.used_at + pause)
     }
