@@ -204,7 +204,7 @@ pub struct raft_group_info {
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     pub leader_silence_ms: u64,
-    /// If the disk has damaged entries of the log: which one this server waits for, and what the other members answered;
+    /// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what members answered;
     /// else empty.
     pub damage: [c_char; RAFT_STATUS_TEXT_BYTES],
 }

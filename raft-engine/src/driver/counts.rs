@@ -21,6 +21,8 @@ pub struct RareCounts {
     pub entries_repaired: u64,
     /// Groups whose last damaged entry was repaired or removed.
     pub logs_repaired: u64,
+    /// Snapshots that this server found damaged while it ran.
+    pub snapshots_damaged: u64,
     /// Snapshots that were installed for a repair, and that no leader had offered.
     pub snapshots_for_repair: u64,
     /// Groups whose entries were copied to the end of the log, to free its oldest segment.

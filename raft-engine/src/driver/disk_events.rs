@@ -41,19 +41,18 @@ impl Driver {
                 }
                 StorageEvent::SnapshotFailed { group, origin, error } => {
                     if let Some((group, mut cx)) = self.enter(now, group) {
-                        group.snapshots.on_not_stored(&mut cx, origin, error.to_string());
+                        group.snapshots.on_not_stored(&mut cx, origin, &error);
                     }
                 }
                 StorageEvent::Damage { group } => self.report_damage(now, group),
-                StorageEvent::SnapshotDamaged { group, index, file } => {
+                StorageEvent::SnapshotDamaged { group, file } => {
                     self.shared.warn(format!(
-                        "group {group}: the disk has damaged {}. This server takes a new snapshot once the group runs and \
-                         has a new entry, and would not start before that. Look for errors of this disk in the system's log",
+                        "group {group}: the disk has damaged {}. This server takes a new snapshot if the group runs, and would \
+                         not start before that. Look for errors of this disk in the system's log",
                         file.0
                     ));
-                    if let Some((group, _)) = self.enter(now, group) {
-                        group.snapshots.cover(index + 1);
-                    }
+                    self.shared.counts.rare.snapshots_damaged += 1;
+                    self.groups.touch(group);
                 }
                 StorageEvent::Unreadable { error } => {
                     self.shared.warn(format!("{error}: a part of the log cannot be read. Replace this disk"));

@@ -54,7 +54,10 @@ impl Driver {
             digest_check: group.digests.latest.clone(),
             divergence: group.digests.divergence.clone(),
             leader_silence_ms,
-            damage: group.repair.describe(raft),
+            damage: group.repair.describe(raft).or_else(|| {
+                let file = self.shared.log.storage.damaged_snapshot(id)?;
+                Some(format!("{} is damaged, and server {} takes a new snapshot", file.0, raft.id()))
+            }),
             wall_time_fault: group.wall_time.fault(),
             contact: contact.clone(),
         };

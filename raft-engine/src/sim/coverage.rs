@@ -111,6 +111,7 @@ counters! {
     entries_repaired = "damaged entries repaired from a member",
     snapshots_for_repair = "snapshots installed for a repair, without an offer of a leader",
     entries_from_backups = "damaged entries of which no member had a copy",
+    snapshots_damaged = "snapshots that a running server found damaged",
     logs_repaired = "logs whose damage has ended",
     rests = "leaders that rested",
     rests_cut = "leaders cut off while they rested",

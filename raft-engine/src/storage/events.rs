@@ -215,12 +215,10 @@ pub enum StorageEvent {
         /// The group.
         group: GroupId,
     },
-    /// [`super::Storage::scrub`] found that the latest snapshot of a group is damaged.
+    /// [`super::Storage::scrub`] or [`super::Storage::check_snapshot`] found that the latest snapshot of a group is damaged.
     SnapshotDamaged {
         /// The group.
         group: GroupId,
-        /// The last entry that the snapshot includes.
-        index: Index,
         /// Its file.
         file: FileName,
     },

@@ -207,6 +207,7 @@ impl Storage {
             Purpose::Recycle => self.complete_recycle(result.map(drop)),
             Purpose::CleanUp => {}
             Purpose::Scrub => self.complete_scrub(result),
+            Purpose::CheckSnapshot(check) => self.complete_check(check, result),
             Purpose::ReadPiece { read, piece } => self.complete_read(read, piece, result),
             Purpose::SnapshotRead { token, group, key, offset } => {
                 self.complete_snapshot_read(token, group, key, offset, result);

@@ -89,8 +89,11 @@ impl LogOutline {
     /// do if the log has the entry at `position`; otherwise the whole log is removed (§7).
     ///
     /// # Errors
-    /// The log has a snapshot that is as recent.
+    /// The log has a more recent snapshot. One at the same position is replaced.
     pub(super) fn mark(&mut self, position: Position) -> Result<bool, String> {
+        if position == self.snapshot && position.index > 0 {
+            return Ok(true);
+        }
         if position.index <= self.snapshot.index {
             return Err(format!("snapshot mark at {} behind the one at {}", position.index, self.snapshot.index));
         }
@@ -155,6 +158,7 @@ mod tests {
         assert_eq!(outline.truncate(2), Ok(()));
         assert_eq!(outline.last_position(), Position { term: 0, index: 1 });
         assert_eq!(outline.mark(Position { term: 0, index: 1 }), Ok(true));
-        assert!(outline.mark(Position { term: 0, index: 1 }).is_err());
+        assert_eq!(outline.mark(Position { term: 0, index: 1 }), Ok(true), "another file replaces a damaged one");
+        assert!(outline.mark(Position { term: 1, index: 1 }).is_err());
     }
 }

@@ -1,13 +1,13 @@
 //! Reads the entries and the snapshots of all groups again, piece by piece (*scrubbing*). So damage is found while other
-//! servers still have intact copies, and not only when the bytes are needed.
+//! servers still have intact copies, and not only when the bytes are needed. A snapshot that is suspected is read at once.
 
 use bytes::Bytes;
 
-use super::names::{SnapshotKey, snapshot_name};
+use super::names::snapshot_name;
 use super::reads::ReadPurpose;
-use super::work::Purpose;
+use super::work::{Purpose, SnapshotCheck};
 use super::{Storage, StorageEvent};
-use crate::types::{DiskError, DiskWork, GroupId, Index};
+use crate::types::{DiskError, DiskWork, FileName, GroupId, Index};
 
 /// How much one step reads, in bytes, about.
 const STEP_BYTES: usize = 1 << 20;
@@ -32,28 +32,14 @@ impl Default for Scrub {
     }
 }
 
-/// The part of a snapshot file that was read.
-#[derive(Clone, Copy, Debug)]
-struct SnapshotCheck {
-    key: SnapshotKey,
-    left_bytes: u64,
-    offset: u64,
-    crc: u32,
-}
-
 impl Storage {
     /// Takes the next step of a pass, unless the last one is under way. Returns `false` at the end of the pass; the next call
     /// begins another one. What it finds is reported as [`StorageEvent::Damage`] or [`StorageEvent::SnapshotDamaged`].
     pub fn scrub(&mut self) -> bool {
         while !self.scrub.is_reading {
-            let Some((&group, state)) = self.state.groups.range(self.scrub.group..).next() else { break };
+            let Some((&group, _)) = self.state.groups.range(self.scrub.group..).next() else { break };
             if self.scrub.index == 0 {
-                let snapshot = state.snapshot.as_ref().map(|meta| SnapshotCheck {
-                    key: meta.into(),
-                    left_bytes: meta.file_bytes,
-                    offset: 0,
-                    crc: 0,
-                });
+                let snapshot = self.begin_check(group);
                 self.scrub = Scrub { group, index: 1, last: self.durable_index(group), snapshot, is_reading: false };
             }
             self.scrub.is_reading = self.scrub_snapshot() || self.scrub_entries();
@@ -88,25 +74,65 @@ impl Storage {
 
     /// Reads the next piece of the group's snapshot. Returns whether there is one.
     fn scrub_snapshot(&mut self) -> bool {
-        let Some(SnapshotCheck { key, left_bytes, offset, .. }) = self.scrub.snapshot else { return false };
-        let (file, length) = (snapshot_name(self.scrub.group, key), left_bytes.min(STEP_BYTES as u64) as usize);
-        self.work.submit(DiskWork::Read { file, offset, length, is_uncached: true }, Purpose::Scrub);
+        let Some(check) = self.scrub.snapshot else { return false };
+        self.work.submit(check.next_read(), Purpose::Scrub);
         true
     }
 
     pub(super) fn complete_scrub(&mut self, result: Result<Bytes, DiskError>) {
         self.scrub.is_reading = false;
-        let group = self.scrub.group;
-        let is_latest = |check: &SnapshotCheck| self.snapshot(group).is_some_and(|it| check.key == it.0.into());
-        let Some(mut check) = self.scrub.snapshot.filter(is_latest) else { return self.scrub.snapshot = None };
+        self.scrub.snapshot = self.scrub.snapshot.and_then(|check| self.continue_check(check, result));
+    }
+
+    /// Reads the group's latest snapshot without pauses, because bytes that came from it were wrong.
+    /// [`StorageEvent::SnapshotDamaged`] follows if it is damaged.
+    pub fn check_snapshot(&mut self, group: GroupId) {
+        if let Some(check) = self.begin_check(group).filter(|_| self.snapshots.suspected.insert(group)) {
+            self.work.submit(check.next_read(), Purpose::CheckSnapshot(check));
+        }
+    }
+
+    pub(super) fn complete_check(&mut self, check: SnapshotCheck, result: Result<Bytes, DiskError>) {
+        match self.continue_check(check, result) {
+            Some(check) => self.work.submit(check.next_read(), Purpose::CheckSnapshot(check)),
+            None => _ = self.snapshots.suspected.remove(&check.group),
+        }
+    }
+
+    /// The file of the group's latest snapshot, if that is known to be damaged. Then another one may have the same index.
+    pub fn damaged_snapshot(&self, group: GroupId) -> Option<FileName> {
+        let key = self.snapshots.damaged.get(&group)?;
+        self.snapshot(group).filter(|(meta, _)| *key == (*meta).into()).map(|(_, file)| file)
+    }
+
+    /// The check of the group's latest snapshot, unless that is known to be damaged.
+    fn begin_check(&self, group: GroupId) -> Option<SnapshotCheck> {
+        let (meta, _) = self.snapshot(group).filter(|_| self.damaged_snapshot(group).is_none())?;
+        Some(SnapshotCheck { group, key: meta.into(), left_bytes: meta.file_bytes, offset: 0, crc: 0 })
+    }
+
+    /// Takes the next piece of a snapshot. Returns the check, unless it is over.
+    fn continue_check(&mut self, mut check: SnapshotCheck, result: Result<Bytes, DiskError>) -> Option<SnapshotCheck> {
+        let SnapshotCheck { group, key, .. } = check;
+        let (_, file) = self.snapshot(group).filter(|(latest, _)| key == (*latest).into())?;
         let bytes = result.unwrap_or_default();
         check.crc = crc32c::crc32c_append(check.crc, &bytes);
         check.offset += bytes.len() as u64;
         check.left_bytes -= bytes.len() as u64;
-        self.scrub.snapshot = Some(check).filter(|check| check.left_bytes > 0 && !bytes.is_empty());
-        if self.scrub.snapshot.is_none() && (check.left_bytes, check.crc) != (0, check.key.file_crc) {
-            let file = snapshot_name(group, check.key);
-            self.events.push(StorageEvent::SnapshotDamaged { group, index: check.key.index, file });
+        if check.left_bytes > 0 && !bytes.is_empty() {
+            return Some(check);
         }
+        if (check.left_bytes, check.crc) != (0, key.file_crc) {
+            self.snapshots.damaged.insert(group, key);
+            self.events.push(StorageEvent::SnapshotDamaged { group, file });
+        }
+        None
+    }
+}
+
+impl SnapshotCheck {
+    fn next_read(&self) -> DiskWork {
+        let (file, length) = (snapshot_name(self.group, self.key), self.left_bytes.min(STEP_BYTES as u64) as usize);
+        DiskWork::Read { file, offset: self.offset, length, is_uncached: true }
     }
 }

@@ -42,6 +42,10 @@ pub(super) struct Snapshots {
     interrupted: BTreeMap<GroupId, (FileName, u64)>,
     /// Snapshots that are no base for a [`Delta`] any more, because one has failed.
     doubted: BTreeMap<GroupId, SnapshotKey>,
+    /// The groups whose latest snapshot [`Storage::check_snapshot`] is reading.
+    pub(super) suspected: BTreeSet<GroupId>,
+    /// The last snapshot of each group that was found damaged.
+    pub(super) damaged: BTreeMap<GroupId, SnapshotKey>,
 }
 
 /// One snapshot that is being stored.
@@ -104,8 +108,8 @@ impl Snapshots {
 
 impl Storage {
     /// Starts to store a snapshot that the host writes. Drops an earlier one that is not finished.
-    /// [`StorageEvent::SnapshotProgress`] follows, or [`StorageEvent::SnapshotFailed`] if the log has a snapshot that
-    /// is as recent.
+    /// [`StorageEvent::SnapshotProgress`] follows, or [`StorageEvent::SnapshotFailed`] if the log has an intact snapshot
+    /// that is as recent.
     pub fn begin_snapshot(&mut self, group: GroupId, head: SnapshotHead) {
         let header = encode_header(&FileHead::new(group, &head));
         self.begin_storing(group, SnapshotOrigin::Host, head.position, None, header);
@@ -287,7 +291,7 @@ impl Storage {
     ) {
         self.abort_snapshot(group, origin);
         let marked = self.snapshot(group).map_or(0, |(meta, _)| meta.position.index);
-        if position.index <= marked {
+        if position.index < marked || (position.index == marked && self.damaged_snapshot(group).is_none()) {
             let what = format!("it ends at {}, and the log has one that ends at {marked}", position.index);
             let error = SnapshotError::Damaged { group, what };
             self.events.push(StorageEvent::SnapshotFailed { group, origin, error });
@@ -423,7 +427,10 @@ impl Storage {
             Err(error) => {
                 // After a restart, the part from before is the more likely cause.
                 let base = storing.delta.as_ref().filter(|_| storing.found_bytes == 0).map(|delta| delta.base);
-                self.snapshots.doubted.extend(base.map(|base| (group, base)));
+                if let Some(base) = base {
+                    self.snapshots.doubted.insert(group, base);
+                    self.check_snapshot(group);
+                }
                 self.abort_snapshot(group, origin);
                 self.events.push(StorageEvent::SnapshotFailed { group, origin, error });
             }
@@ -444,6 +451,10 @@ impl Storage {
         let key = SnapshotKey::from(&meta);
         let lineage = head.lineage;
         self.snapshots.found(group, key);
+        // A file with the right bytes has taken the name of the damaged one.
+        if self.snapshots.damaged.get(&group) == Some(&key) {
+            self.snapshots.damaged.remove(&group);
+        }
         let file = snapshot_name(group, key);
         self.events.push(StorageEvent::SnapshotStored { group, origin, meta, entry_one, lineage, file });
     }

@@ -6,6 +6,16 @@ use super::names::SnapshotKey;
 use super::{ReadToken, SnapshotOrigin, WriteNumber};
 use crate::types::{DiskStep, DiskWork, DiskWorkId, FileName, GroupId};
 
+/// The part of a snapshot file that was read, only to verify it (`scrub.rs`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct SnapshotCheck {
+    pub(super) group: GroupId,
+    pub(super) key: SnapshotKey,
+    pub(super) left_bytes: u64,
+    pub(super) offset: u64,
+    pub(super) crc: u32,
+}
+
 /// Why work was submitted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
@@ -29,6 +39,8 @@ pub(super) enum Purpose {
     SnapshotRead { token: ReadToken, group: GroupId, key: SnapshotKey, offset: u64 },
     /// Reads bytes of a stored snapshot, only to verify them.
     Scrub,
+    /// The same for a snapshot that is suspected.
+    CheckSnapshot(SnapshotCheck),
     /// A step of a snapshot that is being stored.
     Storing { group: GroupId, origin: SnapshotOrigin, attempt: u64, step: StoringStep },
 }

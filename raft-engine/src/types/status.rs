@@ -85,7 +85,7 @@ pub struct GroupStatus {
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     pub leader_silence_ms: u64,
-    /// If the disk has damaged entries of the log: which one this server waits for, and what the other members answered.
+    /// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what members answered.
     pub damage: Option<String>,
     /// If the wall time of commands is far from the voters' clocks: how far, and what it does.
     pub wall_time_fault: Option<String>,

@@ -192,6 +192,8 @@ impl Present<'_> {
         }
         let (leader, at_leader) = self.survey.best_informed()?;
         let lacking = at_leader.commit.saturating_sub(status.durable);
+        // A leader with damage may have nothing to send. It has a finding of its own.
+        let lacking = if at_leader.damage.is_some() { 0 } else { lacking };
         let seconds = leader.answer()?.lag_seconds(self.answer.server.id)?;
         (lacking > 0 && seconds > BEHIND_SECONDS).then(|| {
             let cause =

@@ -67,7 +67,7 @@ use super::outcome::{NotApplied, Outcome, Unknown};
 use super::peers::Served;
 use super::validation::Claims;
 use crate::core::{self, Persist, Raft, Room};
-use crate::storage::{Record, SnapshotOrigin};
+use crate::storage::{ReadError, Record, SnapshotOrigin, StorageError};
 use crate::transport::PeerMessage;
 use crate::types::{
     Configuration, Entry, FileName, Index, Lineage, Revision, Role, ServerId, SnapshotMeta, Term, Time,
@@ -454,10 +454,15 @@ impl Group {
         &mut self,
         cx: &mut Context<'_>,
         purpose: ReadPurpose,
-        entries: Result<Vec<Entry>, crate::storage::ReadError>,
+        entries: Result<Vec<Entry>, ReadError>,
     ) {
         match (purpose, entries) {
             (ReadPurpose::Replicate(to), entries) => {
+                if let (Err(ReadError::Storage(StorageError::Disk(error))), Some(raft)) = (&entries, cx.core.raft()) {
+                    self.snapshots.cover(raft.delivered_index());
+                    let text = format_args!("server {to} gets a snapshot, because entries for it cannot be read here: {error}");
+                    cx.warn_about(to, Topic::Snapshot(cx.id()), text);
+                }
                 let now = cx.now;
                 cx.replicate(|raft| match entries {
                     Ok(entries) => raft.fetched(now, to, entries),

@@ -3,7 +3,7 @@
 use super::*;
 use crate::driver::{Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::transport::PeerMessage;
-use crate::types::{FileName, Position};
+use crate::types::{DiskError, FileName, Position};
 
 /// Where a disk has the last copy of a command: the file, and the offset.
 pub(super) fn place_of(disk: &Disk, command: &[u8]) -> Option<(FileName, usize)> {
@@ -48,6 +48,10 @@ impl Cluster {
         assert!(matches!(self.end_of(id, self.last_tag), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
     }
 
+    fn snapshot_of(&self, id: u64) -> FileName {
+        self.files[&id].names().into_iter().find(|file| file.0.starts_with("snapshot-")).expect("a snapshot")
+    }
+
     fn damage_at(&mut self, id: u64) -> Option<String> {
         self.driver(id).group_status(GROUP).expect("started").damage
     }
@@ -57,7 +61,7 @@ impl Cluster {
         inspect(self.files.get_mut(&id).expect("a directory")).is_ok_and(|report| report.repairable.is_empty())
     }
 
-    fn was_warned(&self, id: u64, part: &str) -> bool {
+    pub(super) fn was_warned(&self, id: u64, part: &str) -> bool {
         let has_part = |notice: &Notice| matches!(notice, Notice::Warning { message, .. } if message.contains(part));
         self.servers[&id].notices.iter().any(has_part)
     }
@@ -225,13 +229,71 @@ fn a_damaged_snapshot_is_replaced_by_a_new_one() {
     cluster.take_snapshot(1);
     cluster.pass(10_000);
     assert!(!cluster.was_warned(1, "damaged"));
-    let disk = cluster.files.get_mut(&1).expect("a directory");
-    let file = disk.names().into_iter().find(|file| file.0.starts_with("snapshot-")).expect("a snapshot");
-    disk.flip_bits(&file, 100, &[1]);
-    cluster.pass(10_000);
-    assert!(cluster.was_warned(1, &file.0) && !cluster.is_intact(1));
+    // No entry is new. The state machine writes the same bytes again, and then others.
+    for state_bytes in [cluster.state_bytes, 50] {
+        let file = cluster.snapshot_of(1);
+        cluster.files.get_mut(&1).expect("a directory").flip_bits(&file, 100, &[1]);
+        (cluster.state_bytes, cluster.not_yet) = (state_bytes, Some(0));
+        cluster.pass(10_000);
+        assert!(cluster.was_warned(1, &file.0) && cluster.damage_at(1).is_some_and(|text| text.contains(&file.0)));
+        cluster.not_yet = None;
+        cluster.pass(200);
+        assert!(cluster.is_intact(1) && cluster.damage_at(1).is_none());
+        assert_eq!(cluster.snapshot_of(1) == file, state_bytes != 50);
+    }
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.until_led();
     cluster.commit(&[b"the fourth"]);
-    assert!(cluster.is_intact(1));
+}
+
+#[test]
+fn a_leader_replaces_the_damaged_snapshot_that_it_sends() {
+    let injuries: [fn(&mut Disk, &FileName); 3] = [
+        |disk, file| disk.flip_bits(file, 100, &[1]),
+        |disk, file| disk.damage(file, |bytes| bytes.truncate(100)),
+        |disk, file| disk.remove(file),
+    ];
+    for injure in injuries {
+        let mut cluster = Cluster::with_commands(3, &COMMANDS[..1]);
+        let (leader, _, behind) = cluster.roles();
+        cluster.kill(behind);
+        cluster.commit(&COMMANDS[1..]);
+        cluster.take_snapshot(leader);
+        let file = cluster.snapshot_of(leader);
+        injure(cluster.files.get_mut(&leader).expect("a directory"), &file);
+        cluster.start(behind);
+        // The next scrub is far away.
+        cluster.pass(2_000);
+        assert_eq!(cluster.observed(behind).applied, cluster.observed(leader).applied);
+        assert!(cluster.was_warned(leader, &format!("the disk has damaged {}", file.0)) && cluster.is_intact(leader));
+        assert!(!cluster.was_warned(behind, "the disk has damaged"));
+    }
+}
+
+#[test]
+fn a_snapshot_replaces_entries_that_cannot_be_read() {
+    let mut cluster = Cluster::with_commands(3, &COMMANDS[..1]);
+    let (leader, _, behind) = cluster.roles();
+    cluster.kill(behind);
+    cluster.commit(&COMMANDS[1..]);
+    cluster.slow_reads = Some(Vec::new());
+    cluster.start(behind);
+    for _ in 0..400 {
+        for (server, id, work) in cluster.slow_reads.replace(Vec::new()).expect("reads are slow") {
+            let result = match work {
+                DiskWork::Read { file, .. } if server == leader && file.0.starts_with("segment-") => {
+                    Err(DiskError { action: "read", file, message: "input/output error".into() })
+                }
+                work => cluster.files.get_mut(&server).expect("a directory").perform(work),
+            };
+            cluster.handle(server, Event::Disk { id, result });
+        }
+        cluster.now = cluster.now + Duration::from_millis(5);
+        cluster.settle();
+    }
+    assert_eq!(cluster.observed(behind).applied, cluster.observed(leader).applied);
+    assert!(cluster.was_warned(leader, "cannot be read here: read segment-0000000001"));
 }
 
 #[test]

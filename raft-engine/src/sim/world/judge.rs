@@ -138,6 +138,7 @@ impl World {
         self.coverage.entries_repaired += rare.entries_repaired - before.entries_repaired;
         self.coverage.logs_repaired += rare.logs_repaired - before.logs_repaired;
         self.coverage.snapshots_for_repair += rare.snapshots_for_repair - before.snapshots_for_repair;
+        self.coverage.snapshots_damaged += rare.snapshots_damaged - before.snapshots_damaged;
         self.coverage.rests += rare.rests - before.rests;
         self.coverage.leaders_balanced += rare.leaders_balanced - before.leaders_balanced;
         self.coverage.relocations += rare.relocations - before.relocations;

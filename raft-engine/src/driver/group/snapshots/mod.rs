@@ -17,8 +17,7 @@ use self::take::Taking;
 use crate::driver::context::Context;
 use crate::driver::event::ConnectionId;
 use crate::driver::outcome::Ticket;
-use crate::storage::SnapshotOrigin;
-use crate::transport::SnapshotRefusal;
+use crate::storage::{SnapshotError, SnapshotOrigin};
 use crate::types::{Index, ServerId, Time};
 
 pub(super) use self::receive::Start;
@@ -35,8 +34,13 @@ pub(in crate::driver) struct Snapshots {
     recorded: Index,
     /// The length of the last snapshot file, in bytes.
     last_bytes: u64,
-    /// An entry that is to leave the log for a snapshot, because it is damaged, or because the snapshot before it is.
+    /// An entry that is to leave the log for a snapshot, because it is damaged or cannot be read.
     to_cover: Option<Index>,
+}
+
+/// Whether the disk has damaged the group's latest snapshot. The state machine then writes a new one, also without a new entry.
+fn is_damaged(cx: &Context<'_>) -> bool {
+    cx.log.storage.damaged_snapshot(cx.id()).is_some()
 }
 
 impl Snapshots {
@@ -49,7 +53,7 @@ impl Snapshots {
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         if self.to_cover.take_if(|index| *index <= self.recorded).is_some() {
             self.compact_all(cx);
-        } else if self.to_cover.is_some() {
+        } else if self.to_cover.is_some() || is_damaged(cx) {
             self.take(cx);
         }
         self.taking.tick(cx);
@@ -62,7 +66,7 @@ impl Snapshots {
     // ---- what a repair asks ----
 
     /// Takes a snapshot that includes this entry as soon as it can, and keeps nothing of the log before it.
-    pub(in crate::driver) fn cover(&mut self, index: Index) {
+    pub(super) fn cover(&mut self, index: Index) {
         self.to_cover = self.to_cover.max(Some(index));
     }
 
@@ -109,10 +113,10 @@ impl Snapshots {
     }
 
     /// A snapshot file could not be completed.
-    pub(in crate::driver) fn on_not_stored(&mut self, cx: &mut Context<'_>, origin: SnapshotOrigin, message: String) {
+    pub(in crate::driver) fn on_not_stored(&mut self, cx: &mut Context<'_>, origin: SnapshotOrigin, error: &SnapshotError) {
         match origin {
-            SnapshotOrigin::Host => self.taking.failed(cx, message),
-            SnapshotOrigin::Peer => self.receiving.refuse(cx, SnapshotRefusal::Damaged),
+            SnapshotOrigin::Host => self.taking.failed(cx, error.to_string()),
+            SnapshotOrigin::Peer => self.receiving.failed(cx, error),
         }
     }
 

@@ -222,8 +222,22 @@ impl Receiving {
         }
     }
 
+    /// The file was not stored. Wrong bytes may come from the disk of the sender, so that server checks its own file.
+    pub(super) fn failed(&mut self, cx: &mut Context<'_>, error: &SnapshotError) {
+        let Some(from) = self.sender() else { return };
+        let (reason, advice) = match error {
+            SnapshotError::Damaged { .. } => {
+                (SnapshotRefusal::Damaged, "That server checks its file. If it reports no damage, check this disk")
+            }
+            _ => (SnapshotRefusal::NoRoom, "Check this disk"),
+        };
+        let text = format_args!("a snapshot of server {from} was not stored: {error}. {advice}");
+        cx.warn_about(from, Topic::Snapshot(cx.id()), text);
+        self.refuse(cx, reason);
+    }
+
     /// Refuses the rest of the snapshot.
-    pub(super) fn refuse(&mut self, cx: &mut Context<'_>, reason: SnapshotRefusal) {
+    fn refuse(&mut self, cx: &mut Context<'_>, reason: SnapshotRefusal) {
         let Some(Stream { from, connection, start, .. }) = self.stream.take() else { return };
         let Start { term, number, meta } = start;
         cx.send(from, &PeerMessage::SnapshotRefused { term, number, position: meta.position, reason });

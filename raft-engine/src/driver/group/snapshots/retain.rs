@@ -19,7 +19,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Snapshots;
+use super::{Snapshots, is_damaged};
 use crate::driver::context::Context;
 use crate::driver::settings::Settings;
 use crate::types::{Index, ServerId, SnapshotMeta, Time};
@@ -103,10 +103,10 @@ impl Snapshots {
     }
 
     /// Chooses the snapshot for a server. If the server has a part of an older one, and the log still holds every entry
-    /// after that one, it is the older one. Otherwise it is the latest.
+    /// after that one, it is the older one. Otherwise it is the latest. There is none while that is damaged.
     pub(super) fn choose_for(&mut self, cx: &mut Context<'_>, to: ServerId) -> Option<SnapshotMeta> {
         let (now, hung_after) = (cx.now, hung_after(cx.settings));
-        let latest = cx.log.storage.snapshot(cx.core.id)?.0.clone();
+        let latest = cx.log.storage.snapshot(cx.core.id).filter(|_| !is_damaged(cx))?.0.clone();
         let compacted = cx.core.raft()?.compacted_index();
         let given = &mut self.retained.given;
         let before = given.get(&to);

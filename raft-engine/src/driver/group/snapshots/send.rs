@@ -187,9 +187,13 @@ impl Snapshots {
         number: u64,
         reason: SnapshotRefusal,
     ) {
+        // The stream may be gone: the end of its connection can overtake this message. The peer gets the latest snapshot next
+        // time, from its beginning.
+        self.retained.forget(from);
+        if reason == SnapshotRefusal::Damaged {
+            cx.log.storage.check_snapshot(cx.core.id);
+        }
         if self.sending.streams.get(&from).is_some_and(|stream| stream.number == number) {
-            // The peer gets the latest snapshot next time, from its beginning.
-            self.retained.forget(from);
             cx.warn_about(from, Topic::Snapshot(cx.id()), format_args!("server {from} refused a snapshot: {reason:?}"));
             self.sending.failed(cx, from);
         }
@@ -207,9 +211,14 @@ impl Snapshots {
         let stream = self.sending.streams.get_mut(&to).filter(|stream| stream.number == number);
         let Some(stream) = stream else { return };
         stream.is_reading = false;
-        let Some(bytes) = bytes.filter(|bytes| stream.offset == offset && !bytes.is_empty()) else {
+        let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else {
+            self.retained.forget(to);
+            cx.log.storage.check_snapshot(cx.core.id);
             return self.sending.failed(cx, to);
         };
+        if stream.offset != offset {
+            return self.sending.failed(cx, to);
+        }
         stream.seek(offset + bytes.len() as u64);
         let (connection, position) = (stream.connection, stream.meta.position);
         let is_sent = bytes.chunks(CHUNK_BYTES).zip((offset..).step_by(CHUNK_BYTES)).all(|(chunk, offset)| {

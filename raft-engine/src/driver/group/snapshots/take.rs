@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Snapshots;
+use super::{Snapshots, is_damaged};
 use crate::driver::context::Context;
 use crate::driver::event::Effect;
 use crate::driver::outcome::{NotApplied, Outcome, Ticket};
@@ -90,6 +90,11 @@ impl Writing {
     }
 }
 
+/// Whether a snapshot through `index` may replace the latest one, which ends at `latest`.
+fn is_newer(cx: &Context<'_>, index: Index, latest: Index) -> bool {
+    index > latest || (index == latest && is_damaged(cx))
+}
+
 impl Snapshots {
     /// The host asks for a snapshot now.
     pub(in crate::driver::group) fn take_for(&mut self, cx: &mut Context<'_>, ticket: Ticket) {
@@ -116,7 +121,7 @@ impl Snapshots {
             || machine.is_restoring
             || self.taking.retry_at.is_some_and(|at| cx.now < at);
         let Some(term) = formed.raft.term_at(index) else { return false };
-        if is_busy || index <= stored {
+        if is_busy || !is_newer(cx, index, stored) {
             return false;
         }
         let (configuration_index, configuration) = formed.raft.configuration_at(index);
@@ -151,7 +156,7 @@ impl Snapshots {
         assert_eq!(writing.index, meta.position.index, "the snapshot stored is the one that was taken");
         // If a newer snapshot from the leader was installed in the meantime, the log has nothing left that this one
         // covers.
-        if cx.core.raft().is_none_or(|raft| raft.compacted_index() >= writing.index) {
+        if cx.core.raft().is_none_or(|raft| !is_newer(cx, writing.index, raft.compacted_index())) {
             cx.counts.rare.snapshots_overtaken += 1;
             return cx.refuse(self.taking.take_waiting(), NotApplied::Busy);
         }
