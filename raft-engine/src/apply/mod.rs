@@ -149,7 +149,8 @@ impl<R> Applier<R> {
                 self.failed(format!("apply of command {revision} failed: {message}"), is_closing)
             }
             None => {
-                let check = digest_entry.as_ref().and_then(digest_check);
+                // A state of the host's own that has later commands has passed this verdict before.
+                let check = digest_entry.as_ref().filter(|it| it.last_revision >= self.included).and_then(digest_check);
                 let divergence = check.and_then(|check| self.sessions.judge(&check, self.me).err());
                 // A verdict is the last of its batch, and takes no revision.
                 self.reached.advance(admitted.reached(last - u64::from(divergence.is_some())));

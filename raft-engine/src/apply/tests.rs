@@ -212,6 +212,20 @@ fn a_replica_that_differs_stops_before_the_verdict() {
     );
 }
 
+/// This server once gave a wrong digest. Its host cannot give that of an earlier state.
+#[test]
+fn a_state_that_has_passed_a_verdict_is_not_judged_again() {
+    let digest = |host: u64| StateDigest { host: host.into(), sessions: 0 };
+    let replicas = vec![(ME, DigestAnswer::Given(digest(8))), (ServerId(2), DigestAnswer::Given(digest(7)))];
+    let check = crate::codec::encode(&DigestCheck { index: 1, majority: Some(digest(7)), replicas });
+    for (included, stops) in [(1, true), (2, false)] {
+        let mut replica = Replica::new(included);
+        replica.commit(vec![NewEntry::of_engine(EntryKind::DigestRequest, Bytes::new())]);
+        let verdict = NewEntry::of_engine(EntryKind::DigestVerdict, check.clone().into());
+        assert_eq!(replica.commit(vec![NewEntry::command(None, b"a"), verdict]).stop.is_some(), stops);
+    }
+}
+
 #[test]
 fn a_short_result_does_not_keep_a_long_one_in_memory() {
     let mut results = Results::new(10 << 20);

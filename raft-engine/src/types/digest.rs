@@ -195,7 +195,8 @@ impl fmt::Display for Divergence {
         }
         write!(
             f,
-            ". Restart this server. If it stops again, replace it by a new one with an empty directory under a new id"
+            ". Restart this server, without the state that its program keeps on disk, if any. If it stops again, replace it by \
+             a new one with an empty directory under a new id"
         )
     }
 }

@@ -111,6 +111,7 @@ fn diverged(survey: &Survey, asked: &Asked) -> Finding {
     )
     .step("Keep a copy of its data directory and of the program's logs, to find the cause.")
     .step(format!("Restart {name} with the same arguments. This helps if only its memory was wrong."))
+    .step("If its program keeps a state of its own on disk, remove that first. It is rebuilt from snapshot and log.")
     .step(format!("If it stops again, {}.", replacement(survey, asked.id())))
     .step(NOT_DETERMINISTIC)
 }
