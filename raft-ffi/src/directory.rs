@@ -28,7 +28,7 @@ pub struct raft_directory_group {
     pub group: u64,
     /// The term of the last entry of the log. To compare servers, compare `last_term` first, then `last_index`.
     pub last_term: u64,
-    /// The index of the last entry of the log.
+    /// The index of the last entry of the log, or of the last one before the first that is damaged.
     pub last_index: u64,
     /// The last entry that this server knew to be committed. Later ones may be committed, too.
     pub commit_index: u64,
@@ -46,6 +46,8 @@ pub struct raft_directory_group {
     pub recovered: u32,
     /// Zero.
     pub reserved0: u32,
+    /// How many entries follow `last_index`. raft_directory_recover drops them.
+    pub behind_damage: u64,
 }
 
 /// Reads what the data directory of a server holds, and changes nothing. The server must not run.
@@ -95,6 +97,7 @@ pub unsafe extern "C" fn raft_directory_inspect(
                 lineage: found.lineage.0,
                 recovered: found.is_recovered.into(),
                 reserved0: 0,
+                behind_damage: found.behind_damage,
             };
             let _callback = InCallback::enter();
             // SAFETY: `each` is as the header asks; what the argument points to outlives the call.
@@ -109,7 +112,7 @@ pub unsafe extern "C" fn raft_directory_inspect(
 /// Recovers a group that has lost a majority of its voters for good. The server of this directory becomes the only
 /// member, and leads when it is started. The server must not run.
 ///
-/// Everything in its log is kept and becomes committed. Committed entries that it does not have are lost. The group
+/// Its log is kept up to the first damaged entry, if any, and becomes committed. Other committed entries are lost. The group
 /// gets a new lineage, so the other servers of the old group can never rejoin it; they can only return as new servers,
 /// with an empty directory and a new id. Other groups in the directory are not changed.
 ///
@@ -195,9 +198,7 @@ impl From<OfflineError> for Failure {
             OfflineError::Directory(error) => error.into(),
             OfflineError::Refused { refusal, .. } => Self::new(
                 match refusal {
-                    RecoveryRefusal::Directory(_)
-                    | RecoveryRefusal::Damaged { .. }
-                    | RecoveryRefusal::Unreadable { .. } => RAFT_ERR_STORAGE,
+                    RecoveryRefusal::Directory(_) | RecoveryRefusal::Unreadable { .. } => RAFT_ERR_STORAGE,
                     RecoveryRefusal::Lacking { what: Lack::Room, .. } => RAFT_ERR_DISK_FULL,
                     RecoveryRefusal::Log(_) | RecoveryRefusal::Lacking { .. } => RAFT_ERR_IO,
                     RecoveryRefusal::NoServer

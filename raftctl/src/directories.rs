@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use raft_engine::offline::{
-    self, COPY_RISK, DirectoryReport, GroupReport, OfflineError, RECOVERY_RISK, RecoveryRefusal,
+    self, COPY_RISK, DirectoryReport, GroupReport, OfflineError, QuorumRecovery, RECOVERY_RISK, RecoveryRefusal,
 };
 use raft_engine::{GroupId, OpenError};
 use serde_json::{Value, json};
@@ -33,14 +33,7 @@ impl<'a> Read<'a> {
         let error = match &self.result {
             Ok(DirectoryReport { refused: Some(reason), .. }) => return Some(refused(&path, reason)),
             Ok(report) if report.repairable.is_empty() => return None,
-            Ok(report) => {
-                let finding =
-                    Finding::degraded("directory-repairable", format!("{path} has damage that its server repairs"))
-                        .seen(report.repairable.iter().map(plain))
-                        .step("Start the server. It gets damaged entries from the other members.")
-                        .step("Look for errors of this disk in the system's log. Do not change or delete files.");
-                return Some(finding);
-            }
+            Ok(report) => return Some(repairable(&path, report)),
             Err(error) => error,
         };
         let finding = match error {
@@ -52,6 +45,10 @@ impl<'a> Read<'a> {
                         "If a majority runs, start a named server: it may set these files aside once, and be replaced.",
                     )
                     .step(format!("Otherwise, keep a copy of the directory, and {REPLACE}. Use another disk."))
+                    .step(
+                        "If the others are no majority, `raftctl status` says how to recover the group on one of them. If there \
+                         is no other, restore a backup into a new group (docs/operations.md).",
+                    )
             }
             OfflineError::Refused { refusal: RecoveryRefusal::NoServer, .. } => {
                 Finding::degraded("directory-empty", format!("{path} is not the data directory of a server"))
@@ -86,6 +83,45 @@ impl<'a> Read<'a> {
     }
 }
 
+/// A directory on which its server starts, although it has damage.
+fn repairable(path: &str, report: &DirectoryReport) -> Finding {
+    let damaged = || report.groups.iter().filter(|group| group.behind_damage > 0);
+    let mut finding = match damaged().any(|group| group.configuration.members.len() == 1) {
+        true => Finding::degraded(
+            "directory-lost-entries",
+            format!("{path} has damaged entries, and no other member has them"),
+        ),
+        false => Finding::degraded("directory-repairable", format!("{path} has damage that its server repairs"))
+            .step("Start the server. It gets damaged entries from the other members."),
+    };
+    for group in damaged() {
+        finding = finding.step(format!(
+            "Only if no member has entry {} of group {}: keep a copy of the directory, compare all members with `raftctl \
+             inspect`, and if this one is the highest, run `{}`. It {}.",
+            group.last.index + 1,
+            group.group,
+            recovery(path, report, group),
+            drops(group.last.index, group.behind_damage, group.commit),
+        ));
+    }
+    let finding = finding.seen(report.repairable.iter().map(plain));
+    finding.step("Look for errors of this disk in the system's log. Do not change or delete files.")
+}
+
+/// The command that recovers a group in this directory.
+fn recovery(path: &str, DirectoryReport { cluster, server, .. }: &DirectoryReport, group: &GroupReport) -> String {
+    let (cluster, id, last) = (quoted(cluster), group.group, last(group));
+    format!("raftctl recover {path} --cluster {cluster} --id {server} --group {id} --last {last}")
+}
+
+/// What a recovery does to a log with damage: the end of a sentence.
+fn drops(kept: u64, dropped: u64, commit: u64) -> String {
+    let committed = commit.saturating_sub(kept);
+    format!(
+        "keeps the log through entry {kept}, and drops the entries behind it: {dropped}, at least {committed} committed"
+    )
+}
+
 fn refused(path: &str, reason: &str) -> Finding {
     Finding::degraded("directory-refused", format!("{path} is an older copy of a data directory, and is refused"))
         .seen([plain(reason)])
@@ -110,6 +146,7 @@ fn group_json(group: &GroupReport) -> Value {
         "last": last(group),
         "last_term": group.last.term,
         "last_index": group.last.index,
+        "behind_damage": group.behind_damage,
         "commit": group.commit,
         "term": group.term,
         "snapshot": group.snapshot.index,
@@ -163,15 +200,14 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
     }
     groups.retain(|(_, report, _)| report.refused.is_none());
     groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
-    groups.retain(|(_, report, group)| voters(group) != [report.server.0]);
+    groups.retain(|(_, report, group)| voters(group) != [report.server.0] || group.behind_damage > 0);
     let mut text = table(&rows);
     if !groups.is_empty() {
-        text += "\nOnly if a majority of a group is lost for good: compare LAST (TERM:INDEX) of all remaining servers, the term \
-                 first, and recover the group on the highest. Among these directories, that is:\n";
+        text += "\nOnly if a majority of a group is lost for good, or every copy of an entry: compare LAST (TERM:INDEX) of all \
+                 remaining servers, the term first, and recover the group on the highest. Among these directories, that is:\n";
     }
-    for (path, DirectoryReport { cluster, server, .. }, group) in groups {
-        let (path, cluster, id, last) = (quoted(path.display()), quoted(cluster), group.group, last(group));
-        text += &format!("  raftctl recover {path} --cluster {cluster} --id {server} --group {id} --last {last}\n");
+    for (path, report, group) in groups {
+        text += &format!("  {}\n", recovery(&quoted(path.display()), report, group));
     }
     finish(&directories, text, output)
 }
@@ -192,15 +228,21 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         target.cluster.as_ref().ok_or_else(|| Failure::usage("give --cluster NAME: see `raftctl inspect`"))?;
     accept(risk, RECOVERY_RISK)?;
     let recovered = offline::recover_quorum(directory, cluster, *id, group, *last)?;
+    let QuorumRecovery { kept, dropped, committed, .. } = recovered.recovery;
+    let loss =
+        if dropped > 0 { format!("The recovery {}.\n", drops(kept.index, dropped, committed)) } else { String::new() };
     let new = recovered.recovery.configuration.highest_id().0.saturating_add(1);
     let text = format!(
-        "Server {id} is now the only member of group {group}.\n  What to do:\n    \
+        "{loss}Server {id} is now the only member of group {group}.\n  What to do:\n    \
          1. Start it with the same arguments as always, and check your data.\n    \
          2. Start new servers with empty directories and ids from {new} on, let them join at server {id}, and add each: \
          `raftctl add {new} HOST:PORT`.\n    \
          3. Do not start the other old servers again. The group refuses them."
     );
-    output.finish(&json!({ "group": group.0, "server": id, "lineage": recovered.lineage.to_string() }), &text)
+    output.finish(
+        &json!({ "group": group.0, "server": id, "dropped": dropped, "lineage": recovered.lineage.to_string() }),
+        &text,
+    )
 }
 
 pub(crate) fn reopen(directory: &Path, risk: &Risk, output: Output) -> Result<Exit, Failure> {

@@ -86,6 +86,8 @@ pub(crate) mod tests {
             former_configuration: joint.clone(),
             former_term: 4,
             kept: Position { term: 4, index: 12 },
+            kept_revision: 0,
+            dropped: 0,
             committed: 11,
         };
         let digest = |byte| StateDigest { host: HostDigest([byte; 32]), sessions: 5 };

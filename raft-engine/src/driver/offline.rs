@@ -6,6 +6,9 @@
 //! starts, it elects itself, and its whole log is committed. The hash of the entry is the group's new lineage. By it,
 //! the remaining servers of the old group and the servers of the new one refuse each other, for this group alone.
 //!
+//! The same ends the wait for an entry of which no member has an intact copy: a recovery drops the log from its first damaged
+//! entry on.
+//!
 //! Architecture invariant: a recovery is one write to the log. It begins when everything that the directory held is
 //! durable. So after a crash, the group is either unchanged or recovered.
 
@@ -48,9 +51,11 @@ pub struct DirectoryReport {
 pub struct GroupReport {
     /// The group.
     pub group: GroupId,
-    /// The last entry. Of two logs, the one with the higher position is more up to date: the term decides, then the
-    /// index (§5.4.1).
+    /// The last entry, or the last one before the first that is damaged. Of two logs, the one with the higher position is more
+    /// up to date: the term decides, then the index (§5.4.1).
     pub last: Position,
+    /// How many entries follow `last`. A recovery drops them.
+    pub behind_damage: u64,
     /// The highest index that the directory shows to be committed. Later entries may be committed, too.
     pub commit: Index,
     /// The latest term that the server knew of.
@@ -114,17 +119,6 @@ pub enum RecoveryRefusal {
         /// Which entry, and what is wrong.
         what: String,
     },
-    /// The log has an entry whose bytes are lost. Without other members, nothing could repair it.
-    #[error(
-        "entry {index} of group {group} is damaged. Start this server together with a member that has the entry, so that \
-         it repairs its log; that needs no quorum. Or recover the group on another server"
-    )]
-    Damaged {
-        /// The group.
-        group: GroupId,
-        /// The first such entry.
-        index: Index,
-    },
     /// The directory does not hold the group, or it was never formed there.
     #[error(
         "group {group} was never formed in this directory, which holds the groups {known:?}",
@@ -162,7 +156,7 @@ pub enum RecoveryRefusal {
         /// The entry of the configuration.
         index: Index,
     },
-    /// No vote of another server is needed.
+    /// No vote of another server is needed, and no entry is damaged.
     #[error(
         "server {server} is already the only voter of group {group}, by entry {index}{}: there is nothing to recover. \
          Start the server", if *.is_recovered { ", which an earlier recovery wrote" } else { "" }
@@ -225,7 +219,7 @@ pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRef
         identity: recovered.identity,
         incarnation: recovered.history.iter().rev().nth(1).map_or(0, |last| last.number),
         refused,
-        groups: formed.map(report).collect::<Result<_, _>>()?,
+        groups: formed.map(|group| report(&storage, group)).collect::<Result<_, _>>()?,
     })
 }
 
@@ -272,7 +266,7 @@ fn open(
     Storage::open(options, files, seed).map_err(RecoveryRefusal::Directory)
 }
 
-fn report(recovered: &RecoveredGroup) -> Result<GroupReport, RecoveryRefusal> {
+fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, RecoveryRefusal> {
     let group = recovered.group;
     let unreadable = |what| RecoveryRefusal::Unreadable { group, what };
     let entry_one = recovered.entry_one.as_ref().ok_or_else(|| unreadable("entry 1 is missing".into()))?;
@@ -282,9 +276,11 @@ fn report(recovered: &RecoveredGroup) -> Result<GroupReport, RecoveryRefusal> {
     let (configuration_index, configuration) = last.ok_or_else(|| unreadable("the log has no configuration".into()))?;
     let founded = lineage_of(entry_one);
     let lineage = recovered.lineage.unwrap_or(founded);
+    let last = storage.before_damage(group).map_or(recovered.last, |(intact, _)| intact);
     Ok(GroupReport {
         group,
-        last: recovered.last,
+        last,
+        behind_damage: recovered.last.index - last.index,
         commit: recovered.commit.max(entry_one.index),
         term: recovered.hard_state.term,
         snapshot: recovered.snapshot.as_ref().map(|(meta, _)| meta.position).unwrap_or_default(),
@@ -336,13 +332,14 @@ impl Recovery {
         let Some(found) = formed().find(|recovered| recovered.group == group) else {
             return Err(RecoveryRefusal::NoGroup { group, known: formed().map(|group| group.group).collect() });
         };
-        let report = report(found)?;
+        let report = report(&storage, found)?;
         let index = report.configuration_index;
         let named = report.configuration.member(server).filter(|member| member.identity == recovered.identity);
         let Some(member) = named else { return Err(RecoveryRefusal::NotMember { server, group, index }) };
         let is_other = |id: &ServerId| *id != server;
         if !report.configuration.voters().any(|id| is_other(&id))
             && !report.configuration.outgoing_voters.iter().any(is_other)
+            && report.behind_damage == 0
         {
             let is_recovered = found.configurations.last().is_some_and(|entry| entry.kind == EntryKind::Recovery);
             return Err(RecoveryRefusal::OnlyVoter { server, group, index, is_recovered });
@@ -350,9 +347,7 @@ impl Recovery {
         if report.last != last {
             return Err(RecoveryRefusal::OtherPosition { group, given: last, found: report.last });
         }
-        if let Some(index) = storage.damaged(group).next() {
-            return Err(RecoveryRefusal::Damaged { group, index });
-        }
+        let kept_revision = storage.before_damage(group).map_or(found.last_revision, |(_, revision)| revision);
         let Some(term) = next_age(&report) else { return Err(RecoveryRefusal::NoTerm { group, last }) };
         let configuration = alone(&report.configuration, member);
         let incarnation = recovered.incarnation;
@@ -363,7 +358,7 @@ impl Recovery {
             configuration,
             recovered.identity,
             incarnation,
-            (found.last_log_time, found.last_revision),
+            (found.last_log_time, found.last_revision, kept_revision),
         );
         Ok(Self { storage, group, entry, result, stage: Stage::Opening, submitted: 0, outcome: None, lacking: None })
     }
@@ -431,6 +426,9 @@ impl Recovery {
         let group = self.group;
         let state = HardState { term: self.entry.term, vote: Some(self.result.recovery.configuration.members[0].id) };
         self.storage.append(Record::HardState { group, state });
+        if self.result.recovery.dropped > 0 {
+            self.storage.append(Record::Truncate { group, from: self.entry.index });
+        }
         self.storage.append(Record::Entries { group, entries: vec![self.entry.clone()] });
         let last = self.storage.append(Record::Lineage { group, lineage: self.result.lineage });
         self.stage = Stage::Writing(last);
@@ -461,7 +459,7 @@ fn recover(
     configuration: Configuration,
     identity: Identity,
     incarnation: Incarnation,
-    (log_time, last_revision): (LogTime, Revision),
+    (log_time, last_revision, kept_revision): (LogTime, Revision, Revision),
 ) -> (Entry, Recovered) {
     let recovery = QuorumRecovery {
         configuration,
@@ -473,6 +471,8 @@ fn recover(
         former_configuration: found.configuration.clone(),
         former_term: found.term.max(found.last.term),
         kept: found.last,
+        kept_revision,
+        dropped: found.behind_damage,
         committed: found.commit,
     };
     let position = Position { term, index: found.last.index + 1 };

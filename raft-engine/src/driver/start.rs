@@ -9,11 +9,12 @@ use super::group::bootstrap::{Bootstrap, Joining};
 use super::group::forming::Forming;
 use super::group::founding::{Founding, check_voters};
 use super::notices::Topic;
+use crate::codec;
 use crate::core::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
 use crate::types::{
-    Configuration, Entry, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, MemberRole, Position, Reached,
-    Revision, SnapshotMeta, Time,
+    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, MemberRole, Position,
+    QuorumRecovery, Reached, Revision, SnapshotMeta, Time,
 };
 
 /// The configurations in a group's log, by the index of their entries, ascending. The last one is in force.
@@ -220,6 +221,17 @@ fn check_restart(recovered: &RecoveredGroup, forming: Option<&Forming>, applied:
             "the host has applied command {applied}, but the log of group {id} ends at command {}: its state and this \
              data directory do not belong together",
             recovered.last_revision
+        ));
+    }
+    // Other members would never get the commands that only the host's own state has.
+    let has_dropped = |entry: &Entry| {
+        let recovery = codec::decode::<QuorumRecovery>(&entry.payload);
+        recovery.is_ok_and(|recovery| recovery.kept_revision < applied && applied < entry.last_revision)
+    };
+    if recovered.configurations.iter().filter(|entry| entry.kind == EntryKind::Recovery).any(has_dropped) {
+        return Err(format!(
+            "the host has applied command {applied}, which the recovery of group {id} has dropped: move the host's own state \
+             elsewhere, and start without it"
         ));
     }
     Ok(())

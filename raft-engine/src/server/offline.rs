@@ -21,6 +21,8 @@ A majority of the group's voters is taken to be gone for good. One server become
 was applied.
   - What this server has and was not committed is kept and BECOMES COMMITTED, although clients may have been told \
 that it failed, or that its outcome is unknown.
+  - If this server has a damaged entry, that entry and all later ones are DROPPED. A member that has a copy repairs it, \
+also without a quorum: try that first.
   - If the other servers are only out of reach, they continue as the old group, and there are two groups with \
 different data. Stop those servers first, wherever they are.
   - A server of the old group can never take part in the new one. It can return only with an empty data directory \
@@ -68,13 +70,13 @@ pub fn inspect(directory: &Path) -> Result<DirectoryReport, OfflineError> {
 /// Recovers a group that has lost a majority of its voters for good. The server of this directory becomes the only
 /// member, and leads when it is started. Read [`RECOVERY_RISK`] first. The server must not run.
 ///
-/// Everything in its log is kept and becomes committed. An entry behind the log records the recovery, in a new term and
+/// Its log is kept up to the first damaged entry, if any, and becomes committed. An entry behind the log records the recovery, in a new term and
 /// with a new lineage. `last` must be the last entry of the log, as [`inspect`] reported it: so the caller has compared
 /// the remaining servers. Other groups in the directory are not changed. Blocks until the recovery is durable.
 ///
 /// # Errors
 /// As for [`inspect`]; or the directory belongs to another cluster or server, the log does not end at `last`, or the
-/// server is not a member or already the only voter. Nothing was changed then. If the disk failed, the group is either
+/// server is not a member or already the only voter and has no damage. Nothing was changed then. If the disk failed, the group is either
 /// unchanged or recovered; [`inspect`] tells which.
 pub fn recover_quorum(
     directory: &Path,

@@ -8,7 +8,7 @@ use super::append::Pending;
 use super::damaged_entries::without_payload;
 use super::names::segment_name;
 use super::{Storage, StorageEvent};
-use crate::types::{Entry, FileName, GroupId, Index};
+use crate::types::{Entry, FileName, GroupId, Index, Position, Revision};
 
 impl Storage {
     /// The damaged entries of a group, ascending.
@@ -18,6 +18,14 @@ impl Storage {
             let is_present = |index: &Index| (log.readable_from..=log.durable()).contains(index);
             log.places.damaged.0.keys().copied().filter(is_present)
         })
+    }
+
+    /// If the open has found damaged entries in a group: the entry before the first one, and the last revision through that.
+    pub fn before_damage(&self, group: GroupId) -> Option<(Position, Revision)> {
+        let log = self.groups.get(&group)?;
+        let row = log.places.damaged.0.get(&self.damaged(group).next()?)?.as_ref()?;
+        let index = row.index - 1;
+        Some((Position { term: log.appended.term_at(index)?, index }, row.revision_before()))
     }
 
     /// The file that holds an entry, and the offset of its batch there.

@@ -90,6 +90,8 @@ impl State {
                 let state = self.group(*group);
                 state.outline.truncate(*from)?;
                 state.configurations.retain(|entry| entry.index < *from);
+                // Only the recovery of a group removes committed entries. Those that take their place are not committed yet.
+                state.commit = state.commit.min(*from - 1);
                 return Ok(LogChange::Truncated { group: *group, from: *from });
             }
             Control::Commit { group, index } => {

@@ -33,8 +33,12 @@ pub struct QuorumRecovery {
     pub former_configuration: Configuration,
     /// The latest term that the server knew before the recovery.
     pub former_term: Term,
-    /// The last entry before the recovery's. The recovery kept the whole log.
+    /// The last entry before the recovery's. The recovery kept the log through it.
     pub kept: Position,
+    /// The last revision through that entry.
+    pub kept_revision: Revision,
+    /// How many entries the log had behind it. The first of them was damaged.
+    pub dropped: u64,
     /// The commit index that the server knew before. The entries behind it, through `kept`, may not have been
     /// committed. The recovery commits them.
     pub committed: Index,

@@ -63,7 +63,9 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
     let may_have_data = |asked: &Asked| match &asked.result {
         Ok(answer) => {
             let is_own = asked.member.as_ref().is_some_and(|member| member.identity == answer.server.identity);
-            is_own && !answer.health.is_directory_refused
+            // A replica that differs can be replaced only while the others are a majority.
+            let differs = answer.group.as_ref().is_some_and(|group| group.divergence.is_some());
+            is_own && !answer.health.is_directory_refused && !differs
         }
         Err(absence) => {
             works(survey, asked) || matches!(absence.cause, ConnectFailure::Untrusted | ConnectFailure::Closed)
@@ -72,7 +74,13 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
     if lacks_majority(survey, configuration, may_have_data).is_none() {
         return Some(finding);
     }
-    let remaining = survey.answers().filter(|(asked, _)| may_have_data(asked));
+    let mut remaining = survey.answers().filter(|(asked, _)| may_have_data(asked)).peekable();
+    if remaining.peek().is_none() {
+        return Some(finding.step(
+            "Only if they are lost for good, run `raftctl inspect DIRECTORY` for every data directory that is left. It prints \
+             the command `raftctl recover`. If none is left, restore a backup into a new group (docs/operations.md).",
+        ));
+    }
     let directories = remaining.map(|(asked, answer)| {
         let directory = answer.setting("data_directory").map_or_else(|| "DIRECTORY".into(), quoted);
         format!("`raftctl inspect {directory}` for {}", asked.name())
@@ -104,12 +112,13 @@ fn no_leader(survey: &Survey) -> Option<Finding> {
     };
     let cause =
         format!("group {group} has no leader: {} has heard none for {} ms", asked.name(), status.leader_silence_ms);
-    let finding = Finding::unavailable("no-leader", cause)
-        .seen(latest_event(asked, |event| event.kind == EventKind::Warning))
-        .step(format!(
-            "Run {} again: an election takes about a second. Mend what it shows.",
-            command(survey, "status")
-        ));
+    let finding =
+        Finding::unavailable("no-leader", cause).seen(latest_event(asked, |event| event.kind == EventKind::Warning));
+    if survey.answers().any(|(_, answer)| answer.active().is_some_and(|status| status.damage.is_some())) {
+        return Some(finding.step("A server with damaged entries does not lead. Mend the problems below."));
+    }
+    let again = command(survey, "status");
+    let finding = finding.step(format!("Run {again} again: an election takes about a second. Mend what it shows."));
     let timeout = asked.answer().and_then(|answer| answer.setting("election_timeout_ms")).unwrap_or("?");
     Some(finding.step(format!(
         "If all servers reach each other and the term (now {}) keeps growing, disks or links are too slow for elections. \

@@ -86,6 +86,7 @@ impl Present<'_> {
         } else if !self.answer.server.ready {
             Finding::degraded("not-ready", format!("{name} has not recovered its log yet"))
                 .step(format!("If this lasts, look at the disk of {directory}."))
+                .step(format!("If the disk is broken, {}.", self.replacement()))
         } else {
             return None;
         };
@@ -109,7 +110,8 @@ impl Present<'_> {
         if let Some(reason) = &status.stopped {
             let finding = Finding::degraded("group-stopped", format!("group {group} has stopped on {name}: {reason}"))
                 .step("If the state machine failed, correct the program. If the log was not read, check the disk.")
-                .step(format!("Restart {name} with the same arguments. It continues with the command that failed."));
+                .step(format!("Restart {name} with the same arguments. It continues with the command that failed."))
+                .step(format!("If it stops again, and other members do not, {}.", self.replacement()));
             return Some(
                 finding.step(format!("If the reason names a defect, report it, with {}.", self.run("bundle"))),
             );
@@ -130,14 +132,31 @@ impl Present<'_> {
             let finding = finding
                 .step("A new group needs all its members once. Start them with the same list of members and secret.")
                 .step(format!("If this server joins a group that runs, add it: {}.", self.run("add ID HOST:PORT")));
-            return Some(finding.step("If it was a member and has lost its directory, stop it: it needs a new id."));
+            return Some(
+                finding
+                    .step(format!(
+                        "If it was a member and has lost its directory, stop it, and {}.",
+                        self.replacement()
+                    ))
+                    .step("If a directory was lost and the group has never served, start all members with empty ones."),
+            );
         }
         if let Some(damage) = &status.damage {
-            let finding =
-                Finding::degraded("log-damaged", format!("the disk of {name} has damaged entries of group {group}"))
-                    .seen([damage.clone()])
-                    .step("Start the members that have not answered. The server then repairs its log by itself.")
-                    .step("If no member has the entry, see `A damaged log` in docs/operations.md.");
+            let finding = Finding::degraded(
+                "log-damaged",
+                format!("the disk of {name} has damaged data of group {group}"),
+            )
+            .seen([damage.clone()])
+            .step("Start the members that have not answered, if any. The server then repairs the damage by itself.")
+            .step(format!(
+                "If the damage stays and the group has another leader, stop {name}, and {}.",
+                self.replacement()
+            ))
+            .step(format!(
+                "Only if no member has the entry: stop all members, and run `raftctl inspect {}`, and the same for the \
+                     others. It prints the command `raftctl recover`, which keeps the log before that entry.",
+                self.directory()
+            ));
             return Some(finding.step("Look for errors of this disk in the system's log."));
         }
         let is_outside = self.survey.configuration.is_some() && self.asked.member.is_none();
@@ -190,10 +209,9 @@ impl Present<'_> {
                 .step(format!("If it leads, let another server lead: {}.", self.run("transfer")));
             return Some(finding.step(format!("Restart {name} with the same arguments. Nothing is lost by that.")));
         }
-        let (leader, at_leader) = self.survey.best_informed()?;
-        let lacking = at_leader.commit.saturating_sub(status.durable);
         // A leader with damage may have nothing to send. It has a finding of its own.
-        let lacking = if at_leader.damage.is_some() { 0 } else { lacking };
+        let (leader, at_leader) = self.survey.best_informed().filter(|(_, status)| status.damage.is_none())?;
+        let lacking = at_leader.commit.saturating_sub(status.durable);
         let seconds = leader.answer()?.lag_seconds(self.answer.server.id)?;
         (lacking > 0 && seconds > BEHIND_SECONDS).then(|| {
             let cause =
@@ -201,7 +219,11 @@ impl Present<'_> {
             Finding::degraded("behind", cause)
                 .seen(self.latest(EventKind::Warning))
                 .step("If the number does not fall, check its disk and its link. Otherwise it catches up by itself.")
-                .step(format!("Read {}.", self.run("events --warnings")))
+                .step(format!("Read {}, also at the leader.", self.run("events --warnings")))
+                .step(format!(
+                    "If its disk has lost entries or stores no snapshot, stop it, and {}.",
+                    self.replacement()
+                ))
         })
     }
 

@@ -226,6 +226,41 @@ fn an_emptied_directory_is_replaced() {
     replace(&mut cluster, status.says(1, &["was emptied or exchanged"]));
 }
 
+/// Changes a byte of the first command in the log of a server. Returns the file.
+fn damage_command(cluster: &Cluster, id: u64) -> std::path::PathBuf {
+    let files = fs::read_dir(cluster.directory(id)).unwrap().map(|file| file.unwrap().path());
+    let has_command =
+        |file: &std::path::PathBuf| fs::read(file).unwrap().windows(8).position(|bytes| bytes == b"orgalice");
+    let (file, offset) = files.filter_map(|file| Some((file.clone(), has_command(&file)?))).next().unwrap();
+    fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(b"b", offset as u64).unwrap();
+    file
+}
+
+#[test]
+fn the_wait_for_a_lost_entry_is_ended_as_advised() {
+    let mut cluster = Cluster::new();
+    (1..=3).for_each(|id| cluster.propose(id, 100));
+    (1..=3).for_each(|id| cluster.stop(id));
+    (1..=3).for_each(|id| drop(damage_command(&cluster, id)));
+    (1..=3).for_each(|id| cluster.start(id));
+    let problems = [("no-leader", None), ("log-damaged", Some(1)), ("log-damaged", Some(2)), ("log-damaged", Some(3))];
+    let inspect = advised(cluster.until_problems(1, &problems).says(3, &["does not lead"]), "inspect");
+    (1..=3).for_each(|id| cluster.stop(id));
+    let recover = |ran: &Ran| offline(&format!("{} {ACCEPT}", advised(ran, "recover")));
+    recover(offline(&inspect).says(1, &["drops the entries behind it"])).says(0, &["drops the entries behind it"]);
+    cluster.start(1);
+    cluster.propose(1, 100);
+    cluster.stop(1);
+
+    // Now it is the only member. The dropped commands are still in its file, before the new one.
+    let file = format!("{}/segment-0000000001", cluster.directory(1));
+    let offset = fs::read(&file).unwrap().windows(8).rposition(|bytes| bytes == b"orgalice").unwrap();
+    fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(b"b", offset as u64).unwrap();
+    recover(offline(&format!("verify {}", cluster.directory(1))).says(1, &["no other member has them"])).says(0, &[]);
+    cluster.start(1);
+    cluster.propose(1, 100);
+}
+
 #[test]
 fn damage_is_found_with_its_file_and_offset() {
     let mut cluster = Cluster::new();
@@ -233,11 +268,7 @@ fn damage_is_found_with_its_file_and_offset() {
     cluster.stop(3);
     let verify = format!("verify {}", cluster.directory(3));
     offline(&verify).says(0, &["is intact", "Server 3 of cluster shop"]);
-    let files = fs::read_dir(cluster.directory(3)).unwrap().map(|file| file.unwrap().path());
-    let has_command =
-        |file: &std::path::PathBuf| fs::read(file).unwrap().windows(8).position(|bytes| bytes == b"orgalice");
-    let (file, offset) = files.filter_map(|file| Some((file.clone(), has_command(&file)?))).next().unwrap();
-    fs::OpenOptions::new().write(true).open(&file).unwrap().write_all_at(b"b", offset as u64).unwrap();
+    let file = damage_command(&cluster, 3);
     let place = format!("{} at offset", file.file_name().unwrap().display());
     offline(&verify).says(1, &["damage that its server repairs", &place, "Start the server"]);
     assert_eq!(offline(&format!("{verify} --json")).json()[0]["problem"]["code"], "directory-repairable");
@@ -289,6 +320,17 @@ fn a_replica_that_differs_is_found_also_after_its_end() {
     cluster.stop(3);
     let status = cluster.until_problems(1, &[("diverged", Some(3))]);
     replace(&mut cluster, status.says(1, &says));
+}
+
+#[test]
+fn a_quorum_that_a_comparison_stopped_can_be_recovered() {
+    let mut cluster = Cluster::new();
+    cluster.faults[&3].lock().unwrap().wrong_digest = 1;
+    until(|| Some(cluster.ask(1, "compare")).filter(|it| it.text.contains("stops on server 3")).ok_or("".into()));
+    cluster.until_problems(1, &[("diverged", Some(3))]);
+    cluster.stop(2);
+    let status = cluster.until_problems(1, &[("no-quorum", None), ("server-down", Some(2)), ("diverged", Some(3))]);
+    status.says(3, &["raftctl recover"]);
 }
 
 #[test]

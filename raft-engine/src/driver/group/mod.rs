@@ -460,7 +460,9 @@ impl Group {
             (ReadPurpose::Replicate(to), entries) => {
                 if let (Err(ReadError::Storage(StorageError::Disk(error))), Some(raft)) = (&entries, cx.core.raft()) {
                     self.snapshots.cover(raft.delivered_index());
-                    let text = format_args!("server {to} gets a snapshot, because entries for it cannot be read here: {error}");
+                    let text = format_args!(
+                        "server {to} gets a snapshot, because entries for it cannot be read here: {error}"
+                    );
                     cx.warn_about(to, Topic::Snapshot(cx.id()), text);
                 }
                 let now = cx.now;

@@ -116,7 +116,10 @@ impl Repair {
         let is_in_vain = (is_late && others.iter().all(has_none)) || now.since(waiting.since) >= WARN_AFTER;
         if is_blocked && is_in_vain && sender.is_none() && !std::mem::replace(&mut waiting.is_told, true) {
             let text = waiting.describe(raft);
-            cx.warn(format_args!("{text}. Start the members that do not answer (docs/operations.md, A damaged log)"));
+            cx.warn(format_args!(
+                "{text}. Start the members that do not answer. If no member has a copy, stop this server, and run `raftctl \
+                 verify` on its directory (docs/operations.md, A damaged log)"
+            ));
         }
         for to in others {
             cx.send(to, &PeerMessage::RepairRequest { from, through, wants_snapshot: source == Some(to) });

@@ -88,6 +88,8 @@ fn greatest(configuration: &Configuration, to: &Observed) -> Vec<(&'static str, 
         former_configuration: configuration.clone(),
         former_term: term,
         kept: last,
+        kept_revision: 0,
+        dropped: 0,
         committed: last.index,
     };
     let recovery = NewEntry::of_engine(EntryKind::Recovery, crate::codec::encode(&recovery).into());

@@ -23,7 +23,7 @@ pub(super) fn cluster() -> ClusterId {
     ClusterId::new("test").unwrap()
 }
 
-fn request() -> RecoveryRequest {
+pub(super) fn request() -> RecoveryRequest {
     RecoveryRequest { cluster: cluster(), server: ME, group: LOST, last: LAST }
 }
 
@@ -219,6 +219,8 @@ fn a_recovery_records_in_the_log_what_it_did() {
         former_configuration: former,
         former_term: 6,
         kept: LAST,
+        kept_revision: 0,
+        dropped: 0,
         committed: 6,
     };
     assert_eq!(result.recovery, expected);

@@ -73,6 +73,8 @@ fn a_recovery_has_the_documented_bytes() {
         former_configuration: configuration(),
         former_term: 5,
         kept: Position { term: 5, index: 90 },
+        kept_revision: 0,
+        dropped: 0,
         committed: 88,
     };
     let bytes = codec::encode(&recovery);

@@ -1,9 +1,9 @@
 //! Damaged logs, and their repair from the other members.
 
 use super::*;
-use crate::driver::{Recovery, RecoveryRefusal, RecoveryRequest, inspect};
+use crate::driver::{GroupReport, Recovery, RecoveryRequest, inspect};
 use crate::transport::PeerMessage;
-use crate::types::{DiskError, FileName, Position};
+use crate::types::{DiskError, FileName, Position, QuorumRecovery};
 
 /// Where a disk has the last copy of a command: the file, and the offset.
 pub(super) fn place_of(disk: &Disk, command: &[u8]) -> Option<(FileName, usize)> {
@@ -46,6 +46,25 @@ impl Cluster {
         self.handle(id, Event::Request { group: GROUP, ticket: Ticket(self.last_tag), request: Request::Snapshot });
         self.pass(10);
         assert!(matches!(self.end_of(id, self.last_tag), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
+    }
+
+    /// All servers lose a command, and end. The group is recovered on server 1. Returns what its directory holds then, too.
+    fn lose_and_recover(&mut self, command: &[u8]) -> (QuorumRecovery, GroupReport) {
+        for id in 1..=self.files.len() as u64 {
+            self.kill(id);
+            self.damage(id, command);
+        }
+        let disk = self.files.get_mut(&1).expect("a directory");
+        let report = |disk: &mut Disk| inspect(disk).expect("it can be read").groups.remove(0);
+        let request =
+            RecoveryRequest { group: GROUP, server: ServerId(1), last: report(disk).last, ..offline::request() };
+        let mut recovery = Recovery::open(disk, &request, [1; 32]).expect("it can be recovered");
+        while recovery.outcome().is_none() {
+            for (id, work) in recovery.take_work() {
+                recovery.complete(id, disk.perform(work));
+            }
+        }
+        (recovery.outcome().cloned().expect("it has ended").expect("it is done").recovery, report(disk))
     }
 
     fn snapshot_of(&self, id: u64) -> FileName {
@@ -121,11 +140,38 @@ fn a_group_without_an_intact_copy_says_what_it_waits_for() {
     cluster.pass(2_000);
     assert_eq!((cluster.leader(), cluster.applied(1)), (None, COMMANDS[..1].to_vec()));
     assert!(cluster.was_warned(1, "the copy of server 2 is damaged, too; the copy of server 3 is damaged, too"));
+    assert!(cluster.was_warned(1, "raftctl verify"));
+}
 
-    let (name, last) = (ClusterId::new("test").expect("a name"), cluster.observed(1).last);
-    let request = RecoveryRequest { cluster: name, server: ServerId(1), group: GROUP, last };
-    let refusal = Recovery::open(cluster.files.get_mut(&1).expect("a directory"), &request, [1; 32]).unwrap_err();
-    assert_eq!(refusal, RecoveryRefusal::Damaged { group: GROUP, index: 4 });
+#[test]
+fn a_recovery_keeps_the_log_before_a_lost_entry() {
+    for count in [3, 1] {
+        let mut cluster = Cluster::with_commands(count, &COMMANDS);
+        let (recovered, report) = cluster.lose_and_recover(COMMANDS[1]);
+        assert_eq!((recovered.kept.index, recovered.dropped), (3, 2));
+        assert!(recovered.committed > 3);
+        assert_eq!((report.last.index, report.behind_damage), (4, 0));
+        assert_eq!(report.commit, 3, "what takes the place of the dropped entries is not committed yet");
+        cluster.start(1);
+        cluster.until_led();
+        cluster.commit(&[b"the fourth"]);
+        assert_eq!(cluster.applied(1), [COMMANDS[0], b"the fourth"]);
+        assert!(cluster.is_intact(1));
+    }
+}
+
+#[test]
+fn a_state_with_dropped_commands_is_refused() {
+    let mut cluster = Cluster::with_commands(1, &COMMANDS);
+    let revisions = Vec::from_iter(cluster.servers[&1].applied.iter().map(|entry| entry.last_revision));
+    cluster.lose_and_recover(COMMANDS[1]);
+    let starts = revisions.into_iter().map(|applied| {
+        let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(1) };
+        let files = cluster.files.get_mut(&1).expect("a directory");
+        let mut driver = Driver::open(cluster.settings[&1].clone(), me, files, [2; 32]).expect("it opens");
+        driver.start_group(Time(0), GROUP, StartHow::Restart, applied).is_ok()
+    });
+    assert_eq!(Vec::from_iter(starts), [true, false, false]);
 }
 
 #[test]

@@ -113,7 +113,12 @@ impl Snapshots {
     }
 
     /// A snapshot file could not be completed.
-    pub(in crate::driver) fn on_not_stored(&mut self, cx: &mut Context<'_>, origin: SnapshotOrigin, error: &SnapshotError) {
+    pub(in crate::driver) fn on_not_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        origin: SnapshotOrigin,
+        error: &SnapshotError,
+    ) {
         match origin {
             SnapshotOrigin::Host => self.taking.failed(cx, error.to_string()),
             SnapshotOrigin::Peer => self.receiving.failed(cx, error),
