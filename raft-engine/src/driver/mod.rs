@@ -70,7 +70,6 @@ pub use self::event::{
     ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Question, Report, Request, StartHow,
 };
 pub(crate) use self::notices::{About, NoticeLimit, Topic};
-pub(crate) use self::observe::observe_disk;
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, core_messages, frame_of};
 pub use self::offline::{
     DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, check_directory, inspect,

@@ -10,11 +10,10 @@ use super::context::Formed;
 use super::counts::{ForwardCounts, RareCounts};
 use super::event::ConnectionId;
 use super::peers::challenge;
-use crate::storage::{Owner, Storage, StorageOptions, TornTail};
 use crate::transport::{self, Frame, PeerMessage};
 use crate::types::{
-    Configuration, Entry, EntryKind, GroupId, Incarnation, Index, LogTime, Message, Position, ReadFiles, Revision,
-    Role, ServerId, Term, Time,
+    Configuration, Entry, EntryKind, GroupId, Incarnation, Index, LogTime, Message, Position, Revision, Role, ServerId,
+    Term, Time,
 };
 
 /// The state of one group between two events.
@@ -155,13 +154,6 @@ impl Driver {
         self.shared.peers.pending_bytes()
     }
 
-    /// The one thing here that changes a driver: gives it intact copies of damaged entries, as a member would. Returns how
-    /// many it takes.
-    pub(crate) fn repair_from_backup(&mut self, id: GroupId, entries: Vec<Entry>) -> usize {
-        self.is_settled = false;
-        self.shared.log.storage.repair(id, entries)
-    }
-
     fn formed(&self, id: GroupId) -> Option<&Formed> {
         self.groups.get(id)?.core.formed.as_deref()
     }
@@ -182,34 +174,4 @@ pub fn frame_of(group: GroupId, message: &Message) -> Frame {
 /// duplicated, delayed or reordered. It has several messages if it carries the heartbeats of several groups.
 pub fn core_messages(frame: &Frame) -> Vec<(GroupId, Message)> {
     transport::core_messages(frame)
-}
-
-/// What a server would find on its disk if it started.
-pub(crate) struct ObservedDisk {
-    /// The intact entries at the end of each log.
-    pub(crate) entries: Vec<(GroupId, Entry)>,
-    pub(crate) damaged: Vec<(GroupId, Index)>,
-    /// What recovery would cut.
-    pub(crate) torn_tail: Option<TornTail>,
-}
-
-/// Reads these files as a start does, and keeps `tail_bytes` of entries. `None` if the server would not start.
-pub(crate) fn observe_disk(files: &mut dyn ReadFiles, tail_bytes: usize) -> Option<ObservedDisk> {
-    let Owner { cluster, server, .. } = Storage::owner(files).ok()??;
-    let options = StorageOptions {
-        cluster,
-        server,
-        segment_bytes: 64 << 10,
-        planned_bytes: u64::MAX,
-        batch_bytes: 1,
-        ignores_refusal: false,
-        tail_bytes,
-    };
-    let (storage, recovered) = Storage::open(options, files, [7; 32]).ok()?;
-    let mut disk = ObservedDisk { entries: Vec::new(), damaged: Vec::new(), torn_tail: recovered.torn_tail };
-    for found in recovered.groups {
-        disk.damaged.extend(storage.damaged(found.group).map(|index| (found.group, index)));
-        disk.entries.extend(found.tail.into_iter().map(|entry| (found.group, entry)));
-    }
-    Some(disk)
 }

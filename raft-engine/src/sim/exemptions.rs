@@ -78,10 +78,19 @@ exemptions! {
     /// A server that was damaged while it ran is restarted, which repairs the tables of its log.
     TablesRepairedAtStart: "disk-format.md",
         "its entries are repaired from the members, and the tables at the next start";
-    /// Damage for which a server would refuse to start is undone.
+    /// A snapshot is damaged after its server has verified it, and before the host restores it.
+    DamageBeforeRestore: "disk-format.md", "If the state machine meets damage while it restores a snapshot, its group stops.";
+    /// A server refuses its directory, for damage that the disk format names. The operator replaces it.
     RefusedDamage: "disk-format.md", "*Refused* means that the server does not start, and changes nothing.";
-    /// The operator brings a copy of an entry that no member has.
-    NoIntactCopy: "operations.md", "If a server *waits for an intact copy*, start the members that it names.";
+    /// So many servers have refused their directories that the operator recovers the group.
+    MajorityRefused: "operations.md",
+        "If they are lost for ever, you can make one of the remaining servers the only member of the group.";
+    /// No member of a group has a directory left. The group is not checked any more.
+    NoDirectoryLeft: "operations.md", "If no member has a directory left, only a [backup](#backup-and-restore) helps.";
+    /// No member has an intact copy of an entry. The operator recovers the group, which drops the log from there on.
+    NoIntactCopy: "operations.md", "That keeps the log before the first damaged entry, and **drops the rest**.";
+    /// The operator removes the state that a host keeps on disk, because it differs or has dropped commands.
+    OwnStateRemoved: "operations.md", "If the program keeps its own state on disk, remove that state first";
 
     // ---- a server or a group need not converge ----
 

@@ -107,6 +107,8 @@ pub(super) struct Profile {
     pub(super) flipped_bits: u8,
     /// Whether such damage also comes while servers run.
     pub(super) rots: bool,
+    /// How many more reads of snapshots may meet damage that no server has seen.
+    pub(super) damaged_reads: u8,
 }
 
 impl Profile {
@@ -194,6 +196,7 @@ impl Profile {
             corrupt_at: None,
             flipped_bits: 0,
             rots: false,
+            damaged_reads: 0,
         }
         .with_batches(rng.clone())
         .with_operators(rng.clone())
@@ -244,6 +247,7 @@ impl Profile {
             corrupt_at: None,
             flipped_bits: 0,
             rots: false,
+            damaged_reads: 0,
         }
     }
 
@@ -450,7 +454,7 @@ impl Profile {
     /// some hundred commands. It leaves out what no state machine notices, and what makes one stop.
     pub(super) fn for_a_state_machine(mut self) -> Self {
         (self.groups, self.client_pause) = (1, None);
-        (self.durable_host, self.other_members, self.flipped_bits) = (false, false, 0);
+        (self.durable_host, self.other_members, self.flipped_bits, self.damaged_reads) = (false, false, 0, 0);
         (self.digest_interval, self.corrupt_at) = (None, None);
         self.attacks = Attacks::default();
         self.max_command_bytes = self.max_command_bytes.min(800);
@@ -486,10 +490,12 @@ impl Profile {
     }
 
     /// In half of these runs, that also happens while servers run, and they read their logs again every second or so. Not
-    /// with hundreds of groups, which would take long to read, and not before the loss of a quorum.
+    /// with hundreds of groups, which would take long to read, and not before the loss of a quorum. Snapshots may also be
+    /// damaged when they are needed.
     pub(super) fn with_rot(mut self, rng: &mut Rng) -> Self {
         let is_fit = self.scale != Scale::ManyGroups && self.attacks.quorum_loss_at.is_none();
         self.rots = self.flipped_bits > 0 && is_fit && rng.bool();
+        self.damaged_reads = if self.flipped_bits > 0 && is_fit { rng.u8(..4) } else { 0 };
         self.settings.scrub_interval = self.rots.then(|| Duration::from_millis(rng.u64(200..2_000)));
         self
     }

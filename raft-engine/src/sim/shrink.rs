@@ -140,7 +140,7 @@ impl Reduction {
             Self::Deadlines => profile.attacks.deadline = None,
             Self::LostVolumes => profile.attacks.volume_interval = None,
             Self::Digests => (profile.digest_interval, profile.corrupt_at) = (None, None),
-            Self::FlippedBits => profile.flipped_bits = 0,
+            Self::FlippedBits => (profile.flipped_bits, profile.damaged_reads) = (0, 0),
             Self::Overlap => profile.settings.writes_in_flight = 1,
             Self::Gathering => profile.gather_eighths = 0,
             Self::After(milliseconds) => {

@@ -87,6 +87,11 @@ impl Copy {
         self.earlier = self.is_out.then(|| self.earlier.take().unwrap_or(log));
     }
 
+    /// A recovery of the group has dropped the entries behind this one.
+    pub(super) fn keep_through(&mut self, index: Index) {
+        self.earlier.iter_mut().chain([&mut self.log]).for_each(|log| log.durable = log.durable.min(index));
+    }
+
     /// What the process found on its disk is durable.
     pub(super) fn ready(&mut self, server: usize) -> Result<(), Violation> {
         self.is_ready = true;

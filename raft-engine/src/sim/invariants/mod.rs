@@ -131,6 +131,17 @@ impl Invariants {
         self.founders = self.copies.len();
     }
 
+    /// There is one more server.
+    pub(super) fn add_server(&mut self) {
+        self.copies.push(Copy::default());
+    }
+
+    /// Whether a committed entry has the command with this revision.
+    pub(super) fn has_command(&self, revision: Revision) -> bool {
+        let mut entries = (FIRST_INDEX..=self.committed()).filter_map(|index| self.record.committed(index));
+        entries.any(|id| id.entry.last_revision.checked_sub(revision).is_some_and(|it| it < id.entry.count.into()))
+    }
+
     /// Changes the most that a server may keep in memory.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
@@ -214,6 +225,7 @@ impl Invariants {
                 format!("server {server} knows {commit} to be committed, and its log is the group's through {through}"),
             );
         }
+        self.copies[server].keep_through(kept.index);
         let entries = self.record.last_committed() - through;
         let revision = self.record.committed(through).map_or(0, |id| id.entry.last_revision);
         self.record.goes_back((through, revision), kept.index + 1);

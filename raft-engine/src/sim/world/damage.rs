@@ -1,54 +1,71 @@
-//! Bad disks: bits flip and blocks are lost, in any file before a start, and in the log while a server runs.
+//! Bad disks: bits flip and blocks are lost, in any file before a start, and in the log and the snapshots while a server runs.
 //!
-//! If the server would refuse to start because of the damage, its operator mends the disk at once. Otherwise the damage
-//! stays. The server must still have everything that was durable (`invariants/copy.rs`), and must repair its log by itself.
-//! Only if no member has an intact copy of an entry does the operator bring one, as from a backup.
+//! All damage stays. A server must still have everything that was durable (`invariants/copy.rs`), and must repair its files by
+//! itself. It may refuse to start only for the damage that docs/disk-format.md names. Then, and if no member has an intact
+//! copy of an entry, the operator helps (`remedies.rs`).
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use super::super::exemptions::Exemption;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
-use super::{Checked, Phase, Scheduled, World, group_id, server_at};
-use crate::driver::{Driver, Effect, Event, observe_disk};
+use super::{Checked, Phase, Scheduled, World, group_id};
+use crate::driver::{Effect, Event, OpenError, inspect};
 use crate::memory_disk::SyncedFiles;
-use crate::types::{AppendOutcome, Entry, FileName, GroupId, Index, Message, Position, ReadFiles};
+use crate::types::{AppendOutcome, FileName, Index, Message, ReadFiles};
 
 const BLOCK_BYTES: usize = 4096;
+const SECTOR_BYTES: usize = 512;
 
-/// How often a running server may get damage, and the operator looks at the servers.
+/// How often a running server may get damage.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The operator brings a copy of an entry that was damaged at so many looks. A leader may truncate it before.
-const LOOKS: u8 = 4;
-
-/// The same if the entry was applied. A snapshot usually replaces it, but not while the host's own state is ahead of the log.
-const LOOKS_IF_APPLIED: u8 = 16;
-
-/// What the world knows of the damage.
-#[derive(Default)]
-pub(super) struct Damage {
-    /// Every entry that was on a disk before that was damaged.
-    backup: BTreeMap<(GroupId, Position), Entry>,
-    /// For each server and group with damage: at how many looks in a row.
-    seen: BTreeMap<(usize, usize), u8>,
-}
-
-/// Bits of a file that flip. Flipping them again undoes it.
-struct Injury {
+/// Bytes of a file that were damaged.
+pub(super) struct Injury {
     file: FileName,
-    offset: usize,
-    bits: Vec<u8>,
+    range: Range<usize>,
+    /// The batch to which they belonged.
+    batch: Option<Batch>,
 }
 
 /// A batch of the log, as its header describes it.
 struct Batch {
     file: FileName,
     range: Range<usize>,
-    /// How many of its bytes come before the padding.
-    used_bytes: usize,
+    /// Where its tables end, where its payloads end, and where the copy of the tables begins.
+    tables_end: usize,
+    payloads_end: usize,
+    copy_start: usize,
+    /// It has entry 1, a configuration or a recovery.
+    names_members: bool,
+    /// Some of its sectors are not written.
+    is_torn: bool,
+}
+
+/// Whether the disk format allows a server to refuse its directory, because of what it finds at this place.
+fn may_be_refused(injuries: &[Injury], file: &str, offset: usize) -> bool {
+    let in_file = || injuries.iter().filter(|injury| injury.file.0 == file);
+    if file == "manifest" || is_snapshot(file) {
+        return in_file().next().is_some();
+    }
+    let is_hit = |part: Range<usize>| in_file().any(|it| it.range.start < part.end && part.start < it.range.end);
+    in_file().filter_map(|injury| injury.batch.as_ref()).filter(|batch| batch.range.start == offset).any(|batch| {
+        let lacks_tables = is_hit(offset..batch.tables_end) && is_hit(batch.copy_start..batch.range.end);
+        batch.is_torn || lacks_tables || (batch.names_members && is_hit(offset..batch.payloads_end))
+    })
+}
+
+fn is_snapshot(file: &str) -> bool {
+    file.starts_with("snapshot-") && !file.starts_with("snapshot-new")
+}
+
+/// The byte of a batch at this offset, also if a mark has displaced it.
+fn unmarked(batch: &[u8], at: usize) -> u8 {
+    match (at % SECTOR_BYTES).checked_sub(SECTOR_BYTES - 8) {
+        Some(within) => unmarked(batch, 96 + 8 * (at / SECTOR_BYTES) + within),
+        None => batch[at],
+    }
 }
 
 /// The batches of all segments, in order. This reads the format independently of the engine.
@@ -69,8 +86,19 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
             let (payload_bytes, copy_bytes) = (number(24) as usize, (88 + records_bytes).div_ceil(504) * 512);
             let behind_tables = (payload_bytes + copy_bytes).max(copy_bytes.next_multiple_of(BLOCK_BYTES));
             let blocks = (96 + records_bytes + behind_tables).div_ceil(BLOCK_BYTES - 64);
-            let used_bytes = 96 + 64 * blocks + records_bytes + payload_bytes;
-            batches.push(Batch { file: file.clone(), range: at..at + blocks * BLOCK_BYTES, used_bytes });
+            let (range, rows_start) = (at..at + blocks * BLOCK_BYTES, 96 + 64 * blocks);
+            let Some(bytes) = content.get(range.clone()) else { continue };
+            let mut kinds = (0..number(16) as usize).map(|row| unmarked(bytes, rows_start + 56 * row));
+            let mut marks = bytes.chunks_exact(SECTOR_BYTES).map(|sector| &sector[SECTOR_BYTES - 8..]);
+            batches.push(Batch {
+                file: file.clone(),
+                tables_end: at + rows_start + records_bytes,
+                payloads_end: at + rows_start + records_bytes + payload_bytes,
+                copy_start: range.end - copy_bytes,
+                names_members: kinds.any(|kind| matches!(kind, 1 | 3 | 8)),
+                is_torn: marks.any(|mark| mark != &block[SECTOR_BYTES - 8..SECTOR_BYTES] && mark.ends_with(&[0xb1; 2])),
+                range,
+            });
         }
     }
     batches
@@ -86,144 +114,110 @@ impl World {
         }
     }
 
-    /// Schedules the next damage to a running server, and the next look of the operator.
+    /// Schedules the next damage to a running server.
     pub(super) fn schedule_damage(&mut self) {
-        if self.profile.flipped_bits > 0 {
+        if self.profile.rots && self.phase == Phase::Faults {
             self.queue.after(INTERVAL, Scheduled::Damage);
         }
     }
 
-    /// In some runs, damages the log of a running server. Then the operator looks at all servers.
-    pub(super) fn damage_and_look(&mut self) -> Checked {
+    /// In some runs, damages the disk of a running server.
+    pub(super) fn rot(&mut self) {
         self.schedule_damage();
         let server = self.damage_rng.usize(..self.profile.servers);
         let is_ready = self.servers[server].process.as_ref().is_some_and(|process| process.is_ready);
-        let is_due = self.profile.rots && self.damage_rng.u8(..24) < self.profile.flipped_bits;
-        if self.phase == Phase::Faults && is_ready && is_due {
+        if self.phase == Phase::Faults && is_ready && self.damage_rng.u8(..24) < self.profile.flipped_bits {
             self.damage_disk(server);
         }
-        let before = std::mem::take(&mut self.damage.seen);
-        for (server, group) in (0..self.profile.servers)
-            .flat_map(|it| (0..self.profile.groups).map(move |group| (it, group)))
-            .collect::<Vec<_>>()
-        {
-            let damage = self.driver(server).and_then(|it| it.observe_damage(group_id(group)));
-            if let Some((_, blocked)) = damage.filter(|(damaged, _)| !damaged.is_empty()) {
-                let looks = before.get(&(server, group)).map_or(1, |looks| looks.saturating_add(1));
-                self.damage.seen.insert((server, group), looks);
-                if looks >= if blocked.is_some() { LOOKS } else { LOOKS_IF_APPLIED } {
-                    self.bring_copies(server, group)?;
-                }
-            }
+    }
+
+    /// A server reads a part of a file to use it. If that is a snapshot, it may turn out to be damaged.
+    pub(super) fn damage_before_read(&mut self, server: usize, file: &FileName, part: Range<usize>) {
+        let is_due = self.profile.damaged_reads > 0 && self.volumes.is_none() && is_snapshot(&file.0);
+        if is_due && !part.is_empty() && self.damage_rng.u8(..4) == 0 {
+            self.profile.damaged_reads -= 1;
+            let offset = self.damage_rng.usize(part);
+            self.injure(server, Injury { file: file.clone(), range: offset..offset + 1, batch: None }, &[1]);
         }
-        Ok(())
     }
 
-    fn driver(&self, server: usize) -> Option<&Driver> {
-        self.servers[server].process.as_ref().map(|process| &process.driver)
-    }
-
-    /// Damages a disk once, and mends it if its server would refuse to start: now, or after a power cut.
+    /// Damages a disk once. Most runs must keep a quorum, so damage that may cost a directory is seldom. Named servers lose
+    /// theirs in `volumes.rs`.
     fn damage_disk(&mut self, server: usize) {
-        let Some(Injury { file, offset, bits }) = self.draw_injury(server) else { return };
+        let Some((injury, bits)) = self.draw_injury(server) else { return };
+        let (file, offset) = (injury.file.clone(), injury.batch.as_ref().map_or(0, |batch| batch.range.start));
+        let injuries = &mut self.servers[server].injuries;
+        injuries.push(injury);
+        let is_grave = may_be_refused(injuries, &file.0, offset);
+        let injury = injuries.pop().expect("it was pushed");
+        let one_in = if self.remedies.has_lost_a_server() { 32 } else { 4 };
+        if !is_grave || (self.volumes.is_none() && self.damage_rng.u8(..one_in) == 0) {
+            self.injure(server, injury, &bits);
+        }
+    }
+
+    fn injure(&mut self, server: usize, injury: Injury, bits: &[u8]) {
+        self.note(server, Kind::Damage, [injury.range.start as u64, bits.len() as u64]);
+        if self.trace.is_read() {
+            self.trace.comment(self.queue.now(), server, format!("    {}", injury.file.0));
+        }
         let this = &mut self.servers[server];
-        let Some(before) = observe_disk(&mut this.disk, 1 << 30) else { return };
-        // A batch behind a write that still waits will be part of the log, and is in no backup.
-        let is_behind_gap = before.torn_tail.is_some_and(|torn| torn.file == file && torn.offset <= offset as u64);
-        if is_behind_gap && this.process.is_some() {
-            return;
-        }
-        self.damage.backup.extend(before.entries.into_iter().map(|(group, entry)| ((group, entry.position()), entry)));
-        this.disk.flip_bits(&file, offset as u64, &bits);
-        // A lost quorum is not recovered on a damaged log.
-        let must_be_whole = self.profile.attacks.quorum_loss_at.is_some();
-        // An entry that only a torn batch had replaced is in no backup.
-        let backup = &self.damage.backup;
-        let is_saved = |lost: &(GroupId, Index)| backup.keys().any(|(group, at)| (*group, at.index) == *lost);
-        let starts = |files: &mut dyn ReadFiles| {
-            observe_disk(files, 0).is_some_and(|found| found.damaged.iter().all(|it| !must_be_whole && is_saved(it)))
-        };
-        let stays = starts(&mut this.disk) && starts(&mut SyncedFiles(&this.disk));
-        if self.exemptions.grant(Exemption::RefusedDamage, !stays) {
-            this.disk.flip_bits(&file, offset as u64, &bits);
-        }
-        let count = match (&mut this.process, stays, this.was_closed) {
-            (_, false, true) => &mut self.coverage.flips_refused_after_a_close,
-            (_, false, false) => &mut self.coverage.flips_refused_after_a_crash,
-            (Some(process), true, _) => {
+        this.disk.flip_bits(&injury.file, injury.range.start as u64, bits);
+        this.injuries.push(injury);
+        let count = match &mut this.process {
+            Some(process) => {
                 process.may_have_damage = true;
                 &mut self.coverage.damage_while_running
             }
-            (None, true, _) if bits.len() > 1 => &mut self.coverage.starts_with_a_lost_block,
-            (None, true, _) => &mut self.coverage.starts_with_a_flipped_bit,
+            None if bits.len() > 1 => &mut self.coverage.starts_with_a_lost_block,
+            None => &mut self.coverage.starts_with_a_flipped_bit,
         };
         *count += 1;
-        self.note(server, Kind::Damage, [offset as u64, bits.len() as u64, u64::from(!stays)]);
     }
 
-    /// Draws a bit or a block: mostly of a batch, and often of one of the last ones.
-    fn draw_injury(&mut self, server: usize) -> Option<Injury> {
+    /// Draws a bit or a block: mostly of a batch, and often of one of the last ones. Returns it with the bits that flip.
+    fn draw_injury(&mut self, server: usize) -> Option<(Injury, Vec<u8>)> {
         let (this, rng) = (&mut self.servers[server], &mut self.damage_rng);
         let loses_block = rng.u8(..3) == 0;
-        let (file, offset) = if this.process.is_none() && rng.u8(..8) == 0 {
-            let files = this.disk.list().ok()?;
+        let batches = if loses_block { batches(&mut SyncedFiles(&this.disk)) } else { batches(&mut this.disk) };
+        let (file, offset) = if rng.u8(..8) == 0 {
+            let mut files = this.disk.list().ok()?;
+            files.retain(|(file, _)| this.process.is_none() || is_snapshot(&file.0));
             let (file, length) = files.get(rng.usize(..files.len().max(1)))?.clone();
             (file, rng.u64(..length.max(1)) as usize)
         } else {
-            let batches = if loses_block { batches(&mut SyncedFiles(&this.disk)) } else { batches(&mut this.disk) };
             let among = if rng.bool() { batches.len().min(3) } else { batches.len() };
-            let Batch { file, range, used_bytes } = batches.into_iter().nth_back(rng.usize(..among.max(1)))?;
+            let Batch { file, range, payloads_end, .. } = batches.iter().nth_back(rng.usize(..among.max(1)))?;
             let offset = match rng.u8(..8) {
-                0 | 1 => range.start + rng.usize(..512),
-                2 => range.end - 1 - rng.usize(..512),
-                _ => range.start + rng.usize(..used_bytes),
+                0 | 1 => range.start + rng.usize(..SECTOR_BYTES),
+                2 => range.end - 1 - rng.usize(..SECTOR_BYTES),
+                _ => rng.usize(range.start..*payloads_end),
             };
-            (file, offset)
+            (file.clone(), offset)
         };
+        let batch = batches.into_iter().find(|batch| batch.file == file && batch.range.contains(&offset));
         if !loses_block {
-            return Some(Injury { file, offset, bits: vec![1 << rng.u8(..8)] });
+            return Some((Injury { file, range: offset..offset + 1, batch }, vec![1 << rng.u8(..8)]));
         }
         let offset = offset - offset % BLOCK_BYTES;
         let (block, is_zeroed) = (this.disk.read(&file, offset as u64, BLOCK_BYTES).ok()?, rng.bool());
         let bits = block.iter().map(|&byte| if is_zeroed { byte } else { rng.u8(..) }).collect();
-        Some(Injury { file, offset, bits })
+        Some((Injury { file, range: offset..offset + block.len(), batch }, bits))
     }
 
-    /// The operator gives a server those of its damaged entries that no member can give it.
-    fn bring_copies(&mut self, server: usize, group: usize) -> Checked {
-        let (id, Some(driver)) = (group_id(group), self.driver(server)) else { return Ok(()) };
-        let damaged = driver.observe_damage(id).into_iter().flat_map(|(damaged, _)| damaged);
-        let damaged = damaged.filter_map(|&index| Some(Position { term: driver.observe_entry(id, index)?.0, index }));
-        let members = &driver.observe_configurations(id).last().expect("the group is formed").1.members;
-        let others = || members.iter().map(|member| server_at(member.id)).filter(|&other| other != server);
-        let lost = damaged.filter(|&position| !others().any(|other| self.may_give(other, server, group, position)));
-        let copies: Vec<Entry> = lost.filter_map(|position| self.damage.backup.get(&(id, position)).cloned()).collect();
-        let is_paused = self.servers[server].paused_until > self.queue.now();
-        let Some(process) = self.servers[server].process.as_mut().filter(|_| !copies.is_empty() && !is_paused) else {
-            return Ok(());
-        };
-        let count = process.driver.repair_from_backup(id, copies) as u64;
-        self.coverage.entries_from_backups += count;
-        self.exemptions.grant(Exemption::NoIntactCopy, true);
-        self.note(server, Kind::Backup, [id.0, count]);
-        self.end_turn(server)
+    /// Whether the directory of a server is refused for damage that it has, and that the disk format lets it refuse.
+    pub(super) fn is_rightly_refused(&self, server: usize, error: &OpenError) -> bool {
+        let text = error.beyond_repair().unwrap_or_default();
+        let Some((file, rest)) = text.split_once(" at offset ") else { return false };
+        let offset = rest.split(':').next().and_then(|offset| offset.parse().ok());
+        offset.is_some_and(|offset| may_be_refused(&self.servers[server].injuries, file, offset))
     }
 
-    /// Whether a member has an intact copy of an entry, or a snapshot that includes it, and gives it to `server`. One that is
-    /// down may have it.
-    fn may_give(&self, member: usize, server: usize, group: usize, Position { term, index }: Position) -> bool {
-        let (id, invariants) = (group_id(group), &self.invariants[group]);
-        if self.servers[member].is_gone || !invariants.takes_part(member) || !invariants.takes_part(server) {
-            return false;
-        }
-        let Some((driver, status)) = self.driver(member).and_then(|it| Some((it, it.group_status(id)?))) else {
-            return true;
-        };
-        let Some(asker) = self.driver(server).map(|driver| driver.server_status().id) else { return false };
-        let knows = driver.observe_configurations(id).iter().any(|(_, it)| it.member(asker).is_some());
-        let is_intact = driver.observe_damage(id).is_some_and(|(damaged, _)| !damaged.contains(&index));
-        let has_entry = is_intact && driver.observe_entry(id, index).is_some_and(|(found, _)| found == term);
-        knows && status.stopped.is_none() && (has_entry || index <= status.snapshot)
+    /// Whether this snapshot was damaged after its server had verified it.
+    pub(super) fn has_rotted(&self, server: usize, file: &FileName, crc: u32) -> bool {
+        let this = &self.servers[server];
+        let is_hit = this.injuries.iter().any(|injury| injury.file == *file);
+        is_hit && this.disk.content(file).is_some_and(|bytes| crc32c::crc32c(bytes) != crc)
     }
 
     /// A server with damage does not campaign, and acknowledges nothing from the entry on that blocks it. A message may be
@@ -244,24 +238,32 @@ impl World {
         if is_wrong { Err(Violation::new("a server with damage does not lead or acknowledge", what())) } else { Ok(()) }
     }
 
-    /// A member must find and repair all damaged entries by itself. Damaged tables wait for its next start, which comes then.
-    /// Returns why that is not over.
+    /// A member must repair by itself all damage that it knows of. If it reads its files again, it must find all damaged
+    /// entries and snapshots. Returns why that is not over.
     pub(super) fn unrepaired(&mut self, server: usize, group: usize) -> Option<String> {
         let (this, id) = (&mut self.servers[server], group_id(group));
         let process = this.process.as_ref()?;
-        if process.driver.observe_damage(id).is_some_and(|(damaged, _)| !damaged.is_empty()) {
-            return Some(format!("group {group}: server {server} has damaged entries"));
+        if let Some(damage) = process.driver.group_status(id)?.damage {
+            return Some(format!("group {group}: {damage}"));
         }
-        if !process.may_have_damage {
+        if !process.may_have_damage || !self.profile.rots {
             return None;
         }
-        let found = observe_disk(&mut this.disk, 0)?;
-        let Some((_, index)) = found.damaged.into_iter().find(|(group, _)| *group == id) else {
-            self.exemptions.grant(Exemption::TablesRepairedAtStart, true);
-            self.kill(server);
-            return Some(format!("server {server} is restarted"));
+        let is_left = match inspect(&mut this.disk) {
+            Ok(report) => report.groups.iter().any(|it| it.group == id && it.behind_damage > 0),
+            Err(refusal) => refusal.to_string().contains(&format!("snapshot-{id}-")),
         };
-        Some(format!("group {group}: server {server} has not found that entry {index} is damaged"))
+        is_left.then(|| format!("group {group}: server {server} has not found its damage"))
+    }
+
+    /// No more damage comes. Restarts the servers that were damaged while they ran: a start repairs tables, and finds what cannot
+    /// be repaired. Returns whether there are any.
+    pub(super) fn restart_damaged(&mut self) -> bool {
+        self.profile.damaged_reads = 0;
+        let is_damaged = |server: &usize| self.servers[*server].process.as_ref().is_some_and(|it| it.may_have_damage);
+        let damaged = Vec::from_iter((0..self.profile.servers).filter(is_damaged));
+        damaged.iter().for_each(|&server| self.kill(server));
+        self.exemptions.grant(Exemption::TablesRepairedAtStart, !damaged.is_empty())
     }
 
     /// Carries out the disk work that a closed server still has, to the end or, sometimes, until the process is killed.
@@ -272,7 +274,6 @@ impl World {
             let this = &mut self.servers[server];
             let Some(process) = &mut this.process else { return Ok(()) };
             if process.driver.is_log_closed() {
-                this.was_closed = true;
                 self.coverage.logs_closed += 1;
                 return Ok(());
             }

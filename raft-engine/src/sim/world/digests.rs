@@ -17,7 +17,9 @@ use super::{Checked, Phase, Scheduled, World, group_id, server_at};
 use crate::apply::DigestRequest;
 use crate::driver::{Event, Report, Request as Wish};
 use crate::sim::tickets::ticket;
-use crate::types::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, Entry, HostDigest, Index, StateDigest};
+use crate::types::{
+    DigestAnswer, DigestCheck, DigestVerdict, Divergence, Entry, HostDigest, Index, Revision, StateDigest,
+};
 
 /// How long the last comparison of a run waits for answers.
 const LAST_COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
@@ -58,6 +60,11 @@ impl Comparing {
             stopped: BTreeSet::new(),
             last: Last::ToAsk,
         }
+    }
+
+    pub(super) fn add_server(&mut self) {
+        self.wrong.push(false);
+        self.saved_wrong.push(false);
     }
 
     /// A host starts, with its durable state or with none.
@@ -197,15 +204,24 @@ impl World {
 
     // ---- what must hold ----
 
-    /// A replica that is stopped has a wrong state, or gave another digest than the majority.
-    pub(super) fn judge_stop(&self, server: usize, group: usize, divergence: &Divergence) -> Checked {
+    /// A replica that is stopped has a wrong state, or gave another digest than the majority. Its host has no command behind
+    /// the verdict, which has this revision.
+    pub(super) fn judge_stop(
+        &self,
+        server: usize,
+        group: usize,
+        revision: Revision,
+        divergence: &Divergence,
+    ) -> Checked {
         let check = &divergence.check;
         let said = self.comparing[group].said.get(&(check.index, server));
         let differs = said.is_some_and(|said| said.iter().any(|digest| Some(*digest) != check.majority));
         let differs_from_majority = divergence
             .own
             .map_or_else(|| check.differs_from_majority(super::server_id(server)), |own| Some(own) != check.majority);
-        if differs_from_majority && (differs || self.comparing[group].wrong[server]) {
+        let has_passed =
+            self.servers[server].process.as_ref().is_some_and(|it| it.hosts[group].held.revision > revision);
+        if differs_from_majority && !has_passed && (differs || self.comparing[group].wrong[server]) {
             return Ok(());
         }
         let what = format!("server {server} is stopped: {divergence:?}; it had given {said:?}");
@@ -237,11 +253,11 @@ impl World {
                 return Err(Violation::new("a digest is of the state at its entry", what));
             }
         }
-        // In runs with corrupted states, members do not change.
+        // In runs with corrupted states, only a recovery changes the number of voters.
         if let Some(majority) = check.majority.filter(|_| self.comparing[group].is_corrupted) {
             let agrees = |answer: &DigestAnswer| answer.given() == Some(majority);
             let count = check.replicas.iter().filter(|(_, answer)| agrees(answer)).count();
-            if 2 * count <= self.profile.initial {
+            if 2 * count <= self.profile.initial.min(check.replicas.len()) {
                 return Err(Violation::new(rule, format!("{count} of {}: {check}", self.profile.initial)));
             }
         }

@@ -120,7 +120,10 @@ impl World {
                 *data = LogData::new(bytes);
             }
             DiskWork::Job(steps) => self.note(server, Kind::SubmitJob, [id.0, steps.len() as u64]),
-            DiskWork::Read { offset, length, .. } => {
+            DiskWork::Read { file, offset, length, is_uncached } => {
+                if !*is_uncached {
+                    self.damage_before_read(server, file, *offset as usize..*offset as usize + *length);
+                }
                 self.note(server, Kind::SubmitRead, [id.0, *offset, *length as u64]);
             }
         }

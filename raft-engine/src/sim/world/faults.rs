@@ -167,6 +167,7 @@ impl World {
         self.kill(server);
         let this = &mut self.servers[server];
         this.disk = Disk::default();
+        this.injuries.clear();
         this.was_wiped = true;
         this.was_killed = false;
         this.identity = None;

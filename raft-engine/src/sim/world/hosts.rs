@@ -192,7 +192,7 @@ impl World {
             self.has_applied(server, group, &entries)?;
         }
         if let Some(Stop::Diverged { divergence, .. }) = &stop {
-            self.judge_stop(server, group, divergence)?;
+            self.judge_stop(server, group, entries.last().map_or(0, |verdict| verdict.last_revision), divergence)?;
         }
         for (ticket, entry, completions) in ends {
             self.answer_entry(server, group, ticket, &entry, completions)?;
@@ -358,6 +358,11 @@ impl World {
         meta: &SnapshotMeta,
         with_host: bool,
     ) -> Checked {
+        if self.exemptions.grant(Exemption::DamageBeforeRestore, self.has_rotted(server, file, meta.file_crc)) {
+            let Some(process) = &mut self.servers[server].process else { return Ok(()) };
+            let stop = process.hosts[group].applier.failed(format!("restore failed: {} is damaged", file.0), false);
+            return stop.map_or(Ok(()), |stop| self.stop(server, group, stop));
+        }
         let index = meta.position.index;
         let failed =
             |why: String| Err(Violation::new("a snapshot to restore is whole", format!("server {server}: {why}")));

@@ -246,6 +246,7 @@ impl World {
         let mut driver =
             match Driver::open(settings, Me { id: self.id_of(server), ..Self::me(server) }, &mut files, [7; 32]) {
                 Ok(driver) => driver,
+                Err(error) if self.is_rightly_refused(server, &error) => return Ok(()),
                 Err(error) => return broken(format!("its synced bytes do not open: {error}")),
             };
         driver.handle(Time(0), Event::StartGroup { group: group_id(group), how: StartHow::Restart, applied: 0 });

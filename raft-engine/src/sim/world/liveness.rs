@@ -10,7 +10,7 @@ use super::super::invariants::is_quorum;
 use super::super::network::Masks;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
-use super::{Checked, Phase, Scheduled, World, group_id, server_at, server_id};
+use super::{Checked, Phase, Scheduled, World, group_id, remedies, server_at, server_id};
 use crate::driver::Role;
 use crate::types::{Configuration, Index, Member, ServerId, Time};
 
@@ -97,12 +97,20 @@ impl World {
         }
         let mut missing = None;
         for group in 0..self.profile.groups {
-            if let Err(why) = self.converged(group, passed)? {
+            // The operator may have restarted all servers for an earlier group.
+            if self.phase == (Phase::Liveness { since })
+                && let Err(why) = self.converged(group, passed)?
+            {
                 missing.get_or_insert(why);
             }
         }
         let Some(missing) = missing else {
             self.is_not_deposed()?;
+            if self.restart_damaged() {
+                self.expect_convergence();
+                self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+                return Ok(());
+            }
             if self.misuse_names()?
                 || self.leave_behind()
                 || self.stall()
@@ -250,7 +258,13 @@ impl World {
         self.enlarge_exhausted_disks(passed);
         let takes_part: Vec<usize> =
             (0..self.profile.servers).filter(|&server| self.invariants[group].takes_part(server)).collect();
-        if self.lost_its_majority(group) || self.needs_a_person(group, passed) {
+        if self.rebuild_diverged(group) {
+            return Ok(Err(format!("group {group}: a replica that differs is restarted")));
+        }
+        if self.remedies.given_up.contains(&group)
+            || self.lost_its_majority(group)
+            || self.needs_a_person(group, passed)
+        {
             return Ok(Ok(()));
         }
         if !self.invariants[group].is_formed() {
@@ -271,6 +285,9 @@ impl World {
                 let what = format!("group {group} has no leader for {:?}", passed - self.leader_seen[group]);
                 return Err(Violation::new("a connected majority has a leader within ten election timeouts", what));
             }
+            if passed > self.leader_seen[group] + remedies::WAIT {
+                self.recover_if_stuck(group)?;
+            }
             return Ok(Err(format!("group {group} has no leader")));
         };
         self.leader_seen[group] = passed;
@@ -278,7 +295,11 @@ impl World {
             Ok(configuration) => configuration,
             Err(why) => return Ok(Err(why)),
         };
-        if let Err(why) = self.are_all_placed(group, &configuration) {
+        if self.replace_refused(leader, group, &configuration)? {
+            return Ok(Err(format!("group {group} has a member that does not start")));
+        }
+        let is_recovered = self.exemptions.grant(Exemption::OldGroup, self.remedies.recovered.contains(&group));
+        if !is_recovered && let Err(why) = self.are_all_placed(group, &configuration) {
             return Ok(Err(why));
         }
         let takes_part: Vec<usize> = (takes_part.into_iter())

@@ -16,9 +16,9 @@ impl World {
     /// Makes one of these mistakes, if the servers have names and none was made yet. Returns whether it did.
     pub(super) fn misuse_names(&mut self) -> Checked<bool> {
         let (Some((leader, voters)), new) = (self.leader_and_voters(), self.profile.servers) else { return Ok(false) };
-        let Some(volumes) = self.volumes.as_mut().filter(|it| it.misused.is_none() && new < MAX_SERVERS) else {
-            return Ok(false);
-        };
+        // A recovered group has no other member that could refuse a clone.
+        let is_fit = new < MAX_SERVERS && self.remedies.recovered.is_empty();
+        let Some(volumes) = self.volumes.as_mut().filter(|it| it.misused.is_none() && is_fit) else { return Ok(false) };
         let original = volumes.rng.bool().then(|| voters[volumes.rng.usize(..voters.len())]);
         let place = original.map_or(self.profile.initial, |original| volumes.places[original]);
         volumes.places.push(place);

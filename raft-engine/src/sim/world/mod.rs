@@ -21,6 +21,7 @@ mod misuse;
 mod operators;
 mod process;
 mod quorum;
+mod remedies;
 mod rest;
 mod scheduled;
 mod sessions;
@@ -126,12 +127,35 @@ struct Server {
     is_gone: bool,
     /// The last process was killed. What it did not sync may still be visible.
     was_killed: bool,
-    /// The last process closed its log.
-    was_closed: bool,
+    /// All damage that its directory has got.
+    injuries: Vec<damage::Injury>,
     /// The identity of its directory, once a process has opened it.
     identity: Option<Identity>,
     /// The highest term found in its synced bytes, by group.
     synced_terms: Vec<u64>,
+}
+
+impl Server {
+    fn new(profile: &Profile) -> Self {
+        Self {
+            epoch: 0,
+            process: None,
+            disk: Disk::default(),
+            lanes: Lanes::new(profile.direct_disk),
+            slow_times: 1,
+            paused_until: Time(0),
+            hosts_stand_until: Time(0),
+            last_log_at: Time(0),
+            saved: vec![State::default(); profile.groups],
+            has_other_members: false,
+            was_wiped: false,
+            is_gone: false,
+            was_killed: false,
+            injuries: Vec::new(),
+            identity: None,
+            synced_terms: vec![0; profile.groups],
+        }
+    }
 }
 
 /// A whole run.
@@ -142,7 +166,7 @@ pub(super) struct World {
     attack_rng: Rng,
     /// The random stream of flipped bits.
     damage_rng: Rng,
-    damage: damage::Damage,
+    remedies: remedies::Remedies,
     /// The random stream of the confused member and of strangers.
     stranger_rng: Rng,
     /// The random stream of changed limits.
@@ -283,27 +307,9 @@ impl World {
         }
         options.reductions.iter().for_each(|reduction| reduction.apply(&mut profile));
         let limits = memory_limits(&profile);
-        let server = |_| Server {
-            epoch: 0,
-            process: None,
-            disk: Disk::default(),
-            lanes: Lanes::new(profile.direct_disk),
-            slow_times: 1,
-            paused_until: Time(0),
-            hosts_stand_until: Time(0),
-            last_log_at: Time(0),
-            saved: vec![State::default(); profile.groups],
-            has_other_members: false,
-            was_wiped: false,
-            is_gone: false,
-            was_killed: false,
-            was_closed: false,
-            identity: None,
-            synced_terms: vec![0; profile.groups],
-        };
         let mut world = Self {
             network: Network::new(profile.network.clone()),
-            servers: (0..profile.servers).map(server).collect(),
+            servers: (0..profile.servers).map(|_| Server::new(&profile)).collect(),
             invariants: (0..profile.groups)
                 .map(|_| Invariants::new(profile.servers, profile.initial, limits))
                 .collect(),
@@ -334,7 +340,7 @@ impl World {
             rng,
             attack_rng,
             damage_rng,
-            damage: damage::Damage::default(),
+            remedies: Default::default(),
             stranger_rng,
             limit_rng,
             limits: limits::Change::Usual,
@@ -509,7 +515,10 @@ impl World {
                 Ok(())
             }
             Scheduled::Intrude => self.intrude(),
-            Scheduled::Damage => self.damage_and_look(),
+            Scheduled::Damage => {
+                self.rot();
+                Ok(())
+            }
             Scheduled::FaultsEnd => {
                 self.faults_end();
                 Ok(())

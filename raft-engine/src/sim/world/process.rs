@@ -7,7 +7,6 @@ use super::super::attacks::{Moment, USUAL_RATE};
 use super::super::calls::Call;
 use super::super::host::{Host, State};
 use super::super::trace::Kind;
-use super::super::violation::Violation;
 use super::{Checked, Process, Scheduled, World, group_id, server_id};
 use crate::driver::{Driver, Event, ForwardCounts, Me, MemberArgument, RareCounts, StartHow};
 use crate::memory_disk::{Ending, is_undone};
@@ -39,7 +38,6 @@ impl World {
         }
         self.repeat_undone_recovery(server)?;
         self.damage_before_start(server);
-        self.servers[server].was_closed = false;
         let clock_offset = self.rng.u64(..1 << 40);
         let clock_rate = self.profile.attacks.clocks.draw(server, &mut self.attack_rng);
         let seed = std::array::from_fn(|_| self.rng.u8(..));
@@ -50,12 +48,7 @@ impl World {
         let opened = Driver::open(settings, me, &mut this.disk, seed);
         let driver = match opened {
             Ok(driver) => driver,
-            Err(error) => {
-                return Err(Violation::new(
-                    "a server starts on whatever a crash left",
-                    format!("server {server} was not opened: {error}"),
-                ));
-            }
+            Err(error) => return self.refused_to_start(server, &error),
         };
         let groups = self.profile.groups;
         this.process = Some(Process {

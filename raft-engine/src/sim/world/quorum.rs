@@ -11,7 +11,7 @@ use super::super::invariants::is_quorum;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
 use super::{Checked, Phase, Scheduled, Server, World, group_id, server_at, server_id};
-use crate::driver::{GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
+use crate::driver::{Driver, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::memory_disk::Disk;
 use crate::types::{ClusterId, ServerId};
 
@@ -57,7 +57,7 @@ impl World {
             // The remaining servers are stopped, too: they can be the other half of the old group.
             if self.attack_rng.bool() { self.kill(server) } else { self.power_cut(server) }
         }
-        let Some((server, after)) = self.recover_one_of(&left)? else {
+        let Some((server, after)) = self.recover_one_of(GROUP, &left)? else {
             return Err(Violation::new(
                 "a group is recovered from the loss of its quorum",
                 format!("none of {left:?} can continue alone"),
@@ -90,12 +90,12 @@ impl World {
 
     /// A power cut may have undone a recovery that was not reported as done. Then it is done again.
     pub(super) fn repeat_undone_recovery(&mut self, server: usize) -> Checked {
-        if self.recovering != Some(server) || self.inspected(server)?.is_recovered {
+        if self.recovering != Some(server) || self.inspected(GROUP, server)?.is_recovered {
             return Ok(());
         }
         self.exemptions.grant(Exemption::InterruptedRecovery, true);
         self.disk_heals(server);
-        match self.recover_on(server)? {
+        match self.recover_on(GROUP, server)? {
             Some(_) => Ok(()),
             None => Err(broken(server, &"it could continue alone before, and cannot any more")),
         }
@@ -141,18 +141,18 @@ impl World {
     }
 
     /// Recovers the group on the remaining server with the longest log, and seldom on another one.
-    fn recover_one_of(&mut self, left: &[usize]) -> Checked<Option<(usize, GroupReport)>> {
+    pub(super) fn recover_one_of(&mut self, group: usize, left: &[usize]) -> Checked<Option<(usize, GroupReport)>> {
         let mut ends = Vec::new();
         for &server in left {
             self.disk_heals(server);
-            ends.push((server, self.inspected(server)?.last));
+            ends.push((server, self.inspected(group, server)?.last));
         }
         ends.sort_by_key(|(_, last)| std::cmp::Reverse(*last));
         if self.attack_rng.u8(..8) == 0 {
             self.attack_rng.shuffle(&mut ends);
         }
         for (server, _) in ends {
-            if let Some(after) = self.recover_on(server)? {
+            if let Some(after) = self.recover_on(group, server)? {
                 return Ok(Some((server, after)));
             }
         }
@@ -160,21 +160,22 @@ impl World {
     }
 
     /// What a server's directory holds of the group.
-    fn inspected(&mut self, server: usize) -> Checked<GroupReport> {
+    fn inspected(&mut self, group: usize, server: usize) -> Checked<GroupReport> {
         let report = inspect(&mut self.servers[server].disk).map_err(|refusal| broken(server, &refusal))?;
-        let found = report.groups.into_iter().find(|report| report.group == group_id(GROUP));
+        let found = report.groups.into_iter().find(|report| report.group == group_id(group));
         found.ok_or_else(|| broken(server, &"the group is not in its directory"))
     }
 
     /// Recovers the group on this server's disk, through crashes. Returns what the directory holds then, or `None` if
     /// the recovery is refused.
-    fn recover_on(&mut self, server: usize) -> Checked<Option<GroupReport>> {
-        let mut before = self.inspected(server)?;
+    fn recover_on(&mut self, group: usize, server: usize) -> Checked<Option<GroupReport>> {
+        let mut before = self.inspected(group, server)?;
+        let id = Driver::id_in(&mut self.servers[server].disk).ok().flatten().expect("it was inspected");
         loop {
             let request = RecoveryRequest {
                 cluster: ClusterId::new("simulated").expect("a valid name"),
-                server: server_id(server),
-                group: group_id(GROUP),
+                server: id,
+                group: group_id(group),
                 last: before.last,
             };
             let seed = std::array::from_fn(|_| self.attack_rng.u8(..));
@@ -191,11 +192,11 @@ impl World {
             let end = self.carry_out_recovery(server, recovery, death)?;
             let is_done = end == End::Done;
             self.coverage.crashes_in_quorum_recoveries += u64::from(!is_done);
-            let after = self.inspected(server)?;
-            let is_alone = after.configuration.voters().eq([server_id(server)]);
+            let after = self.inspected(group, server)?;
+            let is_alone = after.configuration.voters().eq([id]);
             if after.is_recovered && is_alone && after.last.index == before.last.index + 1 {
                 self.recovering = (!is_done).then_some(server);
-                self.recovered(server, &before, &after)?;
+                self.recovered(group, server, &before, &after)?;
                 return Ok(Some(after));
             }
             // A kill leaves what was found. A power cut can take what was found but never synced.
@@ -209,14 +210,19 @@ impl World {
     }
 
     /// The group continues from the log of this server.
-    fn recovered(&mut self, server: usize, before: &GroupReport, after: &GroupReport) -> Checked {
+    fn recovered(&mut self, group: usize, server: usize, before: &GroupReport, after: &GroupReport) -> Checked {
         self.note(server, Kind::Recovered, [after.last.index, after.last.term]);
-        let lost = self.invariants[GROUP].recovered(server, before.last, before.commit)?;
+        let commit = if before.behind_damage > 0 { before.commit.min(before.last.index) } else { before.commit };
+        let lost = self.invariants[group].recovered(server, before.last, commit)?;
+        self.coverage.entries_dropped += before.behind_damage;
+        // A host knows only its last command, and not the entries without commands behind it.
+        let saved = &mut self.servers[server].saved[group];
+        saved.applied = saved.applied.min(before.last.index);
         self.coverage.entries_lost_with_a_quorum += lost.entries;
         self.coverage.entries_committed_by_a_recovery += lost.kept_uncommitted;
         self.exemptions.grant(Exemption::LostWithQuorum, lost.entries + lost.kept_uncommitted > 0);
-        self.history.goes_back(GROUP, lost.revision);
-        self.leaders[GROUP] = Some(server);
+        self.history.goes_back(group, lost.revision);
+        self.leaders[group] = Some(server);
         Ok(())
     }
 
@@ -264,6 +270,7 @@ impl World {
         self.note(server, Kind::Wipe, []);
         let this = &mut self.servers[server];
         this.disk = Disk::default();
+        this.injuries.clear();
         this.was_killed = false;
         this.identity = None;
         this.saved.fill(State::default());

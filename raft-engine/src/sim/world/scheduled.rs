@@ -67,7 +67,7 @@ pub(in crate::sim) enum Scheduled {
     Intrude,
     /// A named server loses its volume, or gets an earlier one back.
     LoseVolume,
-    /// The disk of a running server may be damaged, and the operator looks for entries without an intact copy.
+    /// The disk of a running server may be damaged.
     Damage,
     /// Faults end.
     FaultsEnd,

@@ -42,7 +42,8 @@ impl World {
         Ok(())
     }
 
-    /// A group was started, or refused. It may be refused only by a server that has stopped, or that got other arguments.
+    /// A group was started, or refused. It may be refused only by a server that has stopped or got other arguments, or if
+    /// a recovery has dropped what the host has applied.
     pub(super) fn started(&mut self, server: usize, group: GroupId, result: Result<(), String>) -> Checked {
         let Err(reason) = result else { return Ok(()) };
         self.coverage.refusals += 1;
@@ -54,6 +55,11 @@ impl World {
         let blames_members =
             reason.contains("formed with other arguments") || reason.contains("two members have the address");
         if has_stopped || (this.has_other_members && blames_members) {
+            return Ok(());
+        }
+        let saved = this.saved[group_at(group)].revision;
+        if reason.contains("has dropped") && !self.invariants[group_at(group)].has_command(saved) {
+            self.remove_own_state(server, group_at(group));
             return Ok(());
         }
         let what = format!("server {server} does not start group {group}: {reason}");

@@ -11,7 +11,7 @@ use super::super::exemptions::Exemption;
 use super::super::profile::Profile;
 use super::super::random::Rng;
 use super::super::violation::Violation;
-use super::{Checked, World, group_id, server_id};
+use super::{Checked, World, group_id, server_at};
 use crate::apply::Batch;
 use crate::driver::Ticket;
 use crate::types::{Entry, Revision, Term, Time, WallTime};
@@ -107,7 +107,7 @@ impl World {
         let clocks = &mut self.wall_clocks;
         if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {
             let configurations = process.driver.observe_configurations(group_id(group));
-            if configurations.iter().any(|(_, it)| it.voters().eq([server_id(wrong)])) {
+            if configurations.iter().any(|(_, it)| it.voters().map(server_at).eq([wrong])) {
                 clocks.misled.insert(group);
             }
         }
