@@ -183,7 +183,7 @@ func TestRequests(t *testing.T) {
 	}
 	short, cancel := context.WithTimeout(ctx, time.Millisecond)
 	defer cancel()
-	_, err = node.Read(short, raft.AtLeast(1<<40))
+	_, err = node.Read(short, raft.AtLeast(1<<53))
 	if !errors.Is(err, raft.ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
 	}

@@ -118,7 +118,8 @@ const (
 	ErrHeld Status = C.RAFT_ERR_HELD
 	// The lease has ended, or was never granted to this client. Ask for a new one.
 	ErrLeaseEnded Status = C.RAFT_ERR_LEASE_ENDED
-	// The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list.
+	// The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For
+	// a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
 	ErrBehind Status = C.RAFT_ERR_BEHIND
 	// Keys and leases take all of `state_bytes`. Delete keys, or raise the limit.
 	ErrFull Status = C.RAFT_ERR_FULL

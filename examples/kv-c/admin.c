@@ -248,6 +248,12 @@ static void reply_revision(struct request *request, const raft_completion *compl
     resp_integer(&request->bytes, (int64_t)completion->revision);
 }
 
+static void reply_session(struct request *request, const raft_completion *completion) {
+    int64_t id = 0;
+    for (size_t at = completion->result_length; at > 0; at--) id = id << 8 | completion->result[at - 1];
+    resp_integer(&request->bytes, id);
+}
+
 /* The entry, the verdict, and for each server its id, its answer and its digest as in RAFT.STATUS. */
 static void reply_digests(struct request *request, const raft_completion *completion) {
     raft_digest_check *check = NULL;
@@ -367,7 +373,7 @@ static void session(const struct call *call) {
     }
     raft_error *error;
     int32_t status = raft_group_open_session_submit(server_of(call)->group, call->tag, 0, &error);
-    submitted(call, status, &error, reply_revision);
+    submitted(call, status, &error, reply_session);
 }
 
 const struct command SERVER_COMMANDS[] = {

@@ -13,7 +13,7 @@ static int32_t create(void *user, raft_state_machine *machine) {
     return machine->user == NULL;
 }
 
-// The revisions of commands are small at first, so some tickets are valid.
+// With every second seed, revisions begin at 1, so some tickets are valid.
 static void random_command(void *user, uint64_t random, raft_reply *command) {
     static const char *const verbs[] = {"add paint the door", "add sweep", "take", "take", "nonsense"};
     char line[LINE_BYTES];

@@ -344,7 +344,10 @@ enum {
     RAFT_ERR_HELD = -41,
     /** The lease has ended, or was never granted to this client. Ask for a new one. */
     RAFT_ERR_LEASE_ENDED = -42,
-    /** The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list. */
+    /**
+     * The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For
+     * a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
+     */
     RAFT_ERR_BEHIND = -43,
     /** Keys and leases take all of `state_bytes`. Delete keys, or raise the limit. */
     RAFT_ERR_FULL = -44,
@@ -457,6 +460,7 @@ int32_t raft_config_new(const char *cluster,
  * | heartbeat_ms              | 100        | time between heartbeats; at most a third of election_timeout_ms         |
  * | disk_stall_timeout_ms     | 1000       | when the disk stalls for so long, the server takes no requests          |
  * | scrub_interval_ms         | 604800000  | how often the log is read again, slowly, to find damage; 0 is never     |
+ * | revision_floor            | 0          | a new group gives only revisions above this, whatever the clock shows   |
  * | max_entry_bytes           | 8388608    | longest proposal: at most 64 MiB, uncommitted_bytes, queue_bytes - 4096 |
  * | queue_bytes               | 16777216   | proposals not yet started, or other requests not yet answered           |
  * | uncommitted_bytes         | 67108864   | entries that are not committed yet; more are refused                    |
@@ -1418,18 +1422,19 @@ void raft_session_free(raft_session *session);
  * command. A command below it is not applied any more: it ends with RAFT_ERR_REPLY_FORGOTTEN if it was applied
  * before, and with RAFT_ERR_ABANDONED if not.
  *
- * Ids are small numbers that can be guessed, and the sessions of all servers share them. So do not take an id from
+ * Ids are below 2^53 and can be guessed from each other, and the sessions of all servers share them. So do not take an id from
  * a client unchecked: a client that uses the session of another client can make its commands fail.
  *
  * A session ends when it is closed, when it is not used for `session_expiry_ms`, or when there are more than
- * `max_sessions` and it was used least recently. Its commands then end with RAFT_ERR_SESSION_EXPIRED.
+ * `max_sessions` and it was used least recently. A new group does not know it, and a recovery from the loss of a
+ * quorum ends it. Its commands then end with RAFT_ERR_SESSION_EXPIRED.
  */
 int32_t raft_group_open_session(raft_group *group,
                                 int64_t timeout_ms,
                                 uint64_t *session,
                                 raft_error **error);
 
-/** Submitting. As raft_group_open_session. The completion's `revision` is the session's id. */
+/** Submitting. As raft_group_open_session. The completion's result is the session's id: 8 bytes, the lowest first. */
 int32_t raft_group_open_session_submit(raft_group *group,
                                        uint64_t tag,
                                        int64_t give_up_after_ms,
@@ -1497,7 +1502,8 @@ enum {
     /**
      * The state covers every command up to a given revision; the read waits for it at this server, however long that
      * takes. Give the revision of your last write to read your own writes, or that of your last read to never read an
-     * older state.
+     * older state. The read fails with RAFT_ERR_BEHIND if the group was formed anew or recovered since it gave that
+     * revision.
      */
     RAFT_READ_AT_LEAST = 2,
     /** The present state of this server, whatever it covers. */
@@ -2509,6 +2515,14 @@ bool raft_client_wait_lost(raft_client *client,
 
 /* ---- Directories without a server -------------------------------------------------------------------------------- */
 
+enum {
+    /**
+     * For raft_directory_recover: no program relies on a lease or a lock of the old group any more. Otherwise a group
+     * for coordination gives none until `max_ttl_ms` has passed.
+     */
+    RAFT_RECOVER_HOLDERS_GONE = 1,
+};
+
 /** What a data directory holds of one group. What it points to lives until `each` returns. */
 typedef struct raft_directory_group {
     /** How many bytes of the struct the library has filled in. */
@@ -2572,11 +2586,14 @@ int32_t raft_directory_inspect(const char *directory,
  * - `cluster`, `server`: the cluster and the id that the directory must belong to.
  * - `group`: the group to recover.
  * - `last_term`, `last_index`: the last entry of its log, as raft_directory_inspect reported it.
+ * - `revision_floor`: new commands get revisions above this, and above the time of day in microseconds. Usually 0.
+ * - `flags`: 0, or RAFT_RECOVER_HOLDERS_GONE.
  *
  * Blocks until the recovery is durable. If the power fails meanwhile, the group is either unchanged or recovered;
  * raft_directory_inspect tells which. Not in a callback.
  * Errors: RAFT_ERR_SETTING (the name of the cluster is invalid), RAFT_ERR_LOCKED (the server runs), RAFT_ERR_INVALID
- * (the log ends at another entry, the server is not a member or is already the only voter, or there is no such group),
+ * (the log ends at another entry, the server is not a member or is already the only voter, there is no such group,
+ * or the floor is above 2^53 - 2^50),
  * RAFT_ERR_STORAGE, RAFT_ERR_DISK_FULL, RAFT_ERR_IO.
  */
 int32_t raft_directory_recover(const char *directory,
@@ -2585,6 +2602,8 @@ int32_t raft_directory_recover(const char *directory,
                                uint64_t group,
                                uint64_t last_term,
                                uint64_t last_index,
+                               uint64_t revision_floor,
+                               uint32_t flags,
                                raft_error **error);
 
 /** What an operator must know before raft_directory_recover: some lines of text. Static: never release it. */

@@ -850,7 +850,9 @@ returned<std::vector<directory_group>> inspect_directory(const std::string &dire
 /// Recovers a group that has lost a majority of its voters for good: the server of this directory becomes its only
 /// member. Committed entries that it does not have are lost, so read raft_directory_risk() first. `group` is what
 /// inspect_directory reported: the recovery fails if the directory holds another cluster, server or last entry.
-returned<void> recover_directory(const std::string &directory, const directory_group &group);
+/// `revision_floor` and `flags` are those of raft_directory_recover.
+returned<void> recover_directory(const std::string &directory, const directory_group &group,
+                                 std::uint64_t revision_floor = 0, std::uint32_t flags = 0);
 
 /// Lets a server start again on a directory that was refused as a copy. Read raft_directory_copy_risk() first.
 returned<void> reopen_directory(const std::string &directory);
@@ -1112,6 +1114,11 @@ inline constexpr auto as_answer = [](const raft_completion &completion) {
     return answer{bytes(text(completion.result, completion.result_length)), completion.revision, completion.term};
 };
 inline constexpr auto as_revision = [](const raft_completion &completion) { return completion.revision; };
+inline constexpr auto as_session = [](const raft_completion &completion) {
+    std::uint64_t id = 0;
+    for (std::size_t at = completion.result_length; at > 0; at--) id = id << 8 | completion.result[at - 1];
+    return id;
+};
 inline constexpr auto as_index = [](const raft_completion &completion) { return completion.index; };
 inline constexpr auto as_nothing = [](const raft_completion &) {};
 
@@ -1585,7 +1592,7 @@ inline returned<std::uint64_t> group::open_client_session(milliseconds timeout) 
 }
 
 template <class Callback> auto group::async_open_client_session(Callback callback) {
-    return detail::submit<std::uint64_t>(std::move(callback), detail::as_revision, raft_group_open_session_submit, get(),
+    return detail::submit<std::uint64_t>(std::move(callback), detail::as_session, raft_group_open_session_submit, get(),
                                          detail::limit(forever));
 }
 
@@ -1746,9 +1753,10 @@ inline returned<std::vector<directory_group>> inspect_directory(const std::strin
     return found;
 }
 
-inline returned<void> recover_directory(const std::string &directory, const directory_group &group) {
+inline returned<void> recover_directory(const std::string &directory, const directory_group &group,
+                                        std::uint64_t revision_floor, std::uint32_t flags) {
     return detail::call<void>(raft_directory_recover, directory.c_str(), group.cluster.c_str(), group.server,
-                              group.group, group.last_term, group.last_index);
+                              group.group, group.last_term, group.last_index, revision_floor, flags);
 }
 
 inline returned<void> reopen_directory(const std::string &directory) {

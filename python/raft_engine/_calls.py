@@ -47,6 +47,10 @@ class Call(Generic[_Result]):
         self.count = count
 
 
+def _session(opened: Applied) -> PortableSession:
+    return PortableSession(int.from_bytes(opened.result, "little"))
+
+
 class Calls:
     """Makes a `Call` from the arguments of each method of `Group`."""
 
@@ -64,7 +68,7 @@ class Calls:
         return Call("propose_many", lambda tag, end: self._native.propose(tag, batch, keys, end), unchanged, len(batch))
 
     def open_session(self) -> Call[PortableSession]:
-        return Call("open_session", self._native.open_session, lambda applied: PortableSession(applied.revision))
+        return Call("open_session", self._native.open_session, _session)
 
     def renew_session(self, session: int) -> Call[None]:
         return Call("renew_session", lambda tag, end: self._native.renew_session(tag, session, end), _nothing)

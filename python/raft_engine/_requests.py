@@ -61,6 +61,9 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     26: lambda _: errors.UnknownOutcomeError(
         "the disk of this server does not answer, and the group may have applied the command"
     ),
+    27: lambda _: errors.BehindError(
+        "the revision is from before the group was formed anew or recovered: make a linearizable read"
+    ),
 }
 
 

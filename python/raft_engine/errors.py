@@ -299,7 +299,10 @@ class LeaseEndedError(NotAppliedError):
 
 
 class BehindError(NotAppliedError):
-    """The group has forgotten the next change of a watch. List the keys, and watch from the revision of that list."""
+    """The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since.
+
+    For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
+    """
 
 
 class StateFullError(NotAppliedError):

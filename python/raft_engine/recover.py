@@ -76,14 +76,25 @@ def inspect(directory: Union[str, "os.PathLike[str]"]) -> Directory:
 
 
 def recover(
-    directory: Union[str, "os.PathLike[str]"], *, cluster: str, server: int, group: int, last: tuple[int, int]
+    directory: Union[str, "os.PathLike[str]"],
+    *,
+    cluster: str,
+    server: int,
+    group: int,
+    last: tuple[int, int],
+    revision_floor: int = 0,
+    holders_gone: bool = False,
 ) -> None:
     """Make the server of a data directory the only member of a group. Committed data may be lost: read `RISK` first.
 
     `last` is the (term, index) of the last entry in the group's log, as `inspect` returned it. It shows that you have
     compared the remaining servers. Returns when the change is durable.
+
+    New commands get revisions above the time of day in microseconds, and above `revision_floor`. A group for
+    coordination gives no lease until `max_ttl_ms` has passed, unless `holders_gone` says that no program relies on a
+    lease of the old group any more.
     """
-    _native.directory_recover(os.fspath(directory), cluster, server, group, last)
+    _native.directory_recover(os.fspath(directory), cluster, server, group, last, (revision_floor, holders_gone))
 
 
 def reopen(directory: Union[str, "os.PathLike[str]"]) -> None:

@@ -2,6 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use raft_engine::offline::RecoveryOptions;
 use raft_engine::server::{COPY_RISK, GroupReport, RECOVERY_RISK, inspect, recover_quorum, reopen};
 use raft_engine::types::{GroupId, Position};
 
@@ -48,9 +49,11 @@ pub(crate) fn directory_recover(
     server: u64,
     group: u64,
     last: (u64, u64),
+    options: (u64, bool),
 ) -> PyResult<()> {
     let last = Position { term: last.0, index: last.1 };
-    let done = py.detach(|| recover_quorum(&directory, cluster, server, GroupId(group), last));
+    let options = RecoveryOptions { revision_floor: options.0, are_holders_gone: options.1 };
+    let done = py.detach(|| recover_quorum(&directory, cluster, server, GroupId(group), last, options));
     done.map(drop).map_err(|failure| error::offline(&failure))
 }
 

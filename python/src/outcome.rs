@@ -37,6 +37,7 @@ pub(crate) fn code(outcome: &Outcome) -> u8 {
         Outcome::ResultTooLarge => 24,
         Outcome::NotApplied(NotApplied::DiskStalled) => 25,
         Outcome::Unknown(Unknown::DiskStalled) => 26,
+        Outcome::NotApplied(NotApplied::Behind) => 27,
     }
 }
 

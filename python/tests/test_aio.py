@@ -15,7 +15,7 @@ import raft_engine
 from raft_engine._requests import Waker
 from support import SECONDS, Journal, NodeTest, until
 
-NEVER = raft_engine.at_least(1 << 40)
+NEVER = raft_engine.at_least(1 << 53)
 """A read with this consistency never ends."""
 
 

@@ -85,7 +85,7 @@ class Refusals(NodeTest):
     def test_after_a_timeout_the_outcome_is_unknown(self):
         node = self.leader()
         with self.assertRaises(TimeoutError) as caught:
-            node.query(b"a", raft_engine.at_least(1 << 40), timeout=0)
+            node.query(b"a", raft_engine.at_least(1 << 53), timeout=0)
         self.assertIsInstance(caught.exception, raft_engine.UnknownOutcomeError)
         self.assertFalse(caught.exception.retriable)
 

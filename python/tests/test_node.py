@@ -214,7 +214,7 @@ class Close(NodeTest):
 
         def wait_for_ever():
             try:
-                ends.append(node.query(b"a", at_least(1 << 40)))
+                ends.append(node.query(b"a", at_least(1 << 53)))
             except raft_engine.RaftError as error:
                 ends.append(error)
 

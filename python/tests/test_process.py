@@ -61,7 +61,7 @@ class Processes(NodeTest):
 
     def test_an_exit_does_not_wait_for_a_daemon_thread(self):
         done = self.run_program(
-            OPEN + "threading.Thread(target=lambda: node.read(raft_engine.at_least(1 << 40)), daemon=True).start()"
+            OPEN + "threading.Thread(target=lambda: node.read(raft_engine.at_least(1 << 53)), daemon=True).start()"
         )
         self.assertEqual(done.returncode, 0)
 
@@ -73,7 +73,7 @@ class Processes(NodeTest):
 signal.signal(signal.SIGINT, signal.default_int_handler)
 threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT)).start()
 try:
-    node.read(raft_engine.at_least(1 << 40))
+    node.read(raft_engine.at_least(1 << 53))
 except KeyboardInterrupt:
     print("interrupted")
 node.close()
@@ -102,7 +102,7 @@ def interrupt():
 
 Machine.apply_command = apply_command
 node.propose_submit(b"b")
-never = node.read_submit(raft_engine.at_least(1 << 40))
+never = node.read_submit(raft_engine.at_least(1 << 53))
 is_busy.wait(60)
 threading.Thread(target=interrupt).start()
 try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import time
 import unittest
 
 import raft_engine
@@ -43,6 +44,47 @@ class Recover(NodeTest):
         self.assertEqual(alone.wait_for_leader(timeout=SECONDS), 3)
         self.assertGreater(alone.propose(b"new", timeout=SECONDS).revision, number)
         self.assertEqual(machine.applied, [b"kept", b"new"])
+
+    def test_a_recovery_ends_sessions_and_obeys_a_floor(self):
+        ports = free_ports(2)
+        members = [raft_engine.Member(id, f"127.0.0.1:{port}") for id, port in enumerate(ports, 1)]
+        nodes = [self.node(id=member.id, members=members) for member in members]
+        session = nodes[0].open_session(SECONDS)
+        old = nodes[0].propose(b"old", timeout=SECONDS, key=session.next_key()).revision
+        for node in nodes:
+            node.close()
+        (group,) = recover.inspect(self.folder / "1").groups
+        last = (group.last_term, group.last_index)
+        recover.recover(self.folder / "1", cluster="test", server=1, group=1, last=last, revision_floor=1 << 52)
+
+        alone = self.node(id=1, members=members)
+        self.assertEqual(alone.propose(b"new", timeout=SECONDS).revision, (1 << 52) + 1)
+        with self.assertRaises(errors.SessionExpiredError):
+            alone.propose(b"again", timeout=SECONDS, key=session.next_key())
+        with self.assertRaises(errors.BehindError):
+            alone.read(raft_engine.at_least(old), SECONDS)
+
+    def test_a_new_group_begins_at_the_clock(self):
+        before = time.time_ns() // 1000
+        node = self.node()
+        revision = node.propose(b"old", timeout=SECONDS).revision
+        self.assertTrue(before < revision < time.time_ns() // 1000)
+        node.close()
+        shutil.rmtree(self.folder / "1")
+        with self.assertRaises(errors.BehindError):
+            self.node().read(raft_engine.at_least(revision), SECONDS)
+
+    def test_a_new_group_with_the_same_revisions_knows_no_old_session(self):
+        sessions = []
+        for _ in range(2):
+            node = self.node(revision_floor=1 << 52)
+            sessions.append(node.open_session(SECONDS))
+            self.assertEqual(node.propose(b"a", timeout=SECONDS, key=sessions[-1].next_key()).revision, (1 << 52) + 2)
+            for old in sessions[:-1]:
+                with self.assertRaises(errors.SessionExpiredError):
+                    node.propose(b"b", timeout=SECONDS, key=old.next_key())
+            node.close()
+            shutil.rmtree(self.folder / "1")
 
     def test_a_folder_without_a_server_is_refused(self):
         with self.assertRaises(errors.RecoveryError):

@@ -255,5 +255,5 @@ pub mod offline {
         recover_quorum, reopen,
     };
     #[doc(inline)]
-    pub use crate::types::{Lack, QuorumRecovery};
+    pub use crate::types::{Lack, QuorumRecovery, RecoveryOptions};
 }

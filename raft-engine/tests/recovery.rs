@@ -230,9 +230,10 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     nodes.iter().for_each(|node| node.seen(LOST).wait_for_items(&items));
 
     let given = Position { term: 1, index: 1 };
-    for result in
-        [inspect(&nodes[2].directory).map(drop), recover_quorum(&nodes[2].directory, "test", 3, LOST, given).map(drop)]
-    {
+    for result in [
+        inspect(&nodes[2].directory).map(drop),
+        recover_quorum(&nodes[2].directory, "test", 3, LOST, given, Default::default()).map(drop),
+    ] {
         assert!(matches!(result, Err(OfflineError::Directory(OpenError::Locked { .. }))), "{result:?}");
     }
     nodes.iter_mut().for_each(Node::stop);
@@ -243,11 +244,11 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     assert!(before.snapshot.index > 20, "{before:?}");
     let other = nodes[2].inspect(OTHER);
     let directory = nodes[2].directory.clone();
-    let refused = refusal(recover_quorum(&directory, "test", 3, LOST, given));
+    let refused = refusal(recover_quorum(&directory, "test", 3, LOST, given, Default::default()));
     assert!(matches!(refused, RecoveryRefusal::OtherPosition { found, .. } if found == before.last), "{refused}");
-    let done = recover_quorum(&directory, "test", 3, LOST, before.last).unwrap();
+    let done = recover_quorum(&directory, "test", 3, LOST, before.last, Default::default()).unwrap();
     assert_eq!((done.recovery.kept, done.recovery.former_lineage), (before.last, before.lineage));
-    let again = refusal(recover_quorum(&directory, "test", 3, LOST, done.position));
+    let again = refusal(recover_quorum(&directory, "test", 3, LOST, done.position, Default::default()));
     assert!(matches!(again, RecoveryRefusal::OnlyVoter { is_recovered: true, .. }), "{again}");
     let after = nodes[2].inspect(LOST);
     assert_eq!((after.last, after.lineage), (done.position, done.lineage));

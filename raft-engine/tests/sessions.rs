@@ -290,7 +290,7 @@ fn a_batch_may_hold_a_command_and_its_retry() {
     group.close_session_submit(9, session.id, Duration::ZERO).unwrap();
     let completions = until("three more", || ended(9));
     assert!(completions[6..].iter().all(|it| it.outcome == Outcome::Applied));
-    let mut other = PortableSession::new(SessionId(completions[6].revision));
+    let mut other = PortableSession::new(SessionId::read(&completions[6].result).unwrap());
     assert_eq!(add(&nodes, other.next_key(), 1), Ok(18));
 }
 

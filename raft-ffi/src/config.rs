@@ -83,6 +83,7 @@ pub unsafe extern "C" fn raft_config_new(
 /// | heartbeat_ms              | 100        | time between heartbeats; at most a third of election_timeout_ms         |
 /// | disk_stall_timeout_ms     | 1000       | when the disk stalls for so long, the server takes no requests          |
 /// | scrub_interval_ms         | 604800000  | how often the log is read again, slowly, to find damage; 0 is never     |
+/// | revision_floor            | 0          | a new group gives only revisions above this, whatever the clock shows   |
 /// | max_entry_bytes           | 8388608    | longest proposal: at most 64 MiB, uncommitted_bytes, queue_bytes - 4096 |
 /// | queue_bytes               | 16777216   | proposals not yet started, or other requests not yet answered           |
 /// | uncommitted_bytes         | 67108864   | entries that are not committed yet; more are refused                    |

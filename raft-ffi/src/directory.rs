@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use raft_engine::offline::{
-    COPY_RISK, Lack, OfflineError, RECOVERY_RISK, RecoveryRefusal, inspect, recover_quorum, reopen,
+    COPY_RISK, Lack, OfflineError, RECOVERY_RISK, RecoveryOptions, RecoveryRefusal, inspect, recover_quorum, reopen,
 };
 use raft_engine::{GroupId, Position};
 
@@ -109,6 +109,10 @@ pub unsafe extern "C" fn raft_directory_inspect(
     unsafe { entry(error, body) }
 }
 
+/// For raft_directory_recover: no program relies on a lease or a lock of the old group any more. Otherwise a group for
+/// coordination gives none until `max_ttl_ms` has passed.
+pub const RAFT_RECOVER_HOLDERS_GONE: u32 = 1;
+
 /// Recovers a group that has lost a majority of its voters for good. The server of this directory becomes the only
 /// member, and leads when it is started. The server must not run.
 ///
@@ -123,11 +127,14 @@ pub unsafe extern "C" fn raft_directory_inspect(
 /// - `cluster`, `server`: the cluster and the id that the directory must belong to.
 /// - `group`: the group to recover.
 /// - `last_term`, `last_index`: the last entry of its log, as raft_directory_inspect reported it.
+/// - `revision_floor`: new commands get revisions above this, and above the time of day in microseconds. Usually 0.
+/// - `flags`: 0, or RAFT_RECOVER_HOLDERS_GONE.
 ///
 /// Blocks until the recovery is durable. If the power fails meanwhile, the group is either unchanged or recovered;
 /// raft_directory_inspect tells which. Not in a callback.
 /// Errors: RAFT_ERR_SETTING (the name of the cluster is invalid), RAFT_ERR_LOCKED (the server runs), RAFT_ERR_INVALID
-/// (the log ends at another entry, the server is not a member or is already the only voter, or there is no such group),
+/// (the log ends at another entry, the server is not a member or is already the only voter, there is no such group,
+/// or the floor is above 2^53 - 2^50),
 /// RAFT_ERR_STORAGE, RAFT_ERR_DISK_FULL, RAFT_ERR_IO.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_directory_recover(
@@ -137,6 +144,8 @@ pub unsafe extern "C" fn raft_directory_recover(
     group: u64,
     last_term: u64,
     last_index: u64,
+    revision_floor: u64,
+    flags: u32,
     error: *mut *mut raft_error,
 ) -> i32 {
     silence_panics();
@@ -146,7 +155,11 @@ pub unsafe extern "C" fn raft_directory_recover(
         refuse_in_callback("raft_directory_recover")?;
         live::refuse_forked()?;
         let last = Position { term: last_term, index: last_index };
-        recover_quorum(Path::new(OsStr::from_bytes(directory)), cluster, server, GroupId(group), last)?;
+        if flags & !RAFT_RECOVER_HOLDERS_GONE != 0 {
+            return Err(argument("`flags` is neither 0 nor RAFT_RECOVER_HOLDERS_GONE"));
+        }
+        let options = RecoveryOptions { revision_floor, are_holders_gone: flags != 0 };
+        recover_quorum(Path::new(OsStr::from_bytes(directory)), cluster, server, GroupId(group), last, options)?;
         Ok(())
     };
     // SAFETY: `error` is as the header asks.
@@ -207,6 +220,7 @@ impl From<OfflineError> for Failure {
                     | RecoveryRefusal::OtherPosition { .. }
                     | RecoveryRefusal::NotMember { .. }
                     | RecoveryRefusal::OnlyVoter { .. }
+                    | RecoveryRefusal::HighFloor
                     | RecoveryRefusal::NoTerm { .. } => RAFT_ERR_INVALID,
                 },
                 message,

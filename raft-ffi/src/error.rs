@@ -108,7 +108,8 @@ pub const RAFT_ERR_CONDITION: i32 = -40;
 pub const RAFT_ERR_HELD: i32 = -41;
 /// The lease has ended, or was never granted to this client. Ask for a new one.
 pub const RAFT_ERR_LEASE_ENDED: i32 = -42;
-/// The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list.
+/// The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For a
+/// watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
 pub const RAFT_ERR_BEHIND: i32 = -43;
 /// Keys and leases take all of `state_bytes`. Delete keys, or raise the limit.
 pub const RAFT_ERR_FULL: i32 = -44;

@@ -13,6 +13,7 @@ use crate::propose::{not_applied, raft_result};
 pub const RAFT_READ_LINEARIZABLE: u32 = 1;
 /// The state covers every command up to a given revision; the read waits for it at this server, however long that takes.
 /// Give the revision of your last write to read your own writes, or that of your last read to never read an older state.
+/// The read fails with RAFT_ERR_BEHIND if the group was formed anew or recovered since it gave that revision.
 pub const RAFT_READ_AT_LEAST: u32 = 2;
 /// The present state of this server, whatever it covers.
 pub const RAFT_READ_STALE: u32 = 3;

@@ -121,11 +121,12 @@ pub unsafe extern "C" fn raft_session_free(session: *mut raft_session) {
 /// command. A command below it is not applied any more: it ends with RAFT_ERR_REPLY_FORGOTTEN if it was applied
 /// before, and with RAFT_ERR_ABANDONED if not.
 ///
-/// Ids are small numbers that can be guessed, and the sessions of all servers share them. So do not take an id from
+/// Ids are below 2^53 and can be guessed from each other, and the sessions of all servers share them. So do not take an id from
 /// a client unchecked: a client that uses the session of another client can make its commands fail.
 ///
 /// A session ends when it is closed, when it is not used for `session_expiry_ms`, or when there are more than
-/// `max_sessions` and it was used least recently. Its commands then end with RAFT_ERR_SESSION_EXPIRED.
+/// `max_sessions` and it was used least recently. A new group does not know it, and a recovery from the loss of a
+/// quorum ends it. Its commands then end with RAFT_ERR_SESSION_EXPIRED.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_open_session(
     group: *mut raft_group,
@@ -150,7 +151,7 @@ pub unsafe extern "C" fn raft_group_open_session(
     unsafe { entry(error, || body().map_err(not_applied)) }
 }
 
-/// Submitting. As raft_group_open_session. The completion's `revision` is the session's id.
+/// Submitting. As raft_group_open_session. The completion's result is the session's id: 8 bytes, the lowest first.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_open_session_submit(
     group: *mut raft_group,

@@ -256,6 +256,8 @@ pub unsafe extern "C" fn raft_group_status(
             damage,
             wall_time_fault: _, // a warning has it
             contact: _,
+            lineage: _,
+            may_have_old_holders: _,
         } = status;
         let configuration = configuration.as_deref();
         let change = configuration.and_then(|configuration| configuration.change.as_ref());

@@ -321,6 +321,12 @@ pub(crate) struct Recovery {
     /// The last entry of the group there, as `raftctl inspect` shows it
     #[arg(long, value_name = "TERM:INDEX", value_parser = position)]
     pub(crate) last: Position,
+    /// Give only revisions and fencing tokens above this, even if the clock is behind it
+    #[arg(long, value_name = "REVISION", default_value_t = 0)]
+    pub(crate) revision_floor: u64,
+    /// No program relies on a lease or lock of the old group any more: give new ones at once
+    #[arg(long)]
+    pub(crate) holders_gone: bool,
     #[command(flatten)]
     pub(crate) risk: Risk,
 }

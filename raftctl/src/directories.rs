@@ -223,24 +223,27 @@ fn accept(risk: &Risk, risks: &str) -> Result<(), Failure> {
 }
 
 pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> Result<Exit, Failure> {
-    let (Recovery { directory, id, last, risk }, group) = (recovery, GroupId(target.group));
+    let (Recovery { directory, id, last, revision_floor, holders_gone, risk }, group) =
+        (recovery, GroupId(target.group));
     let cluster =
         target.cluster.as_ref().ok_or_else(|| Failure::usage("give --cluster NAME: see `raftctl inspect`"))?;
     accept(risk, RECOVERY_RISK)?;
-    let recovered = offline::recover_quorum(directory, cluster, *id, group, *last)?;
+    let options = offline::RecoveryOptions { revision_floor: *revision_floor, are_holders_gone: *holders_gone };
+    let recovered = offline::recover_quorum(directory, cluster, *id, group, *last, options)?;
+    let revision = recovered.revision;
     let QuorumRecovery { kept, dropped, committed, .. } = recovered.recovery;
     let loss =
         if dropped > 0 { format!("The recovery {}.\n", drops(kept.index, dropped, committed)) } else { String::new() };
     let new = recovered.recovery.configuration.highest_id().0.saturating_add(1);
     let text = format!(
-        "{loss}Server {id} is now the only member of group {group}.\n  What to do:\n    \
+        "{loss}Server {id} is now the only member of group {group}. Its revisions go on after {revision}.\n  What to do:\n    \
          1. Start it with the same arguments as always, and check your data.\n    \
          2. Start new servers with empty directories and ids from {new} on, let them join at server {id}, and add each: \
          `raftctl add {new} HOST:PORT`.\n    \
          3. Do not start the other old servers again. The group refuses them."
     );
     output.finish(
-        &json!({ "group": group.0, "server": id, "dropped": dropped, "lineage": recovered.lineage.to_string() }),
+        &json!({ "group": group.0, "server": id, "dropped": dropped, "revision": revision, "lineage": recovered.lineage.to_string() }),
         &text,
     )
 }

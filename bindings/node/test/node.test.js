@@ -105,7 +105,7 @@ test('every request works', { timeout: SECONDS }, async (t) => {
   assert.ok(digestIndex > 0);
   assert.match(node.metrics(), /raft_applied_total/);
   node.reloadCredentials();
-  await assert.rejects(node.read({ atLeast: 2 ** 40, signal: AbortSignal.timeout(5) }), { name: 'TimeoutError' });
+  await assert.rejects(node.read({ atLeast: Number.MAX_SAFE_INTEGER, signal: AbortSignal.timeout(5) }), { name: 'TimeoutError' });
   await assert.rejects(node.cancelTransfer(), { code: 'invalid', outcome: 'not-applied' });
   assert.ok(generateSecret().length > 60);
 });

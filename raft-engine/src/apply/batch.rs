@@ -171,6 +171,7 @@ fn without_state_machine(decision: Decision) -> Completion {
     let applied = |outcome, revision, term, result| Completion { term, result, ..Completion::new(outcome, revision) };
     match decision {
         Decision::Applied(_) => unreachable!("the state machine got it"),
+        Decision::Opened { session, revision, term } => applied(Outcome::Applied, revision, term, session.payload()),
         Decision::Done { revision, term } => applied(Outcome::Applied, revision, term, Bytes::new()),
         Decision::Repeated(Reply { revision, term, rejected, bytes }) => {
             applied(outcome_of(rejected.map_or(CommandEnd::Applied, CommandEnd::Rejected)), revision, term, bytes)

@@ -50,7 +50,7 @@ use crate::types::{
 pub(crate) struct Applier<R> {
     me: ServerId,
     sessions: Sessions,
-    /// What the state machine has applied.
+    /// How far the log has passed through here. The host's own state may be ahead of it.
     reached: Reached,
     /// The last command that the host's own state included at the start.
     included: Revision,
@@ -92,8 +92,7 @@ pub(crate) struct Failure {
 impl<R> Applier<R> {
     /// Begins with an empty log. `included` is the last command that the host's own state includes already, or 0.
     pub(crate) fn new(me: ServerId, included: Revision) -> Self {
-        let reached = Reached { index: 0, revision: included };
-        Self { me, sessions: Sessions::default(), reached, included, reads: Vec::new(), over: None }
+        Self { me, sessions: Sessions::default(), reached: Reached::default(), included, reads: Vec::new(), over: None }
     }
 
     /// The server has this id, now that it has entry 1.
@@ -103,7 +102,7 @@ impl<R> Applier<R> {
 
     /// What the state machine has applied.
     pub(crate) fn reached(&self) -> Reached {
-        self.reached
+        Reached { revision: self.reached.revision.max(self.included), ..self.reached }
     }
 
     /// The group's clock, as far as the state machine has applied.
@@ -177,7 +176,7 @@ impl<R> Applier<R> {
             Some(Over::Closed) => Unknown::Closed,
             Some(Over::Stopped) | None => Unknown::Stopped,
         };
-        let through = self.reached.revision;
+        let through = self.reached().revision;
         Applied { commands, stop, digest_request: None, admitted, proposed, through, unapplied }
     }
 
@@ -194,6 +193,7 @@ impl<R> Applier<R> {
     // ---- reads ----
 
     /// A read that needs the state to cover `after`. Returns it if it ends now ([`Applier::answer`]). Else it waits.
+    /// The log must have come so far, and not only the host's own state: it tells to which lineage a revision belongs.
     pub(crate) fn read(&mut self, after: ReadPoint, reader: R) -> Option<R> {
         if self.reached.covers(after) || self.is_over() {
             return Some(reader);
@@ -203,10 +203,9 @@ impl<R> Applier<R> {
     }
 
     /// Takes the reads that waited and end now. Call it after each batch, snapshot and failure.
-    pub(crate) fn take_due_reads(&mut self) -> Vec<R> {
+    pub(crate) fn take_due_reads(&mut self) -> Vec<(ReadPoint, R)> {
         let (reached, is_over) = (self.reached, self.is_over());
-        let due = self.reads.extract_if(.., |(after, _)| reached.covers(*after) || is_over);
-        due.map(|(_, reader)| reader).collect()
+        self.reads.extract_if(.., |(after, _)| reached.covers(*after) || is_over).collect()
     }
 
     /// Whether reads wait.
@@ -218,12 +217,15 @@ impl<R> Applier<R> {
     /// time and its wall time.
     pub(crate) fn answer(
         &self,
+        after: ReadPoint,
         query: impl FnOnce(Revision, LogTime, WallTime) -> Result<Bytes, NotApplied>,
     ) -> Completion {
-        let revision = self.reached.revision;
+        let revision = self.reached().revision;
+        let is_behind = matches!(after, ReadPoint::Revision(it) if (1..self.sessions.first_revision()).contains(&it));
         let answer = match self.over {
             Some(Over::Stopped) => Err(NotApplied::Stopped),
             Some(Over::Closed) => Err(NotApplied::Closed),
+            None if is_behind => Err(NotApplied::Behind),
             None => query(revision, self.sessions.log_time(), self.sessions.wall_time()),
         };
         match answer {

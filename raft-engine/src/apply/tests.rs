@@ -72,7 +72,7 @@ impl Replica {
 
     /// Ends a read that is due, and returns the revision that it covers or why it is not answered.
     fn answer(&self) -> Result<Revision, NotApplied> {
-        let completion = self.applier.answer(|_, _, _| Ok(Bytes::new()));
+        let completion = self.applier.answer(ReadPoint::Index(0), |_, _, _| Ok(Bytes::new()));
         match completion.outcome {
             Outcome::Answered => Ok(completion.revision),
             Outcome::NotApplied(reason) => Err(reason),
@@ -110,7 +110,10 @@ fn behind_a_failure_every_outcome_is_unknown() {
     assert_eq!(outcomes(&seen), [(Outcome::Applied, 1, &b"A"[..]), unknown(), unknown()]);
     assert_eq!(seen.stop, Some(Stop::Failed { reason: "apply of command 2 failed: on purpose".into() }));
     assert_eq!(replica.applier.reached(), Reached { index: 1, revision: 1 });
-    assert_eq!((replica.applier.take_due_reads(), replica.answer()), (vec![5], Err(NotApplied::Stopped)));
+    assert_eq!(
+        (replica.applier.take_due_reads(), replica.answer()),
+        (vec![(ReadPoint::Revision(9), 5)], Err(NotApplied::Stopped))
+    );
     // What comes later is not given to the state machine.
     assert_eq!(outcomes(&replica.commands(&["c"])), [unknown()]);
     assert_eq!(replica.applier.read(ReadPoint::Index(0), 6), Some(6));
@@ -142,7 +145,7 @@ fn a_read_waits_for_its_state() {
     assert_eq!(replica.answer(), Ok(0));
     assert_eq!([2, 3].map(|at| replica.applier.read(ReadPoint::Index(at), at)), [None; 2]);
     let _ = replica.commands(&["a", "b"]);
-    assert_eq!((replica.applier.take_due_reads(), replica.answer()), (vec![2], Ok(2)));
+    assert_eq!((replica.applier.take_due_reads(), replica.answer()), (vec![(ReadPoint::Index(2), 2)], Ok(2)));
     assert_eq!(replica.applier.read(ReadPoint::Revision(3), 4), None);
     assert!(replica.applier.has_reads());
 }
@@ -174,7 +177,8 @@ fn a_retry_gets_the_first_end_also_if_it_was_a_rejection() {
     let command = |sequence, data: &[u8]| NewEntry::command(Some(&key(sequence)), data);
     let seen = replica.commit(vec![NewEntry::session_open(), command(1, b"no"), command(1, b"no"), command(2, b"a")]);
     let rejected = || (Outcome::Rejected { code: 7 }, 2, &b"NO"[..]);
-    let expected = [(Outcome::Applied, 1, &b""[..]), rejected(), rejected(), (Outcome::Applied, 4, b"A")];
+    let expected =
+        [(Outcome::Applied, 1, &1u64.to_le_bytes()[..]), rejected(), rejected(), (Outcome::Applied, 4, b"A")];
     assert_eq!(outcomes(&seen), expected);
 }
 
@@ -191,6 +195,20 @@ fn a_host_with_a_state_of_its_own_gets_the_rest() {
         outcomes(&replica.commands(&["b", "c"])),
         [(Outcome::Applied, 2, &b""[..]), (Outcome::Applied, 3, b"C")]
     );
+}
+
+#[test]
+fn a_read_of_an_earlier_lineage_is_behind() {
+    // The host's own state is ahead of the log, which alone tells where the lineage began.
+    let mut replica = Replica::new(101);
+    replica.commands(&["a"]);
+    assert_eq!(replica.applier.read(ReadPoint::Revision(2), 7), None);
+    replica.last_revision = 100;
+    replica.commit(vec![NewEntry::of_engine(EntryKind::Recovery, Bytes::new()), NewEntry::command(None, b"b")]);
+    assert_eq!(replica.applier.take_due_reads(), [(ReadPoint::Revision(2), 7)]);
+    let end = |revision| replica.applier.answer(ReadPoint::Revision(revision), |_, _, _| Ok(Bytes::new())).outcome;
+    assert_eq!([1, 2, 99].map(end), [const { Outcome::NotApplied(NotApplied::Behind) }; 3]);
+    assert_eq!([0, 100, 101].map(end), [const { Outcome::Answered }; 3]);
 }
 
 #[test]

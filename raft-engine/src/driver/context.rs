@@ -21,7 +21,7 @@ use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
     ClusterId, Entry, FileName, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Member, Reached,
-    ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, WallTime,
+    ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, WallTime, first_revision,
 };
 
 /// Which server this is.
@@ -66,6 +66,8 @@ pub(super) struct Formed {
     pub(super) lineage: Lineage,
     /// The hash of the arguments that formed the group.
     pub(super) digest: [u8; 32],
+    /// The lineage began with a recovery, and this server has no word that the holders of older leases are gone.
+    pub(super) may_have_old_holders: bool,
 }
 
 /// How far the state machine was given the log.
@@ -212,7 +214,19 @@ impl Shared {
         if let Some(formed) = &mut core.formed {
             formed.raft.set_wall_clock(wall_clock.0, wall_clock.1);
         }
-        Context { now, server, settings, random, core, log, peers, campaigns, effects, counts }
+        Context {
+            now,
+            wall_clock: wall_clock.1,
+            server,
+            settings,
+            random,
+            core,
+            log,
+            peers,
+            campaigns,
+            effects,
+            counts,
+        }
     }
 
     /// Warns the host.
@@ -240,6 +254,7 @@ impl Shared {
 /// What a part of a group may touch.
 pub(super) struct Context<'a> {
     pub(super) now: Time,
+    wall_clock: WallTime,
     pub(super) server: &'a ServerState,
     pub(super) settings: &'a Settings,
     pub(super) random: &'a mut fastrand::Rng,
@@ -255,6 +270,11 @@ impl Context<'_> {
     /// The group's id.
     pub(super) fn id(&self) -> GroupId {
         self.core.id
+    }
+
+    /// The revision at which a group begins that this server forms now.
+    pub(super) fn first_revision(&self) -> Revision {
+        first_revision(self.wall_clock, self.settings.revision_floor, None)
     }
 
     /// This server's id.

@@ -1,4 +1,4 @@
-//! Entry 1 of a group: the arguments that formed it, and the data directory of every initial member.
+//! Entry 1 of a group: the arguments that formed it, the data directory of every initial member, and its first revision.
 //!
 //! Every member has the same bytes. Their hash is the group's *lineage*. If the group is recovered from the loss of its
 //! quorum, it gets a new lineage.
@@ -16,7 +16,7 @@ use super::validation::{check_configuration, check_received_configuration};
 use crate::codec;
 use crate::types::{
     Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Identity, Lineage,
-    LogTime, Member, MemberRole, Position, ServerId,
+    LogTime, MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Position, Revision, ServerId,
 };
 
 /// The payload of entry 1.
@@ -27,6 +27,8 @@ pub(super) struct EntryOne {
     configuration: Configuration,
     /// The ballot under which named servers formed the group.
     pub(super) ballot: Option<Ballot>,
+    /// The first command gets the revision after this one.
+    revision: Revision,
 }
 
 /// The arguments of a bootstrap, in the form that is hashed. Members are sorted by id.
@@ -46,6 +48,7 @@ impl EntryOne {
         members: &[MemberArgument],
         settings: &GroupSettings,
         identities: &BTreeMap<ServerId, Identity>,
+        revision: Revision,
     ) -> Self {
         let members = members.iter().map(|member| Member {
             id: member.id,
@@ -56,7 +59,7 @@ impl EntryOne {
             context: member.context.clone(),
             name: None,
         });
-        Self::of_members(cluster, group, members.collect(), settings)
+        Self::of_members(cluster, group, members.collect(), settings, revision)
     }
 
     /// The payload of a group with these members, at least one.
@@ -65,6 +68,7 @@ impl EntryOne {
         group: GroupId,
         mut members: Vec<Member>,
         settings: &GroupSettings,
+        revision: Revision,
     ) -> Self {
         members.sort_by_key(|member| member.id);
         let configuration = Configuration {
@@ -74,7 +78,7 @@ impl EntryOne {
             change: None,
             settings: settings.clone(),
         };
-        Self { cluster: cluster.clone(), group, configuration, ballot: None }
+        Self { cluster: cluster.clone(), group, configuration, ballot: None, revision }
     }
 
     /// Reads the payload of an entry 1.
@@ -86,13 +90,17 @@ impl EntryOne {
         let payload: Self =
             codec::decode(&entry.payload).map_err(|error| format!("entry 1 cannot be read: {error}"))?;
         check_configuration(&payload.configuration).map_err(|what| format!("entry 1 has {what}"))?;
+        if payload.revision != entry.last_revision || payload.revision > MAX_REVISION_FLOOR {
+            return Err("entry 1 has a revision at which no group begins".into());
+        }
         Ok(payload)
     }
 
     /// The entry with this payload.
     pub(super) fn to_entry(&self) -> Entry {
         let position = Position { term: 0, index: FIRST_INDEX };
-        Entry::new(position, LogTime(0), EntryKind::EntryOne, Bytes::from(codec::encode(self)))
+        let new = NewEntry::of_engine(EntryKind::EntryOne, Bytes::from(codec::encode(self)));
+        Entry::numbered(position, LogTime(0), self.revision, new)
     }
 
     /// The hash of the arguments that formed the group.

@@ -72,7 +72,7 @@ pub(crate) mod tests {
         let (cluster, group, identity) = (ClusterId::new("demo").unwrap(), GroupId(7), Identity([0x11; 16]));
         let members = [MemberArgument::new(ServerId(1), "a:1"), MemberArgument::new(ServerId(2), "b:2")];
         let identities = BTreeMap::from([(ServerId(1), identity), (ServerId(2), Identity([0x22; 16]))]);
-        let first = EntryOne::new(&cluster, group, &members, &GroupSettings::default(), &identities);
+        let first = EntryOne::new(&cluster, group, &members, &GroupSettings::default(), &identities, 0);
         let stable = first.configuration().clone();
         let change = Change { target: stable.members[..1].to_vec(), added: vec![ServerId(2)], deadline: LogTime(9) };
         let joint = Configuration { outgoing_voters: vec![ServerId(1)], change: Some(change), ..stable.clone() };
@@ -82,6 +82,7 @@ pub(crate) mod tests {
             group,
             identity,
             incarnation: Incarnation { number: 6, nonce: 7, mac: [8; 16] },
+            options: Default::default(),
             former_lineage: Lineage([0xaa; 32]),
             former_configuration: joint.clone(),
             former_term: 4,

@@ -243,7 +243,8 @@ impl Driver {
         self.warnings.push(warning);
     }
 
-    /// The wall clock showed `time` at the moment `at`. Call this before each turn. The clock decides only the wall time of
+    /// The wall clock showed `time` at the moment `at`. Call this before each turn. The clock decides only the first revision of a
+    /// new group, and the wall time of
     /// commands.
     pub fn set_wall_clock(&mut self, at: Time, time: WallTime) {
         self.shared.wall_clock = (at, time);

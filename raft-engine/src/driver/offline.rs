@@ -23,8 +23,9 @@ use crate::storage::{
 };
 use crate::types::{
     ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, HardState,
-    Identity, Incarnation, Index, Lack, Lineage, LogTime, MAX_TERM, Member, MemberRole, NewEntry, Position,
-    QuorumRecovery, REVISIONS_PER_AGE, ReadFiles, Revision, ServerId, TERMS_PER_AGE, Term,
+    Identity, Incarnation, Index, Lack, Lineage, LogTime, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, NewEntry,
+    Position, QuorumRecovery, ReadFiles, RecoveryOptions, Revision, ServerId, TERMS_PER_AGE, Term, WallTime,
+    first_revision,
 };
 
 /// What a data directory holds.
@@ -56,6 +57,8 @@ pub struct GroupReport {
     pub last: Position,
     /// How many entries follow `last`. A recovery drops them.
     pub behind_damage: u64,
+    /// The last revision through `last`.
+    pub last_revision: Revision,
     /// The highest index that the directory shows to be committed. Later entries may be committed, too.
     pub commit: Index,
     /// The latest term that the server knew of.
@@ -83,6 +86,10 @@ pub struct RecoveryRequest {
     pub group: GroupId,
     /// The last entry of its log, from [`inspect`]. It proves that the caller has looked at the directory.
     pub last: Position,
+    /// What the operator adds.
+    pub options: RecoveryOptions,
+    /// The time of day.
+    pub clock: WallTime,
 }
 
 /// The result of a recovery.
@@ -92,6 +99,8 @@ pub struct Recovered {
     pub position: Position,
     /// The payload of that entry.
     pub recovery: QuorumRecovery,
+    /// New commands get revisions above this.
+    pub revision: Revision,
     /// The new lineage of the group.
     pub lineage: Lineage,
 }
@@ -182,6 +191,9 @@ pub enum RecoveryRefusal {
         /// The last entry of its log.
         last: Position,
     },
+    /// The floor leaves too few revisions that every language holds exactly.
+    #[error("the floor for revisions may be at most {MAX_REVISION_FLOOR}")]
+    HighFloor,
     /// Writing failed. The group is either unchanged or recovered: [`inspect`] shows which.
     #[error("{0}. The group is either unchanged or recovered: inspect the directory again to see which")]
     Log(StorageError),
@@ -276,11 +288,12 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
     let (configuration_index, configuration) = last.ok_or_else(|| unreadable("the log has no configuration".into()))?;
     let founded = lineage_of(entry_one);
     let lineage = recovered.lineage.unwrap_or(founded);
-    let last = storage.before_damage(group).map_or(recovered.last, |(intact, _)| intact);
+    let (last, last_revision) = storage.before_damage(group).unwrap_or((recovered.last, recovered.last_revision));
     Ok(GroupReport {
         group,
         last,
         behind_damage: recovered.last.index - last.index,
+        last_revision,
         commit: recovered.commit.max(entry_one.index),
         term: recovered.hard_state.term,
         snapshot: recovered.snapshot.as_ref().map(|(meta, _)| meta.position).unwrap_or_default(),
@@ -326,6 +339,9 @@ impl Recovery {
     /// The group cannot be recovered here. The text says what to do instead. Nothing was changed.
     pub fn open(files: &mut dyn ReadFiles, request: &RecoveryRequest, seed: [u8; 32]) -> Result<Self, RecoveryRefusal> {
         let &RecoveryRequest { server, group, last, .. } = request;
+        if request.options.revision_floor > MAX_REVISION_FLOOR {
+            return Err(RecoveryRefusal::HighFloor);
+        }
         let segment_bytes = owner(files)?.segment_bytes;
         let (storage, recovered) = open(files, request.cluster.clone(), server, segment_bytes, false, seed)?;
         let formed = || recovered.groups.iter().filter(|group| group.entry_one.is_some());
@@ -347,7 +363,7 @@ impl Recovery {
         if report.last != last {
             return Err(RecoveryRefusal::OtherPosition { group, given: last, found: report.last });
         }
-        let kept_revision = storage.before_damage(group).map_or(found.last_revision, |(_, revision)| revision);
+        let kept_revision = report.last_revision;
         let Some(term) = next_age(&report) else { return Err(RecoveryRefusal::NoTerm { group, last }) };
         let configuration = alone(&report.configuration, member);
         let incarnation = recovered.incarnation;
@@ -474,12 +490,12 @@ fn recover(
         kept_revision,
         dropped: found.behind_damage,
         committed: found.commit,
+        options: request.options,
     };
     let position = Position { term, index: found.last.index + 1 };
-    // Far above all revisions that the old group can reach: hosts can still use revisions as fencing tokens.
-    let last_revision = (last_revision + REVISIONS_PER_AGE).next_multiple_of(REVISIONS_PER_AGE);
+    let revision = first_revision(request.clock, request.options.revision_floor, Some(last_revision));
     let new = NewEntry::of_engine(EntryKind::Recovery, Bytes::from(codec::encode(&recovery)));
-    let entry = Entry::numbered(position, log_time, last_revision, new);
+    let entry = Entry::numbered(position, log_time, revision, new);
     let lineage = lineage_of(&entry);
-    (entry, Recovered { position, recovery, lineage })
+    (entry, Recovered { position, recovery, revision, lineage })
 }

@@ -29,6 +29,8 @@ pub struct Settings {
     pub disk_stall_timeout: Duration,
     /// How often the server reads its entries and snapshots again, to find damage. `None`: never.
     pub scrub_interval: Option<Duration>,
+    /// A group that this server forms gives only revisions above this, even if the clock is behind it.
+    pub revision_floor: u64,
     /// The longest command that the server accepts from its host, or from a follower if it leads, in bytes. What a leader
     /// has in its log may be longer: see [`Entry::LONGEST_COMMAND_BYTES`].
     pub max_entry_bytes: usize,
@@ -86,6 +88,7 @@ impl Default for Settings {
             election_timeout: Duration::from_millis(300),
             heartbeat_interval: Duration::from_millis(100),
             disk_stall_timeout: Duration::from_secs(1),
+            revision_floor: 0,
             scrub_interval: Some(Duration::from_secs(7 * 24 * 3600)),
             max_entry_bytes: 8 << 20,
             in_flight_bytes: 2 << 20,

@@ -179,7 +179,12 @@ impl Driver {
         let seed = self.shared.random.u64(..);
         let raft = Raft::new(me, self.shared.settings.core_options(), restored, seed, now);
         let lineage = recovered.lineage.unwrap_or_else(|| lineage_of(&entry_one));
-        let mut core = Core::new(id, Some(Formed { raft, entry_one, lineage, digest: payload.digest() }));
+        let recovery = recovered.configurations.iter().rfind(|entry| lineage_of(entry) == lineage);
+        let recovery = recovery.and_then(|entry| codec::decode::<QuorumRecovery>(&entry.payload).ok());
+        let are_holders_gone = recovery.is_some_and(|recovery| recovery.options.are_holders_gone);
+        let may_have_old_holders = lineage != lineage_of(&entry_one) && !are_holders_gone;
+        let mut core =
+            Core::new(id, Some(Formed { raft, entry_one, lineage, digest: payload.digest(), may_have_old_holders }));
         core.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..Machine::default() };
         let mut group = Group::new(now, Bootstrap::Done);
@@ -216,11 +221,11 @@ fn check_restart(recovered: &RecoveredGroup, forming: Option<&Forming>, applied:
                       servers join";
         return Err(reason.into());
     }
-    if applied > recovered.last_revision {
+    if applied > 0 && !(entry_one.last_revision..=recovered.last_revision).contains(&applied) {
         return Err(format!(
-            "the host has applied command {applied}, but the log of group {id} ends at command {}: its state and this \
-             data directory do not belong together",
-            recovered.last_revision
+            "the host has applied command {applied}, but the log of group {id} begins after command {} and ends at \
+             command {}: its state and this data directory do not belong together",
+            entry_one.last_revision, recovered.last_revision
         ));
     }
     // Other members would never get the commands that only the host's own state has.

@@ -60,6 +60,8 @@ impl Driver {
             }),
             wall_time_fault: group.wall_time.fault(),
             contact: contact.clone(),
+            lineage: Some(formed.lineage),
+            may_have_old_holders: Some(formed.may_have_old_holders),
         };
         true
     }

@@ -14,8 +14,8 @@ use crate::apply::digest_check;
 use crate::core::{FOR_REPAIR, MAX_PAUSE, Raft, configuration_in};
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
-    AppendOutcome, Configuration, Entry, EntryKind, FIRST_INDEX, Index, LogTime, MAX_INDEX, MAX_STEP, MAX_TERM,
-    Message, Position, Revision, ServerId, SnapshotMeta, TERMS_PER_AGE, Term, Time, is_plain,
+    AppendOutcome, Configuration, Entry, EntryKind, FIRST_INDEX, Index, LogTime, MAX_INDEX, MAX_REVISION_FLOOR,
+    MAX_STEP, MAX_TERM, Message, Position, Revision, ServerId, SnapshotMeta, TERMS_PER_AGE, Term, Time, is_plain,
 };
 
 /// A voter follows a peer through so many ages: that of the last committed entry, and the next two. It goes farther only if
@@ -161,9 +161,9 @@ fn check_snapshot(
         check_leader(raft, from, term)?;
     }
     counter("log time", meta.log_time.0)?;
-    for (what, value, known) in
-        [("index", index, raft.last().index), ("revision", meta.last_revision, raft.last_revision())]
-    {
+    // The snapshot may follow a recovery with a high floor.
+    let revision = raft.last_revision().max(MAX_REVISION_FLOOR);
+    for (what, value, known) in [("index", index, raft.last().index), ("revision", meta.last_revision, revision)] {
         counter(what, value)?;
         if value > known.saturating_add(MAX_STEP) {
             return Err(GroupViolation::Step { what, value, known });

@@ -24,7 +24,7 @@ impl Clock {
     /// behind, which expires nothing.
     #[allow(
         clippy::disallowed_types,
-        reason = "the wall clock is read here, for the wall time of commands and for new ids only"
+        reason = "the wall clock is read here, for the wall time of commands, new ids and first revisions only"
     )]
     pub(super) fn wall(&self) -> (Time, WallTime) {
         let time = WallTime(0) + std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();

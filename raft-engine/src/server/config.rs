@@ -98,11 +98,12 @@ pub struct Config {
 }
 
 /// The settings that [`Config::set`] knows, except `peer.ID`.
-pub(super) const NAMES: [&str; 28] = [
+pub(super) const NAMES: [&str; 29] = [
     "election_timeout_ms",
     "heartbeat_ms",
     "disk_stall_timeout_ms",
     "scrub_interval_ms",
+    "revision_floor",
     "max_entry_bytes",
     "in_flight_bytes",
     "uncommitted_bytes",
@@ -163,6 +164,7 @@ impl Config {
     /// | `max_entry_bytes`, `queue_bytes`, `uncommitted_bytes`, `in_flight_bytes`, `forward_bytes` | sizes |
     /// | `connection_bytes`, `cache_bytes`, `segment_bytes`, `log_bytes`, `snapshot_log_bytes` | sizes |
     /// | `snapshot_bytes_per_second` | a size; 0 is no limit |
+    /// | `revision_floor` | a new group gives only revisions above this; at most 2^53 - 2^50 |
     /// | `forwarding`, `balance_leaders` | `on`, `off` |
     /// | `id` | a number, or `auto`: the data directory draws one. It replaces [`Config::id`] |
     /// | `name` | with `id` = `auto`: the name of this server, such as `shop-2` |
@@ -191,6 +193,10 @@ impl Config {
             "heartbeat_ms" => settings.heartbeat_interval = milliseconds(key, value)?,
             "disk_stall_timeout_ms" => settings.disk_stall_timeout = milliseconds(key, value)?,
             "scrub_interval_ms" => settings.scrub_interval = interval(key, value)?,
+            "revision_floor" => {
+                let floor = value.parse().ok().filter(|floor| *floor <= crate::types::MAX_REVISION_FLOOR);
+                settings.revision_floor = floor.ok_or_else(|| bad(key, "a whole number, at most 7881299347898368"))?;
+            }
             "max_entry_bytes" => settings.max_entry_bytes = size(key, value)?,
             "in_flight_bytes" => settings.in_flight_bytes = size(key, value)?,
             "uncommitted_bytes" => settings.uncommitted_bytes = size(key, value)?,

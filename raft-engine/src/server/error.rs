@@ -193,6 +193,7 @@ impl CallError {
                 | NotApplied::Stopped
                 | NotApplied::Invalid(_)
                 | NotApplied::Abandoned
+                | NotApplied::Behind
                 | NotApplied::Cancelled
                 | NotApplied::Failed(_) => false,
             },
@@ -250,6 +251,11 @@ fn describe(reason: &NotApplied) -> String {
         NotApplied::Transferring => "a leadership transfer is in progress".into(),
         NotApplied::Abandoned => {
             "the client has abandoned this command by a higher `lowest_outstanding`: propose it with a new sequence"
+                .into()
+        }
+        NotApplied::Behind => {
+            "the revision is from before the group was formed anew or recovered, and its command may be lost: make a \
+             linearizable read"
                 .into()
         }
         NotApplied::Cancelled => "it was cancelled".into(),

@@ -30,6 +30,7 @@ pub(super) fn settings(config: &Config) -> Vec<(String, String)> {
         ("heartbeat_ms", settings.heartbeat_interval.as_millis().to_string()),
         ("disk_stall_timeout_ms", settings.disk_stall_timeout.as_millis().to_string()),
         ("scrub_interval_ms", settings.scrub_interval.unwrap_or_default().as_millis().to_string()),
+        ("revision_floor", settings.revision_floor.to_string()),
         ("max_entry_bytes", settings.max_entry_bytes.to_string()),
         ("in_flight_bytes", settings.in_flight_bytes.to_string()),
         ("uncommitted_bytes", settings.uncommitted_bytes.to_string()),

@@ -159,7 +159,7 @@ impl Machine {
     pub(super) fn read(&mut self, after: ReadPoint, request: OpenRequest, shared: &Shared) {
         let deadline = request.deadline;
         match self.applier.read(after, request) {
-            Some(request) => self.answer([request], shared),
+            Some(request) => self.answer([(after, request)], shared),
             None if deadline != Time::NEVER => shared.inbox.report(Input::ReadWaits(self.cell.id, deadline)),
             None => (),
         }
@@ -178,12 +178,12 @@ impl Machine {
         }
     }
 
-    fn answer(&mut self, requests: impl IntoIterator<Item = OpenRequest>, shared: &Shared) {
+    fn answer(&mut self, requests: impl IntoIterator<Item = (ReadPoint, OpenRequest)>, shared: &Shared) {
         let mut completions = Vec::new();
-        for OpenRequest { responder, kind, .. } in requests {
+        for (after, OpenRequest { responder, kind, .. }) in requests {
             let mut panicked = None;
             let is_host_gone = || self.takes_work && shared.inbox.is_closed();
-            let completion = self.applier.answer(|revision, log_time, wall_time| {
+            let completion = self.applier.answer(after, |revision, log_time, wall_time| {
                 let RequestKind::Query(request) = kind else { return Ok(Bytes::new()) };
                 let mut reply = Vec::new();
                 let query = Query { request: &request, revision, log_time, wall_time };

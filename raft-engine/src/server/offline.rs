@@ -8,11 +8,12 @@ use std::sync::{Arc, mpsc};
 
 use super::OpenError;
 use super::callback::caught;
+use super::clock::Clock;
 use super::disk::{Directory, DirectoryFiles, Disk};
 use super::lock::DirectoryLock;
 use super::sys::SurvivesFileLimit;
 use crate::driver::{self, DirectoryReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest};
-use crate::types::{ClusterId, DiskDone, DiskWorkId, GroupId, Position, ServerId};
+use crate::types::{ClusterId, DiskDone, DiskWorkId, GroupId, Position, RecoveryOptions, ServerId};
 
 /// What an operator must know before a group is recovered from the loss of its quorum.
 pub const RECOVERY_RISK: &str = "\
@@ -23,6 +24,7 @@ was applied.
 that it failed, or that its outcome is unknown.
   - If this server has a damaged entry, that entry and all later ones are DROPPED. A member that has a copy repairs it, \
 also without a quorum: try that first.
+  - All sessions, leases and watches of clients end.
   - If the other servers are only out of reach, they continue as the old group, and there are two groups with \
 different data. Stop those servers first, wherever they are.
   - A server of the old group can never take part in the new one. It can return only with an empty data directory \
@@ -72,7 +74,8 @@ pub fn inspect(directory: &Path) -> Result<DirectoryReport, OfflineError> {
 ///
 /// Its log is kept up to the first damaged entry, if any, and becomes committed. An entry behind the log records the recovery, in a new term and
 /// with a new lineage. `last` must be the last entry of the log, as [`inspect`] reported it: so the caller has compared
-/// the remaining servers. Other groups in the directory are not changed. Blocks until the recovery is durable.
+/// the remaining servers. Revisions go on at the time of day, by the clock of this machine. Other groups
+/// in the directory are not changed. Blocks until the recovery is durable.
 ///
 /// # Errors
 /// As for [`inspect`]; or the directory belongs to another cluster or server, the log does not end at `last`, or the
@@ -84,13 +87,15 @@ pub fn recover_quorum(
     id: u64,
     group: GroupId,
     last: Position,
+    options: RecoveryOptions,
 ) -> Result<Recovered, OfflineError> {
     let _guard = SurvivesFileLimit::new();
     let name = ClusterId::new(cluster).ok_or_else(|| {
         let message = format!("the cluster's name must have {}", ClusterId::FORM);
         OpenError::Config(super::ConfigError::Conflict { message })
     })?;
-    let request = RecoveryRequest { cluster: name, server: ServerId(id), group, last };
+    let request =
+        RecoveryRequest { cluster: name, server: ServerId(id), group, last, options, clock: Clock::new().wall().1 };
     let (lock, mut files) = take(directory)?;
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)

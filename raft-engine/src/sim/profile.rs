@@ -216,6 +216,7 @@ impl Profile {
             snapshot_log_bytes: 32 << 10,
             log_bytes: 1 << 20,
             scrub_interval: None,
+            revision_floor: 0,
             ..Settings::default()
         };
         Self {

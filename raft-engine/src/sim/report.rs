@@ -112,7 +112,16 @@ pub fn run_workload(seed: u64, workload: &mut dyn Workload) -> Report {
 }
 
 fn run_once(options: &Options, keep: usize) -> Report {
-    run_world(options, &mut World::new(options, keep), None)
+    let mut world = World::new(options, keep);
+    let mut report = run_world(options, &mut world, None);
+    if let Some(mut sequel) = world.sequel(options, keep).filter(|_| report.failure.is_none()) {
+        let Report { coverage, exemptions, failure, .. } = run_world(options, &mut sequel, None);
+        report.coverage.add(&coverage);
+        report.exemptions.retain(|exemption| !exemptions.contains(exemption));
+        report.exemptions.extend(exemptions);
+        report.failure = failure;
+    }
+    report
 }
 
 fn run_world(options: &Options, world: &mut World, guest: Option<Guest<'_>>) -> Report {

@@ -10,7 +10,7 @@ use fastrand::Rng;
 
 use super::options::{Generator, SimulationError, SimulationOptions};
 use crate::server::call;
-use crate::sim::{Called, Calls, Committed};
+use crate::sim::{Call, Called, Calls, Committed};
 use crate::types::{LogTime, Revision, Term, WallTime};
 
 /// The longest command or query, in bytes.
@@ -43,12 +43,24 @@ pub(super) struct History {
 
 impl History {
     /// Adds the program's own commands to the calls of a cluster.
-    pub(super) fn new(seed: u64, calls: Calls, options: &mut SimulationOptions<'_>) -> Result<Self, SimulationError> {
+    pub(super) fn new(
+        seed: u64,
+        mut calls: Calls,
+        options: &mut SimulationOptions<'_>,
+    ) -> Result<Self, SimulationError> {
         let mut rng = Rng::with_seed(seed);
         let mut commands = Vec::with_capacity(calls.commands.len());
+        // Real revisions are large. But a generator can guess only small ones, for commands that name earlier commands.
+        let first = calls.commands.first().filter(|_| seed.is_multiple_of(2));
+        let lower = |revision: Revision| revision.saturating_sub(first.map_or(0, |first| first.revision - 1));
+        for Called { call, .. } in &mut calls.calls {
+            if let Call::Apply { through: revision } | Call::BeginSnapshot { at: revision, .. } = call {
+                *revision = lower(*revision);
+            }
+        }
         for &Committed { revision, term, log_time, wall_time } in &calls.commands {
             let data = generate("commands", &mut options.commands, rng.u64(..))?.into();
-            commands.push(Logged { revision, term, log_time, wall_time, data });
+            commands.push(Logged { revision: lower(revision), term, log_time, wall_time, data });
         }
         let mut queries = Vec::new();
         if let Some(generator) = &mut options.queries {

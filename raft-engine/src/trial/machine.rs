@@ -12,7 +12,7 @@ use crate::server::{
     ApplyBatch, HostDigest, NotApplied, Packing, Query, Responders, SnapshotFile, SnapshotReader, SnapshotSource,
     StateMachine, call,
 };
-use crate::types::{Entry, EntryKind, NewEntry, Position, Reading, ServerId, SnapshotSection};
+use crate::types::{Entry, EntryKind, NewEntry, Position, ReadPoint, Reading, ServerId, SnapshotSection};
 
 /// The id of its server.
 const ME: ServerId = ServerId(1);
@@ -124,7 +124,7 @@ impl Machine {
         for query in queries {
             let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
             let mut panicked = None;
-            let completion = self.applier.answer(|revision, log_time, wall_time| {
+            let completion = self.applier.answer(ReadPoint::Index(0), |revision, log_time, wall_time| {
                 let mut reply = Vec::new();
                 match call(|| machine.query(Query { request: query, revision, log_time, wall_time }, &mut reply)) {
                     Ok(answered) => answered.map(|()| reply.into()).map_err(NotApplied::Failed),

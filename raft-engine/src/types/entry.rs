@@ -22,7 +22,7 @@ pub enum EntryKind {
     /// Commands for the host's state machine ([`super::Commands`]). One that belongs to a session is applied unless the
     /// session has applied it before.
     Commands = 4,
-    /// Opens a session, whose id is the revision of this request (dissertation §6.3). Empty.
+    /// Opens a session (dissertation §6.3). Empty.
     SessionOpen = 5,
     /// A [`super::SessionId`]. Keeps the session from expiring.
     SessionRenewal = 6,

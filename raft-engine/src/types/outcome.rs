@@ -65,6 +65,8 @@ pub enum NotApplied {
     Stopped,
     /// The disk of this server makes no progress. Other servers of the group may serve the request.
     DiskStalled,
+    /// The read names a revision of an earlier lineage. That command may be lost.
+    Behind,
 }
 
 impl NotApplied {

@@ -10,9 +10,10 @@ pub type Term = u64;
 /// The index of an entry in a log, from [`FIRST_INDEX`] on. 0 stands for the place before the first entry (§5.3).
 pub type Index = u64;
 
-/// The revision of a command in its group. Revisions ascend along the log without a gap, from 1, and are the same on every
-/// server. Opening, renewing and closing a session take a revision, too. After a recovery from the loss of a quorum, revisions
-/// go on at the next multiple of [`super::REVISIONS_PER_AGE`], so that no new command gets one that was given before.
+/// The revision of a command in its group. Revisions ascend along the log without a gap, and are the same on every server.
+/// Opening, renewing and closing a session take a revision, too. In a new group, and after a recovery from the loss of a quorum,
+/// they begin at the time of day in microseconds since 1970. So they do not go back, if the clocks are about right. They are
+/// below 2^53, and a `double` holds them exactly.
 pub type Revision = u64;
 
 /// Every term is below this, and so a `double` can hold it. A server refuses a message of a higher one. One member can lead a

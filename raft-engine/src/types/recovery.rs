@@ -9,9 +9,15 @@ use super::{ClusterId, Configuration, GroupId, Identity, Incarnation, Index, Lin
 /// may have used terms that this server never saw, but never one of the new age.
 pub const TERMS_PER_AGE: Term = 1 << 20;
 
-/// The number of revisions in one age. The same holds for them: the lost majority may have given revisions to
-/// commands that this server never saw, but never one of the new age.
-pub const REVISIONS_PER_AGE: Revision = 1 << 40;
+/// What an operator may add to a recovery.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct RecoveryOptions {
+    /// New commands get revisions above this, even if the clock is behind it. At most 2^53 - 2^50.
+    pub revision_floor: Revision,
+    /// No program relies on a lease or a lock of the old group any more. Otherwise a group for coordination gives none until
+    /// the longest ttl has passed.
+    pub are_holders_gone: bool,
+}
 
 /// The payload of an [`super::EntryKind::Recovery`]. It records what the operator did. Its SHA-256 is the lineage of
 /// the group from then on.
@@ -42,4 +48,6 @@ pub struct QuorumRecovery {
     /// The commit index that the server knew before. The entries behind it, through `kept`, may not have been
     /// committed. The recovery commits them.
     pub committed: Index,
+    /// What the operator added.
+    pub options: RecoveryOptions,
 }

@@ -4,19 +4,17 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Revision;
-
-/// The id of a session in its group: the revision that the opening of the session took.
+/// The id of a session in its group, from 1 and below 2^53. It depends on the lineage, so another lineage does not know it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct SessionId(pub Revision);
+pub struct SessionId(pub u64);
 
 impl SessionId {
-    /// The payload of an entry that renews or closes this session.
+    /// The payload of an entry that renews or closes this session, and the result of the request that opened it.
     pub fn payload(self) -> Bytes {
         Bytes::copy_from_slice(&self.0.to_le_bytes())
     }
 
-    /// Reads such a payload; `None` if it is malformed.
+    /// Reads such bytes; `None` if it is malformed.
     pub fn read(payload: &[u8]) -> Option<Self> {
         Some(Self(u64::from_le_bytes(payload.try_into().ok()?)))
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Configuration, DigestCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Revision, ServerId,
-    Term,
+    Configuration, DigestCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage, Revision,
+    ServerId, Term,
 };
 
 /// What a server is in a group (§5.1, Figure 4).
@@ -92,6 +92,13 @@ pub struct GroupStatus {
     /// When this server last heard from the leader. Operators do not get it, because they have other clocks.
     #[serde(skip)]
     pub contact: LeaderContact,
+    /// The group's lineage, once it is formed. It does not change while the server runs. Operators do not get it.
+    #[serde(skip)]
+    pub lineage: Option<Lineage>,
+    /// Whether programs may still rely on leases of an earlier lineage, once the group is formed. That is so after a recovery,
+    /// unless its operator said that they are gone and this server found that in its log. Operators do not get it.
+    #[serde(skip)]
+    pub may_have_old_holders: Option<bool>,
 }
 
 /// The status of a server.

@@ -36,32 +36,33 @@ fn break_reads_of(offset: u32) {
     }
 }
 
-/// A group of this size with one command. Its last server is stopped. Returns where its first segment has the command.
-fn with_a_command(servers: u64) -> (Cluster, u32) {
+/// A group of this size with one command. Its last server is stopped. Returns where its first segment has the command,
+/// and its revision.
+fn with_a_command(servers: u64) -> (Cluster, u32, u64) {
     let mut cluster = Cluster::new(servers, Dispatch::Threaded, &[]);
-    cluster.propose("precious");
+    let revision = cluster.propose("precious");
     let node = cluster.nodes.last_mut().unwrap();
-    until("the last server has it", || node.group().status().unwrap().applied_revision == 1);
+    until("the last server has it", || node.group().status().unwrap().applied_revision == revision);
     node.stop();
     let segment = std::fs::read(node.directory.join("segment-0000000001")).unwrap();
-    (cluster, segment.windows(8).position(|bytes| bytes == b"precious").unwrap() as u32)
+    (cluster, segment.windows(8).position(|bytes| bytes == b"precious").unwrap() as u32, revision)
 }
 
 #[test]
 fn an_unreadable_command_comes_from_the_other_servers() {
-    let (mut cluster, offset) = with_a_command(3);
+    let (mut cluster, offset, revision) = with_a_command(3);
     let restart = || {
         break_reads_of(offset);
         cluster.restart(2);
     };
     thread::scope(|scope| scope.spawn(restart).join().unwrap());
     let group = cluster.nodes[2].group();
-    until("it is repaired", || group.status().is_some_and(|it| it.applied_revision == 1 && it.damage.is_none()));
+    until("it is repaired", || group.status().is_some_and(|it| it.applied_revision == revision && it.damage.is_none()));
 }
 
 #[test]
 fn the_only_copy_of_a_command_is_never_overwritten() {
-    let (mut cluster, offset) = with_a_command(1);
+    let (mut cluster, offset, revision) = with_a_command(1);
     let open = || {
         break_reads_of(offset);
         Server::open(cluster.config(&cluster.nodes[0])).err()
@@ -69,5 +70,5 @@ fn the_only_copy_of_a_command_is_never_overwritten() {
     let error = thread::scope(|scope| scope.spawn(open).join().unwrap()).expect("it does not start").to_string();
     assert!(error.contains("segment-0000000001") && error.contains("os error 5"), "{error}");
     cluster.restart(0);
-    until("the disk has given it", || cluster.nodes[0].group().status().unwrap().applied_revision == 1);
+    until("the disk has given it", || cluster.nodes[0].group().status().unwrap().applied_revision == revision);
 }

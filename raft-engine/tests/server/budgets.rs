@@ -179,7 +179,7 @@ fn reads_that_were_given_up_cost_nothing() {
     let group = cluster.leader().group();
     for _ in 0..20 {
         let request = Bytes::from(vec![0; 250_000]);
-        let ended = group.query(request, Consistency::AtLeast(1 << 40), Duration::from_millis(1));
+        let ended = group.query(request, Consistency::AtLeast(1 << 53), Duration::from_millis(1));
         assert_eq!(ended, Err(CallError::Unknown(Unknown::TimedOut)));
         until("room for others", || cluster.nodes[0].server().status().queued_bytes == 0);
     }

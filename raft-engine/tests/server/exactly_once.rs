@@ -17,8 +17,9 @@ use super::{BOUND, GROUP, number, until};
 fn a_waiting_call_waits_for_the_first_leader() {
     let cluster = Cluster::new(3, Dispatch::Threaded, &[]);
     let group = cluster.nodes[2].group();
-    assert_eq!(number(&group.propose("first", BOUND).unwrap().result), 1);
-    assert_eq!(group.query(Bytes::new(), Consistency::Linearizable, BOUND).unwrap().revision, 1);
+    let first = group.propose("first", BOUND).unwrap();
+    assert_eq!(number(&first.result), 1);
+    assert_eq!(group.query(Bytes::new(), Consistency::Linearizable, BOUND).unwrap().revision, first.revision);
     assert_eq!(group.wait_leader(BOUND).unwrap(), ServerId(cluster.leader().id));
 }
 

@@ -86,8 +86,8 @@ static void in_arrays(journal *j, answer first) {
     OK(raft_group_open_session_submit(group, 20, 0, &error));
     OK(raft_group_renew_session_submit(group, 21, session, 0, &error));
     WAIT(j, j->completed == 6);
-    uint64_t other = j->completions[4].revision;
-    CHECK(j->completions[4].outcome == RAFT_OUTCOME_APPLIED && other > session);
+    uint64_t other = j->results[4];
+    CHECK(j->completions[4].outcome == RAFT_OUTCOME_APPLIED && other != session);
     OK(raft_group_close_session_submit(group, 22, other, 0, &error));
     OK(raft_group_renew_session_submit(group, 23, other, 0, &error));
     WAIT(j, j->completed == 8);

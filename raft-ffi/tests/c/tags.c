@@ -71,7 +71,7 @@ int main(void) {
     CHECK(journals[1].completions[0].status == RAFT_OK);
 
     /* The leader and both followers propose. 0 is a tag like any other. */
-    submit(1, 1000, journals[1].completions[0].revision);
+    submit(1, 1000, journals[1].results[0]);
     for (uint64_t id = 1; id <= 3; id++) submit(id, 0, 0);
     DISPATCH_UNTIL(applied[1] + applied[2] + applied[3] == 3 * 4 * COUNT);
     DISPATCH_UNTIL(journals[1].completed == 1 + 2 * COUNT && journals[2].completed + journals[3].completed == 2 * COUNT);

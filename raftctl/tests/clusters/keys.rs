@@ -31,7 +31,9 @@ fn keys_are_read_written_and_watched() {
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
     };
 
-    assert_eq!(ask("put a/1 x\x1by --if-revision 0"), (0, "revision 1\n".into()));
+    let put = ask("put a/1 x\x1by --if-revision 0");
+    let first = member.get("a/1", Duration::from_secs(60)).unwrap().unwrap().revision;
+    assert_eq!(put, (0, format!("revision {first}\n")));
     assert_eq!([ask("put a/1 z --if-revision 0").0, ask("get a/2").0, ask("holder a/1").0], [1; 3]);
     assert_eq!(ask("get a/1").1, "x\\u{1b}y\n");
     let long = Duration::from_secs(600);
@@ -42,7 +44,7 @@ fn keys_are_read_written_and_watched() {
     member.put("b", &[0xff], long).unwrap();
     assert!(ask("get b --json").1.contains(r#""value":[255]"#));
 
-    let mut watch = command("watch a/ --after 1 --timeout 60").stdout(Stdio::piped()).spawn().unwrap();
+    let mut watch = command(&format!("watch a/ --after {first} --timeout 60")).stdout(Stdio::piped()).spawn().unwrap();
     let lines: Vec<_> = BufReader::new(watch.stdout.take().unwrap()).lines().take(2).map(Result::unwrap).collect();
     assert_eq!(lines, [format!("{token} put a/boss me"), format!("{} delete a/1", token + 2)]);
     watch.kill().unwrap();

@@ -11,6 +11,7 @@
 //! | what | file |
 //! |---|---|
 //! | which sessions exist, which of their commands were applied, when sessions end | `table.rs` |
+//! | the ids of sessions, which differ between lineages | `beginning.rs` |
 //! | the replies to applied commands | `replies.rs` |
 //! | digests of the state, which are part of every snapshot like the sessions | `digests.rs` |
 //! | the bytes of all this in a snapshot | `stored.rs` |
@@ -21,6 +22,7 @@
 //! a reply. So a server that lacks some replies decides like all others. It lacks them if its host had applied the
 //! commands before it started.
 
+mod beginning;
 mod digests;
 pub mod fuzz;
 mod replies;
@@ -78,9 +80,18 @@ pub struct Reply {
 pub enum Decision {
     /// The host applies it. It is the command at this position in [`Admitted`].
     Applied(usize),
-    /// There is nothing left to do: it concerns a session, or the host's state includes it already.
+    /// It has opened a session.
+    Opened {
+        /// The id of the session.
+        session: SessionId,
+        /// The revision of the request.
+        revision: Revision,
+        /// The term of its entry.
+        term: Term,
+    },
+    /// There is nothing left to do: it renews or closes a session, or the host's state includes it already.
     Done {
-        /// Its revision. If it opened a session, this is the session's id.
+        /// Its revision.
         revision: Revision,
         /// The term of its entry.
         term: Term,
@@ -310,9 +321,13 @@ impl Sessions {
                 }
                 return;
             }
-            // A recovery keeps the settings.
-            EntryKind::NoOp | EntryKind::Recovery | EntryKind::DigestRequest | EntryKind::DigestVerdict => return,
+            EntryKind::NoOp | EntryKind::DigestRequest | EntryKind::DigestVerdict => return,
+            // The lost majority may have applied commands of any session. The settings stay.
+            EntryKind::Recovery => return self.table.begin(entry, ended),
             EntryKind::EntryOne | EntryKind::Configuration => {
+                if entry.kind == EntryKind::EntryOne {
+                    self.table.begin(entry, ended);
+                }
                 self.table.expire(ended);
                 if let Some(settings) = settings_of(entry) {
                     changes.0.push(ReplyChange::Bound { bytes: settings.session_reply_bytes });
@@ -322,8 +337,8 @@ impl Sessions {
             }
             EntryKind::SessionOpen => {
                 self.table.expire(ended);
-                let is_open = self.table.open(SessionId(revision), ended);
-                if is_open { Decision::Done { revision, term } } else { Decision::Expired }
+                let opened = self.table.open(revision, ended);
+                opened.map_or(Decision::Expired, |session| Decision::Opened { session, revision, term })
             }
             EntryKind::SessionRenewal => {
                 self.table.expire(ended);
@@ -408,6 +423,17 @@ impl Sessions {
         }
     }
 
+    /// The revision at which the lineage began.
+    pub fn first_revision(&self) -> Revision {
+        self.table.beginning.revision
+    }
+
+    /// The id of the session that the request with this revision opens.
+    #[cfg(test)]
+    pub(crate) fn id_of(&self, revision: Revision) -> SessionId {
+        self.table.beginning.session(revision)
+    }
+
     /// The log time of the last entry.
     pub fn log_time(&self) -> LogTime {
         self.table.now
@@ -466,7 +492,7 @@ impl Place {
 /// The group settings in a configuration entry.
 fn settings_of(entry: &Entry) -> Option<GroupSettings> {
     let configuration = match entry.kind {
-        EntryKind::EntryOne => codec::decode::<(ClusterId, GroupId, Configuration)>(&entry.payload).ok()?.2,
+        EntryKind::EntryOne => codec::decode::<(ClusterId, GroupId, Configuration, Revision)>(&entry.payload).ok()?.2,
         _ => codec::decode::<Configuration>(&entry.payload).ok()?,
     };
     Some(configuration.settings)

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use super::beginning::Beginning;
 use super::digests::{Digests, MAX_KEPT};
 use super::replies::{Kept, Replies};
 use super::table::{Bounds, MAX_ABANDONED, MAX_APPLIED, Session, Table};
@@ -32,6 +33,7 @@ enum Record {
         sessions: u64,
         replies: u64,
         clock: GroupClock,
+        beginning: Beginning,
     },
     Session {
         id: SessionId,
@@ -77,6 +79,7 @@ impl FrozenSessions {
             sessions: table.sessions.len() as u64,
             replies: replies.sessions.values().map(|kept| kept.replies.len() as u64).sum(),
             clock,
+            beginning: table.beginning,
         };
         Self {
             head: Some(head),
@@ -197,11 +200,12 @@ impl SessionsReader {
                     sessions,
                     replies: count,
                     clock,
+                    beginning,
                 },
                 missing @ None,
             ) => {
                 *missing = Some((sessions, count));
-                (table.now, *restored) = (log_time, clock);
+                (table.now, table.beginning, *restored) = (log_time, beginning, clock);
                 table.bounds = Bounds { expiry: Duration::from_nanos(expiry_nanoseconds), sessions: max_sessions };
                 replies.bound = reply_bytes;
             }
@@ -210,7 +214,7 @@ impl SessionsReader {
                 Some((missing @ 1.., _)),
             ) => {
                 *missing -= 1;
-                let is_new = id > self.last && used_by >= id.0 && used_at <= table.now && !table.is_used_by(used_by);
+                let is_new = id > self.last && used_at <= table.now && !table.is_used_by(used_by);
                 if !is_new || !are_applied(&applied, lowest) || !are_abandoned(&abandoned, known_from, lowest) {
                     return damaged("a session is invalid");
                 }

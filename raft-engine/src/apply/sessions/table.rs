@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::types::{GroupSettings, LogTime, Revision, SessionId, SessionKey};
+use super::beginning::Beginning;
+use crate::types::{Entry, GroupSettings, LogTime, Revision, SessionId, SessionKey};
 
 /// The most applied sequences that one session remembers. [`SessionKey::check`] refuses commands that need more.
 pub(super) const MAX_APPLIED: usize = SessionKey::WINDOW as usize;
@@ -67,6 +68,7 @@ pub(super) struct Session {
 #[derive(Clone, Debug)]
 pub(super) struct Table {
     pub(super) bounds: Bounds,
+    pub(super) beginning: Beginning,
     /// The log time of the last entry.
     pub(super) now: LogTime,
     /// Shared with a snapshot that is being written.
@@ -82,7 +84,7 @@ impl Default for Table {
     fn default() -> Self {
         let bounds = Bounds::from(&GroupSettings::default());
         let (sessions, by_use) = (BTreeMap::new(), BTreeMap::new());
-        Self { bounds, now: LogTime(0), sessions, by_use, expired: 0, evicted: 0 }
+        Self { bounds, beginning: Beginning::default(), now: LogTime(0), sessions, by_use, expired: 0, evicted: 0 }
     }
 }
 
@@ -114,9 +116,16 @@ impl Table {
         }
     }
 
-    /// Opens a session. If there are too many, ends those that were used least recently. Returns `false` if the group
-    /// allows no session.
-    pub(super) fn open(&mut self, id: SessionId, ended: &mut impl FnMut(SessionId)) -> bool {
+    /// A lineage begins with this entry, and no session of an earlier one goes on.
+    pub(super) fn begin(&mut self, entry: &Entry, ended: &mut impl FnMut(SessionId)) {
+        self.beginning = Beginning::at(entry);
+        self.by_use.clear();
+        std::mem::take(&mut self.sessions).into_keys().for_each(ended);
+    }
+
+    /// The request with this revision opens a session. If there are too many, ends those that were used least recently.
+    /// Returns `None` if the group allows no session.
+    pub(super) fn open(&mut self, revision: Revision, ended: &mut impl FnMut(SessionId)) -> Option<SessionId> {
         let most = self.bounds.sessions as usize;
         while self.sessions.len() >= most.max(1)
             && let Some((_, evicted)) = self.by_use.pop_first()
@@ -126,10 +135,11 @@ impl Table {
             ended(evicted);
         }
         if most == 0 {
-            return false;
+            return None;
         }
-        self.insert(id, Session::new((id.0, self.now)));
-        true
+        let id = self.beginning.session(revision);
+        self.insert(id, Session::new((revision, self.now)));
+        Some(id)
     }
 
     /// Whether the last use of some session is by this request.

@@ -141,6 +141,32 @@ fn repeated(decision: &Decision) -> (Revision, &[u8]) {
 }
 
 #[test]
+fn a_recovery_ends_all_sessions() {
+    let mut script = Script::default();
+    let session = script.open();
+    script.command(session, 1, 1, "a");
+    script.add(NewEntry::of_engine(EntryKind::Recovery, Bytes::new()));
+    script.command(session, 1, 1, "a");
+    script.command(session, 2, 2, "b");
+    let (replica, decisions) = script.run();
+    assert_eq!(decisions[3..], [Decision::Expired, Decision::Expired]);
+    assert!(replica.sessions.is_empty() && replica.sessions.replies.sessions.is_empty());
+}
+
+#[test]
+fn lineages_with_equal_revisions_share_no_session() {
+    for kind in [EntryKind::EntryOne, EntryKind::Recovery] {
+        let opening = |payload| {
+            let mut script = Script::default();
+            script.add(NewEntry::of_engine(kind, Bytes::from_static(payload)));
+            script.open();
+            script.run().1.remove(1)
+        };
+        assert_ne!(opening(b"one lineage"), opening(b"another one"));
+    }
+}
+
+#[test]
 fn a_retry_is_not_applied_and_gets_the_first_reply() {
     let mut script = Script::default();
     let session = script.open();
@@ -149,7 +175,7 @@ fn a_retry_is_not_applied_and_gets_the_first_reply() {
     script.command(session, 1, 1, "incr");
     let (mut replica, decisions) = script.run();
     assert_eq!(replica.applied, ["incr", "other"]);
-    assert_eq!(decisions[0], done(session.0));
+    assert_eq!(decisions[0], Decision::Opened { session, revision: 1, term: 3 });
     assert_eq!((&decisions[1], &decisions[2]), (&Decision::Applied(0), &Decision::Applied(1)));
     assert_eq!(repeated(&decisions[3]), (first, &b"1:.."[..]));
     // The same in another batch.
@@ -638,7 +664,7 @@ fn sessions_have_the_documented_bytes() {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let expected = [
         // Length, head: log time, expiry, most sessions, bytes of replies, sessions, replies.
-        "6c000000",
+        "7c000000",
         "00000000",
         "0300000000000000",
         "0201000000000000",
@@ -650,6 +676,9 @@ fn sessions_have_the_documented_bytes() {
         // back, and there was none.
         &"0300000000000000".repeat(5),
         &"0000000000000000".repeat(3),
+        // The revision at which the lineage began, and its first bytes.
+        "0000000000000000",
+        "0000000000000000",
         // Length, session: id, used by, used at, lowest, one sequence applied: 9 as command 3; known from 1 on, one range
         // abandoned: 1 to 7.
         "5c000000",

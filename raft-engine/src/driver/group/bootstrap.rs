@@ -217,7 +217,14 @@ impl Bootstrap {
         let is_open = |connection| cx.peers.is_open(connection);
         let Some(mut identities) = forming.all_others(cx.me(), connected, is_open) else { return };
         identities.insert(cx.me(), cx.server.identity);
-        let payload = EntryOne::new(&cx.server.me.cluster, cx.id(), &forming.members, &forming.settings, &identities);
+        let payload = EntryOne::new(
+            &cx.server.me.cluster,
+            cx.id(),
+            &forming.members,
+            &forming.settings,
+            &identities,
+            cx.first_revision(),
+        );
         forming.take_entry(cx, payload.to_entry(), &payload);
     }
 
@@ -305,13 +312,15 @@ impl Bootstrap {
             term_runs: vec![(entry_one.index, 0)],
             last: entry_one.index,
             last_log_time: entry_one.log_time,
-            last_revision: 0,
+            last_revision: entry_one.last_revision,
             commit: entry_one.index,
             configurations: vec![(entry_one.index, payload.configuration().clone())],
             tail: vec![entry_one.clone()],
         };
         let raft = Raft::new(cx.me(), cx.settings.core_options(), restored, seed, cx.now);
-        cx.core.formed = Some(Box::new(Formed { raft, entry_one, lineage, digest: payload.digest() }));
+        let may_have_old_holders = lineage != lineage_of(&entry_one);
+        cx.core.formed =
+            Some(Box::new(Formed { raft, entry_one, lineage, digest: payload.digest(), may_have_old_holders }));
         (*self, cx.core.left_out) = (Self::Done, None);
         cx.log.set_recorded_commit(cx.id(), 1);
         cx.notice(Notice::Formed { group: cx.id() });

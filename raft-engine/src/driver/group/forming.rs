@@ -199,7 +199,7 @@ mod tests {
     fn a_wiped_directory_does_not_match_entry_1() {
         let forming = forming(&[1, 2, 3], 2);
         let (members, settings) = (&forming.members, &forming.settings);
-        let entry = EntryOne::new(&cluster(), GroupId(1), members, settings, &identities(&[1, 2, 3])).to_entry();
+        let entry = EntryOne::new(&cluster(), GroupId(1), members, settings, &identities(&[1, 2, 3]), 0).to_entry();
         assert!(forming.check_entry(&entry, ServerId(2), Identity([2; 16])).is_ok());
         let refusal = forming.check_entry(&entry, ServerId(2), Identity([9; 16])).expect_err("another directory");
         assert!(refusal.contains("new id"), "{refusal}");

@@ -138,7 +138,8 @@ impl Founding {
             Some(Member { id, role, priority, identity, address, context, name: Some(name) })
         };
         let (ballot, members) = (self.ballot(cx)?, self.founders.iter().map(member).collect::<Option<_>>()?);
-        let mut payload = EntryOne::of_members(&cx.server.me.cluster, cx.id(), members, &self.settings);
+        let mut payload =
+            EntryOne::of_members(&cx.server.me.cluster, cx.id(), members, &self.settings, cx.first_revision());
         payload.ballot = Some(ballot);
         Some(payload)
     }

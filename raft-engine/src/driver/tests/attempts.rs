@@ -2,7 +2,7 @@
 
 use super::super::{NotApplied, Unknown};
 use super::*;
-use crate::types::{PortableSession, SessionId, SessionKey};
+use crate::types::{PortableSession, SessionKey};
 
 const LOST: End = End::Ended(Outcome::Unknown(Unknown::LeadershipLost));
 const TIMED_OUT: End = End::Ended(Outcome::Unknown(Unknown::TimedOut));
@@ -23,8 +23,9 @@ impl Cluster {
         let entries = vec![(Ticket(self.last_tag), NewEntry::session_open())];
         self.handle(id, Event::Propose { group: GROUP, entries, deadline: None });
         self.pass(50);
-        let session = self.servers[&id].appliers[&GROUP].reached().revision;
-        PortableSession::new(SessionId(session)).next_key()
+        let applier = self.servers.get_mut(&id).unwrap().appliers.get_mut(&GROUP).unwrap();
+        let revision = applier.reached().revision;
+        PortableSession::new(applier.sessions().id_of(revision)).next_key()
     }
 
     fn read_for(&mut self, id: u64, milliseconds: u64) -> u64 {

@@ -8,8 +8,8 @@ use crate::driver::{Observed, Recovery, RecoveryRequest, inspect};
 use crate::storage::{Record, Storage, StorageOptions};
 use crate::transport::{PeerMessage, RequestId};
 use crate::types::{
-    Configuration, HardState, Incarnation, Lineage, LogTime, MAX_INDEX, MAX_TERM, Position, QuorumRecovery,
-    SnapshotMeta, WallTime,
+    Configuration, HardState, Incarnation, Lineage, LogTime, MAX_INDEX, MAX_REVISION_FLOOR, MAX_TERM, Position,
+    QuorumRecovery, SnapshotMeta, WallTime,
 };
 
 const LAST: u64 = MAX_INDEX - 1;
@@ -79,6 +79,7 @@ fn greatest(configuration: &Configuration, to: &Observed) -> Vec<(&'static str, 
     let heartbeat =
         |round, log_time| Message::Heartbeat { term: next.term, round, commit: 0, log_time: LogTime(log_time) };
     let recovery = QuorumRecovery {
+        options: Default::default(),
         configuration: configuration.clone(),
         cluster: ClusterId::new("test").expect("a name"),
         group: GROUP,
@@ -153,7 +154,11 @@ fn a_snapshot_uses_up_neither_indexes_nor_revisions() {
     let (index, known) = (to.last.index + 1, to.last.index);
     assert_eq!(check(index, 0), Ok(()));
     assert_eq!(check(LAST, 0), Err(GroupViolation::Step { what: "index", value: LAST, known }));
-    assert_eq!(check(index, LAST), Err(GroupViolation::Step { what: "revision", value: LAST, known: 0 }));
+    assert_eq!(
+        check(index, LAST),
+        Err(GroupViolation::Step { what: "revision", value: LAST, known: MAX_REVISION_FLOOR })
+    );
+    assert_eq!(check(index, MAX_REVISION_FLOOR + 1), Ok(()), "a recovery may have had the highest floor");
 }
 
 /// The leader once took a request for a repetition if its number was lower than that of a request before. So one forged
@@ -211,8 +216,14 @@ fn a_group_whose_log_time_was_used_up_goes_on() {
 fn recovers(mut cluster: Cluster) {
     let files = cluster.files.get_mut(&3).expect("a directory");
     let report = inspect(files).expect("a directory");
-    let request =
-        RecoveryRequest { cluster: report.cluster, server: ServerId(3), group: GROUP, last: report.groups[0].last };
+    let request = RecoveryRequest {
+        cluster: report.cluster,
+        server: ServerId(3),
+        group: GROUP,
+        last: report.groups[0].last,
+        options: Default::default(),
+        clock: Default::default(),
+    };
     let mut recovery = Recovery::open(files, &request, [9; 32]).expect("a group that can be recovered");
     while recovery.outcome().is_none() {
         for (id, work) in recovery.take_work() {

@@ -9,8 +9,8 @@ use crate::memory_disk::{self, Disk, Ending};
 use crate::storage::{Record, Storage, StorageError, StorageOptions};
 use crate::types::{
     ClusterId, Configuration, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, HardState, Identity,
-    Lack, LogTime, MAX_TERM, Member, MemberRole, Position, QuorumRecovery, REVISIONS_PER_AGE, ReadFiles, ServerId,
-    TERMS_PER_AGE, Term,
+    Lack, LogTime, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, Position, QuorumRecovery, ReadFiles,
+    RecoveryOptions, ServerId, TERMS_PER_AGE, Term, WallTime,
 };
 
 pub(super) const LOST: GroupId = GroupId(1);
@@ -24,7 +24,14 @@ pub(super) fn cluster() -> ClusterId {
 }
 
 pub(super) fn request() -> RecoveryRequest {
-    RecoveryRequest { cluster: cluster(), server: ME, group: LOST, last: LAST }
+    RecoveryRequest {
+        cluster: cluster(),
+        server: ME,
+        group: LOST,
+        last: LAST,
+        options: RecoveryOptions::default(),
+        clock: WallTime(1000 << 50),
+    }
 }
 
 /// A disk, and the work that it has not done yet.
@@ -114,7 +121,7 @@ fn directory_with(
             ServerId(other) => (id, Identity([other as u8; 16])),
         });
         let settings = GroupSettings::default();
-        let first = EntryOne::new(&cluster(), group, &members, &settings, &identities.collect()).to_entry();
+        let first = EntryOne::new(&cluster(), group, &members, &settings, &identities.collect(), 0).to_entry();
         let lineage = lineage_of(&first);
         storage.append(Record::Entries { group, entries: vec![first] });
         storage.append(Record::Lineage { group, lineage });
@@ -222,6 +229,7 @@ fn a_recovery_records_in_the_log_what_it_did() {
         kept_revision: 0,
         dropped: 0,
         committed: 6,
+        options: RecoveryOptions::default(),
     };
     assert_eq!(result.recovery, expected);
     assert_eq!((result.position, result.lineage), (after.last, after.lineage));
@@ -240,7 +248,7 @@ fn a_recovery_records_in_the_log_what_it_did() {
     assert_eq!(recovered.hard_state, HardState { term: result.position.term, vote: Some(ME) });
     let entry = recovered.tail.last().unwrap();
     assert_eq!((entry.position(), entry.kind, entry.log_time), (result.position, EntryKind::Recovery, LogTime(900)));
-    assert_eq!(entry.last_revision, REVISIONS_PER_AGE, "numbers go on where the lost majority never was");
+    assert_eq!(entry.last_revision, 1 << 50, "revisions go on at the clock");
     assert_eq!(codec::decode::<QuorumRecovery>(&entry.payload), Ok(expected));
     assert_eq!(lineage_of(entry), result.lineage, "the digest of the entry is the lineage");
     assert_eq!(recovered.tail[8].position(), LAST, "nothing of the log is gone");
@@ -349,6 +357,8 @@ fn a_recovery_of_the_wrong_group_or_log_changes_nothing() {
     };
     let alone = refusal(&mut directory_with(10, [6, 0], alone), &request());
     assert_eq!(alone, RecoveryRefusal::OnlyVoter { server: ME, group: LOST, index: 5, is_recovered: false });
+    let options = RecoveryOptions { revision_floor: MAX_REVISION_FLOOR + 1, are_holders_gone: false };
+    assert_eq!(refusal(&mut disk, &RecoveryRequest { options, ..request() }), RecoveryRefusal::HighFloor);
     assert_eq!(inspect(&mut Disk::default()).unwrap_err(), RecoveryRefusal::NoServer);
     let unchanged = directory(10);
     for (file, _) in disk.list().unwrap() {

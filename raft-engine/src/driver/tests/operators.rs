@@ -83,7 +83,8 @@ fn operators_get_what_hosts_get() {
     else {
         panic!("no status")
     };
-    assert_eq!(Some(*status), cluster.driver(leader).group_status(GROUP));
+    let own = cluster.driver(leader).group_status(GROUP).unwrap();
+    assert_eq!(*status, crate::types::GroupStatus { lineage: None, may_have_old_holders: None, ..own });
     let changes = vec![MemberChange::SetPriority { id: ServerId(follower), priority: 9 }];
     let give_up_after = Duration::from_secs(5);
     let request = OperatorRequest::ChangeMembers { changes, give_up_after };

@@ -6,7 +6,7 @@ use crate::codec;
 use crate::driver::entry_one::EntryOne;
 use crate::types::{
     Change, ClusterId, Configuration, GroupId, GroupSettings, Identity, Incarnation, Lineage, LogTime, Member,
-    MemberRole, Position, QuorumRecovery, ServerId,
+    MemberRole, Position, QuorumRecovery, RecoveryOptions, ServerId,
 };
 
 fn member(id: u64, role: MemberRole, byte: u8, address: &str, context: &[u8]) -> Member {
@@ -76,6 +76,7 @@ fn a_recovery_has_the_documented_bytes() {
         kept_revision: 0,
         dropped: 0,
         committed: 88,
+        options: RecoveryOptions { revision_floor: 9, are_holders_gone: true },
     };
     let bytes = codec::encode(&recovery);
     assert_eq!(hex(&bytes), RECOVERY);
@@ -87,6 +88,8 @@ const FORMATION: &str = concat!(
     "1111110300000000000000613a310100000000000000c1000200000000000000010000002222222222222222222222222222222222030000",
     "0000000000623a32000000000000000000010000000000000001000000000000000100000000000000090000000000000000000000000000",
     "000000a0b8304603000000100000000001000103000000000000000100000000000000",
+    // The revision at which the group begins.
+    "0807060504030200",
 );
 const CONFIGURATION: &str = concat!(
     "020000000000000001000000000000000000000011111111111111111111111111111111110300000000000000613a310100000000000000",
@@ -105,4 +108,6 @@ const RECOVERY: &str = concat!(
     "222222222222222222222222222222220300000000000000623a320000000000000000000100000000000000010000000000000001000000",
     "00000000090000000000000000000000000000000000a0b830460300000010000000000100050000000000000005000000000000005a0000",
     "00000000005800000000000000",
+    // The floor for revisions; the old holders are gone.
+    "090000000000000001",
 );

@@ -249,7 +249,7 @@ impl Recipient for Inner {
                 // If these fail, the server is closed, and so does the next proposal.
                 let _ = match completion.outcome {
                     Outcome::Applied => {
-                        state.plan.opened(SessionId(completion.revision));
+                        state.plan.opened(SessionId::read(&completion.result).expect("an opening returns the id"));
                         state.used_at = self.now();
                         self.keep_alive(state, state.used_at)
                     }

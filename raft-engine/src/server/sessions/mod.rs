@@ -19,7 +19,8 @@ impl Group {
     /// it once (dissertation §6.3). Waits.
     ///
     /// A session ends when it is closed, when it is not used for [`GroupSettings::session_expiry`], or when there are
-    /// more than [`GroupSettings::max_sessions`] and it was used least recently.
+    /// more than [`GroupSettings::max_sessions`] and it was used least recently. A new group does not know it, and a
+    /// recovery from the loss of a quorum ends it.
     ///
     /// # Errors
     /// If the outcome is unknown, open another session: an unused one expires.
@@ -28,10 +29,10 @@ impl Group {
     /// [`GroupSettings::max_sessions`]: super::GroupSettings::max_sessions
     pub fn open_session(&self, timeout: Duration) -> Result<PortableSession, CallError> {
         let opened = self.wait_session(timeout, NewEntry::session_open())?;
-        Ok(PortableSession::new(SessionId(opened.revision)))
+        Ok(PortableSession::new(SessionId::read(&opened.result).expect("an opening returns the id")))
     }
 
-    /// As [`Group::open_session`], but submits. The completion's revision is the session's id.
+    /// As [`Group::open_session`], but submits. [`SessionId::read`] gets the id from the completion's result.
     ///
     /// # Errors
     /// The request was not accepted.

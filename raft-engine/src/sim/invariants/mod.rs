@@ -162,6 +162,11 @@ impl Invariants {
         self.record.committed(index).map_or(0, |id| id.entry.last_revision)
     }
 
+    /// The revision at which the lineage began, once its first entry is committed.
+    pub fn first_revision(&self) -> Revision {
+        self.revision_at(self.record.last_recovery.max(FIRST_INDEX))
+    }
+
     /// Whether a server has synced an entry 1 and still has it.
     pub fn has_entry_one(&self, server: usize) -> bool {
         self.copies[server].entry_one.is_some() && self.takes_part(server)

@@ -50,7 +50,7 @@ pub(super) struct Record {
     /// The entries that recovered the group from the loss of a quorum.
     recoveries: BTreeSet<Index>,
     /// The latest of them.
-    last_recovery: Index,
+    pub(super) last_recovery: Index,
 }
 
 impl Record {
@@ -92,6 +92,7 @@ impl Record {
         let last_revision = self.committed.last().map_or(0, |(last, _)| last.entry.last_revision);
         let ObservedEntry { kind, last_revision: revision, count, .. } = id.entry;
         let is_numbered = match kind {
+            EntryKind::EntryOne => true,
             EntryKind::Recovery => revision > self.highest_revision,
             // What a recovery commits may have the revisions of what it loses.
             _ if index < self.last_recovery => revision == last_revision + u64::from(count),

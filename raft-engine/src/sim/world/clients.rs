@@ -190,7 +190,7 @@ impl World {
         }
         let acknowledged = self.history.acknowledged(group);
         let (request, consistency, number, floor) = if self.rng.u8(..3) == 0 {
-            let floor = self.rng.u64(..=acknowledged);
+            let floor = self.draw_revision(group);
             (Request::ReadAtLeast { floor }, Consistency::AtLeast(floor), 1, floor)
         } else if !self.profile.group_settings.lease.is_zero() && self.rng.bool() {
             (Request::ReadByLease { floor: acknowledged }, Consistency::Lease, 2, acknowledged)

@@ -16,7 +16,7 @@ use crate::apply::{Applier, Batch, Completion, DigestRequest, Failure, Outcome, 
 use crate::driver::{Event, Listing, NotApplied, Report, SnapshotReader, Ticket};
 use crate::sim::tickets::{origin_of, tag_of, ticket};
 use crate::types::{
-    Commands, Entry, EntryKind, FileName, GroupId, Reached, ReadFiles, Revision, SessionKey, SnapshotMeta,
+    Commands, Entry, EntryKind, FileName, GroupId, Reached, ReadFiles, ReadPoint, Revision, SessionKey, SnapshotMeta,
     SnapshotSection,
 };
 
@@ -330,6 +330,9 @@ impl World {
                 // The entry is in the log, and there is no reply to check.
                 _ => Ended::Unknown,
             };
+            if let Ended::Applied(revision) = ended {
+                self.judge_token(server, group, revision)?;
+            }
             let is_command = entry.kind == EntryKind::Commands && ended != Ended::Unknown;
             if is_command && !is_right_end(&completion) {
                 let what = format!("server {server}: {completion:?}");
@@ -470,7 +473,7 @@ impl World {
             Quick::Read { after, ticket } => {
                 host.reads.insert(ticket);
                 match host.applier.read(after, ticket) {
-                    Some(ticket) => self.answer_read(server, group, ticket),
+                    Some(ticket) => self.answer_read(server, group, (after, ticket)),
                     None => Ok(()),
                 }
             }
@@ -511,19 +514,22 @@ impl World {
     pub(super) fn answer_reads(&mut self, server: usize, group: usize) -> Checked {
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         let due = process.hosts[group].applier.take_due_reads();
-        due.into_iter().try_for_each(|ticket| self.answer_read(server, group, ticket))
+        due.into_iter().try_for_each(|read| self.answer_read(server, group, read))
     }
 
-    fn answer_read(&mut self, server: usize, group: usize, ticket: Ticket) -> Checked {
+    fn answer_read(&mut self, server: usize, group: usize, (after, ticket): (ReadPoint, Ticket)) -> Checked {
         let Some(process) = &self.servers[server].process else { return Ok(()) };
         let (host, operations) = (&process.hosts[group], &mut self.operations[group]);
         let key = operations.key_of(tag_of(ticket));
-        let completion = host.applier.answer(|revision, _, _| {
+        let completion = host.applier.answer(after, |revision, _, _| {
             if let Some(key) = key {
                 operations.saw(tag_of(ticket), host.state.value(key), revision);
             }
             Ok(Bytes::new())
         });
+        if let ReadPoint::Revision(revision) = after {
+            self.judge_revision((server, group), revision, &completion)?;
+        }
         self.end_read(server, group, ticket, &completion)
     }
 

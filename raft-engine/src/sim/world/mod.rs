@@ -15,6 +15,7 @@ mod hosts;
 mod judge;
 mod laggard;
 mod limits;
+mod lineages;
 mod liveness;
 mod mistakes;
 mod misuse;
@@ -39,6 +40,7 @@ pub use self::stage::{Act, Scene, Stage};
 use self::digests::Comparing;
 use self::laggard::Laggard;
 use self::limits::memory_limits;
+use self::lineages::{Lineages, Sequel};
 use self::scheduled::Scheduled;
 use self::sessions::Client;
 use self::slow_links::LongCommand;
@@ -70,7 +72,7 @@ use super::trace::{Kind, Trace};
 use super::violation::Violation;
 use crate::driver::{ConnectionId, Driver, Event, ForwardCounts, RareCounts};
 use crate::memory_disk::{Disk, Lanes};
-use crate::types::{GroupId, Identity, Index, Revision, ServerId, SessionId, Term, Time};
+use crate::types::{GroupId, Identity, Index, Revision, ServerId, Term, Time};
 
 /// A running process.
 struct Process {
@@ -190,8 +192,7 @@ pub(super) struct World {
     operations: Vec<Operations>,
     /// Clients with sessions.
     clients: Vec<Client>,
-    /// The ids that were given to sessions, by group.
-    sessions_given: std::collections::BTreeSet<(usize, SessionId)>,
+    lineages: Lineages,
     /// The client with a session that sent a request, by the request's tag.
     asked: BTreeMap<u64, usize>,
     /// The last known leader of each group.
@@ -306,6 +307,7 @@ impl World {
             profile = Profile::by_hand(servers);
         }
         options.reductions.iter().for_each(|reduction| reduction.apply(&mut profile));
+        profile.settings.revision_floor = Sequel::of(options).revision_floor();
         let limits = memory_limits(&profile);
         let mut world = Self {
             network: Network::new(profile.network.clone()),
@@ -316,7 +318,7 @@ impl World {
             history: History::default(),
             operations: (0..profile.groups).map(|_| Operations::default()).collect(),
             clients: (0..profile.session_clients).map(|client| Client::new(client % profile.groups)).collect(),
-            sessions_given: Default::default(),
+            lineages: Lineages::default(),
             asked: BTreeMap::new(),
             leaders: vec![None; profile.groups],
             phase: Phase::Faults,

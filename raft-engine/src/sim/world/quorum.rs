@@ -13,7 +13,7 @@ use super::super::violation::Violation;
 use super::{Checked, Phase, Scheduled, Server, World, group_id, server_at, server_id};
 use crate::driver::{Driver, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::memory_disk::Disk;
-use crate::types::{ClusterId, ServerId};
+use crate::types::{ClusterId, RecoveryOptions, ServerId};
 
 /// The group that loses its quorum.
 const GROUP: usize = 0;
@@ -177,6 +177,8 @@ impl World {
                 server: id,
                 group: group_id(group),
                 last: before.last,
+                options: RecoveryOptions::default(),
+                clock: self.wall_clocks.read(server, self.queue.now()),
             };
             let seed = std::array::from_fn(|_| self.attack_rng.u8(..));
             let recovery = match Recovery::open(&mut self.servers[server].disk, &request, seed) {
@@ -221,6 +223,8 @@ impl World {
         self.coverage.entries_lost_with_a_quorum += lost.entries;
         self.coverage.entries_committed_by_a_recovery += lost.kept_uncommitted;
         self.exemptions.grant(Exemption::LostWithQuorum, lost.entries + lost.kept_uncommitted > 0);
+        self.end_lineage(group);
+        self.skip_revisions(group, before.last_revision + 1..after.last_revision);
         self.history.goes_back(group, lost.revision);
         self.leaders[group] = Some(server);
         Ok(())

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::super::history::Request;
 use super::super::trace::Kind;
-use super::super::violation::Violation;
 use super::clients::{Drawn, Said, Wanted};
 use super::{Checked, Phase, Scheduled, World, group_id};
 use crate::apply::{Completion, Outcome, Unknown};
@@ -28,7 +27,7 @@ struct Outstanding {
 /// A client.
 #[derive(Debug)]
 pub(super) struct Client {
-    group: usize,
+    pub(super) group: usize,
     session: Option<PortableSession>,
     /// Commands without an answer, by sequence.
     outstanding: BTreeMap<u64, Outstanding>,
@@ -40,6 +39,11 @@ impl Client {
     /// A client of a group. It has no session yet.
     pub(super) fn new(group: usize) -> Self {
         Self { group, session: None, outstanding: BTreeMap::new(), abandoned: None }
+    }
+
+    /// The client goes on in another world, which knows none of its requests.
+    pub(super) fn forget_requests(&mut self) {
+        self.outstanding.values_mut().chain(&mut self.abandoned).for_each(|command| command.first = None);
     }
 
     /// The client got an answer for a command.
@@ -251,12 +255,9 @@ impl World {
         match entry.kind {
             EntryKind::SessionOpen if is_applied => {
                 coverage.sessions_opened += 1;
-                let id = SessionId(revision);
+                let id = SessionId::read(&completion.result).expect("an opening returns the id");
                 client.session.get_or_insert_with(|| PortableSession::new(id));
-                if !self.sessions_given.insert((group, id)) {
-                    let what = format!("server {server} gives session {id:?}, which was given before");
-                    return Err(Violation::new("the id of a session is given once", what));
-                }
+                self.judge_opening(server, group, id)?;
             }
             EntryKind::Commands => {
                 let Some(key) = key else { return Ok(()) };
@@ -279,6 +280,8 @@ impl World {
             }
             _ => {}
         }
-        Ok(())
+        let renewed = SessionId::read(&entry.payload).filter(|_| entry.kind == EntryKind::SessionRenewal);
+        let used = key.map(|key| key.session).or(renewed);
+        used.map_or(Ok(()), |id| self.judge_use(server, group, id, &completion.outcome))
     }
 }

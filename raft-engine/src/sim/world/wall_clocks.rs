@@ -39,7 +39,10 @@ enum Wrong {
 
 pub(super) struct WallClocks {
     seed: u64,
+    /// The true time of day when the world begins.
+    begin: WallTime,
     wrong: Wrong,
+    were_right: bool,
     faults_end: Time,
     /// The wall times that commands had, by group, term and revision.
     seen: BTreeMap<(usize, Term, Revision), WallTime>,
@@ -61,7 +64,26 @@ impl WallClocks {
             _ => Wrong::None,
         };
         let faults_end = Time(0) + profile.faults_end;
-        Self { seed, wrong, faults_end, seen: BTreeMap::new(), proposed: BTreeMap::new(), misled: BTreeSet::new() }
+        Self {
+            seed,
+            begin: BEGIN,
+            wrong,
+            were_right: wrong == Wrong::None,
+            faults_end,
+            seen: BTreeMap::new(),
+            proposed: BTreeMap::new(),
+            misled: BTreeSet::new(),
+        }
+    }
+
+    /// This world begins so long after another one began.
+    pub(super) fn follow(&mut self, earlier: &Self, after: Duration) {
+        self.begin = earlier.begin + after;
+    }
+
+    /// Whether no clock was ever wrong.
+    pub(super) fn were_right(&self) -> bool {
+        self.were_right
     }
 
     /// No clock is wrong from now on.
@@ -73,7 +95,7 @@ impl WallClocks {
     pub(super) fn read(&self, server: usize, now: Time) -> WallTime {
         let jump = now.min(self.faults_end).next_multiple(JUMP_INTERVAL).0;
         let mut rng = Rng::with_seed(self.seed ^ (jump + server as u64));
-        let right = BEGIN.0 + now.0 + rng.u64(..SKEW);
+        let right = self.begin.0 + now.0 + rng.u64(..SKEW);
         WallTime(match self.wrong {
             Wrong::All => right - HOUR + rng.u64(..2 * HOUR),
             Wrong::One(wrong) if wrong == server => {
@@ -116,7 +138,7 @@ impl World {
         }
         // Monotonic clocks may be fast, and forged heartbeats move the log time by hours.
         let (now, has_intruders) = (self.queue.now().0, self.profile.attacks.intrusion_interval.is_some());
-        let latest = WallTime(BEGIN.0 + 2 * now + if has_intruders { 400 * HOUR } else { 2 * SKEW });
+        let latest = WallTime(clocks.begin.0 + 2 * now + if has_intruders { 400 * HOUR } else { 2 * SKEW });
         let has_right_quorum = clocks.wrong != Wrong::All && !clocks.misled.contains(&group);
         for command in (0..batch.len()).map(|at| batch.command(at)) {
             let time = command.wall_time;
@@ -125,7 +147,7 @@ impl World {
                 () if time != first => "a command has the same wall time on every server",
                 () if time < before => "the wall time never goes back",
                 () if has_right_quorum && time > latest => "one wrong clock does not move the wall time ahead",
-                () if clocks.wrong == Wrong::None && !has_intruders && time < BEGIN => {
+                () if clocks.wrong == Wrong::None && !has_intruders && time < clocks.begin => {
                     "the wall time follows the clocks"
                 }
                 () => {

@@ -137,7 +137,10 @@ public enum Status {
     HELD(-41),
     /** The lease has ended, or was never granted to this client. Ask for a new one. */
     LEASE_ENDED(-42),
-    /** The changes that a watch needs are forgotten. List the keys, and watch from the revision of that list. */
+    /**
+     * The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For
+     * a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
+     */
     BEHIND(-43),
     /** Keys and leases take all of `state_bytes`. Delete keys, or raise the limit. */
     FULL(-44),

@@ -268,7 +268,7 @@ class NodeTest {
     void aListenerCanCloseDuringAClose() throws Exception {
         Node node = Node.open(config(1, addresses(1)).build(), new Journal());
         get(node.propose("a".getBytes()));
-        CompletableFuture<Long> ended = node.read(Consistency.atLeast(1L << 40)).whenComplete((revision, failure) -> node.close());
+        CompletableFuture<Long> ended = node.read(Consistency.atLeast(1L << 53)).whenComplete((revision, failure) -> node.close());
         get(CompletableFuture.runAsync(node::close));
         assertEquals(Status.CLOSED, failure(ended).status());
     }
