@@ -29,7 +29,8 @@ type Client struct {
 
 // OpenClient opens a server that is a member of the group. The first start needs all members; until then, requests wait.
 //
-// Besides those of the engine, the settings may have "state_bytes", and those that begin with "client_": "client_listen"
+// Besides those of the engine, the settings may have "state_bytes", "max_ttl_ms", and those that begin with "client_":
+// "client_listen"
 // opens an address for programs that are no members. The Logger is not used: `raftctl status` shows what is wrong.
 func OpenClient(config Config) (*Client, error) {
 	own := maps.Clone(config.Settings)
@@ -72,7 +73,9 @@ func Connect(cluster string, addresses []string, settings map[string]string) (*C
 	return &Client{handle: handle}, nil
 }
 
-func isOfClient(key string) bool { return strings.HasPrefix(key, "client_") || key == "state_bytes" }
+func isOfClient(key string) bool {
+	return strings.HasPrefix(key, "client_") || key == "state_bytes" || key == "max_ttl_ms"
+}
 
 // words returns settings as "name=value", in memory of C.
 func words(frees *[]unsafe.Pointer, settings map[string]string) (**C.char, C.size_t) {

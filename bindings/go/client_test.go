@@ -11,7 +11,7 @@ import (
 	raft "libraft"
 )
 
-var long = raft.Terms{TTL: time.Hour}
+var long = raft.Terms{TTL: 5 * time.Minute}
 
 func must[T any](value T, err error) T {
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 
 // Terms say how long a lease lasts.
 type Terms struct {
-	// TTL is for how long the lease lasts after a renewal: from 100 ms to a day.
+	// TTL is for how long the lease lasts after a renewal: from 100 ms to the group's "max_ttl_ms", by default five minutes.
 	TTL time.Duration
 	// IsManual says that only [ClientLease.Renew] renews the lease. So it also ends if your program hangs.
 	IsManual bool

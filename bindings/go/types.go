@@ -114,7 +114,8 @@ const (
 	ErrDiskStalled Status = C.RAFT_ERR_DISK_STALLED
 	// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
 	ErrCondition Status = C.RAFT_ERR_CONDITION
-	// Another lease holds the office. Nothing but the end of that lease changes its key.
+	// Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
+	// and gives no lease until `max_ttl_ms` has passed.
 	ErrHeld Status = C.RAFT_ERR_HELD
 	// The lease has ended, or was never granted to this client. Ask for a new one.
 	ErrLeaseEnded Status = C.RAFT_ERR_LEASE_ENDED

@@ -43,7 +43,7 @@ export interface WriteOptions extends Timeout {
 
 /** How long a lease lasts. */
 export interface Terms {
-  /** For how long it lasts after a renewal: from 100 ms to a day. */
+  /** For how long it lasts after a renewal: from 100 ms to the group's `max_ttl_ms`, by default five minutes. */
   ttlMs: number;
   /** Only `Lease.renew` renews it. So it also ends if your event loop hangs. */
   manual?: boolean;
@@ -91,7 +91,8 @@ export class Client {
    * Opens a server that is a member of the group. The first start needs all members; until then, requests wait. While it is open, the
    * process does not end by itself.
    *
-   * Besides those of the engine, the settings may have `state_bytes`, and those that begin with `client_`: `client_listen` opens an
+   * Besides those of the engine, the settings may have `state_bytes`, `max_ttl_ms`,
+   * and those that begin with `client_`: `client_listen` opens an
    * address for programs that are no members.
    */
   static open(config: Omit<Config, 'log'>): Promise<Client>;

@@ -45,7 +45,7 @@ function answerOf(parts, read = readItem) {
 
 const flagsOf = ({ manual, mayEndEarly }) => (manual ? LEASE.MANUAL : 0) | (mayEndEarly ? LEASE.MAY_END_EARLY : 0);
 const conditionOf = (key, revision) => (revision === undefined ? [] : [{ if: key, revision }]);
-const isOwn = ([key]) => key.startsWith('client_') || key === 'state_bytes';
+const isOwn = ([key]) => key.startsWith('client_') || key === 'state_bytes' || key === 'max_ttl_ms';
 const wordOf = ([key, value]) => `${key}=${value}`;
 const msUntil = (end) => Math.min(Math.max(Math.ceil(end - performance.now()), 0), Number.MAX_SAFE_INTEGER);
 

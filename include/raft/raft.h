@@ -340,7 +340,10 @@ enum {
      * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
      */
     RAFT_ERR_CONDITION = -40,
-    /** Another lease holds the office. Nothing but the end of that lease changes its key. */
+    /**
+     * Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
+     * and gives no lease until `max_ttl_ms` has passed.
+     */
     RAFT_ERR_HELD = -41,
     /** The lease has ended, or was never granted to this client. Ask for a new one. */
     RAFT_ERR_LEASE_ENDED = -42,
@@ -2246,6 +2249,7 @@ typedef struct raft_member_state {
  * | name               | default  | meaning                                                                     |
  * |--------------------|----------|-----------------------------------------------------------------------------|
  * | state_bytes        | 16777216 | keys and leases may take so much memory; 64 KiB to 256 MiB                  |
+ * | max_ttl_ms         | 300000   | the longest ttl, and the time without leases after a recovery; up to a day  |
  * | client_listen      |          | "host:port": opens the channel for clients that are no members              |
  * | client_connections | 256      | the most connections of the channel; up to 2048                             |
  * | client_bytes       | 67108864 | long requests and answers that the channel holds at a time; at least 8 MiB  |
@@ -2442,7 +2446,7 @@ enum {
 /**
  * Waiting. Asks for a lease. Keys that are put with it are deleted when it ends.
  *
- * - `ttl_ms`: the group ends the lease when it was not renewed for so long; 100 to 86400000. The holder relies on
+ * - `ttl_ms`: the group ends the lease when it was not renewed for so long; 100 to `max_ttl_ms`. The holder relies on
  *   nine tenths of it. To survive the loss of the leader's machine, choose ten election timeouts or more.
  * - `flags`: 0, or some of RAFT_LEASE_...
  * - `lease`: receives its id.

@@ -118,7 +118,8 @@ enum class errc : std::int32_t {
     /// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that
     /// step.
     condition = RAFT_ERR_CONDITION,
-    /// Another lease holds the office. Nothing but the end of that lease changes its key.
+    /// Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
+    /// and gives no lease until `max_ttl_ms` has passed.
     held = RAFT_ERR_HELD,
     /// The lease has ended, or was never granted to this client. Ask for a new one.
     lease_ended = RAFT_ERR_LEASE_ENDED,

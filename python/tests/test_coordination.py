@@ -29,7 +29,7 @@ from raft_engine.coordination import (
 from support import SECONDS, SETTINGS, NodeTest, free_ports, started, until
 
 SECRET = {"client_secret": raft_engine.generate_secret()}
-LONG = 10 * SECONDS
+LONG = 5 * SECONDS
 """A `ttl` that no test outlasts."""
 
 
@@ -200,7 +200,7 @@ client = Client.connect("test", [sys.argv[1]], {"client_secret": sys.argv[2]})
 signal.signal(signal.SIGINT, signal.default_int_handler)  # A job in the background inherits that it is ignored.
 try:
     threading.Timer(0.3, signal.pthread_kill, (threading.get_ident(), signal.SIGINT)).start()
-    client.acquire("primary", ttl=600)
+    client.acquire("primary", ttl=300)
 except KeyboardInterrupt:
     print("interrupted", flush=True)
 sys.stdin.read()

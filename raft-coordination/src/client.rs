@@ -25,6 +25,8 @@ use crate::terms::Terms;
 
 /// A request for an office has at least this time, even at the end of the wait. With less, its outcome would often be unknown.
 const LEAST_ATTEMPT: Duration = Duration::from_secs(1);
+/// While a recovered group gives no lease, a call that waits for an office asks again after this time.
+const RECOVERY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Keys, watches, leases and offices of one group. Any thread may use it. A clone is cheap and means the same client, which
 /// closes when the last clone is dropped.
@@ -61,8 +63,15 @@ impl Client {
         let shared = Arc::new(Shared::default());
         let group = server.start_group(group, Box::new(Machine(shared.clone())), how).map_err(not_started)?;
         let (incarnation, state_bytes) = (server.status().engine.incarnation.number, settings.state_bytes);
-        let member =
-            Arc::new(Member { shared: shared.clone(), group, incarnation, state_bytes, counts: Default::default() });
+        let member = Arc::new(Member {
+            shared: shared.clone(),
+            group,
+            incarnation,
+            state_bytes,
+            max_ttl: settings.max_ttl,
+            has_begun: false.into(),
+            counts: Default::default(),
+        });
         shared.keep(Keeper::start(member.clone()).map_err(no_thread)?);
         if let Some(listener) = listener {
             shared.keep(Channel::start(listener, member.clone(), settings).map_err(no_thread)?);
@@ -171,7 +180,7 @@ impl Client {
     /// Asks for a lease, and returns its id. Keys that are put with it are deleted when it ends.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::Full`].
+    /// [`Error::Invalid`], [`Error::Full`]. [`Error::Held`]: the group was recovered less than `max_ttl_ms` ago.
     pub fn grant(&self, terms: Terms, timeout: Duration) -> Result<u64, Error> {
         self.lease(None, terms, Deadline::after(timeout), false)
     }
@@ -290,7 +299,14 @@ impl Client {
         loop {
             let attempt = if waits { Deadline::after(deadline.left().max(LEAST_ATTEMPT)) } else { deadline };
             let asked_at = now();
-            let error = match route.call(&request, attempt)? {
+            let reply = match route.call(&request, attempt) {
+                Err(Error::Held(_)) if waits && !deadline.is_over() => {
+                    route.holding.pause(deadline.left().min(RECOVERY_PAUSE));
+                    continue;
+                }
+                reply => reply?,
+            };
+            let error = match reply {
                 // If the answer took long, too little may be left to renew the lease. Then the same request renews it.
                 Reply::Outcome(Outcome::Granted(lease)) if now() < asked_at + terms.ttl / 2 => {
                     route.holding.change(|holder, _| holder.granted(lease, terms, asked_at));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_engine::Lineage;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -38,6 +39,16 @@ pub(crate) enum Command {
     EndEarly(Vec<u64>),
     /// The leader hears all members but these.
     Silent(Vec<u64>),
+    Begin(Begin),
+}
+
+/// What the leader knows of the lineage, and its limit for ttls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Begin {
+    pub(crate) lineage: Lineage,
+    pub(crate) max_ttl: Duration,
+    /// Programs may still rely on leases that an earlier lineage gave.
+    pub(crate) may_have_old_holders: bool,
 }
 
 /// A request for a lease.

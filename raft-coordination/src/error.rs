@@ -21,15 +21,17 @@ pub enum Error {
         /// What the state is instead.
         message: String,
     },
-    /// Another lease holds the office. Nothing but the end of that lease changes its key.
+    /// Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered, and
+    /// programs may still rely on its old leases.
     #[error("{0}")]
     Held(String),
     /// The lease has ended, or is not one of this client.
     #[error("lease {0} has ended, or was never granted to this client: ask for a new one")]
     LeaseEnded(u64),
-    /// The changes that a watch needs are forgotten.
+    /// The changes that a watch needs are forgotten, or its revision is from before the group was formed anew or recovered.
     #[error(
-        "the changes up to revision {oldest} are forgotten: list the keys, and watch from the revision of that list"
+        "the changes up to revision {oldest} are forgotten, or the group was formed anew or recovered: list the keys, and \
+         watch from the revision of that list"
     )]
     Behind {
         /// The lowest revision after which all changes are known.
@@ -44,7 +46,8 @@ pub enum Error {
     /// The request may be applied, now or later, or not at all.
     #[error("{0}")]
     Unknown(String),
-    /// The members and this client do not accept each other: the credentials, the cluster or the port are wrong.
+    /// The members and this client do not accept each other: the credentials, the cluster or the port are wrong, or the
+    /// group's revisions have gone back since the client first used it.
     #[error("{0}")]
     Refused(String),
     /// There is no such setting, its value is invalid, or settings contradict each other.

@@ -9,6 +9,7 @@ use raft_engine::service::{encode, spawn};
 use raft_engine::{Proposal, Role};
 
 use crate::clock::{lock, now};
+use crate::command::Begin;
 use crate::machine::Bell;
 use crate::member::Member;
 use crate::replica::View;
@@ -49,13 +50,20 @@ impl Drop for Keeper {
 
 fn view(member: &Member) -> View {
     let (own, peers) = (member.process(), member.group.peers());
-    let leading = member.group.status().filter(|status| status.role == Role::Leader);
+    let status = member.group.status();
+    let begin = status.as_ref().and_then(|status| status.lineage.zip(status.may_have_old_holders));
+    let leading = status.filter(|status| status.role == Role::Leader);
     let configuration = leading.and_then(|status| status.configuration);
     let members = configuration.iter().flat_map(|configuration| &configuration.members);
     let others = members.map(|member| member.id).filter(|id| id.0 != own.server);
     View {
         own,
         is_leader: configuration.is_some(),
+        begin: begin.map(|(lineage, may_have_old_holders)| Begin {
+            lineage,
+            max_ttl: member.max_ttl,
+            may_have_old_holders,
+        }),
         unheard: others.clone().filter(|id| !peers.heard.contains(id)).map(|id| id.0).collect(),
         dead: others.filter(|id| peers.dead.contains(id)).map(|id| id.0).collect(),
     }

@@ -18,7 +18,7 @@ use crate::replica::Replica;
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) replica: Mutex<Replica>,
-    /// Keys have changed, or a watch must end.
+    /// Keys have changed, the lineage has begun, or a watch must end.
     pub(crate) changed: Condvar,
     /// The leases of the member's own client. It learns here that they have ended.
     pub(crate) holding: Arc<Holding>,
@@ -84,12 +84,13 @@ impl Machine {
     /// Changes the replica, and then tells the threads that wait for it.
     fn change<T>(&self, change: impl FnOnce(&mut Replica) -> T) -> T {
         let mut replica = lock(&self.0.replica);
-        let latest = replica.state.history.latest();
+        let latest = |replica: &Replica| replica.state.history.latest().max(replica.state.beginning.revision);
+        let before = latest(&replica);
         let result = change(&mut replica);
         if !replica.ended.is_empty() {
             self.0.holding.change(|holder, _| replica.ended.drain(..).for_each(|lease| holder.forget(lease)));
         }
-        if replica.state.history.latest() != latest {
+        if latest(&replica) != before {
             self.0.changed.notify_all();
         }
         result

@@ -2,6 +2,7 @@
 //! wait until the replica is fresh, and then look at it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use raft_engine::service::{decode, encode};
@@ -14,6 +15,7 @@ use crate::keys::Answer;
 use crate::machine::Shared;
 use crate::metrics::{self, ChannelCounts};
 use crate::request::{MemberState, Reply, Request};
+use crate::state::Seen;
 
 /// A member without a leader gives a request back after this time, so that the client can try another member.
 const LEADER_WAIT: Duration = Duration::from_millis(200);
@@ -25,7 +27,7 @@ const CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 pub(crate) enum Caller {
     /// The one in the member's process.
     Own,
-    Remote,
+    Remote(Seen),
 }
 
 pub(crate) struct Member {
@@ -33,6 +35,9 @@ pub(crate) struct Member {
     pub(crate) group: Group,
     pub(crate) incarnation: u64,
     pub(crate) state_bytes: u64,
+    pub(crate) max_ttl: Duration,
+    /// The replica has begun the lineage of this server. That is final.
+    pub(crate) has_begun: AtomicBool,
     pub(crate) counts: ChannelCounts,
 }
 
@@ -51,6 +56,12 @@ impl Member {
         reserve: impl FnOnce(usize) -> Result<(), Error>,
     ) -> Result<Reply, Error> {
         request.check()?;
+        if request != Request::Metrics {
+            self.wait_begun(deadline)?;
+            if let Caller::Remote(seen) = caller {
+                lock(&self.shared.replica).state.admit(seen)?;
+            }
+        }
         let (state_bytes, writes) = (self.state_bytes, request.writes());
         if writes {
             self.find_leader(deadline)?;
@@ -60,6 +71,11 @@ impl Member {
             Request::Grant { grant, may_end_early } => {
                 // A member that applies nothing would take the office, and its client would never know.
                 self.catch_up(deadline)?;
+                lock(&self.shared.replica).state.check_grant(grant.ttl).map_err(|error| match error {
+                    // The leader may be about to raise the limit.
+                    Error::Invalid(reason) if grant.ttl <= self.max_ttl => Error::Unavailable(reason),
+                    error => error,
+                })?;
                 // The death of this process says nothing about a remote client.
                 let process = (may_end_early && caller == Caller::Own).then(|| self.process());
                 Command::Grant { grant, process, state_bytes }
@@ -87,6 +103,27 @@ impl Member {
         outcome.map(Reply::Outcome)
     }
 
+    /// Returns when the replica has left all earlier lineages behind.
+    fn wait_begun(&self, deadline: Deadline) -> Result<(), Error> {
+        let deadline = Deadline::after(deadline.left().min(LEADER_WAIT));
+        while !self.has_begun.load(Ordering::Acquire) {
+            let lineage = self.group.status().and_then(|status| status.lineage);
+            let replica = lock(&self.shared.replica);
+            if lineage.is_some_and(|lineage| replica.state.has_begun(lineage)) {
+                self.has_begun.store(true, Ordering::Release);
+            } else if self.shared.is_closed() {
+                return Err(Error::Closed);
+            } else if deadline.is_over() {
+                drop(replica);
+                self.find_leader(deadline)?;
+                return Err(Error::Unavailable("the member is still catching up with its group".into()));
+            } else {
+                drop(wait(&self.shared.changed, replica, Some(deadline.left())));
+            }
+        }
+        Ok(())
+    }
+
     fn find_leader(&self, deadline: Deadline) -> Result<(), Error> {
         Ok(self.group.wait_leader(deadline.left().min(LEADER_WAIT)).map(drop)?)
     }
@@ -102,6 +139,11 @@ impl Member {
 
     /// A member that is cut off, or applies nothing, would show no change for ever. So it must prove that there is none.
     fn changes(&self, prefix: &str, after: u64, caller: Caller, deadline: Deadline) -> Result<Answer, Error> {
+        let is_ahead = || after > lock(&self.shared.replica).state.revision;
+        if is_ahead() && self.catch_up(Deadline::after(CATCH_UP_WAIT)).map(|()| is_ahead())? {
+            // This lineage has not given that revision.
+            return Err(Error::Behind { oldest: lock(&self.shared.replica).state.revision });
+        }
         let answer = self.wait_for_changes(prefix, after, caller, deadline)?;
         if !answer.items.is_empty() {
             return Ok(answer);

@@ -1,4 +1,4 @@
-//! One member's copy of the state, and the commands that the member owes to the group: expiries, early ends, and which
+//! One member's copy of the state, and the commands that the member owes to the group: the beginning of a lineage, expiries, early ends, and which
 //! members are silent.
 //!
 //! Log time moves only with commands, so the leader must propose each expiry. It does so when the whole lease has passed *on
@@ -13,7 +13,7 @@ use std::time::Duration;
 use raft_engine::LogTime;
 use raft_engine::service::{decode, encode};
 
-use crate::command::{Command, MAX_LEASES, Outcome, Process};
+use crate::command::{Begin, Command, MAX_LEASES, Outcome, Process};
 use crate::error::Error;
 use crate::state::{Lease, State};
 
@@ -31,6 +31,8 @@ const FORMAT: [u8; 4] = *b"coo1";
 pub(crate) struct View {
     pub(crate) own: Process,
     pub(crate) is_leader: bool,
+    /// `None` until the group is formed.
+    pub(crate) begin: Option<Begin>,
     /// The other members that this server does not hear, in order of id.
     pub(crate) unheard: Vec<u64>,
     /// The members whose processes seem dead.
@@ -129,6 +131,8 @@ impl Replica {
         if !orphans.is_empty() {
             commands.push(Command::EndEarly(orphans));
         }
+        let is_news = |it: &Begin| !self.state.has_begun(it.lineage) || self.state.beginning.max_ttl != it.max_ttl;
+        commands.extend(view.begin.filter(|begin| view.is_leader && is_news(begin)).map(Command::Begin));
         let retry = (!commands.is_empty()).then_some(now + RETRY);
         if !view.is_leader {
             self.look = None;

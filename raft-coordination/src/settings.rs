@@ -1,16 +1,20 @@
 //! The settings of a member and of a client.
 
+use std::time::Duration;
+
 use raft_engine::service::Credentials;
 
 use crate::error::Error;
+use crate::terms::Terms;
 
-const NAMES: &str = "state_bytes, client_listen, client_connections, client_bytes, client_secret, client_secret_file, \
+const NAMES: &str = "state_bytes, max_ttl_ms, client_listen, client_connections, client_bytes, client_secret, client_secret_file, \
                      client_tls_ca, client_tls_certificate, client_tls_key, client_tls_identity and client_plaintext";
 
 /// The settings of a member, or of a client that is no member.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub(crate) state_bytes: u64,
+    pub(crate) max_ttl: Duration,
     pub(crate) listen: Option<String>,
     pub(crate) connections: usize,
     pub(crate) channel_bytes: usize,
@@ -20,16 +24,24 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         let credentials = Credentials::default();
-        Self { state_bytes: 16 << 20, listen: None, connections: 256, channel_bytes: 64 << 20, credentials }
+        Self {
+            state_bytes: 16 << 20,
+            max_ttl: Terms::DEFAULT_MAX_TTL,
+            listen: None,
+            connections: 256,
+            channel_bytes: 64 << 20,
+            credentials,
+        }
     }
 }
 
 impl Settings {
-    /// Changes one setting by its name. A client that is no member ignores the first four.
+    /// Changes one setting by its name. A client that is no member ignores the first five.
     ///
     /// | name | default | meaning |
     /// |---|---|---|
     /// | `state_bytes` | 16 MiB | keys and leases may take so much memory; 64 KiB to 256 MiB |
+    /// | `max_ttl_ms` | 300000 | the longest ttl, and the time without leases after a recovery; up to a day. The leader's counts |
     /// | `client_listen` | | `HOST:PORT`: opens the channel for clients that are no members |
     /// | `client_connections` | 256 | the most connections of the channel; up to 2,048 |
     /// | `client_bytes` | 64 MiB | long requests and answers that the channel holds at one time; at least 8 MiB |
@@ -50,6 +62,10 @@ impl Settings {
         };
         match name {
             "state_bytes" => self.state_bytes = number(64 << 10, 256 << 20)? as u64,
+            "max_ttl_ms" => {
+                let [least, most] = [Terms::MIN_TTL, Terms::MAX_TTL].map(|ttl| ttl.as_millis() as usize);
+                self.max_ttl = Duration::from_millis(number(least, most)? as u64);
+            }
             "client_connections" => self.connections = number(1, 2048)?,
             "client_bytes" => self.channel_bytes = number(8 << 20, 1 << 40)?,
             "client_listen" if is_address(value) => self.listen = Some(value.into()),

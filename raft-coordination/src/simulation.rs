@@ -1,5 +1,5 @@
 //! Coordination as a workload of the engine's simulator: the real replicas and holders, on real drivers, with crashes, power
-//! cuts, pauses and partitions. `RAFT_TEST_SEEDS=FIRST..END` chooses the seeds.
+//! cuts, pauses, partitions and lost quorums. `RAFT_TEST_SEEDS=FIRST..END` chooses the seeds.
 //!
 //! Every process competes for two offices, and changes keys. The clocks of the processes differ by up to a tenth. Watches
 //! wander from process to process, as those of clients that are no members do. The checks know the true time.
@@ -13,7 +13,7 @@ use raft_engine::ServerId;
 use raft_engine::service::{decode, encode};
 use raft_engine::sim::{Call, Committed, Turn, Workload, run_workload};
 
-use crate::command::{Command, Grant, Outcome, Process};
+use crate::command::{Begin, Command, Grant, Outcome, Process};
 use crate::error::Error;
 use crate::holder::Holder;
 use crate::keys::{Item, Step};
@@ -59,6 +59,24 @@ struct Counts {
     restores: u64,
     watched: u64,
     behind: u64,
+    void_watches: u64,
+    void_writes: u64,
+}
+
+/// What the checks need when the group is recovered.
+#[derive(Default)]
+struct Past {
+    /// All commands that are not lost.
+    log: Vec<(Committed, Command)>,
+    /// The highest token of any lineage, and that of the last lineage before this one.
+    highest_token: u64,
+    void_token: u64,
+    /// The watches whose revisions are from an earlier lineage.
+    void_watches: [bool; 3],
+    /// The commands that come now are those that the recovery commits. They know nothing of the lost ones.
+    is_replaying: bool,
+    /// The first process of this lineage.
+    first_process: usize,
 }
 
 struct Run<'a> {
@@ -77,6 +95,7 @@ struct Run<'a> {
     accepted: [u64; 2],
     /// The leases that their holders have seen lost.
     lost: Vec<(usize, u64)>,
+    past: Past,
     counts: &'a mut Counts,
 }
 
@@ -91,6 +110,12 @@ fn keys(replica: &Replica) -> BTreeMap<String, Item> {
     all.items.into_iter().map(|item| (item.key.clone(), item)).collect()
 }
 
+/// A write to what an office protects.
+fn fenced_write(token: u64, which: usize) -> Command {
+    let put = Step::Put { key: format!("resource/{which}"), value: Bytes::new(), lease: 0 };
+    Command::Transact { steps: vec![Step::IfLease { lease: token }, put], state_bytes: STATE_BYTES }
+}
+
 impl Run<'_> {
     fn terms(&self, office: usize) -> Terms {
         Terms { may_end_early: office == 1, ..Terms::new(self.ttl) }
@@ -99,7 +124,9 @@ impl Run<'_> {
     /// The first process applies a command: from now on, others can act on it.
     fn commit(&mut self, now: Duration, at: Committed, command: &Command) {
         let before = keys(&self.reference);
+        let began = self.reference.state.beginning.revision;
         let outcome = self.reference.apply(&encode(command), at.revision, at.log_time, now);
+        self.past.log.push((at, command.clone()));
         let after = keys(&self.reference);
         let put = after.values().filter(|item| before.get(&item.key) != Some(item));
         self.changes.extend(put.map(|item| (at.revision, item.key.clone(), Some(item.value.clone()))));
@@ -107,15 +134,38 @@ impl Run<'_> {
             self.changes.push((at.revision, gone.key.clone(), None));
             let relies = |it: &Program| !it.has_ended && !it.holder.remaining(gone.lease, it.clock(now)).is_zero();
             let may_rely = gone.key == OFFICES[1] && matches!(command, Command::EndEarly(_));
-            assert!(!gone.is_office || may_rely || !self.programs.iter().any(relies), "{gone:?} ends under its holder");
+            assert!(
+                !gone.is_office || may_rely || self.past.is_replaying || !self.programs.iter().any(relies),
+                "{gone:?} ends under its holder"
+            );
+        }
+        if self.past.is_replaying {
+            self.past.is_replaying = self.reference.state.beginning.revision == began;
+            return;
+        }
+        if outcome == Ok(Outcome::Granted(at.revision)) {
+            self.check_grant(now, at.revision, after.get(OFFICES[0]).is_some_and(|it| it.lease == at.revision));
         }
         if let Command::Transact { steps, .. } = command
             && let [Step::IfLease { lease }, Step::Put { key, .. }] = &steps[..]
         {
             let accepted = &mut self.accepted[usize::from(key.ends_with('1'))];
             assert!(outcome.is_err() || *lease >= *accepted, "token {lease} is accepted after {accepted}");
+            assert!(outcome.is_err() || *lease > self.past.void_token, "token {lease} outlives its lineage");
+            self.counts.void_writes += u64::from(*lease <= self.past.void_token);
             *accepted = if outcome.is_ok() { *lease } else { *accepted };
             self.counts.fenced_writes += u64::from(outcome.is_err());
+        }
+    }
+
+    /// The group gives a new token. A client that is no member outlives its process, and may hold an office of another lineage.
+    fn check_grant(&mut self, now: Duration, token: u64, is_strict: bool) {
+        let highest = std::mem::replace(&mut self.past.highest_token, token);
+        assert!(token > highest, "token {token} is given after {highest}");
+        for program in self.programs.iter().skip(1).step_by(2).filter(|_| is_strict) {
+            let held =
+                program.offices[0].token.filter(|&it| !program.holder.remaining(it, program.clock(now)).is_zero());
+            assert!(held.is_none(), "token {token} is given while {held:?} is held");
         }
     }
 
@@ -141,8 +191,6 @@ impl Run<'_> {
             assert!(which == 1 || token >= self.acted[which], "token {token} acts after {}", self.acted[which]);
             self.acted[which] = self.acted[which].max(token);
         }
-        let put = Step::Put { key: format!("resource/{which}"), value: Bytes::new(), lease: 0 };
-        let write = Command::Transact { steps: vec![Step::IfLease { lease: token }, put], state_bytes: STATE_BYTES };
         let releases = !is_lost && self.rng.u8(..100) == 0;
         if is_lost || releases {
             (office.token, office.call) = (None, office.call + 1);
@@ -154,7 +202,22 @@ impl Run<'_> {
             return Some(Command::Release { lease: token, owner });
         }
         // A holder that was paused after its last check writes late.
-        (is_lost || self.rng.u8(..8) == 0).then_some(write)
+        (is_lost || self.rng.u8(..8) == 0).then(|| fenced_write(token, which))
+    }
+
+    /// What the clients of a process do.
+    fn serve(&mut self, now: Duration, process: usize) -> Vec<Command> {
+        let mut commands: Vec<_> = (0..2).filter_map(|which| self.compete(now, process, which)).collect();
+        commands.extend((self.rng.u8(..16) == 0).then(|| self.change_keys()));
+        for which in 0..PREFIXES.len() {
+            if self.rng.u16(..[8, 400, 60][which]) == 0 {
+                self.watch(process, which);
+            }
+        }
+        if self.past.void_token > 0 && self.rng.u8(..16) == 0 {
+            commands.push(fenced_write(self.past.void_token, 0));
+        }
+        commands
     }
 
     fn change_keys(&mut self) -> Command {
@@ -173,10 +236,12 @@ impl Run<'_> {
         let answer = match self.programs[process].replica.state.changes(prefix, after) {
             Err(Error::Behind { oldest }) => {
                 self.counts.behind += 1;
+                self.counts.void_watches += u64::from(std::mem::take(&mut self.past.void_watches[which]));
                 return self.watches[which] = oldest;
             }
             answer => answer.unwrap(),
         };
+        assert!(!self.past.void_watches[which], "a watch goes on after {after} of an earlier lineage");
         assert!(answer.revision >= after, "a watch goes back from {after} to {}", answer.revision);
         let change = |item: Item| (item.revision, item.key, (!item.is_deleted).then_some(item.value));
         let mut got: Vec<_> = answer.items.into_iter().map(change).collect();
@@ -245,14 +310,24 @@ impl Workload for Run<'_> {
         }
     }
 
-    fn turn(&mut self, now: Duration, process: usize, turn: &Turn) -> Vec<Vec<u8>> {
-        let mut commands: Vec<_> = (0..2).filter_map(|which| self.compete(now, process, which)).collect();
-        commands.extend((self.rng.u8(..16) == 0).then(|| self.change_keys()));
-        for which in 0..PREFIXES.len() {
-            if self.rng.u16(..[8, 400, 60][which]) == 0 {
-                self.watch(process, which);
-            }
+    fn recovered(&mut self, through: u64) {
+        let past = &mut self.past;
+        past.log.retain(|(at, _)| at.revision <= through);
+        self.changes.retain(|(revision, ..)| *revision <= through);
+        self.reference = Replica::default();
+        for (at, command) in &past.log {
+            let _ = self.reference.apply(&encode(command), at.revision, at.log_time, Duration::ZERO);
         }
+        past.void_watches = self.watches.map(|after| after > 0);
+        (past.void_token, past.is_replaying, past.first_process) = (past.highest_token, true, self.programs.len());
+    }
+
+    fn turn(&mut self, now: Duration, process: usize, turn: &Turn) -> Vec<Vec<u8>> {
+        let max_ttl = self.ttl;
+        let begin =
+            turn.lineage.map(|(lineage, may_have_old_holders)| Begin { lineage, max_ttl, may_have_old_holders });
+        let has_begun = begin.is_some_and(|begin| self.programs[process].replica.state.has_begun(begin.lineage));
+        let mut commands = if has_begun { self.serve(now, process) } else { Vec::new() };
         let program = &mut self.programs[process];
         let clock = program.clock(now);
         commands.extend(program.holder.due(clock).map(|renewal| Command::Renew(renewal.leases)));
@@ -261,8 +336,9 @@ impl Workload for Run<'_> {
         // Now and then a firewall makes living processes seem dead.
         let dead = if self.rng.u8(..200) == 0 { vec![1, 2, 3] } else { turn.dead.iter().map(|id| id.0).collect() };
         let own = Process { server: program.server, incarnation: process as u64 };
-        commands
-            .extend(program.replica.duties(&View { own, is_leader: turn.is_leader, unheard, dead }, clock).commands);
+        commands.extend(
+            program.replica.duties(&View { own, is_leader: turn.is_leader, begin, unheard, dead }, clock).commands,
+        );
         commands.into_iter().map(|command| encode::<Proposed>(&(process, clock, command))).collect()
     }
 }
@@ -287,6 +363,7 @@ fn offices_and_watches_keep_their_promises_under_faults() {
             acted,
             accepted,
             lost,
+            past: Past::default(),
             counts: &mut counts,
         };
         let report = run_workload(seed, &mut run);
@@ -294,7 +371,9 @@ fn offices_and_watches_keep_their_promises_under_faults() {
             panic!("RAFT_TEST_SEEDS={seed}..{} fails: {}", seed + 1, failure.what);
         }
         let state = &run.reference.state;
-        let mut level = run.programs.iter().filter(|program| program.replica.state.revision == state.revision);
+        let mut level = run.programs[run.past.first_process..]
+            .iter()
+            .filter(|program| program.replica.state.revision == state.revision);
         assert!(level.all(|program| program.replica.state == *state), "seed {seed}: replicas differ");
         run.counts.expiries += state.expired_leases;
         run.counts.early_ends += state.early_ends;
@@ -304,7 +383,19 @@ fn offices_and_watches_keep_their_promises_under_faults() {
         faults[2] += coverage.processes_killed + coverage.power_cuts;
     }
     println!("pauses, partitions, kills: {faults:?}; {counts:?}");
-    let Counts { holders, lapses, expiries, early_ends, fenced_writes, restores, watched, behind } = counts;
-    let all = [holders, lapses, expiries, early_ends, fenced_writes, restores, watched, behind];
+    let Counts {
+        holders,
+        lapses,
+        expiries,
+        early_ends,
+        fenced_writes,
+        restores,
+        watched,
+        behind,
+        void_watches,
+        void_writes,
+    } = counts;
+    let all =
+        [holders, lapses, expiries, early_ends, fenced_writes, restores, watched, behind, void_watches, void_writes];
     assert!(first != "0" || end.len() < 2 || !all.contains(&0) && !faults.contains(&0), "the seeds miss something");
 }

@@ -7,8 +7,8 @@ use crate::error::Error;
 /// How long a lease lasts, and who renews it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Terms {
-    /// The group ends the lease when it was not renewed for so long: [`Terms::MIN_TTL`] to [`Terms::MAX_TTL`]. The holder
-    /// relies on nine tenths of it. To survive the loss of the leader's machine, choose ten election timeouts or more.
+    /// The group ends the lease when it was not renewed for so long: from [`Terms::MIN_TTL`] to the group's `max_ttl_ms`.
+    /// The holder relies on nine tenths of it. To survive the loss of the leader's machine, choose ten election timeouts or more.
     pub ttl: Duration,
     /// Only [`Client::renew`](crate::Client::renew) renews the lease, so it ends if your program hangs. Otherwise a thread
     /// of the client renews it after each third of `ttl`.
@@ -22,7 +22,9 @@ pub struct Terms {
 impl Terms {
     /// The shortest `ttl`.
     pub const MIN_TTL: Duration = Duration::from_millis(100);
-    /// The longest `ttl`.
+    /// The longest `ttl`, unless the setting `max_ttl_ms` says otherwise.
+    pub const DEFAULT_MAX_TTL: Duration = Duration::from_secs(300);
+    /// The highest value of that setting.
     pub const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
 
     /// A lease that the client renews, and that never ends early.
@@ -35,5 +37,8 @@ pub(crate) fn check_ttl(ttl: Duration) -> Result<(), Error> {
     if (Terms::MIN_TTL..=Terms::MAX_TTL).contains(&ttl) {
         return Ok(());
     }
-    Err(Error::Invalid(format!("a lease lasts from 100 ms to a day, and not {} ms", ttl.as_millis())))
+    Err(Error::Invalid(format!(
+        "a lease lasts from 100 ms to max_ttl_ms, which is a day at most, and not {} ms",
+        ttl.as_millis()
+    )))
 }

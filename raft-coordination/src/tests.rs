@@ -23,7 +23,7 @@ fn grant(process: Option<Process>) -> Command {
 }
 
 fn leader(unheard: &[u64], dead: &[u64]) -> View {
-    View { own: OWN, is_leader: true, unheard: unheard.to_vec(), dead: dead.to_vec() }
+    View { own: OWN, is_leader: true, begin: None, unheard: unheard.to_vec(), dead: dead.to_vec() }
 }
 
 #[test]

@@ -118,6 +118,7 @@ impl raft_answer {
 /// | name               | default  | meaning                                                                     |
 /// |--------------------|----------|-----------------------------------------------------------------------------|
 /// | state_bytes        | 16777216 | keys and leases may take so much memory; 64 KiB to 256 MiB                  |
+/// | max_ttl_ms         | 300000   | the longest ttl, and the time without leases after a recovery; up to a day  |
 /// | client_listen      |          | "host:port": opens the channel for clients that are no members              |
 /// | client_connections | 256      | the most connections of the channel; up to 2048                             |
 /// | client_bytes       | 67108864 | long requests and answers that the channel holds at a time; at least 8 MiB  |

@@ -104,7 +104,8 @@ pub const RAFT_ERR_RESULT_TOO_LARGE: i32 = -38;
 pub const RAFT_ERR_DISK_STALLED: i32 = -39;
 /// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
 pub const RAFT_ERR_CONDITION: i32 = -40;
-/// Another lease holds the office. Nothing but the end of that lease changes its key.
+/// Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
+/// and gives no lease until `max_ttl_ms` has passed.
 pub const RAFT_ERR_HELD: i32 = -41;
 /// The lease has ended, or was never granted to this client. Ask for a new one.
 pub const RAFT_ERR_LEASE_ENDED: i32 = -42;

@@ -23,7 +23,7 @@ pub const RAFT_LEASE_NO_WAIT: u32 = 4;
 
 /// Waiting. Asks for a lease. Keys that are put with it are deleted when it ends.
 ///
-/// - `ttl_ms`: the group ends the lease when it was not renewed for so long; 100 to 86400000. The holder relies on
+/// - `ttl_ms`: the group ends the lease when it was not renewed for so long; 100 to `max_ttl_ms`. The holder relies on
 ///   nine tenths of it. To survive the loss of the leader's machine, choose ten election timeouts or more.
 /// - `flags`: 0, or some of RAFT_LEASE_...
 /// - `lease`: receives its id.
@@ -126,7 +126,8 @@ fn terms(ttl_ms: i64, flags: u32, out: *mut u64) -> Result<Terms, Failure> {
     if flags & !(RAFT_LEASE_MANUAL | RAFT_LEASE_MAY_END_EARLY | RAFT_LEASE_NO_WAIT) != 0 {
         return Err(argument(format!("`flags` is {flags}: expected 0, or some of RAFT_LEASE_...")));
     }
-    let ttl = u64::try_from(ttl_ms).map_err(|_| argument(format!("`ttl_ms` is {ttl_ms}: expected 100 to 86400000")))?;
+    let ttl =
+        u64::try_from(ttl_ms).map_err(|_| argument(format!("`ttl_ms` is {ttl_ms}: expected 100 to `max_ttl_ms`")))?;
     let (is_manual, may_end_early) = (flags & RAFT_LEASE_MANUAL != 0, flags & RAFT_LEASE_MAY_END_EARLY != 0);
     Ok(Terms { ttl: Duration::from_millis(ttl), is_manual, may_end_early })
 }

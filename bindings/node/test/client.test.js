@@ -12,7 +12,7 @@ const { Worker } = require('node:worker_threads');
 const { Client, generateSecret } = require('..');
 
 const LIMIT = { timeout: 60_000 };
-const LONG = { ttlMs: 3_600_000 };
+const LONG = { ttlMs: 300_000 };
 
 const aborted = async (signal) => signal.aborted || once(signal, 'abort');
 

@@ -32,7 +32,7 @@ class Store(unittest.TestCase):
         self.addCleanup(logging.disable, logging.NOTSET)
 
     def open(self, section, name="x", **config):
-        store = get_dcs({"scope": "shop", "name": name, "ttl": 600, "retry_timeout": SECONDS, **config, "libraft": section})
+        store = get_dcs({"scope": "shop", "name": name, "ttl": 300, "retry_timeout": SECONDS, **config, "libraft": section})
         self.addCleanup(store.close)
         return store
 

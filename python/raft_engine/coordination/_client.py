@@ -39,7 +39,8 @@ class Client(OfOneProcess):
     def open(cls, config: Config) -> Client:
         """Open a server that is a member of the group. The first start needs all members; until then, requests wait.
 
-        Besides those of the engine, `config.settings` may have `state_bytes`, and those that begin with `client_`:
+        Besides those of the engine, `config.settings` may have `state_bytes`, `max_ttl_ms`, and those that begin with
+        `client_`:
         `client_listen` opens an address for programs that are no members. The engine reports to the logger
         `raft_engine`.
 
@@ -51,7 +52,7 @@ class Client(OfOneProcess):
         members: Any = config.members  # `Config` has made them a tuple of `Member`.
         start = start_row(members, config.group_settings, config.join)
         words = _words(config.settings)
-        own = [word for word in words if word[0].startswith("client_") or word[0] == "state_bytes"]
+        own = [word for word in words if word[0].startswith("client_") or word[0] in ("state_bytes", "max_ttl_ms")]
         engine = [word for word in words if word not in own]
         directory = os.fsdecode(config.data_dir)
         server = _native.Server.open(config.cluster, config.id, directory, config.listen, engine, is_threaded=True)
@@ -152,7 +153,7 @@ class Client(OfOneProcess):
         """Return a new lease. The keys that belong to it vanish when it was not renewed for `ttl` seconds.
 
         Args:
-            ttl: From 0.1 seconds to a day.
+            ttl: From 0.1 seconds to the group's `max_ttl_ms`, by default five minutes.
             manual: Only `Lease.renew` renews it. So it also ends if your program hangs.
             may_end_early: The lease of a member may end as soon as the group notices that its process has died. Allow
                 it only if everything that the lease protects refuses older fencing tokens.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::clock::Deadline;
 use crate::error::Error;
 use crate::request::{Reply, Request};
+use crate::state::Seen;
 
 /// The name and the version of the protocol.
 pub(super) const PROTOCOL: [u8; 8] = *b"raftcoo1";
@@ -28,9 +29,10 @@ pub(super) struct Hello {
 }
 
 pub(super) type Welcome = Result<(), Error>;
-/// For how long the member may work on the request.
-pub(super) type Call = (Duration, Request);
-pub(super) type Return = Result<Reply, Error>;
+/// For how long the member may work on the request, and the latest state that has answered the client.
+pub(super) type Call = (Duration, Seen, Request);
+/// A reply comes with the state of the member.
+pub(super) type Return = Result<(Seen, Reply), Error>;
 
 pub(super) struct Frames {
     pub(super) stream: Stream,

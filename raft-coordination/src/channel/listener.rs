@@ -152,16 +152,17 @@ impl Port {
             Ok(charge) => charge,
             Err(error) => return frames.skip(length, step()).and_then(|()| frames.send(&Return::Err(error), step())),
         };
-        let (timeout, request): Call = frames.value(length, step())?;
+        let (timeout, seen, request): Call = frames.value(length, step())?;
         let writes = request.writes();
         let mut reserved = None;
         let reserve = |bytes| self.charge(bytes, false).map(|charge| reserved = Some(charge));
-        let result = self.member.serve(request, Caller::Remote, Deadline::after(timeout.min(STEP_TIMEOUT)), reserve);
+        let result =
+            self.member.serve(request, Caller::Remote(seen), Deadline::after(timeout.min(STEP_TIMEOUT)), reserve);
         // The answer to a write cannot be refused any more.
         let charged =
             result.and_then(|reply| Ok((reserved.map_or_else(|| self.charge(reply.cost_bytes(), writes), Ok)?, reply)));
         let (_answer, result): (_, Return) = match charged {
-            Ok((charge, reply)) => (Some(charge), Ok(reply)),
+            Ok((charge, reply)) => (Some(charge), Ok((lock(&self.member.shared.replica).state.seen(), reply))),
             Err(Error::Closed) => (None, Err(Error::Unavailable("the member is closing".into()))),
             Err(error) => (None, Err(error)),
         };

@@ -12,6 +12,7 @@ use crate::clock::{Deadline, lock};
 use crate::error::Error;
 use crate::request::{Reply, Request};
 use crate::settings::{Settings, is_address};
+use crate::state::Seen;
 
 /// The most time for a connection and its greeting. Then the next member is tried.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,6 +42,7 @@ struct Pool {
     busy: BTreeMap<u64, Interrupter>,
     calls: u64,
     is_closed: bool,
+    seen: Seen,
 }
 
 impl Remote {
@@ -82,7 +84,12 @@ impl Remote {
             if pool.moves == moves && !pool.is_closed {
                 pool.idle.push((frames, Deadline::after(IDLE_TIMEOUT / 2)));
             }
-            result
+            let (seen, reply) = result?;
+            // Metrics come from any lineage, also from one that refuses this client.
+            if *request != Request::Metrics {
+                pool.seen = pool.seen.max(seen);
+            }
+            Ok(reply)
         });
         if pool.moves == moves && matches!(result, Err(Error::Unavailable(_) | Error::Unknown(_) | Error::Refused(_))) {
             pool.moves += 1;
@@ -131,7 +138,7 @@ impl Remote {
         timeout: Duration,
         deadline: Deadline,
     ) -> Result<Return, Error> {
-        let number = {
+        let (number, seen) = {
             let mut pool = lock(&self.pool);
             if pool.is_closed {
                 return Err(Error::Closed);
@@ -139,9 +146,10 @@ impl Remote {
             pool.calls += 1;
             let number = pool.calls;
             pool.busy.insert(number, frames.stream.interrupter());
-            number
+            (number, pool.seen)
         };
-        let sent = frames.send(&(timeout, request), deadline).map_err(|error| Error::Unavailable(error.to_string()));
+        let sent =
+            frames.send(&(timeout, seen, request), deadline).map_err(|error| Error::Unavailable(error.to_string()));
         let unknown = |error| Error::Unknown(format!("the request was sent, but {error}"));
         let result = sent.and_then(|()| frames.receive(ANSWER_BYTES, deadline).map_err(unknown));
         lock(&self.pool).busy.remove(&number);

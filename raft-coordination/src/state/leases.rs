@@ -44,6 +44,7 @@ impl State {
     ) -> Result<Outcome, Error> {
         grant.check()?;
         let Grant { owner, call, ttl, office } = grant;
+        self.check_grant(ttl)?;
         if let Some((name, stored)) = office.as_ref().and_then(|(name, _)| self.keys.get_key_value(name)) {
             if !stored.is_office {
                 return Err(Error::Invalid(format!(
@@ -64,13 +65,25 @@ impl State {
         let office_bytes = office.as_ref().map_or(0, |(name, value)| cost_bytes(name, value, id, true));
         // Keys that fill the state must not prevent a failover.
         self.check_room(LEASE_BYTES + office_bytes, state_bytes.saturating_add(state_bytes / 8))?;
-        self.bytes += LEASE_BYTES;
-        self.leases.insert(id, Lease { owner, call, ttl, renewed: id, renewed_at: time, left: ttl, process });
-        self.touched.push(id);
+        self.add_lease((owner, call), ttl, process, time);
         if let Some((name, value)) = office {
             self.put(name, value, id, true);
         }
         Ok(Outcome::Granted(id))
+    }
+
+    /// Its id is the present revision.
+    pub(super) fn add_lease(
+        &mut self,
+        (owner, call): (u64, u64),
+        ttl: Duration,
+        process: Option<Process>,
+        time: LogTime,
+    ) {
+        let id = self.revision;
+        self.bytes += LEASE_BYTES;
+        self.leases.insert(id, Lease { owner, call, ttl, renewed: id, renewed_at: time, left: ttl, process });
+        self.touched.push(id);
     }
 
     /// Returns false if it is too late.
@@ -109,7 +122,7 @@ impl State {
         }
     }
 
-    fn end(&mut self, id: u64) {
+    pub(super) fn end(&mut self, id: u64) {
         if self.leases.remove(&id).is_some() {
             self.bytes -= LEASE_BYTES;
             self.touched.push(id);

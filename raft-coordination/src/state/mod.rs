@@ -5,6 +5,7 @@
 
 mod history;
 mod leases;
+mod lineage;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -18,6 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use self::history::History;
 pub(crate) use self::leases::Lease;
+use self::lineage::Beginning;
+pub(crate) use self::lineage::Seen;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::keys::{Answer, Item};
@@ -26,6 +29,7 @@ use crate::keys::{Answer, Item};
 pub(crate) struct State {
     /// That of the last command.
     pub(crate) revision: u64,
+    pub(crate) beginning: Beginning,
     keys: BTreeMap<String, Stored>,
     /// By id: the revision of the grant. So ids only grow, and serve as fencing tokens.
     pub(crate) leases: BTreeMap<u64, Lease>,
@@ -83,12 +87,17 @@ impl State {
             }
             Command::EndEarly(leases) => leases.into_iter().for_each(|lease| self.end_early(lease)),
             Command::Silent(members) => self.silent = members,
+            Command::Begin(begin) => self.begin(begin, time),
         }
         Ok(Outcome::Done)
     }
 
     /// The changes of keys with this prefix after a revision. `after` may be ahead of this replica.
     pub(crate) fn changes(&self, prefix: &str, after: u64) -> Result<Answer, Error> {
+        // 0 is before all changes, in any lineage.
+        if (1..self.beginning.revision).contains(&after) {
+            return Err(Error::Behind { oldest: self.beginning.revision.max(self.history.forgotten) });
+        }
         self.history.after(prefix, after, self.revision)
     }
 

@@ -5,7 +5,7 @@ use raft_engine::service::encode;
 use super::history::HISTORY_BYTES;
 use super::*;
 use crate::clock::now;
-use crate::command::{Grant, Process};
+use crate::command::{Begin, Grant, Process};
 use crate::keys::Step;
 
 const TTL: Duration = Duration::from_secs(10);
@@ -46,6 +46,70 @@ fn grant(owner: u64, office: Option<&str>, process: Option<Process>) -> Command 
 
 fn put(key: &str, value: impl Into<Bytes>, lease: u64) -> Step {
     Step::Put { key: key.into(), value: value.into(), lease }
+}
+
+fn begin(lineage: u8, max_ttl: Duration, may_have_old_holders: bool) -> Command {
+    Command::Begin(Begin { lineage: raft_engine::Lineage([lineage; 32]), max_ttl, may_have_old_holders })
+}
+
+#[test]
+fn a_recovery_ends_leases_and_watches() {
+    let mut state = State::default();
+    state.at(0, begin(1, TTL, false)).unwrap();
+    let token = state.grants(0, 1, Some("office"));
+    let old = state.does(&[put("kept", "", 0)]).unwrap().revision;
+    state.at(0, begin(1, TTL, true)).unwrap();
+    assert_eq!(state.changes("", 0).unwrap().items.len(), 2, "a lineage begins once");
+
+    state.at(0, begin(2, TTL, false)).unwrap();
+    let oldest = state.revision;
+    assert_eq!(state.changes("", old), Err(Error::Behind { oldest }));
+    assert_eq!(state.at(0, Command::Renew(vec![token])), Ok(Outcome::Renewed { ended: vec![token] }));
+    assert_eq!(state.names(), ["kept"]);
+    assert!(state.grants(0, 2, Some("office")) > token);
+}
+
+#[test]
+fn a_new_group_takes_no_watch_of_an_earlier_one() {
+    let mut state = State { revision: 99, ..State::default() };
+    state.at(0, begin(1, TTL, false)).unwrap();
+    assert_eq!(state.changes("", 99), Err(Error::Behind { oldest: 100 }));
+    assert!(state.changes("", 0).is_ok() && state.changes("", 100).is_ok());
+}
+
+#[test]
+fn a_recovered_group_gives_no_lease_for_the_longest_ttl() {
+    // Whichever of the old limit and the new one is longer.
+    for [before, after] in [[TTL, 2 * TTL], [2 * TTL, TTL]] {
+        let mut state = State::default();
+        state.at(0, begin(1, before, false)).unwrap();
+        state.at(0, begin(2, after, true)).unwrap();
+        let old = state.revision;
+        for (seconds, is_held) in [(19, true), (20, false)] {
+            state.at(seconds, Command::Expire(vec![(old, old, Duration::ZERO)])).unwrap();
+            assert_eq!(matches!(state.at(seconds, grant(1, None, None)), Err(Error::Held(_))), is_held);
+        }
+    }
+}
+
+#[test]
+fn no_ttl_is_longer_than_the_limit_of_the_group() {
+    let mut state = State::default();
+    state.at(0, begin(1, TTL / 2, false)).unwrap();
+    assert!(matches!(state.at(0, grant(1, None, None)), Err(Error::Invalid(why)) if why.contains("max_ttl_ms")));
+    state.at(0, begin(1, TTL, false)).unwrap();
+    state.grants(0, 1, None);
+}
+
+#[test]
+fn a_client_is_refused_where_revisions_went_back() {
+    let [old, same, later] = [(1, 10), (2, 10), (3, 11)].map(|(lineage, revision)| {
+        let mut state = State { revision, ..State::default() };
+        state.at(0, begin(lineage, TTL, false)).unwrap();
+        state
+    });
+    assert_eq!([old.admit(old.seen()), later.admit(old.seen()), same.admit(Seen::default())], [Ok(()), Ok(()), Ok(())]);
+    assert!(matches!([same.admit(old.seen()), old.admit(later.seen())], [Err(Error::Refused(_)), Err(_)]));
 }
 
 #[test]
@@ -225,5 +289,5 @@ fn commands_and_snapshots_keep_their_bytes() {
     let results = commands.clone().map(|command| state.at(1, command));
     assert!(results[0].is_ok());
     let hash = |bytes: Vec<u8>| u64::from_be_bytes(Sha256::digest(bytes)[..8].try_into().unwrap());
-    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [13557827157965300390, 5649530809203214815]);
+    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [13557827157965300390, 8539028226050300776]);
 }

@@ -9,13 +9,14 @@ use raft_engine::{Config, Dispatch, Group, GroupId, GroupSettings, MemberArgumen
 /// The longest time that a test waits for anything.
 pub(crate) const BOUND: Duration = Duration::from_secs(60);
 /// No lease of this time runs out during a test.
-pub(crate) const LONG: Terms = Terms { ttl: Duration::from_secs(3600), is_manual: false, may_end_early: false };
+pub(crate) const LONG: Terms = Terms { ttl: Terms::DEFAULT_MAX_TTL, is_manual: false, may_end_early: false };
 
 pub(crate) struct Cluster {
     running: Vec<Option<(Server, Client)>>,
     pub(crate) directory: tempfile::TempDir,
     first_port: u16,
     pub(crate) settings: Settings,
+    pub(crate) revision_floor: u64,
 }
 
 pub(crate) fn settings(pairs: &[(&str, &str)]) -> Settings {
@@ -47,8 +48,13 @@ impl Cluster {
     pub(crate) fn start(size: usize, pairs: &[(&str, &str)]) -> Self {
         static PORTS: AtomicU16 = AtomicU16::new(7000);
         let (running, first_port) = (vec![None; size], PORTS.fetch_add(20, Ordering::Relaxed));
-        let mut cluster =
-            Self { running, directory: tempfile::tempdir().unwrap(), first_port, settings: settings(pairs) };
+        let mut cluster = Self {
+            running,
+            directory: tempfile::tempdir().unwrap(),
+            first_port,
+            settings: settings(pairs),
+            revision_floor: 0,
+        };
         (1..=size).for_each(|id| cluster.open(id));
         (1..=size).for_each(|id| _ = cluster.group(id).wait_leader(BOUND).unwrap());
         cluster
@@ -69,6 +75,7 @@ impl Cluster {
         for (name, value) in [("disk_stall_timeout_ms", "60000"), ("segment_bytes", "4194304")] {
             config.set(name, value).unwrap();
         }
+        config.set("revision_floor", &self.revision_floor.to_string()).unwrap();
         config
     }
 

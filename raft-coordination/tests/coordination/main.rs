@@ -4,4 +4,5 @@
 
 mod channel;
 mod cluster;
+mod lineages;
 mod members;

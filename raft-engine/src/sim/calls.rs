@@ -82,6 +82,8 @@ pub struct Calls {
     pub calls: Vec<Called>,
     /// The commands of a workload with their bytes, by revision.
     pub(super) carried: BTreeMap<Revision, (Committed, Vec<u8>)>,
+    /// For each recovery from the loss of a quorum, the last command that is not lost.
+    pub(super) recoveries: Vec<Revision>,
 }
 
 impl Calls {
@@ -119,6 +121,13 @@ impl Calls {
         if let Some(through) = through {
             self.call(step, server, Call::Apply { through });
         }
+    }
+
+    /// The group was recovered, and the commands after this one are lost.
+    pub(super) fn go_back(&mut self, through: Revision) {
+        self.commands.retain(|command| command.revision <= through);
+        self.carried.retain(|revision, _| *revision <= through);
+        self.recoveries.push(through);
     }
 
     /// The state machine of a server begins a snapshot. Returns the name of the snapshot.

@@ -20,6 +20,8 @@ pub struct Options {
     pub links_beyond_bound: bool,
     /// Record the calls of the state machines, in a cluster that suits a program's own state machine.
     pub records_calls: bool,
+    /// A workload takes part, and the group may lose its quorum.
+    pub has_workload: bool,
     /// So many servers, without faults, clients or operators of their own: a person acts ([`super::Stage::act`]).
     pub by_hand: Option<usize>,
 }

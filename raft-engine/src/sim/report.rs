@@ -105,9 +105,9 @@ pub fn record(seed: u64) -> Result<Calls, Box<Failure>> {
     }
 }
 
-/// Runs such a cluster with a program that proposes commands of its own.
+/// Runs such a cluster with a program that proposes commands of its own. With every second seed, it loses its quorum.
 pub fn run_workload(seed: u64, workload: &mut dyn Workload) -> Report {
-    let options = Options { seed, records_calls: true, ..Options::default() };
+    let options = Options { seed, records_calls: true, has_workload: true, ..Options::default() };
     run_world(&options, &mut World::new(&options, 0), Some(Guest::new(workload)))
 }
 

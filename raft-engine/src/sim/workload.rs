@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::calls::{Call, Committed};
-use crate::types::ServerId;
+use crate::types::{Lineage, Revision, ServerId};
 
 /// What a process knows when it has a turn.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -18,6 +18,8 @@ pub struct Turn {
     pub heard: Vec<ServerId>,
     /// The peers that seem dead to its server.
     pub dead: Vec<ServerId>,
+    /// The lineage of its group, and whether programs may rely on leases of an earlier one; `None` until the group is formed.
+    pub lineage: Option<(Lineage, bool)>,
 }
 
 /// The program on all servers. A *process* is a number that no other process of the run has, and a later one has a higher
@@ -31,6 +33,10 @@ pub trait Workload {
 
     /// The state machine of a process gets another call, or the process ends.
     fn call(&mut self, now: Duration, process: usize, call: Call);
+
+    /// All processes have ended, and the group was recovered from the loss of its quorum. The commands after `through` are
+    /// lost. Others that no process has applied may become committed, under the same revisions.
+    fn recovered(&mut self, through: Revision);
 
     /// A process that is not paused has a turn, every few milliseconds while faults come. Returns commands to propose. It
     /// learns their results in [`Workload::apply`], or never.

@@ -61,17 +61,17 @@ static void keys(raft_client *client) {
 
 static void offices(raft_client *first, raft_client *second) {
     uint64_t token, later, lease;
-    OK(raft_client_acquire(first, "boss", NULL, 0, 600000, RAFT_LEASE_MANUAL, LIMIT_MS, &token, &error));
+    OK(raft_client_acquire(first, "boss", NULL, 0, 300000, RAFT_LEASE_MANUAL, LIMIT_MS, &token, &error));
     CHECK(raft_client_remaining_ms(first, token) > 0 && raft_client_remaining_ms(first, token) <= 540000);
     CHECK(!raft_client_wait_lost(first, token, 1) && raft_client_wait_lost(second, token, -1));
-    FAILS(RAFT_ERR_HELD, raft_client_acquire(second, "boss", NULL, 0, 600000, RAFT_LEASE_NO_WAIT, -1, &later, &error));
+    FAILS(RAFT_ERR_HELD, raft_client_acquire(second, "boss", NULL, 0, 300000, RAFT_LEASE_NO_WAIT, -1, &later, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_client_release(second, token, LIMIT_MS, &error));
     OK(raft_client_renew(first, token, LIMIT_MS, &error));
     OK(raft_client_release(first, token, LIMIT_MS, &error));
     FAILS(RAFT_ERR_LEASE_ENDED, raft_client_renew(first, token, LIMIT_MS, &error));
     raft_step fenced = {.kind = RAFT_STEP_IF_LEASE, .lease = token};
     FAILS(RAFT_ERR_CONDITION, raft_client_transact(first, &fenced, 1, LIMIT_MS, NULL, &error));
-    OK(raft_client_acquire(second, "boss", NULL, 0, 600000, 0, LIMIT_MS, &later, &error));
+    OK(raft_client_acquire(second, "boss", NULL, 0, 300000, 0, LIMIT_MS, &later, &error));
     CHECK(later > token);
     OK(raft_client_release(second, later, LIMIT_MS, &error));
     OK(raft_client_grant(first, 100, RAFT_LEASE_MANUAL, LIMIT_MS, &lease, &error));

@@ -21,13 +21,13 @@ int main() {
     CHECK(changes.items.size() == 2 && changes.items[1].is_deleted);
     CHECK(remote.changes("", changes.revision, 1ms).items.empty());
 
-    const std::uint64_t token = own.acquire("boss", "me", {10min});
+    const std::uint64_t token = own.acquire("boss", "me", {5min});
     CHECK(own.remaining(token) > 0ms && !own.wait_lost(token, 1ms));
-    CHECK(thrown_by([&] { return remote.try_acquire("boss", "you", {10min}); }).code() == raft::errc::held);
+    CHECK(thrown_by([&] { return remote.try_acquire("boss", "you", {5min}); }).code() == raft::errc::held);
     const raft::item office = remote.transact({step::if_lease(token), step::list("b")}).items.at(0);
     CHECK(office.is_office && office.lease == token && office.value == "me");
     own.release(token);
-    const std::uint64_t lease = remote.grant({10min, true});
+    const std::uint64_t lease = remote.grant({5min, true});
     remote.renew(lease);
     CHECK(lease > token && remote.transact({step::put("mine", "", lease)}).revision > lease);
     CHECK(remote.members().at(0).is_alive && own.group().status().leader == 1);

@@ -36,7 +36,7 @@ fn keys_are_read_written_and_watched() {
     assert_eq!(put, (0, format!("revision {first}\n")));
     assert_eq!([ask("put a/1 z --if-revision 0").0, ask("get a/2").0, ask("holder a/1").0], [1; 3]);
     assert_eq!(ask("get a/1").1, "x\\u{1b}y\n");
-    let long = Duration::from_secs(600);
+    let long = Duration::from_secs(300);
     let token = member.acquire("a/boss", b"me", Terms::new(long), long).unwrap();
     assert_eq!(ask("holder a/boss").1, format!("me (token {token})\n"));
     assert_eq!([ask("delete a/boss").0, ask("delete a/1").0], [1, 0]);

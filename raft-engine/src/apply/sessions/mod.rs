@@ -39,7 +39,7 @@ use self::replies::Replies;
 use self::table::{Bounds, Table, Verdict};
 use crate::codec;
 use crate::types::{
-    ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings, Index, LogTime,
+    Ballot, ClusterId, Commands, Configuration, Entry, EntryKind, GroupClock, GroupId, GroupSettings, Index, LogTime,
     PackedCommand, Reached, Revision, SessionId, SessionKey, Term, WallTime,
 };
 use bytes::Bytes;
@@ -492,7 +492,9 @@ impl Place {
 /// The group settings in a configuration entry.
 fn settings_of(entry: &Entry) -> Option<GroupSettings> {
     let configuration = match entry.kind {
-        EntryKind::EntryOne => codec::decode::<(ClusterId, GroupId, Configuration, Revision)>(&entry.payload).ok()?.2,
+        EntryKind::EntryOne => {
+            codec::decode::<(ClusterId, GroupId, Configuration, Option<Ballot>, Revision)>(&entry.payload).ok()?.2
+        }
         _ => codec::decode::<Configuration>(&entry.payload).ok()?,
     };
     Some(configuration.settings)

@@ -163,8 +163,8 @@ impl Invariants {
     }
 
     /// The revision at which the lineage began, once its first entry is committed.
-    pub fn first_revision(&self) -> Revision {
-        self.revision_at(self.record.last_recovery.max(FIRST_INDEX))
+    pub fn first_revision(&self) -> Option<Revision> {
+        self.record.committed(self.record.last_recovery.max(FIRST_INDEX)).map(|id| id.entry.last_revision)
     }
 
     /// Whether a server has synced an entry 1 and still has it.

@@ -170,7 +170,7 @@ impl World {
         let (ended, wall_time) = (host.applier.sessions().ended(), host.applier.sessions().wall_time());
         let batch = host.applier.committed(entries.clone(), proposed);
         self.judge_wall_times((server, group), wall_time, (&entries, &batch))?;
-        if let Some(calls) = &mut self.calls {
+        if let Some(calls) = self.calls.as_mut().filter(|_| !self.invariants[group].was_left_behind(server)) {
             calls.apply(self.steps, server, (0..batch.len()).map(|at| batch.command(at)));
         }
         let failure = if was_over { None } else { self.apply_commands(server, group, &entries, &batch)? };

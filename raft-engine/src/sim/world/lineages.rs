@@ -112,7 +112,9 @@ impl World {
         let rule = match () {
             () if !invariants.takes_part(server) || !invariants.is_formed() => return Ok(()),
             () if is_skipped && completion.outcome == Outcome::Answered => "no read passes for a lost revision",
-            () if is_behind && revision >= invariants.first_revision() => "no revision of the lineage is behind",
+            () if is_behind && invariants.first_revision().is_some_and(|first| revision >= first) => {
+                "no revision of the lineage is behind"
+            }
             () => return Ok(()),
         };
         Err(Violation::new(rule, format!("server {server} ends a read of {revision} as {completion:?}")))

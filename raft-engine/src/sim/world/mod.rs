@@ -298,6 +298,9 @@ impl World {
         if options.records_calls {
             profile = profile.for_a_state_machine();
         }
+        if options.has_workload && options.seed % 2 == 1 {
+            profile.attacks.quorum_loss_at = Some(profile.faults_end / 2);
+        }
         let mut volume_rng = Rng::with_seed(options.seed ^ 0x766f_6c75_6d65);
         let is_usual = options.scale == Scale::Usual && !options.clocks_beyond_bound && !options.links_beyond_bound;
         if is_usual && !options.records_calls && !options.reductions.contains(&Reduction::LostVolumes) {

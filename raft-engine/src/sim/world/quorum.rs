@@ -225,6 +225,7 @@ impl World {
         self.exemptions.grant(Exemption::LostWithQuorum, lost.entries + lost.kept_uncommitted > 0);
         self.end_lineage(group);
         self.skip_revisions(group, before.last_revision + 1..after.last_revision);
+        self.calls.iter_mut().for_each(|calls| calls.go_back(lost.revision));
         self.history.goes_back(group, lost.revision);
         self.leaders[group] = Some(server);
         Ok(())

@@ -107,7 +107,7 @@ impl WallClocks {
 
     /// The true time of day.
     fn right(&self, now: Time) -> u64 {
-        BEGIN.0 + now.0
+        self.begin.0 + now.0
     }
 
     /// Whether one clock was behind at some time since shortly before `from`.

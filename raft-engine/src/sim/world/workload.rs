@@ -17,6 +17,8 @@ pub(in crate::sim) struct Guest<'a> {
     workload: &'a mut dyn Workload,
     /// How many of the recorded calls it has got.
     calls: usize,
+    /// How many recoveries it has heard of.
+    recoveries: usize,
     /// The revision that each of its processes has reached.
     reached: Vec<Revision>,
     /// The revision of each snapshot.
@@ -26,7 +28,7 @@ pub(in crate::sim) struct Guest<'a> {
 
 impl<'a> Guest<'a> {
     pub(in crate::sim) fn new(workload: &'a mut dyn Workload) -> Self {
-        Self { workload, calls: 0, reached: Vec::new(), snapshots: Vec::new(), turn_at: Time(0) }
+        Self { workload, calls: 0, recoveries: 0, reached: Vec::new(), snapshots: Vec::new(), turn_at: Time(0) }
     }
 }
 
@@ -46,7 +48,12 @@ impl World {
                 continue;
             };
             let Some(process) = self.calls.as_ref().and_then(|calls| calls.machine_of(server)) else { continue };
+            if self.invariants[0].was_left_behind(server) {
+                continue;
+            }
+            let status = running.driver.group_status(group_id(0));
             let turn = Turn {
+                lineage: status.and_then(|status| status.lineage.zip(status.may_have_old_holders)),
                 is_leader: running.driver.observe(group_id(0)).is_some_and(|it| it.role == Role::Leader),
                 heard: running.driver.heard_peers(running.clock(now)),
                 dead: running.driver.dead_peers().collect(),
@@ -86,5 +93,7 @@ impl World {
             guest.workload.call(now, process, call);
         }
         guest.calls = calls.calls.len();
+        calls.recoveries[guest.recoveries..].iter().for_each(|&through| guest.workload.recovered(through));
+        guest.recoveries = calls.recoveries.len();
     }
 }

@@ -33,7 +33,8 @@ public final class Client implements AutoCloseable {
     /**
      * Opens a server that is a member of the group. The first start needs all members; until then, requests wait.
      *
-     * <p>Besides those of the engine, the settings may have {@code state_bytes}, and those that begin with {@code client_}: {@code
+     * <p>Besides those of the engine, the settings may have {@code state_bytes}, {@code max_ttl_ms},
+     * and those that begin with {@code client_}: {@code
      * client_listen} opens an address for programs that are no members.
      */
     public static Client open(Config config) {
@@ -62,7 +63,7 @@ public final class Client implements AutoCloseable {
     }
 
     private static boolean isOwn(String key) {
-        return key.startsWith("client_") || key.equals("state_bytes");
+        return key.startsWith("client_") || key.equals("state_bytes") || key.equals("max_ttl_ms");
     }
 
     private static byte[] word(Map.Entry<String, String> setting) {

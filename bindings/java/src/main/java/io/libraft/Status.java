@@ -133,7 +133,10 @@ public enum Status {
      * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
      */
     CONDITION(-40),
-    /** Another lease holds the office. Nothing but the end of that lease changes its key. */
+    /**
+     * Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
+     * and gives no lease until `max_ttl_ms` has passed.
+     */
     HELD(-41),
     /** The lease has ended, or was never granted to this client. Ask for a new one. */
     LEASE_ENDED(-42),

@@ -5,7 +5,7 @@ import java.time.Duration;
 /**
  * How long a lease lasts.
  *
- * @param ttl for how long it lasts after a renewal: from 100 ms to a day
+ * @param ttl for how long it lasts after a renewal: from 100 ms to the group's {@code max_ttl_ms}, by default five minutes
  * @param isManual only {@link Lease#renew} renews it, so it also ends if your program hangs
  * @param mayEndEarly the lease of a member may end as soon as the group notices that its process has died; allow it only if
  *     everything that the lease protects refuses older fencing tokens

@@ -23,7 +23,7 @@ import org.junit.jupiter.api.io.TempDir;
 
 @Timeout(60)
 class ClientTest {
-    private static final Terms LONG = Terms.of(Duration.ofHours(1));
+    private static final Terms LONG = Terms.of(Duration.ofMinutes(5));
     private static final byte[] EMPTY = {};
 
     @TempDir

@@ -1,0 +1,72 @@
+//! Clients that run on while their group is recovered, or formed anew.
+
+use std::time::{Duration, Instant};
+
+use raft_coordination::{Error, Step, Terms};
+use raft_engine::GroupId;
+use raft_engine::offline::{RecoveryOptions, inspect, recover_quorum};
+
+use crate::cluster::{BOUND, Cluster, LONG, put};
+
+impl Cluster {
+    /// A group of one loses its directory.
+    fn form_anew(&mut self) {
+        self.stop(1);
+        std::fs::remove_dir_all(self.config(1).data_directory).unwrap();
+        self.open(1);
+    }
+
+    /// A group of two goes on with its first member.
+    fn recover(&mut self, are_holders_gone: bool) {
+        (1..=2).for_each(|id| self.stop(id));
+        let directory = self.config(1).data_directory;
+        let last = inspect(&directory).unwrap().groups[0].last;
+        let options = RecoveryOptions { revision_floor: 0, are_holders_gone };
+        recover_quorum(&directory, "test", 1, GroupId(1), last, options).unwrap();
+        self.open(1);
+    }
+}
+
+#[test]
+fn leases_and_watches_end_with_their_lineage() {
+    for size in [1, 2] {
+        let mut cluster = Cluster::start(size, &[]);
+        let client = cluster.remote();
+        let old = client.acquire("office", b"", LONG, BOUND).unwrap();
+        if size == 1 {
+            cluster.form_anew()
+        } else {
+            cluster.recover(true)
+        }
+        assert!(cluster.own(1).try_acquire("office", b"", LONG, BOUND).unwrap() > old);
+        assert!(matches!(client.changes("", old, BOUND), Err(Error::Behind { .. })));
+        assert!(matches!(client.transact(&[Step::IfLease { lease: old }], BOUND), Err(Error::Condition { .. })));
+        assert_eq!(client.renew(old, BOUND), Err(Error::LeaseEnded(old)));
+    }
+}
+
+#[test]
+fn a_recovered_group_waits_for_the_old_holders() {
+    let ttl = Duration::from_secs(3);
+    let mut cluster = Cluster::start(2, &[("max_ttl_ms", "3000")]);
+    put(&cluster.own(1), "k", b"");
+    assert!(matches!(cluster.own(1).grant(LONG, BOUND), Err(Error::Invalid(why)) if why.contains("3000 ms")));
+    let lost_at = Instant::now();
+    cluster.recover(false);
+    cluster.remote().acquire("office", b"", Terms::new(ttl), BOUND).unwrap();
+    assert!(lost_at.elapsed() >= ttl);
+}
+
+#[test]
+fn a_client_refuses_a_group_whose_revisions_went_back() {
+    let mut cluster = Cluster::start(1, &[]);
+    cluster.revision_floor = 1 << 52;
+    cluster.form_anew();
+    let client = cluster.remote();
+    let old = client.acquire("office", b"", LONG, BOUND).unwrap();
+    cluster.form_anew();
+    cluster.own(1).acquire("office", b"", LONG, BOUND).unwrap();
+    assert!(matches!(client.renew(old, BOUND), Err(Error::Refused(why)) if why.contains("revision_floor")));
+    // Another process knows only the number.
+    assert!(matches!(cluster.remote().changes("", old + 1000, BOUND), Err(Error::Behind { .. })));
+}
