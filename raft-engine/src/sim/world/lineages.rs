@@ -65,9 +65,8 @@ impl World {
         next.wall_clocks.follow(&self.wall_clocks, self.queue.now().since(Time(0)) + PAUSE);
         next.coverage.new_groups += 1;
         (0..self.profile.groups).for_each(|group| self.end_lineage(group));
-        let are_clocks_right = self.wall_clocks.were_right() && next.wall_clocks.were_right();
         next.lineages = Lineages { skipped: BTreeMap::new(), ..self.lineages };
-        if sequel == Sequel::SameFloor || !are_clocks_right {
+        if sequel == Sequel::SameFloor || !self.wall_clocks.were_right() {
             next.lineages.kept.clear();
         }
         next.lineages.skipped.extend(next.lineages.kept.iter().map(|(&group, &kept)| (group, 1..kept + 1)));

@@ -76,9 +76,9 @@ impl WallClocks {
         }
     }
 
-    /// This world begins so long after another one began.
+    /// This world begins so long after another one began, and its clocks are right.
     pub(super) fn follow(&mut self, earlier: &Self, after: Duration) {
-        self.begin = earlier.begin + after;
+        (self.begin, self.wrong) = (earlier.begin + after, Wrong::None);
     }
 
     /// Whether no clock was ever wrong.
