@@ -368,11 +368,14 @@ impl Storage {
         }
     }
 
-    /// Forgets the copies of entries that are in no write yet.
+    /// Forgets the copies of entries that are in no write yet, except those that repair damage.
     pub(super) fn give_up_moves(&mut self) {
-        let (reads, pending_bytes) = (&mut self.reads, &mut self.pending_bytes);
+        let (groups, reads, pending_bytes) = (&self.groups, &mut self.reads, &mut self.pending_bytes);
         self.pending.retain(|record| {
-            let Pending::Moved { group, .. } = record else { return true };
+            let Pending::Moved { group, entry, .. } = record else { return true };
+            if groups.get(group).is_some_and(|log| log.places.damaged.contains(entry.index)) && entry.is_intact() {
+                return true;
+            }
             *pending_bytes -= record.cost_bytes();
             reads.moved(*group);
             false

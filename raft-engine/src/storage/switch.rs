@@ -257,7 +257,8 @@ impl Storage {
         let mut files: Vec<FileName> = switching.ready.drain(..).map(|(file, _)| file).collect();
         let is_waiting = self.retries.cancel(&Purpose::Fill);
         if let Some(filling) = switching.filling.take_if(|filling| is_waiting || !filling.is_under_way) {
-            files.extend(Some(filling.file).filter(|_| filling.filled > 0));
+            // A first piece that waits may have created the file.
+            files.extend(Some(filling.file).filter(|_| filling.filled > 0 || is_waiting));
         } else if let Some(filling) = switching.filling.as_mut().filter(|filling| !filling.is_given_up) {
             filling.is_given_up = true;
             files.push(filling.file.clone());
@@ -530,14 +531,15 @@ impl Storage {
 
     /// The next piece of the spare file cannot be written now.
     pub(super) fn fill_later(&mut self, lacking: Lacking) {
-        if !self.switching.drop_given_up() {
-            let has_no_room = matches!(lacking.what, Lack::Room | Lack::Length);
-            if has_no_room && !self.has_enough_spares() {
-                self.lack_room();
-            }
-            self.postpone(lacking, Purpose::Fill);
-            self.advance_switch();
+        if self.switching.drop_given_up() {
+            return self.retries.ended(&Purpose::Fill);
         }
+        let has_no_room = matches!(lacking.what, Lack::Room | Lack::Length);
+        if has_no_room && !self.has_enough_spares() {
+            self.lack_room();
+        }
+        self.postpone(lacking, Purpose::Fill);
+        self.advance_switch();
     }
 
     fn new_filling(&mut self) -> Filling {

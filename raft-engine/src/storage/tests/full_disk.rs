@@ -217,3 +217,43 @@ fn copies_of_entries_give_way_to_a_snapshot() {
         assert!(world.storage.has_room());
     }
 }
+
+/// The file is given up during another attempt to fill it. Dead segments become the next spare files, so none is filled later.
+#[test]
+fn a_spare_file_that_was_given_up_lacks_no_room() {
+    let mut world = ready(Disk::default(), 1);
+    let mut last = 0;
+    while world.storage.active.id.number < 3 || world.storage.active.offset < 96 << 10 {
+        last += 1;
+        write(&mut world, last, last, 1, 100);
+    }
+    world.open_snapshot(GROUP, last);
+    world.storage.finish_snapshot(GROUP);
+    world.settle();
+    assert_eq!(world.mark_stored(), 1);
+    world.settle_all();
+    // Other files take half of the room of the spare file.
+    world.disk.set_room(Some(0));
+    world.disk.capacity_bytes = world.disk.capacity_bytes.map(|bytes| bytes - (64 << 10));
+    world.storage.give_way();
+    world.settle();
+    assert!(!world.storage.has_room());
+    [0, 1].into_iter().for_each(|seconds| world.storage.tick(Time(0) + Duration::from_secs(seconds)));
+    world.storage.compact(GROUP, last, &[]);
+    world.storage.release_dead_segments();
+    pass(&mut world);
+    assert!(world.storage.has_room());
+}
+
+/// On btrfs, there may be room to create the file, and none to write its header.
+#[test]
+fn a_spare_file_without_its_header_gives_way() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 3, 1, 100);
+    world.disk.copies_on_write = true;
+    world.disk.set_room(Some(0));
+    world.storage.give_way();
+    world.settle();
+    assert!(!world.storage.has_room());
+    assert!(takes_snapshot(&mut world, 3, b"small"));
+}

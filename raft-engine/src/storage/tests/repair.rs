@@ -129,6 +129,23 @@ fn without_its_row_an_entry_is_known_by_index_and_term() {
     assert_eq!(world.storage.repair(GROUP, vec![entry(2, 1, 100)]), 1);
 }
 
+/// Otherwise the entry is never applied, and no snapshot frees room.
+#[test]
+fn an_entry_is_repaired_on_a_full_disk() {
+    let (mut world, offsets) = three_entries();
+    lose(&mut world.disk, offsets[3], 4096);
+    let mut world = ready(world.disk, 2);
+    world.disk.is_full = true;
+    world.storage.give_way();
+    world.settle();
+    assert_eq!((world.storage.has_room(), damaged(&world)), (false, vec![2]));
+    world.storage.repair(GROUP, vec![entry(2, 1, 100)]);
+    // Other work finds the disk full before the copy is written.
+    world.storage.give_way();
+    world.settle_all();
+    assert_eq!(damaged(&world), []);
+}
+
 #[test]
 fn a_truncation_ends_the_damage_at_once() {
     let (mut world, offsets) = three_entries();
