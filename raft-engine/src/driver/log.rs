@@ -138,7 +138,9 @@ impl Log {
     /// Writes what has gathered, if no write is in progress (or fewer than the settings allow).
     pub(super) fn write(&mut self, now: Time, settings: &Settings) {
         let waiting_bytes = self.storage.pending_bytes();
-        if self.storage.pending_bytes() > 0 {
+        // On a full disk no write may follow. After a restart, only a snapshot frees room, and a host that keeps its own state
+        // gives none before the log is known to be committed as far.
+        if self.storage.pending_bytes() > 0 || !self.storage.has_room() {
             for group in self.unrecorded.drain(..) {
                 let Some(commit) = self.commits.get_mut(&group) else { continue };
                 *commit = Commit { index: commit.index, recorded: commit.index, is_listed: false };

@@ -4,16 +4,17 @@
 //! there are two ways to shorten it:
 //! - If half of the log is dead, free the oldest segment, group by group. A group with little in it is copied to the
 //!   end of the log, so that an idle group neither keeps the segment nor is snapshotted again and again. The others are
-//!   snapshotted.
+//!   snapshotted. If their snapshots are slow or hang while the log grows on, they are copied, too.
 //! - If more than half of the log is live, copying would free little. Snapshot the groups that have most of it.
 //!
 //! A full disk counts as a log that is too long: then only snapshots free anything, and only those that are shorter than the
-//! log. They are taken in rounds, because storage can find out only between snapshots that the disk has room again.
+//! log, of the groups in the oldest segment. They are taken in rounds, because storage can find out only between snapshots
+//! that the disk has room again.
 //!
 //! So copying at most doubles the bytes written, and the log is at most twice as long as its live part or as
 //! `log_bytes`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::driver::context::Shared;
@@ -98,7 +99,8 @@ impl LogLength {
 
     /// Whether every step is done, and what the steps began has ended.
     fn is_over(&self, groups: &Groups, shared: &Shared) -> bool {
-        self.steps.is_empty() && !self.is_taking(groups) && shared.log.storage.moving_groups() == 0
+        let waits_for_snapshots = self.is_taking(groups) && !is_overdue(shared);
+        self.steps.is_empty() && !waits_for_snapshots && shared.log.storage.moving_groups() == 0
     }
 
     fn is_taking(&self, groups: &Groups) -> bool {
@@ -124,14 +126,17 @@ impl LogLength {
                     group.snapshots.compact_all(&mut cx);
                 }
             }
-            Step::Snapshot { group, .. } if is_taken(groups, group) => {}
-            Step::Snapshot { .. } if !self.may_snapshot(groups, &shared.log.storage) => return false,
             Step::Snapshot { group, or_move } => {
-                if take_snapshot(now, groups, shared, group) {
+                let is_taken = is_taken(groups, group);
+                let must_wait = is_taken || !self.may_snapshot(groups, &shared.log.storage);
+                if must_wait && !is_overdue(shared) {
+                    return is_taken;
+                }
+                if !must_wait && take_snapshot(now, groups, shared, group) {
                     self.has_begun = true;
                     self.taking.push(group);
                 } else if or_move {
-                    // The group is stopped or not started, or its host cannot write a snapshot now.
+                    // The group is stopped or not started, or its host cannot write a snapshot in time.
                     self.relocate(shared, group);
                 }
             }
@@ -153,6 +158,13 @@ fn take_snapshot(now: Time, groups: &mut Groups, shared: &mut Shared, id: GroupI
 
 fn is_taken(groups: &Groups, id: GroupId) -> bool {
     groups.get(id).is_some_and(|slot| slot.group.snapshots.is_under_way())
+}
+
+/// Whether the log is half way from `log_bytes` to twice as much, which operators plan for it. It waits for no snapshot
+/// then: a host that stands still never ends one.
+fn is_overdue(shared: &Shared) -> bool {
+    let storage = &shared.log.storage;
+    storage.has_room() && storage.log_bytes() / 3 > shared.settings.log_bytes / 2
 }
 
 /// Steps that free the oldest segment.
@@ -178,12 +190,15 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
         !slot.group.snapshots.has_failed() && is_behind
     };
     let lengths = groups.iter().filter(has_news).map(|slot| (slot, storage.group_log_bytes(slot.core.id)));
+    let pinned = if storage.has_room() { Vec::new() } else { storage.groups_in_oldest_segment() };
+    let pinned: BTreeSet<_> = pinned.into_iter().map(|pinned| pinned.group).collect();
     let is_worth = |slot: &Slot, bytes: u64| {
         let state_bytes = slot.group.snapshots.last_bytes();
         match storage.has_room() {
             true => bytes >= state_bytes.min(shared.settings.log_bytes / 8),
             // Short entries take much more of the disk than they have bytes, because each write takes whole blocks.
-            false => storage.log_bytes() >= state_bytes,
+            // A snapshot of a group that is not in the oldest segment frees nothing, and takes of the last room.
+            false => storage.log_bytes() >= state_bytes && pinned.contains(&slot.core.id),
         }
     };
     let worth = lengths.filter(|(slot, bytes)| is_worth(slot, *bytes));

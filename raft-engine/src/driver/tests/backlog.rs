@@ -66,6 +66,20 @@ fn a_replica_that_stands_still_keeps_a_limited_log() {
     assert_eq!(applied_index(&mut cluster, still), applied_index(&mut cluster, leader));
 }
 
+/// Each write takes 8 KiB of the log, however short its entries are.
+#[test]
+fn a_snapshot_that_hangs_keeps_the_log_within_its_plan() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| settings.log_bytes = LOG_BYTES);
+    (cluster.still_machine, cluster.not_yet) = (Some((1, Vec::new())), Some(0));
+    for _ in 0..1_500 {
+        cluster.propose_one(1, &[7; 2_000]);
+        cluster.pass(5);
+        let log_bytes = cluster.driver(1).server_status().log_bytes;
+        assert!(log_bytes <= 2 * LOG_BYTES, "{log_bytes}");
+    }
+    assert_eq!((cluster.snapshots[&GROUP], cluster.applied(1).len()), (1, 1_500));
+}
+
 #[test]
 fn a_leader_whose_state_machine_stands_still_makes_way() {
     let mut cluster = cluster();

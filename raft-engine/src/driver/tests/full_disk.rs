@@ -76,3 +76,40 @@ fn room_is_noticed_between_the_snapshots_of_many_groups() {
     assert!(cluster.driver(1).shared.log.storage.has_room());
     assert_eq!(cluster.snapshots.len(), begun, "the disk has room again, so no more are needed");
 }
+
+/// Only the oldest segment can be freed. Any other snapshot would take of the last room.
+#[test]
+fn a_full_disk_first_snapshots_the_oldest_segment() {
+    let mut cluster = Cluster::of_groups(1, 2, |_, _| {});
+    let idle = cluster.group_ids()[1];
+    cluster.propose(1, &[&[7; 100_000][..]; 15]);
+    cluster.pass(10);
+    cluster.take_snapshot(1);
+    cluster.snapshots.clear();
+    cluster.not_yet = Some(0);
+    cluster.files.get_mut(&1).expect("a directory").set_room(Some(2 << 20));
+    while cluster.driver(1).has_room_on_disk() {
+        cluster.propose_one(1, &[7; 100_000]);
+        cluster.pass(10);
+    }
+    assert_eq!(Vec::from_iter(cluster.snapshots.keys()), [&idle]);
+}
+
+/// A host that keeps its own state gives no snapshot before the log is known to be committed as far as that state. And the
+/// group commits nothing while its disks are full.
+#[test]
+fn the_commit_index_outlives_a_restart_on_full_disks() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    cluster.not_yet = Some(0);
+    cluster.files.values_mut().for_each(|disk| disk.set_room(Some(0)));
+    while cluster.driver(leader).has_room_on_disk() {
+        cluster.propose_one(leader, &[7; 100_000]);
+        cluster.pass(10);
+    }
+    cluster.pass(200);
+    let applied = cluster.observed(leader).applied;
+    (1..=3).for_each(|id| cluster.kill(id));
+    cluster.start(leader);
+    assert_eq!(cluster.observed(leader).commit, applied);
+}
