@@ -79,7 +79,7 @@ pub struct Disk {
     /// No sync makes a name durable, neither that of the directory nor that of the file.
     pub forgets_names: bool,
     /// How many bytes all files may have together.
-    capacity_bytes: Option<u64>,
+    pub capacity_bytes: Option<u64>,
     /// Overwriting needs as much room as new bytes do, as on btrfs.
     pub copies_on_write: bool,
     fail_next_sync: bool,
@@ -202,9 +202,9 @@ impl Disk {
         self.capacity_bytes = more_bytes.map(|more| self.used_bytes() + more);
     }
 
-    /// How many bytes all files may have together, and how many of these are free. `None` without a limit.
-    pub fn room(&self) -> Option<(u64, u64)> {
-        self.capacity_bytes.map(|capacity| (capacity, capacity.saturating_sub(self.used_bytes())))
+    /// How many bytes are free. `None` without a limit.
+    pub fn room(&self) -> Option<u64> {
+        self.capacity_bytes.map(|capacity| capacity.saturating_sub(self.used_bytes()))
     }
 
     /// Makes the next sync fail: the bytes stay visible until a power cut, and no later sync writes them.

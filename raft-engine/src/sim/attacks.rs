@@ -144,8 +144,8 @@ pub(super) struct Attacks {
     pub(super) snapshot_rate: Option<u64>,
     /// After that, links carry this many bytes a second, and long commands are proposed.
     pub(super) link_rate: Option<u64>,
-    /// After all of this, the hosts of one server stand still, and every disk has room for so many more segments.
-    pub(super) small_disks: Option<u64>,
+    /// The disks are no larger than planned, and fill again and again.
+    pub(super) small_disks: Option<SmallDisks>,
     /// Clients with sessions abandon commands and propose them again, and use keys that clients must not use.
     pub(super) careless_clients: bool,
     /// The mean time between two messages of a member with bad memory, or of strangers.
@@ -158,6 +158,15 @@ pub(super) struct Attacks {
     pub(super) failing_commands: Option<u64>,
     /// How long servers try requests of clients again. `None`: not at all.
     pub(super) deadline: Option<Duration>,
+}
+
+/// Disks that fill.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SmallDisks {
+    /// When they first begin to fill.
+    pub(super) first_at: Duration,
+    /// Overwriting needs room, too.
+    pub(super) copy_on_write: bool,
 }
 
 impl Attacks {

@@ -43,8 +43,8 @@ exemptions! {
     RestartAfterStop: "operations.md", "Repair the disk, and start the server. It keeps everything that was durable.";
     /// The operator corrects a list of members, and restarts the servers.
     OtherArguments: "operations.md", "whose arguments differ: correct those, and restart that server.";
-    /// The operator enlarges a full disk that is smaller than planned.
-    SmallDisk: "operations.md", "or other files fill it, the server may stay behind until you make room.";
+    /// The operator enlarges a full disk whose log has short segments, and has used up its reserve.
+    ShortSegments: "operations.md", "With a `segment_bytes` below 512 KiB, these may use up the reserve before a snapshot frees a file.";
     /// Slow hosts get fast when the faults end.
     SlowStateMachine: "operations.md",
         "If `applied_index` stays far behind `commit_index`, find out what the state machine waits for.";

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::attacks::{Attacks, Clocks, LONG_COMMAND_BYTES};
+use super::attacks::{Attacks, Clocks, LONG_COMMAND_BYTES, SmallDisks};
 use super::network::{MAX_SERVERS, NetworkProfile};
 use super::random::Rng;
 use crate::driver::Settings;
@@ -52,6 +52,12 @@ impl Scale {
         }
     }
 }
+
+/// With shorter segments, a full disk may need an operator (docs/operations.md).
+pub(super) const SAFE_SEGMENT_BYTES: u64 = 512 << 10;
+
+/// Few snapshots are longer. The attempt after such a one draws another length.
+const USUAL_SNAPSHOT_BYTES: u64 = 20_000;
 
 /// Everything that a seed decides before its run begins.
 #[derive(Clone, Debug)]
@@ -343,12 +349,25 @@ impl Profile {
         self
     }
 
-    /// In a quarter of the runs whose limits stay the same, the hosts of a server stand still when everything else is over.
-    /// Drawn from a random stream of its own.
+    /// In a quarter of the runs, disks are small, and clients are busy enough to fill them. Drawn from a random stream of its
+    /// own.
     pub(super) fn with_small_disks(mut self, rng: &mut Rng) -> Self {
-        let is_fit = !self.attacks.changed_limits;
-        self.attacks.small_disks = (rng.u8(..4) == 0 && is_fit).then(|| rng.u64(6..30));
+        let disks = SmallDisks { first_at: Duration::from_millis(rng.u64(..3_000)), copy_on_write: rng.u8(..4) == 0 };
+        if rng.u8(..4) == 0 {
+            self.attacks.small_disks = Some(disks);
+            self.request_interval = self.request_interval.min(Duration::from_millis(10));
+            if rng.bool() {
+                self.settings.segment_bytes = self.settings.segment_bytes.max(SAFE_SEGMENT_BYTES);
+                self.settings.log_bytes = 2 * self.settings.segment_bytes;
+            }
+        }
         self
+    }
+
+    /// The size of a disk, as docs/operations.md plans it.
+    pub(super) fn planned_disk_bytes(&self) -> u64 {
+        let settings = self.server_settings();
+        2 * (settings.log_bytes + settings.segment_bytes) + 4 * self.groups as u64 * USUAL_SNAPSHOT_BYTES
     }
 
     /// In a third of the runs, snapshots have files. Drawn from a random stream of its own.
@@ -445,7 +464,7 @@ impl Profile {
                 self.attacks.deadline = self.attacks.deadline.map(|deadline| deadline + 10 * self.network.latency);
                 self.settings.election_timeout *= 2;
                 self.settings.heartbeat_interval *= 2;
-                (self.attacks.link_rate, self.attacks.snapshot_rate, self.attacks.small_disks) = (None, None, None);
+                (self.attacks.link_rate, self.attacks.snapshot_rate) = (None, None);
             }
         }
         self

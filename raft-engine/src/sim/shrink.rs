@@ -43,8 +43,8 @@ pub enum Reduction {
     Laggard,
     /// The slow links at the end.
     SlowLinks,
-    /// The hosts that stand still when everything else is over.
-    Standstill,
+    /// The small disks, and what fills them.
+    SmallDisks,
     /// Reads by lease at the server that has believed longest that it leads.
     LeaseReads,
     /// Clients that break the rules of their sessions.
@@ -91,7 +91,7 @@ pub const ATTACKS: [Reduction; 17] = [
     Reduction::Mistake,
     Reduction::Laggard,
     Reduction::SlowLinks,
-    Reduction::Standstill,
+    Reduction::SmallDisks,
     Reduction::LeaseReads,
     Reduction::CarelessClients,
     Reduction::Intruders,
@@ -131,7 +131,7 @@ impl Reduction {
             Self::Mistake => profile.attacks.mistake = None,
             Self::Laggard => profile.attacks.snapshot_rate = None,
             Self::SlowLinks => profile.attacks.link_rate = None,
-            Self::Standstill => profile.attacks.small_disks = None,
+            Self::SmallDisks => profile.attacks.small_disks = None,
             Self::LeaseReads => profile.attacks.lease_interval = None,
             Self::CarelessClients => profile.attacks.careless_clients = false,
             Self::Intruders => profile.attacks.intrusion_interval = None,
@@ -188,7 +188,7 @@ impl fmt::Display for Reduction {
             Self::Mistake => f.write_str("mistake"),
             Self::Laggard => f.write_str("laggard"),
             Self::SlowLinks => f.write_str("slow-links"),
-            Self::Standstill => f.write_str("standstill"),
+            Self::SmallDisks => f.write_str("small-disks"),
             Self::LeaseReads => f.write_str("lease-reads"),
             Self::CarelessClients => f.write_str("careless-clients"),
             Self::Intruders => f.write_str("intruders"),
@@ -224,7 +224,7 @@ impl FromStr for Reduction {
             "mistake" => Self::Mistake,
             "laggard" => Self::Laggard,
             "slow-links" => Self::SlowLinks,
-            "standstill" => Self::Standstill,
+            "small-disks" => Self::SmallDisks,
             "lease-reads" => Self::LeaseReads,
             "careless-clients" => Self::CarelessClients,
             "intruders" => Self::Intruders,

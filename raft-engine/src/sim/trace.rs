@@ -104,7 +104,7 @@ kinds! {
     LeftBehind = "is left behind while the others continue",
     Limits = "operator: restarts all servers with other limits",
     SlowLinks = "links carry {} bytes a second, and commands are long",
-    Standstill = "its hosts stand still, and every disk has room for {} more bytes",
+    Standstill = "its hosts stand still for {} ms",
     CheckDigests = "operator: compares replicas with tag {} in group {}",
     Digested = "group {}: host digests at {}: {}",
     Corrupt = "group {}: the state of the host is corrupted at {}",

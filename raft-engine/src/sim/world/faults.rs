@@ -74,8 +74,7 @@ impl World {
                 }
             }
             Fault::FullDisk { server, room_bytes } => {
-                self.note(server, Kind::FullDisk, [room_bytes]);
-                self.servers[server].disk.set_room(Some(room_bytes));
+                self.leave_room(server, room_bytes);
                 self.let_disk_heal(server);
             }
             Fault::NoDescriptors { server, opens } => {
@@ -137,8 +136,8 @@ impl World {
         self.note(server, Kind::RoomAgain, []);
         let this = &mut self.servers[server];
         this.slow_times = 1;
-        this.disk.set_room(None);
         this.disk.failing_opens = 0;
+        self.mount(server);
     }
 
     pub(super) fn heal(&mut self) {

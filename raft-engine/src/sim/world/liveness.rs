@@ -41,6 +41,9 @@ impl World {
         (profile.loss_permille, profile.double_permille, profile.late_permille) = (0, 0, 0);
         for server in 0..self.profile.servers {
             self.disk_heals(server);
+            let is_full =
+                self.servers[server].disk.room().is_some_and(|room| room < self.profile.settings.segment_bytes);
+            self.coverage.disks_full_after_faults += u64::from(is_full);
             let this = &mut self.servers[server];
             this.paused_until = self.queue.now();
             this.has_other_members = false;
@@ -76,8 +79,8 @@ impl World {
         if let Phase::SlowLinks(command) = self.phase {
             return self.check_slow_links(command);
         }
-        if let Phase::StandingStill(standstill) = self.phase {
-            return self.check_standstill(standstill);
+        if let Phase::FullVoter(full) = self.phase {
+            return self.check_full_voter(full);
         }
         if let Phase::Exhausting { until } = self.phase {
             return self.check_exhaustion(until);
@@ -95,6 +98,7 @@ impl World {
             let what = format!("{} dials in {passed:?}", self.dials_since_faults);
             return Err(Violation::new("after faults end, connections come to rest", what));
         }
+        self.enlarge_exhausted_disks(passed);
         let mut missing = None;
         for group in 0..self.profile.groups {
             // The operator may have restarted all servers for an earlier group.
@@ -111,14 +115,14 @@ impl World {
                 self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
                 return Ok(());
             }
-            if self.misuse_names()?
+            if self.fill_one_disk()
+                || self.misuse_names()?
                 || self.leave_behind()
                 || self.stall()
                 || self.let_rest()
                 || self.begin_mistake()
                 || self.slow_links()?
                 || self.change_limits()
-                || self.stand_still()
                 || self.exhaust()
             {
                 return Ok(());
@@ -255,7 +259,6 @@ impl World {
 
     /// Checks whether a group has converged, and returns the reason if not. Proposes a command until one is applied.
     fn converged(&mut self, group: usize, passed: Duration) -> Checked<Result<(), String>> {
-        self.enlarge_exhausted_disks(passed);
         let takes_part: Vec<usize> =
             (0..self.profile.servers).filter(|&server| self.invariants[group].takes_part(server)).collect();
         if self.rebuild_diverged(group) {

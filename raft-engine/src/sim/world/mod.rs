@@ -11,6 +11,7 @@ mod digests;
 mod effects;
 mod exhaustion;
 mod faults;
+mod full_disks;
 mod hosts;
 mod judge;
 mod laggard;
@@ -28,7 +29,6 @@ mod scheduled;
 mod sessions;
 mod slow_links;
 mod stage;
-mod standstill;
 mod stops;
 mod strangers;
 mod volumes;
@@ -38,6 +38,7 @@ mod workload;
 pub use self::stage::{Act, Scene, Stage};
 
 use self::digests::Comparing;
+use self::full_disks::FullVoter;
 use self::laggard::Laggard;
 use self::limits::memory_limits;
 use self::lineages::{Lineages, Sequel};
@@ -45,7 +46,6 @@ use self::scheduled::Scheduled;
 use self::sessions::Client;
 use self::slow_links::LongCommand;
 use self::stage::Wire;
-use self::standstill::Standstill;
 use self::stops::ExpectedStop;
 use self::strangers::Overheard;
 use self::volumes::Volumes;
@@ -251,8 +251,8 @@ enum Phase {
     },
     /// All servers had converged, and links are slow.
     SlowLinks(LongCommand),
-    /// All servers had converged, and the hosts of one stand still.
-    StandingStill(Standstill),
+    /// All servers had converged, and the disk of one stays full.
+    FullVoter(FullVoter),
     /// All servers had converged, and the greatest values come.
     Exhausting {
         until: Time,
@@ -282,7 +282,6 @@ impl World {
         profile = profile.with_strangers(&mut stranger_rng);
         let mut limit_rng = Rng::with_seed(options.seed ^ 0x6c69_6d69_7473);
         profile = profile.with_changed_limits(&mut limit_rng);
-        profile = profile.with_small_disks(&mut Rng::with_seed(options.seed ^ 0x73_6d61_6c6c));
         profile = profile.with_failing_commands(&mut Rng::with_seed(options.seed ^ 0x6661_696c));
         profile = profile.with_deadlines(&mut Rng::with_seed(options.seed ^ 0x6465_6164));
         profile = profile.with_files(&mut Rng::with_seed(options.seed ^ 0x66_696c_6573));
@@ -305,6 +304,9 @@ impl World {
         let is_usual = options.scale == Scale::Usual && !options.clocks_beyond_bound && !options.links_beyond_bound;
         if is_usual && !options.records_calls && !options.reductions.contains(&Reduction::LostVolumes) {
             profile = profile.with_lost_volumes(&mut volume_rng);
+        }
+        if is_usual && !options.records_calls {
+            profile = profile.with_small_disks(&mut Rng::with_seed(options.seed ^ 0x73_6d61_6c6c));
         }
         if let Some(servers) = options.by_hand {
             profile = Profile::by_hand(servers);
@@ -389,6 +391,7 @@ impl World {
             (attacks.lease_interval, Scheduled::ProbeLease),
             (attacks.quorum_loss_at, Scheduled::QuorumLoss),
             (attacks.intrusion_interval, Scheduled::Intrude),
+            (attacks.small_disks.map(|disks| disks.first_at), Scheduled::FillDisks),
             (attacks.volume_interval.map(|interval| interval / 2), Scheduled::LoseVolume),
             (self.profile.digest_interval, Scheduled::CheckDigests),
             (self.profile.corrupt_at, Scheduled::Corrupt),
@@ -481,7 +484,14 @@ impl World {
                 Ok(())
             }
             Scheduled::DiskHeals { server } => {
-                self.disk_heals(server);
+                // The end of faults heals all disks.
+                if self.phase == Phase::Faults {
+                    self.disk_heals(server);
+                }
+                Ok(())
+            }
+            Scheduled::FillDisks => {
+                self.fill_disks();
                 Ok(())
             }
             Scheduled::Heal => {

@@ -36,6 +36,9 @@ impl World {
         if this.epoch != epoch || this.process.is_some() || this.is_gone {
             return Ok(());
         }
+        if this.disk.capacity_bytes.is_none() {
+            self.mount(server);
+        }
         self.repeat_undone_recovery(server)?;
         self.damage_before_start(server);
         let clock_offset = self.rng.u64(..1 << 40);

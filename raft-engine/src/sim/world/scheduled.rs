@@ -37,6 +37,8 @@ pub(in crate::sim) enum Scheduled {
     Restart { server: usize, epoch: u32 },
     /// The disk has its usual speed again, and room.
     DiskHeals { server: usize },
+    /// Small disks begin to fill.
+    FillDisks,
     /// The network heals.
     Heal,
     /// A client sends a request.
