@@ -74,6 +74,17 @@ pub(super) fn target_of(
     if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
         return Err(format!("two voters would have the name {}: remove one of them in the same change", pair[0]));
     }
+    // Such a learner would count as ready, and never get its vote.
+    let is_stranded =
+        |new: &Member| members.iter().any(|it| it.id == new.id) && !names.iter().any(|&name| Some(name) == new.name);
+    if let Some((Member { id: old, .. }, Member { id: new, .. })) =
+        configuration.successions().find(|(_, new)| is_stranded(new))
+    {
+        return Err(format!(
+            "server {new} is about to replace server {old}: wait for that, give it the vote in the same change, or remove it \
+             first"
+        ));
+    }
     if members.len() > Configuration::MAX_MEMBERS {
         return Err(format!(
             "the group would have {} members, and may have {}",

@@ -6,7 +6,7 @@
 //!
 //! Before each step, the leader has heard nothing from the predecessor for `replace_after`, in its own term, and the other
 //! voters are a majority that has caught up. So a sign of the predecessor cancels the swap, and a new leader counts anew.
-//! The configuration says all that the next leader must know.
+//! Successors of several names catch up side by side, so a slow one holds up no other. The configuration says all that the next leader must know.
 //!
 //! These are ordinary membership changes, so no commit and no election relies on the time. The rules protect availability:
 //! a voter that lives keeps its vote, and the count of voters never falls.
@@ -19,63 +19,52 @@ use super::{Leader, Raft};
 use crate::types::{Change, Identity, Member, MemberChange, MemberRole, ServerId, ServerName, Time};
 
 impl Raft {
-    /// A server asks for the place of the member with its name, and answers at that member's address. Returns
-    /// whether this leader added it. If not, nothing has changed, and the server asks again.
-    pub fn admit_successor(&mut self, now: Time, id: ServerId, identity: Identity, name: ServerName) -> bool {
+    /// Takes the first step, if its time has come, for a server that asks for the place of its name and answers at this address.
+    /// Returns whether this leader added it. If not, nothing has changed, and the server asks again.
+    pub fn admit_successor(
+        &mut self,
+        now: Time,
+        (id, identity, name): (ServerId, Identity, ServerName),
+        (address, context): (String, Vec<u8>),
+    ) -> bool {
         let Some((leader, replica)) = self.leading() else { return false };
-        let Some(changes) = leader.plan_admission(replica, now, id, name) else { return false };
+        let configuration = replica.configuration();
+        let Some(predecessor) = configuration.named(name) else { return false };
+        let namesakes = || configuration.members.iter().filter(|member| member.name == Some(name));
+        let is_due = namesakes().all(|member| leader.is_gone(replica, now, member.id));
+        if !is_due || !leader.can_do_without(replica, now, predecessor.id) {
+            return false;
+        }
+        // The learners of this name have lost their directories, too.
+        let learners = namesakes().filter(|member| member.role == MemberRole::Learner);
+        let add = MemberChange::Add { id, role: MemberRole::Learner, priority: predecessor.priority, address, context };
+        let changes = Vec::from_iter(learners.map(|member| MemberChange::Remove { id: member.id }).chain([add]));
         self.change_members(now, &changes, &BTreeMap::from([(id, (identity, Some(name)))]), Duration::ZERO).is_ok()
     }
 }
 
 impl Leader {
-    /// The first step, if its time has come. It leaves the voters as they are. It removes the learners of this name, which
-    /// lost their directories too, and the successor of a replacement that does not run any more.
-    fn plan_admission(
-        &self,
-        replica: &Replica,
-        now: Time,
-        id: ServerId,
-        name: ServerName,
-    ) -> Option<Vec<MemberChange>> {
-        let configuration = replica.configuration();
-        let namesakes = || configuration.members.iter().filter(|member| member.name == Some(name));
-        let predecessor = configuration.named(name)?;
-        let is_due = namesakes().all(|member| self.is_gone(replica, now, member.id));
-        if !is_due || !self.can_do_without(replica, now, predecessor.id) {
-            return None;
-        }
-        let mut removed: Vec<_> = namesakes().filter(|member| member.role == MemberRole::Learner).collect();
-        if let Some((old, new)) = configuration.succession().filter(|(old, _)| old.name != Some(name)) {
-            let is_running = !self.is_gone(replica, now, new.id) && !self.is_heard(replica, now, old.id);
-            if is_running {
-                return None;
-            }
-            removed.push(new);
-        }
-        let Member { priority, address, context, .. } = predecessor.clone();
-        let add = MemberChange::Add { id, role: MemberRole::Learner, priority, address, context };
-        Some(removed.into_iter().map(|member| MemberChange::Remove { id: member.id }).chain([add]).collect())
-    }
-
-    /// Takes the second step if its time has come. Removes a successor that is gone while its predecessor is back.
+    /// Takes a second step whose time has come, or removes a successor that is gone while its predecessor is back.
     pub(super) fn advance_replacement(&mut self, replica: &mut Replica, now: Time) {
         let configuration = replica.configuration().clone();
-        let Some((old, new)) = configuration.succession() else { return };
         if configuration.change.is_some() || self.transfer.is_some() || self.check_ready(replica).is_err() {
             return;
         }
         let without = |id| configuration.members.iter().filter(move |member| member.id != id).cloned();
-        if self.is_gone(replica, now, old.id) {
-            if self.is_current(replica, now, new.id) && self.can_do_without(replica, now, old.id) {
-                let promote = |it: Member| if it.id == new.id { Member { role: MemberRole::Voter, ..it } } else { it };
-                let target = without(old.id).map(promote).collect();
-                let change = Change { target, added: Vec::new(), deadline: self.log_time(replica, now) };
-                self.append_configuration(replica, now, configuration.joint(&change));
+        for (old, new) in configuration.successions() {
+            if self.is_gone(replica, now, old.id) {
+                if self.is_current(replica, now, new.id) && self.can_do_without(replica, now, old.id) {
+                    let promote =
+                        |it: Member| if it.id == new.id { Member { role: MemberRole::Voter, ..it } } else { it };
+                    let target = without(old.id).map(promote).collect();
+                    let change = Change { target, added: Vec::new(), deadline: self.log_time(replica, now) };
+                    self.append_configuration(replica, now, configuration.joint(&change));
+                    return;
+                }
+            } else if self.is_gone(replica, now, new.id) && self.is_heard(replica, now, old.id) {
+                let reached = configuration.reached(without(new.id).collect(), configuration.settings.clone());
+                return self.end_change(replica, now, reached, super::ChangeEnd::Cancelled);
             }
-        } else if self.is_gone(replica, now, new.id) && self.is_heard(replica, now, old.id) {
-            let reached = configuration.reached(without(new.id).collect(), configuration.settings.clone());
-            self.end_change(replica, now, reached, super::ChangeEnd::Cancelled);
         }
     }
 

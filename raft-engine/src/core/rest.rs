@@ -61,7 +61,7 @@ impl Replica {
         self.log.last() == (Position { term: self.hard_state.term, index: self.commit })
             && self.durability.persisted == self.durability.issued
             && configuration.change.is_none()
-            && configuration.succession().is_none()
+            && configuration.successions().next().is_none()
             && configuration.settings.lease.is_zero()
     }
 }

@@ -204,10 +204,10 @@ impl Configuration {
         self.members.iter().filter(|member| member.name == Some(name)).min_by_key(|member| member.role)
     }
 
-    /// The replacement in progress: a voter, and the learner with its name that is to take its place.
-    pub fn succession(&self) -> Option<(&Member, &Member)> {
-        let mut learners = self.members.iter().filter(|member| member.role == MemberRole::Learner);
-        learners.find_map(|new| {
+    /// The replacements in progress: a voter, and the learner with its name that is to take its place.
+    pub fn successions(&self) -> impl Iterator<Item = (&Member, &Member)> {
+        let learners = self.members.iter().filter(|member| member.role == MemberRole::Learner);
+        learners.filter_map(|new| {
             let old = self.named(new.name?)?;
             (old.role == MemberRole::Voter && !self.is_joint()).then_some((old, new))
         })

@@ -151,7 +151,7 @@ impl Founding {
             self.founders.iter().filter(|founder| founder.name != self.me && !connected.contains(&founder.name));
         let missing: Vec<_> = missing.map(|founder| format!("{} ({})", founder.name, founder.address)).collect();
         match missing.is_empty() {
-            true => "not all founders have started the group".into(),
+            true => "not all founders have started the group, or they do not reach this server at the address in their `founders`".into(),
             false => format!("there is no connection to {}, which may have the group", missing.join(" and ")),
         }
     }

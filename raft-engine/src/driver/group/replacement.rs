@@ -5,10 +5,14 @@
 //! the group or has no leader. It changes nothing for that: it keeps its id, its votes and its entries, in this group and in all
 //! others. The leader decides (`core/replacement.rs`). A server that lacks the group gets entry 1 only when it counts.
 
+use crate::core::Raft;
 use crate::driver::context::Context;
 use crate::driver::event::MemberArgument;
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Index, ServerId};
+use crate::types::{Index, Member, ServerId, Time};
+
+/// One address of a place is dialled for so many election timeouts, and then the other one.
+const TIMEOUTS_OF_A_TURN: u32 = 3;
 
 /// Whether this server has the group, and has reason to doubt that the group counts it.
 pub(super) fn is_in_doubt(cx: &Context<'_>) -> bool {
@@ -46,10 +50,8 @@ pub(super) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
             holder.id
         ),
         (Some(holder), Some(after)) => {
-            // The server must answer where the members will dial it.
-            cx.know_peer(id, &holder.address);
-            let is_reached = cx.peers.peer(id).is_some_and(|dialled| dialled.identity == peer.identity);
-            if is_reached && cx.core.run(|raft| raft.admit_successor(now, id, peer.identity, name)) == Some(true) {
+            let admit = |place| move |raft: &mut Raft| raft.admit_successor(now, (id, peer.identity, name), place);
+            if find(cx, peer, holder).and_then(|place| cx.core.run(admit(place))) == Some(true) {
                 cx.warn(format_args!(
                     "server {} was silent for {after:?}: server {id} replaces it as {name}",
                     holder.id
@@ -58,14 +60,30 @@ pub(super) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
             }
             format!(
                 "server {} has the place of {name}. The leader gives it to this server when that one was silent for {after:?}, \
-                 if the other voters are a majority",
-                holder.id
+                 if the other voters are a majority, and if this server answers at {} or at the address in `founders`",
+                holder.id, holder.address
             )
         }
     };
     let leader = leader.and_then(|id| Some((id, configuration.member(id)?.address.clone())));
     cx.send(id, &PeerMessage::NotMember { index, leader, reason });
     false
+}
+
+/// The address at which a successor answers, with its context. Only an operator says where a place is: in the configuration, or
+/// in `founders` if the machine is another one now. Until the successor answers at one of the two, they are dialled in turns.
+fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, Vec<u8>)> {
+    let founder = cx.settings.founders.iter().find(|founder| Some(founder.name) == holder.name);
+    let mut places = vec![(holder.address.clone(), holder.context.clone())];
+    places.extend(founder.map(|founder| (founder.address.clone(), founder.context.clone())));
+    let is_reached = cx.peers.peer(peer.id).is_some_and(|dialled| dialled.identity == peer.identity);
+    if is_reached {
+        let dialled = cx.peers.address_of(peer.id)?;
+        return places.into_iter().find(|(address, _)| *address == dialled);
+    }
+    let turn = cx.now.since(Time(0)).div_duration_f64(cx.settings.election_timeout * TIMEOUTS_OF_A_TURN) as usize;
+    cx.know_peer(peer.id, &places[turn % places.len()].0);
+    None
 }
 
 /// A member said that the configuration at `index` does not count this server. That changes only its status, and whom it asks.

@@ -203,14 +203,14 @@ fn a_successor_gets_no_vote_before_it_has_caught_up() {
 }
 
 #[test]
-fn one_replacement_runs_at_a_time() {
+fn a_slow_successor_holds_up_no_other() {
     let mut cluster = Cluster::founded(5);
     cluster.lose_volume(4, 24);
     cluster.pass(500);
     cluster.lose_volume(5, 15);
     cluster.hold_learner(1, 24);
     cluster.pass(AFTER_MS - 500);
-    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 5], vec![24]]);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 15], vec![24]]);
     cluster.held.clear();
     cluster.pass(2 * SOON_MS);
     assert_eq!(cluster.seats(1), [vec![1, 2, 3, 15, 24], vec![]]);
@@ -291,12 +291,42 @@ fn a_successor_that_was_dropped_asks_again() {
     cluster.lose_volume(4, 14);
     cluster.until_formed(14);
     cluster.kill(14);
-    cluster.start_at(5, 15);
+    cluster.start_at(4, 4);
     cluster.pass(AFTER_MS + SOON_MS);
-    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 15], vec![]]);
-    cluster.start_at(4, 14);
-    cluster.pass(2 * SOON_MS);
-    assert_eq!(cluster.seats(14), [vec![1, 2, 3, 14, 15], vec![]]);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 5], vec![]]);
+    cluster.lose_volume(4, 14);
+    cluster.pass(AFTER_MS + SOON_MS);
+    assert_eq!(cluster.seats(14), [vec![1, 2, 3, 5, 14], vec![]]);
+}
+
+#[test]
+fn a_successor_is_found_at_the_address_of_its_member_or_of_its_founder() {
+    for (address, context) in [("shop-3:1", 3), ("elsewhere:1", 9)] {
+        let mut cluster = Cluster::founded(3);
+        cluster.kill(3);
+        cluster.settings.get_mut(&1).unwrap().founders[2] =
+            Founder { name: name(3), address: "elsewhere:1".into(), context: vec![9] };
+        [1, 2].into_iter().for_each(|place| cluster.lose_volume(place, place));
+        cluster.start_at(3, 13);
+        cluster.names.extend([("shop-3:1".into(), 0), ("elsewhere:1".into(), 0), (address.into(), 13)]);
+        cluster.pass(3 * AFTER_MS);
+        assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
+        let successor = cluster.known_members(13).unwrap().member(ServerId(13)).unwrap().clone();
+        assert_eq!((&*successor.address, successor.context), (address, vec![context]));
+    }
+}
+
+#[test]
+fn no_change_leaves_a_successor_without_its_voter() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.hold_learner(1, 13);
+    cluster.pass(100);
+    let [old, new] = [3, 13].map(|id| MemberChange::Remove { id: ServerId(id) });
+    for change in [old.clone(), MemberChange::SetRole { id: ServerId(3), role: MemberRole::Learner }] {
+        assert!(cluster.change(vec![change]).contains("server 13 is about to replace server 3"));
+    }
+    assert!(cluster.change(vec![old, new]).contains("MembersChanged"));
 }
 
 #[test]

@@ -307,8 +307,6 @@ fn judge_step(
         |old: &&Member| after.members.iter().any(|it| it.name == old.name && before.member(it.id).is_none());
     if voters(before) != voters(after) || before.voters().count() != after.voters().count() {
         Err("a replacement keeps one voter of each name")
-    } else if after.members.len() > after.voters().count() + 1 {
-        Err("one replacement runs at a time")
     } else if !before.members.iter().filter(is_namesake_of_new).all(|old| is_silent(old.id)) {
         Err("no member is replaced before its time")
     } else if !before.voters().filter(|&id| after.voters().all(|other| other != id)).all(is_silent) {
