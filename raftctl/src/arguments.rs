@@ -73,7 +73,7 @@ pub(crate) enum Command {
     Status,
     /// Show only what is wrong. For probes: the exit code is 0 (healthy), 1 (degraded) or 3 (unavailable)
     Health {
-        /// Judge only the server at --address: it works, and knows a leader
+        /// Judge only the server at --address: it works, knows a leader, is not behind, and waits for no vote
         #[arg(long)]
         local: bool,
     },
@@ -165,7 +165,7 @@ pub(crate) enum Command {
 pub(crate) enum Change {
     /// Add a server, or replace one. The new server runs already, with an empty directory, and waits to be added
     Add {
-        /// An id that the group has never used
+        /// An id that the group has never used, or that of a learner that is to get a vote
         id: u64,
         /// Where the other members connect to it
         #[arg(value_name = "HOST:PORT")]

@@ -24,7 +24,14 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
         Change::Add { id, member_address: address, replace, learner, context, limit } => {
             let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
             let (priority, context) = (Member::DEFAULT_PRIORITY, context.unwrap_or_default().into_bytes());
-            let mut changes = vec![MemberChange::Add { id: ServerId(id), role, priority, address, context }];
+            let (id, members) = (ServerId(id), answered(target, Scope::Members)?.configuration);
+            let present = members.and_then(|members| members.member(id).map(|member| member.role));
+            let mut changes = match (present, role) {
+                (Some(MemberRole::Learner), MemberRole::Voter) => {
+                    vec![MemberChange::SetRole { id, role }, MemberChange::SetAddress { id, address }]
+                }
+                _ => vec![MemberChange::Add { id, role, priority, address, context }],
+            };
             changes.extend(replace.map(|old| MemberChange::Remove { id: ServerId(old) }));
             let instead = replace.map(|old| format!(", in place of server {old}")).unwrap_or_default();
             change_members(changes, limit, format!("server {id} is a member now{instead}"))

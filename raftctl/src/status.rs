@@ -8,7 +8,7 @@ use raft_engine::{GroupStatus, Member, MemberRole, ServerId};
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
-use crate::diagnosis::{Finding, Verdict, diagnose, latest_event};
+use crate::diagnosis::{Finding, Verdict, diagnose, latest_event, not_ready};
 use crate::output::{Exit, Failure, Output, heading, list, table};
 use crate::survey::{Answer, Asked, Scope, Survey};
 
@@ -29,7 +29,10 @@ pub(crate) fn watch(target: &Target, interval: Duration, output: Output) -> Resu
 
 pub(crate) fn health(target: &Target, is_local: bool, output: Output) -> Result<Exit, Failure> {
     let survey = Survey::take(target, if is_local { Scope::Named } else { Scope::Members })?;
-    let findings = diagnose(&survey);
+    let mut findings = diagnose(&survey);
+    if is_local && findings.is_empty() {
+        findings = not_ready(&survey, &Survey::take(target, Scope::Members)?);
+    }
     output.show(&summary(&survey, &findings), &(headline(&survey, &findings) + &problems(&findings)))?;
     Ok(Verdict::of(&findings).exit())
 }

@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use raft_engine::operator::{
     ConnectFailure, Credentials, EventReport, GroupSummary, Operator, OperatorError, ServerHealth,
 };
-use raft_engine::{Configuration, EngineStatus, GroupId, GroupStatus, LogLevel, Member, NotApplied, Role, ServerId};
+use raft_engine::{
+    Configuration, EngineStatus, GroupId, GroupStatus, Lineage, LogLevel, Member, NotApplied, Role, ServerId,
+};
 
 use crate::arguments::Target;
 use crate::output::Failure;
@@ -117,6 +119,8 @@ pub(crate) struct Survey {
     pub(crate) group: GroupId,
     /// The most recent one that a server has. `None` with [`Scope::Named`].
     pub(crate) configuration: Option<Arc<Configuration>>,
+    /// The lineage to which that configuration belongs.
+    lineage: Option<Lineage>,
     /// The members in order of id, and then other servers that the user named.
     pub(crate) servers: Vec<Asked>,
 }
@@ -143,6 +147,7 @@ impl Survey {
         let latest =
             formed.max_by_key(|(status, _)| (status.leader.is_some(), status.term, status.commit, status.last));
         let configuration = latest.map(|(_, configuration)| configuration.clone()).filter(|_| scope != Scope::Named);
+        let lineage = latest.and_then(|(status, _)| status.lineage).filter(|_| scope != Scope::Named);
         let members = configuration.iter().flat_map(|configuration| &configuration.members);
         let mut servers: Vec<_> = members.map(|member| find(member, &results)).collect();
         for (address, result) in &results {
@@ -151,7 +156,7 @@ impl Survey {
                 servers.push(Asked { address: address.clone(), member: None, result: result.clone() });
             }
         }
-        Self { cluster, group, configuration, servers }
+        Self { cluster, group, configuration, lineage, servers }
     }
 
     /// The servers that answered.
@@ -168,6 +173,12 @@ impl Survey {
 
     pub(crate) fn leader(&self) -> Option<ServerId> {
         self.best_informed()?.1.leader
+    }
+
+    /// Whether a server has the group with another history than the one that the survey shows.
+    pub(crate) fn has_other_lineage(&self, asked: &Asked) -> bool {
+        let own = asked.answer().and_then(|answer| answer.group.as_ref()?.lineage);
+        own.zip(self.lineage).is_some_and(|(own, shown)| own != shown)
     }
 
     /// Whether a server that answered has heard this one lately.

@@ -92,8 +92,7 @@ pub struct GroupStatus {
     /// When this server last heard from the leader. Operators do not get it, because they have other clocks.
     #[serde(skip)]
     pub contact: LeaderContact,
-    /// The group's lineage, once it is formed. It does not change while the server runs. Operators do not get it.
-    #[serde(skip)]
+    /// The group's lineage, once it is formed. It does not change while the server runs.
     pub lineage: Option<Lineage>,
     /// Whether programs may still rely on leases of an earlier lineage, once the group is formed. That is so after a recovery,
     /// unless its operator said that they are gone and this server found that in its log. Operators do not get it.

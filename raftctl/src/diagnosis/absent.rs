@@ -26,10 +26,16 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
                 ))
                 .step(VERIFY)
         }
+        ConnectFailure::Refused
+            if survey.servers.iter().any(|it| it.address == asked.address && survey.has_other_lineage(it)) =>
+        {
+            Finding::degraded("wrong-server", format!("{place} is not accepted: {message}"))
+                .step("That server has another lineage, and never replaces this one. Its own problem names the choice.")
+        }
         ConnectFailure::Refused if let Some(own) = own_name => {
             Finding::degraded("wrong-server", format!("{place} is not accepted: {message}"))
                 .step(format!(
-                    "If {own} has lost its directory, wait: while there is a leader, the new server replaces it."
+                    "If {own} has another directory now, wait: while there is a leader, the new server replaces it."
                 ))
                 .step("Otherwise correct the name of the cluster, or the host name.")
         }

@@ -44,7 +44,7 @@ impl Verdict {
 pub(crate) struct Finding {
     pub(super) verdict: Verdict,
     /// The kind of cause, for scripts. docs/operations.md lists them.
-    code: &'static str,
+    pub(super) code: &'static str,
     pub(super) server: Option<ServerId>,
     pub(super) cause: String,
     /// What servers said.

@@ -34,6 +34,14 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
     findings
 }
 
+/// Why the servers of a survey of only these servers are not ready, by what the other members know: a server cannot tell by itself
+/// that it is behind, or that it still waits for its vote.
+pub(crate) fn not_ready(own: &Survey, members: &Survey) -> Vec<Finding> {
+    let is_own =
+        |finding: &Finding| own.servers.iter().any(|asked| asked.id().is_some() && asked.id() == finding.server);
+    diagnose(members).into_iter().filter(|it| is_own(it) && ["no-vote-yet", "behind"].contains(&it.code)).collect()
+}
+
 /// One cause, and the first thing to do about it; `None` if all is well. If the group cannot serve, a voter is mended first.
 pub(crate) fn advice(survey: &Survey, findings: &[Finding]) -> Option<(String, String)> {
     let worst = findings.first()?;

@@ -116,6 +116,9 @@ impl Present<'_> {
                 finding.step(format!("If the reason names a defect, report it, with {}.", self.run("bundle"))),
             );
         }
+        if self.survey.has_other_lineage(self.asked) {
+            return Some(self.other_lineage(status));
+        }
         // A member that a leader has just added is forming until the log arrives.
         let is_added = self.asked.member.is_some() && self.survey.leader().is_some();
         if let Some(reason) = status.not_formed.as_ref().filter(|_| !is_added) {
@@ -126,7 +129,7 @@ impl Present<'_> {
                 return Some(
                     finding
                         .step("A new group needs all its founders once. If the group exists, it replaces a lost member by itself.")
-                        .step(format!("If this server has a new name, add it: {add}.")),
+                        .step(format!("If this server has a new name, give the others `founders` with that name, and add it: {add}.")),
                 );
             }
             let finding = finding
@@ -159,13 +162,40 @@ impl Present<'_> {
             ));
             return Some(finding.step("Look for errors of this disk in the system's log."));
         }
+        let id = self.answer.server.id;
+        if self.survey.configuration.as_ref().is_some_and(|it| it.member(id).is_some() && !it.is_placed(id)) {
+            let cause = format!("{name} does not have its vote in group {group} yet");
+            return Some(Finding::degraded("no-vote-yet", cause).step(
+                "Stop no other voter, and wait. It gets the vote when it has caught up, unless the voter with its name still answers.",
+            ));
+        }
         let is_outside = self.survey.configuration.is_some() && self.asked.member.is_none();
         (is_outside || status.removed.is_some()).then(|| {
             Finding::degraded("not-a-member", format!("{name} runs, and is no member of group {group} any more"))
                 .seen(self.latest(EventKind::Refused))
-                .step("Stop it, unless it has other groups. It was removed, or the group was recovered without it.")
+                .step("Stop it, unless it has other groups. It was removed.")
                 .step("To use its machine again, add it as a new server, with a new id and an empty directory.")
         })
+    }
+
+    /// Only a person knows which of two histories has the data that people want.
+    fn other_lineage(&self, status: &GroupStatus) -> Finding {
+        let (name, directory, group) = (&self.name, self.directory(), self.survey.group);
+        let cause = format!(
+            "{name} has another lineage of group {group}: the group was formed anew, or recovered, without it. Its directory \
+             {directory} is not changed, and may have the last copy of your data"
+        );
+        Finding::degraded("other-lineage", cause)
+            .seen([format!("its log has {} entries, and its term is {}", status.last, status.term)])
+            .step(format!(
+                "To keep the group that runs: stop {name}, and move {directory} to a safe place. Start it with an empty \
+                 directory, and do what {} says then.",
+                self.run("status")
+            ))
+            .step(format!(
+                "To go back to the data of {name} instead: stop all servers, and move the directories of the others to a safe \
+                 place. Then `raftctl inspect {directory}` prints the command `raftctl recover`."
+            ))
     }
 
     /// Members that work, and do not reach each other.

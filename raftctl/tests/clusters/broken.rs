@@ -113,7 +113,7 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     cluster.ask(3, "status").says(0, &["survives no failure"]);
     // An old server that comes back is told to stay away.
     cluster.start(1);
-    cluster.until_problems(1, &[("not-a-member", Some(1))]).says(1, &["Stop it"]);
+    cluster.until_problems(1, &[("other-lineage", Some(1))]).says(1, &["may have the last copy", "stop server 1"]);
 }
 
 #[test]

@@ -173,6 +173,31 @@ impl Cluster {
         self.running.insert(id, (server, group));
     }
 
+    /// A named server at the address of server `place`, on this directory.
+    pub(crate) fn named_config(&self, place: u64, directory: &str) -> Config {
+        let mut config = self.config(place);
+        config.data_directory = self.path(directory);
+        let founders = [1, 2, 3].map(|place| format!("shop-{place}={}", self.address(place))).join(",");
+        let name = format!("shop-{place}");
+        for (key, value) in [("id", "auto"), ("name", &name), ("founders", &founders), ("replace_after_ms", "1000")] {
+            config.set(key, value).unwrap();
+        }
+        config
+    }
+
+    /// Returns the id of the server.
+    pub(crate) fn start_named(&mut self, place: u64, directory: &str) -> u64 {
+        self.start_named_with(place, self.named_config(place, directory))
+    }
+
+    pub(crate) fn start_named_with(&mut self, place: u64, config: Config) -> u64 {
+        let server = until(|| Server::open(config.clone()).map_err(|error| error.to_string()));
+        let group = server.start_group(GroupId(1), Box::new(Counter(0, Arc::default())), StartHow::Restart).unwrap();
+        let id = server.status().engine.id.0;
+        self.running.insert(place, (server, group));
+        id
+    }
+
     pub(crate) fn start_group(&mut self, server: &Server, group: u64) -> Group {
         let member =
             |id| MemberArgument { context: PRIVATE.into(), ..MemberArgument::new(ServerId(id), self.address(id)) };

@@ -84,7 +84,7 @@ fn operators_get_what_hosts_get() {
         panic!("no status")
     };
     let own = cluster.driver(leader).group_status(GROUP).unwrap();
-    assert_eq!(*status, crate::types::GroupStatus { lineage: None, may_have_old_holders: None, ..own });
+    assert_eq!(*status, crate::types::GroupStatus { may_have_old_holders: None, ..own });
     let changes = vec![MemberChange::SetPriority { id: ServerId(follower), priority: 9 }];
     let give_up_after = Duration::from_secs(5);
     let request = OperatorRequest::ChangeMembers { changes, give_up_after };

@@ -1,0 +1,44 @@
+//! Named servers that the group does not count, or not yet.
+
+use crate::cluster::{Cluster, until};
+
+fn start_all(cluster: &mut Cluster, volume: &str) -> [u64; 3] {
+    let ids = [1, 2, 3].map(|place| cluster.start_named(place, &format!("{volume}-{place}")));
+    cluster.until_healthy(1);
+    ids
+}
+
+#[test]
+fn a_directory_of_another_lineage_is_a_choice() {
+    let mut cluster = Cluster::stopped();
+    let [.., old] = start_all(&mut cluster, "first");
+    (1..=3).for_each(|place| cluster.stop(place));
+    let [.., new] = start_all(&mut cluster, "second");
+    cluster.stop(3);
+    cluster.start_named(3, "first-3");
+    let status = cluster.until_problems(1, &[("wrong-server", Some(new)), ("other-lineage", Some(old))]);
+    status.says(1, &["may have the last copy", "To keep the group that runs", "raftctl recover"]);
+    cluster.stop(3);
+    cluster.start_named(3, "empty");
+    cluster.until_healthy(3);
+}
+
+#[test]
+fn a_new_voter_is_not_ready_before_it_votes() {
+    let mut cluster = Cluster::stopped();
+    let [.., old] = start_all(&mut cluster, "first");
+    // The voter with its name still answers, so it stays a learner.
+    let mut config = cluster.named_config(3, "second-3");
+    config.listen = cluster.address(4);
+    let id = cluster.start_named_with(4, config);
+    cluster.change(1, &format!("add {id} {} --learner", cluster.address(4)));
+    let is_waiting = |code, text: &str| code == 1 && text.contains("does not have its vote");
+    until(|| {
+        Some(cluster.ask(4, "health --local"))
+            .filter(|it| is_waiting(it.code, &it.text))
+            .ok_or(cluster.ask(4, "status").text)
+    });
+    assert!(cluster.ask(1, &format!("remove {old}")).text.contains("is about to replace"));
+    cluster.change(1, &format!("add {id} {} --replace {old}", cluster.address(4)));
+    until(|| Some(cluster.ask(4, "health --local")).filter(|it| it.code == 0).ok_or(cluster.ask(4, "status").text));
+}
