@@ -346,8 +346,8 @@ type GroupStatus struct {
 	RemovedIndex uint64
 	// The server to which this leader is transferring leadership; else 0.
 	TransferringTo uint64
-	// The highest server id that the group ever used. A server that you add needs a higher one. 0 before the group is
-	// formed.
+	// The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group
+	// is formed.
 	HighestID uint64
 	// How far the membership change in progress is; Members tells what each member becomes.
 	ChangePhase Phase
@@ -369,8 +369,8 @@ type GroupStatus struct {
 	// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
 	// since the server was opened.
 	LeaderSilence time.Duration
-	// If the disk has damaged entries of the log: which one this server waits for, and what the other members answered;
-	// else empty.
+	// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what
+	// members answered; else empty.
 	Damage string
 }
 

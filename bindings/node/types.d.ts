@@ -336,7 +336,7 @@ export interface GroupStatus {
   /** The server to which this leader is transferring leadership; else 0. */
   transferringTo: number;
   /**
-   * The highest server id that the group ever used. A server that you add needs a higher one. 0 before the group is
+   * The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group is
    * formed.
    */
   highestId: number;
@@ -365,8 +365,8 @@ export interface GroupStatus {
    */
   leaderSilenceMs: number;
   /**
-   * If the disk has damaged entries of the log: which one this server waits for, and what the other members answered;
-   * else empty.
+   * If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what members
+   * answered; else empty.
    */
   damage: string;
 }

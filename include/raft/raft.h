@@ -1193,7 +1193,7 @@ enum {
     RAFT_START_RESTART = 2,
     /**
      * Join a group that runs elsewhere: wait until its leader adds this server by raft_group_change_members. Until then
-     * the server's role is RAFT_ROLE_FORMING. The server's id must be higher than any that the group ever used. If the
+     * the server's role is RAFT_ROLE_FORMING. The server's id must be one that the group has never used. If the
      * directory holds the group already, continue it.
      */
     RAFT_START_JOIN = 3,
@@ -1654,7 +1654,7 @@ int32_t raft_snapshot_reader_folder(raft_snapshot_reader *reader,
 
 enum {
     /**
-     * Add a server, under an id higher than any that the group ever used. Fields: `id`, `address`, `role` (0 is
+     * Add a server, under an id that the group has never used. Fields: `id`, `address`, `role` (0 is
      * RAFT_MEMBER_VOTER), `priority`, `context`.
      */
     RAFT_CHANGE_ADD = 1,
@@ -2018,7 +2018,7 @@ typedef struct raft_group_info {
     /** The server to which this leader is transferring leadership; else 0. */
     uint64_t transferring_to;
     /**
-     * The highest server id that the group ever used. A server that you add needs a higher one. 0 before the group is
+     * The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group is
      * formed.
      */
     uint64_t highest_id;
@@ -2056,7 +2056,7 @@ typedef struct raft_group_info {
      */
     uint64_t leader_silence_ms;
     /**
-     * If the disk has damaged entries of the log: which one this server waits for, and what the other members answered;
+     * If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what members answered;
      * else empty.
      */
     char damage[RAFT_STATUS_TEXT_BYTES];
@@ -2539,7 +2539,7 @@ typedef struct raft_directory_group {
     uint64_t group;
     /** The term of the last entry of the log. To compare servers, compare `last_term` first, then `last_index`. */
     uint64_t last_term;
-    /** The index of the last entry of the log. */
+    /** The index of the last entry of the log, or of the last one before the first that is damaged. */
     uint64_t last_index;
     /** The last entry that this server knew to be committed. Later ones may be committed, too. */
     uint64_t commit_index;
@@ -2557,6 +2557,8 @@ typedef struct raft_directory_group {
     uint32_t recovered;
     /** Zero. */
     uint32_t reserved0;
+    /** How many entries follow `last_index`. raft_directory_recover drops them. */
+    uint64_t behind_damage;
 } raft_directory_group;
 
 /**
@@ -2579,7 +2581,7 @@ int32_t raft_directory_inspect(const char *directory,
  * Recovers a group that has lost a majority of its voters for good. The server of this directory becomes the only
  * member, and leads when it is started. The server must not run.
  *
- * Everything in its log is kept and becomes committed. Committed entries that it does not have are lost. The group
+ * Its log is kept up to the first damaged entry, if any, and becomes committed. Other committed entries are lost. The group
  * gets a new lineage, so the other servers of the old group can never rejoin it; they can only return as new servers,
  * with an empty directory and a new id. Other groups in the directory are not changed.
  *

@@ -455,8 +455,8 @@ struct group_status {
     std::uint64_t removed_index = 0;
     /// The server to which this leader is transferring leadership; else 0.
     std::uint64_t transferring_to = 0;
-    /// The highest server id that the group ever used. A server that you add needs a higher one. 0 before the group is
-    /// formed.
+    /// The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group
+    /// is formed.
     std::uint64_t highest_id = 0;
     /// How far the membership change in progress is; `members` tells what each member becomes.
     raft::phase change_phase{};
@@ -478,8 +478,8 @@ struct group_status {
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     std::chrono::milliseconds leader_silence{};
-    /// If the disk has damaged entries of the log: which one this server waits for, and what the other members
-    /// answered; else empty.
+    /// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what
+    /// members answered; else empty.
     std::string damage = {};
 };
 

@@ -128,8 +128,8 @@ class GroupState:
         removed: The entry that removed this server from the group, as far as it knows.
         leader_silence_ms: For how many milliseconds this server has heard from no leader; 0 at the leader. If it
             never heard from one, since the server was opened.
-        damage: If the disk has damaged entries of the log: which one this server waits for, and what the other
-            members answered.
+        damage: If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for
+            and what members answered.
         wall_time_fault: If the wall time of commands is far from the voters' clocks: how far, and what it does.
     """
 

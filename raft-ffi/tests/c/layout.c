@@ -223,7 +223,7 @@ AT(raft_step, value_length, 24);
 AT(raft_step, revision, 32);
 AT(raft_step, lease, 40);
 
-SIZE(raft_directory_group, 128);
+SIZE(raft_directory_group, 136);
 AT(raft_directory_group, size, 0);
 AT(raft_directory_group, cluster, 8);
 AT(raft_directory_group, server, 16);
@@ -238,6 +238,7 @@ AT(raft_directory_group, voter_count, 80);
 AT(raft_directory_group, lineage, 88);
 AT(raft_directory_group, recovered, 120);
 AT(raft_directory_group, reserved0, 124);
+AT(raft_directory_group, behind_damage, 128);
 
 SIZE(raft_simulation_options, 56);
 AT(raft_simulation_options, size, 0);

@@ -19,7 +19,7 @@ import java.nio.ByteBuffer;
  * @param stoppedReason Why the group stopped; else empty.
  * @param removedIndex The entry that removed this server from the group, as far as it knows; else 0.
  * @param transferringTo The server to which this leader is transferring leadership; else 0.
- * @param highestId The highest server id that the group ever used. A server that you add needs a higher one. 0
+ * @param highestId The highest id of a member or of a removed server. Every higher one is free for a new server. 0
  *     before the group is formed.
  * @param changePhase How far the membership change in progress is; {@code members} tells what each member becomes.
  * @param changeDeadline When the change is given up if it is still in {@link Phase#LEARNING}, as a {@code logTime};
@@ -33,8 +33,8 @@ import java.nio.ByteBuffer;
  * @param notFormedReason With {@link Role#FORMING}, why the group is not formed here yet; else empty.
  * @param leaderSilenceMs For how many milliseconds this server has heard from no leader; 0 at the leader. If it
  *     never heard from one, since the server was opened.
- * @param damage If the disk has damaged entries of the log: which one this server waits for, and what the other
- *     members answered; else empty.
+ * @param damage If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for
+ *     and what members answered; else empty.
  */
 public record GroupStatus(
         long group,
