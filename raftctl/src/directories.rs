@@ -235,12 +235,24 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     let loss =
         if dropped > 0 { format!("The recovery {}.\n", drops(kept.index, dropped, committed)) } else { String::new() };
     let new = recovered.recovery.configuration.highest_id().0.saturating_add(1);
+    let (start, add) = match recovered.recovery.configuration.members.iter().find_map(|member| member.name) {
+        Some(name) => (
+            format!("Add {name} to `founders` on every server, unless it is there. Start it"),
+            "Start the other named servers with empty directories, and add each with the id in its status: `raftctl add ID \
+             HOST:PORT`"
+                .into(),
+        ),
+        None => (
+            "Start it with the same arguments as always".into(),
+            format!(
+                "Start new servers with empty directories and ids from {new} on, let them join at server {id}, and add each: \
+                 `raftctl add {new} HOST:PORT`"
+            ),
+        ),
+    };
     let text = format!(
         "{loss}Server {id} is now the only member of group {group}. Its revisions go on after {revision}.\n  What to do:\n    \
-         1. Start it with the same arguments as always, and check your data.\n    \
-         2. Start new servers with empty directories and ids from {new} on, let them join at server {id}, and add each: \
-         `raftctl add {new} HOST:PORT`.\n    \
-         3. Do not start the other old servers again. The group refuses them."
+         1. {start}, and check your data.\n    2. {add}.\n    3. Do not start the other old servers again. The group refuses them."
     );
     output.finish(
         &json!({ "group": group.0, "server": id, "dropped": dropped, "revision": revision, "lineage": recovered.lineage.to_string() }),

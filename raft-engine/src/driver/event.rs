@@ -306,7 +306,7 @@ impl fmt::Display for Notice {
                 let names: Vec<_> = configuration.members.iter().map(name).collect();
                 write!(f, "the members of group {group} are {}", names.join(", "))
             }
-            Self::Removed { group, index } => write!(f, "entry {index} of group {group} removed this server from it"),
+            Self::Removed { group, index } => write!(f, "as of entry {index}, group {group} has removed this server"),
             Self::Diverged { group, check } => write!(f, "the replicas of group {group} differ: {check}"),
             Self::Snapshot { group, revision } => write!(f, "a snapshot of group {group} covers command {revision}"),
             Self::GroupStopped { reason, .. } | Self::ServerStopped { reason } | Self::Refused { reason, .. } => {

@@ -9,6 +9,7 @@ use super::group::bootstrap::{Bootstrap, Joining};
 use super::group::forming::Forming;
 use super::group::founding::{Founding, check_voters};
 use super::notices::Topic;
+use super::settings::Settings;
 use crate::codec;
 use crate::core::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
@@ -80,6 +81,7 @@ impl Driver {
         match (recovered, forming, how) {
             (Some(recovered), forming, _) => {
                 check_restart(recovered, forming.as_ref(), applied)?;
+                check_recovered_founder(recovered, &self.shared.settings)?;
                 let recovered = self.recovered.remove(&id).ok_or("the group was recovered")?;
                 self.continue_group(now, recovered, applied)
             }
@@ -207,6 +209,20 @@ impl Driver {
             cx.warn_about(me, Topic::Founders, reason);
         }
         Ok(())
+    }
+}
+
+/// A recovery makes this server the only voter, even if it was a learner that the founders do not know. They would form a second
+/// group beside it.
+fn check_recovered_founder(recovered: &RecoveredGroup, settings: &Settings) -> Result<(), String> {
+    let is_alone = recovered.configurations.last().is_some_and(|entry| entry.kind == EntryKind::Recovery);
+    match settings.name.filter(|&name| settings.founders.iter().all(|founder| founder.name != name)) {
+        Some(name) if is_alone && !settings.founders.is_empty() => Err(format!(
+            "a recovery has made {name} the only voter of group {}, and the setting `founders` does not name it. Empty founders \
+             would form a second group: add it to `founders` on every server, before you start any",
+            recovered.group
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -41,6 +41,12 @@ pub(super) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
             cx.core.run(|raft| raft.tell_if_removed(id));
             format!("the group has removed server {id}: to add {name} again, start it with an empty directory")
         }
+        _ if leader.is_none() => {
+            format!(
+                "server {} had the group and no leader when it last answered: `raftctl status` says what to do",
+                cx.me()
+            )
+        }
         (None, _) => {
             format!("the group has no member with the name {name}: this server waits until an operator adds it")
         }

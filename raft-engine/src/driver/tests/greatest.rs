@@ -214,22 +214,7 @@ fn a_group_whose_log_time_was_used_up_goes_on() {
 
 /// All servers but 3 are lost. It goes on alone, as docs/operations.md says, and gets a new member.
 fn recovers(mut cluster: Cluster) {
-    let files = cluster.files.get_mut(&3).expect("a directory");
-    let report = inspect(files).expect("a directory");
-    let request = RecoveryRequest {
-        cluster: report.cluster,
-        server: ServerId(3),
-        group: GROUP,
-        last: report.groups[0].last,
-        options: Default::default(),
-        clock: Default::default(),
-    };
-    let mut recovery = Recovery::open(files, &request, [9; 32]).expect("a group that can be recovered");
-    while recovery.outcome().is_none() {
-        for (id, work) in recovery.take_work() {
-            recovery.complete(id, files.perform(work));
-        }
-    }
+    cluster.recover(3);
     cluster.start(3);
     assert_eq!(cluster.serves(&[3]), Ok(()));
     assert!(cluster.applied(3).contains(&&b"kept"[..]));
@@ -258,4 +243,26 @@ fn a_group_without_terms_recovers() {
     assert!(cluster.serves(&[1, 2, 3]).is_err(), "no term is left");
     (1..=3).for_each(|id| cluster.kill(id));
     recovers(cluster);
+}
+
+impl Cluster {
+    /// Makes a server that does not run the only member.
+    pub(super) fn recover(&mut self, server: u64) {
+        let files = self.files.get_mut(&server).expect("a directory");
+        let report = inspect(files).expect("a directory");
+        let request = RecoveryRequest {
+            cluster: report.cluster,
+            server: ServerId(server),
+            group: GROUP,
+            last: report.groups[0].last,
+            options: Default::default(),
+            clock: Default::default(),
+        };
+        let mut recovery = Recovery::open(files, &request, [9; 32]).expect("a group that can be recovered");
+        while recovery.outcome().is_none() {
+            for (id, work) in recovery.take_work() {
+                recovery.complete(id, files.perform(work));
+            }
+        }
+    }
 }

@@ -401,6 +401,44 @@ fn only_a_founder_gets_a_vote() {
     assert_eq!(cluster.notices_with(refusal).len(), 1);
 }
 
+/// Only a learner that is no founder is left, and the group is recovered there.
+fn recovered_at_a_learner() -> Cluster {
+    let mut cluster = Cluster::founded(3);
+    cluster.start_at(4, 4);
+    assert!(cluster.change(vec![add(4, 4, MemberRole::Learner)]).contains("MembersChanged"));
+    cluster.pass(SOON_MS);
+    (1..=4).for_each(|server| cluster.kill(server));
+    cluster.recover(4);
+    cluster
+}
+
+#[test]
+#[should_panic(expected = "add it to `founders` on every server, before you start any")]
+fn only_a_founder_continues_a_recovered_group() {
+    let mut cluster = recovered_at_a_learner();
+    cluster.start_at(4, 4);
+    cluster.pass(100);
+}
+
+#[test]
+fn empty_founders_wait_for_a_recovered_one() {
+    let mut cluster = recovered_at_a_learner();
+    let fourth = Founder { name: name(4), address: "shop-4:1".into(), context: Vec::new() };
+    cluster.settings.get_mut(&1).unwrap().founders.push(fourth);
+    cluster.start_at(4, 4);
+    (1..=3).for_each(|place| cluster.start_at(place, 10 + place));
+    cluster.pass(AFTER_MS);
+    assert_eq!((cluster.seats(4), cluster.known_members(11)), ([vec![4], vec![]], None));
+}
+
+#[test]
+fn a_server_without_a_leader_promises_no_place() {
+    let mut cluster = Cluster::founded(3);
+    [2, 3].into_iter().for_each(|place| cluster.lose_volume(place, 10 + place));
+    cluster.pass(AFTER_MS);
+    assert!(cluster.waits_for(13).contains("server 1 had the group and no leader"));
+}
+
 #[test]
 fn empty_servers_form_no_group_while_a_founder_has_it() {
     for (kept, is_down) in [(1, false), (3, false), (1, true), (3, true)] {
@@ -422,6 +460,8 @@ fn a_server_that_has_heard_of_the_group_forms_no_other() {
     }
     cluster.pass(3 * AFTER_MS);
     assert!([11, 12, 13].into_iter().all(|server| cluster.known_members(server).is_none()));
+    [2, 3].into_iter().for_each(|place| cluster.lose_volume(place, 10 + place));
+    cluster.until_led();
 }
 
 #[test]
