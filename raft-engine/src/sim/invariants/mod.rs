@@ -531,8 +531,9 @@ impl Invariants {
     }
 
     /// A host has applied everything through `index`, entry by entry or by a snapshot. `digest` is that of its state.
+    /// States are compared from entry 2 on: a server applies its entry 1 at once, also one that never gets a majority.
     pub fn state(&mut self, server: usize, index: Index, digest: u64, is_restored: bool) -> Checked {
-        if self.copies[server].is_of_old_group || (index == FIRST_INDEX && !self.takes_part(server)) {
+        if self.copies[server].is_of_old_group || index == FIRST_INDEX {
             return Ok(());
         }
         self.record.state(server, index, digest, is_restored)
@@ -553,7 +554,7 @@ impl Invariants {
         replies: Option<u32>,
         is_restored: bool,
     ) -> Checked {
-        if self.copies[server].is_of_old_group || (index == FIRST_INDEX && !self.takes_part(server)) {
+        if self.copies[server].is_of_old_group || index == FIRST_INDEX {
             return Ok(());
         }
         self.record.sessions(server, index, (decisions, replies), is_restored)

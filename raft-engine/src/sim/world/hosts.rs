@@ -16,8 +16,8 @@ use crate::apply::{Applier, Batch, Completion, DigestRequest, Failure, Outcome, 
 use crate::driver::{Event, Listing, NotApplied, Report, SnapshotReader, Ticket};
 use crate::sim::tickets::{origin_of, tag_of, ticket};
 use crate::types::{
-    Commands, Entry, EntryKind, FileName, GroupId, Reached, ReadFiles, ReadPoint, Revision, SessionKey, SnapshotMeta,
-    SnapshotSection,
+    Commands, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Reached, ReadFiles, ReadPoint, Revision, SessionKey,
+    SnapshotMeta, SnapshotSection,
 };
 
 impl World {
@@ -66,9 +66,11 @@ impl World {
             Task::BeginSnapshot { index } => {
                 // The host's own state may be ahead of the log, by entries without commands.
                 let Reached { index: applied, revision } = host.state.reached();
-                // A server that a recovery from quorum loss left behind has revisions of its own.
+                // A server that a recovery from quorum loss left behind has revisions of its own. So has an entry 1 without a majority.
                 let invariants = &self.invariants[group];
-                let is_right = invariants.was_left_behind(server) || invariants.revision_at(index) == revision;
+                let is_own_entry = index == FIRST_INDEX && !(invariants.is_formed() && invariants.takes_part(server));
+                let is_right =
+                    invariants.was_left_behind(server) || is_own_entry || invariants.revision_at(index) == revision;
                 if applied < index || !is_right {
                     return Err(Violation::new(
                         "a snapshot begins at what the host has applied",
