@@ -30,7 +30,8 @@ fn clocks_beyond_the_bound_give_stale_reads() {
     let mut stale = 0;
     for seed in 0..60 {
         let failure = run(Options { seed, clocks_beyond_bound: true, ..Options::default() }).failure;
-        let Some(failure) = failure else { continue };
+        // The wall time relies on the rates, too.
+        let Some(failure) = failure.filter(|it| !it.what.contains("within a quarter of a second")) else { continue };
         assert!(rules.iter().any(|rule| failure.what.contains(rule)), "seed {seed}: {}", failure.what);
         stale += 1;
     }

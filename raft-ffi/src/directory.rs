@@ -116,9 +116,9 @@ pub const RAFT_RECOVER_HOLDERS_GONE: u32 = 1;
 /// Recovers a group that has lost a majority of its voters for good. The server of this directory becomes the only
 /// member, and leads when it is started. The server must not run.
 ///
-/// Its log is kept up to the first damaged entry, if any, and becomes committed. Other committed entries are lost. The group
-/// gets a new lineage, so the other servers of the old group can never rejoin it; they can only return as new servers,
-/// with an empty directory and a new id. Other groups in the directory are not changed.
+/// Its log is kept up to the first damaged entry, if any, and becomes committed. Other committed entries are lost.
+/// The group gets a new lineage, so the other servers of the old group can never rejoin it; they can only return as
+/// new servers, with an empty directory and a new id. Other groups in the directory are not changed.
 ///
 /// Read raft_directory_risk and docs/operations.md first. They say which server to choose, and what to do with the
 /// others.

@@ -121,8 +121,8 @@ pub unsafe extern "C" fn raft_session_free(session: *mut raft_session) {
 /// command. A command below it is not applied any more: it ends with RAFT_ERR_REPLY_FORGOTTEN if it was applied
 /// before, and with RAFT_ERR_ABANDONED if not.
 ///
-/// Ids are below 2^53 and can be guessed from each other, and the sessions of all servers share them. So do not take an id from
-/// a client unchecked: a client that uses the session of another client can make its commands fail.
+/// Ids are below 2^53 and can be guessed from each other, and the sessions of all servers share them. So do not take
+/// an id from a client unchecked: a client that uses the session of another client can make its commands fail.
 ///
 /// A session ends when it is closed, when it is not used for `session_expiry_ms`, or when there are more than
 /// `max_sessions` and it was used least recently. A new group does not know it, and a recovery from the loss of a

@@ -176,8 +176,8 @@ pub struct raft_group_info {
     pub removed_index: u64,
     /// The server to which this leader is transferring leadership; else 0.
     pub transferring_to: u64,
-    /// The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group is
-    /// formed.
+    /// The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the
+    /// group is formed.
     pub highest_id: u64,
     /// How far the membership change in progress is, RAFT_PHASE_...; raft_group_members tells what each member becomes.
     pub change_phase: u32,
@@ -204,8 +204,8 @@ pub struct raft_group_info {
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     pub leader_silence_ms: u64,
-    /// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what members answered;
-    /// else empty.
+    /// If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what
+    /// members answered; else empty.
     pub damage: [c_char; RAFT_STATUS_TEXT_BYTES],
 }
 

@@ -53,7 +53,7 @@ impl Leader {
 
     /// Appends the entries after which the wall time is that of the clocks, wherever it was.
     pub(super) fn reset_wall_time(&mut self, replica: &mut Replica, now: Time) {
-        let reset = NewEntry::of_engine(EntryKind::NoOp, GroupClock::RESET.into());
+        let reset = NewEntry::of_engine(EntryKind::NoOp, Reading::RESET.into());
         let entries = vec![self.no_op_with_reading(replica, now), reset];
         self.append(replica, replica.next_entries(self.log_time(replica, now), entries));
     }

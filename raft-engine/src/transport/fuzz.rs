@@ -63,7 +63,9 @@ pub fn message(input: &[u8]) -> bool {
         _ => {
             let message = PeerMessage::decode(kind, &metadata, payload);
             match &message {
-                Ok(PeerMessage::FormationRefused { reason }) => assert!(!reason.contains(char::is_control)),
+                Ok(PeerMessage::FormationRefused { reason } | PeerMessage::NotMember { reason, .. }) => {
+                    assert!(!reason.contains(char::is_control))
+                }
                 Ok(message) => assert_eq!(message.encode().into_frame(group).to_bytes(), frame, "{message:?}"),
                 Err(_) => {}
             }

@@ -3,9 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Commands, CommandsBuilder, GroupClock, Index, LogTime, Position, Revision, SessionId, SessionKey, Term, WallTime,
-};
+use super::{Commands, CommandsBuilder, Index, LogTime, Position, Revision, SessionId, SessionKey, Term, WallTime};
 
 /// The kind of an entry, which says what its payload is. The numbers are on disk and on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -15,7 +13,7 @@ pub enum EntryKind {
     EntryOne = 1,
     /// The first entry of a leader's term. Once it is committed, so are the entries of earlier terms (§5.4.2, §8).
     /// An idle leader also appends one an hour, for its log time. Empty, a [`Reading`] of the clocks, or
-    /// [`GroupClock::RESET`].
+    /// [`Reading::RESET`].
     NoOp = 2,
     /// A [`super::Configuration`], in force from the moment it is appended (§6).
     Configuration = 3,
@@ -70,7 +68,7 @@ impl EntryKind {
     pub fn admits(self, payload: &[u8], count: u32) -> bool {
         match self {
             Self::EntryOne | Self::Configuration | Self::Recovery | Self::DigestVerdict => count == 0,
-            Self::NoOp => (matches!(payload, [] | GroupClock::RESET) || Reading::read(payload).is_some()) && count == 0,
+            Self::NoOp => (matches!(payload, [] | Reading::RESET) || Reading::read(payload).is_some()) && count == 0,
             Self::DigestRequest => payload.is_empty() && count == 0,
             Self::Commands => Commands::read(payload).is_some_and(|commands| commands.count() == count),
             Self::SessionOpen => payload.is_empty() && count == 1,
@@ -91,6 +89,9 @@ pub struct Reading {
 impl Reading {
     /// Nothing is known.
     pub const ANY: Self = Self { earliest: WallTime(0), latest: WallTime::LAST };
+
+    /// The payload of a no-op after which the wall time begins anew, as in a new group.
+    pub const RESET: &[u8] = &[1];
 
     /// The payload of a no-op with this reading.
     pub fn payload(self) -> Bytes {

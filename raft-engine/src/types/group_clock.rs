@@ -41,9 +41,6 @@ impl GroupClock {
     /// The furthest that the wall time jumps at once. A group that was stopped for a month has the time of day when it starts.
     pub const LONGEST_JUMP: Duration = Duration::from_secs(40 * 24 * 3600);
 
-    /// The payload of a no-op after which the wall time begins anew, as in a new group.
-    pub const RESET: &[u8] = &[1];
-
     /// Takes the next entry, which comes `step` of log time after the one before.
     pub fn pass(&mut self, entry: &Entry, step: Duration) {
         let has_commands = entry.kind == EntryKind::Commands;
@@ -60,7 +57,7 @@ impl GroupClock {
                 self.jump = (entry.term, self.shown.0 - self.steady.0);
             }
             (self.settled, self.slow, self.steady) = (self.estimate.min(self.shown), self.shown, self.shown);
-        } else if entry.kind == EntryKind::NoOp && entry.payload == Self::RESET {
+        } else if entry.kind == EntryKind::NoOp && entry.payload == Reading::RESET {
             *self = Self { estimate: self.estimate, settled: self.settled.min(self.estimate), ..Self::default() };
         } else if let Some(reading) = Reading::in_entry(entry) {
             self.estimate = self.settled.min(reading.latest).max(reading.earliest);

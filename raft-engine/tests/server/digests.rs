@@ -28,7 +28,8 @@ impl Cluster {
 fn compared(dispatch: Dispatch) {
     let mut cluster = Cluster::new(3, dispatch, &[]);
     let mut items = vec!["first".to_owned()];
-    let index = cluster.propose("first");
+    cluster.propose("first");
+    let index = cluster.leader().group().status().unwrap().applied;
     let check = cluster.compare(BOUND);
     assert_eq!(check.verdict(), DigestVerdict::Agreed);
     assert!(check.index > index && check.replicas.iter().all(|(_, answer)| answer.given() == check.majority));
