@@ -101,6 +101,13 @@ class Keys(CoordinationTest):
         self.assertEqual(list(client.watch("jobs/", change.revision, timeout=0.05)), [])
         until(lambda: [member.is_alive for member in client.members()] == [False, True, True], "a dead member")
 
+    def test_a_watch_without_a_member_does_not_end_quietly(self):
+        member = self.member()
+        revision, client = member.put("a", "", timeout=SECONDS), self.connect(member)
+        member.close()
+        with self.assertRaises(errors.UnavailableError):
+            list(client.watch("", revision, timeout=0.05))
+
     def test_a_watch_that_is_too_far_behind_is_told(self):
         client = self.member(state_bytes=1 << 20)
         first = client.put("a", "")

@@ -97,7 +97,11 @@ impl Member {
                 return Ok(Reply::Metrics(metrics::text(self.group.id(), state, state_bytes, &self.counts)));
             }
         };
-        let applied = self.group.propose(encode(&command), deadline.left())?;
+        let applied = match caller {
+            Caller::Own => self.group.propose(encode(&command), deadline.left())?,
+            // If this member cannot take it, as with a full disk, the client tries the next one.
+            Caller::Remote(_) => self.group.propose_once(encode(&command), deadline.left())?,
+        };
         let outcome: Result<Outcome, Error> = decode(&applied.result)
             .map_err(|error| Error::Unknown(format!("the result of the command cannot be read: {error}")))?;
         outcome.map(Reply::Outcome)

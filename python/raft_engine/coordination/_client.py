@@ -126,7 +126,8 @@ class Client(OfOneProcess):
 
         Args:
             after: The revision after which the changes begin. By default that of the group during this call.
-            timeout: The iteration ends when no change has come for so many seconds.
+            timeout: The iteration ends when no change has come for so many seconds. If no member is up to date then,
+                it raises `UnavailableError`.
 
         The watch outlasts the loss of a leader or of a connection. It raises `BehindError` if the group has forgotten
         the next change: then list the keys again.
@@ -137,8 +138,12 @@ class Client(OfOneProcess):
         deadline = Deadline(timeout)
         while True:
             changes: tuple[Item, ...] = ()
-            with contextlib.suppress(UnavailableError):
+            try:
                 after, changes = _answer(interruptible(lambda: self._native.changes(prefix, after, deadline.slice())))
+            except UnavailableError:
+                if deadline.is_over():
+                    raise
+                continue
             if changes:
                 yield from changes
                 deadline = Deadline(timeout)

@@ -14,6 +14,16 @@ use super::machine::List;
 use super::{BOUND, GROUP, number, until};
 
 #[test]
+fn one_attempt_waits_for_no_leader() {
+    let mut cluster = Cluster::new(2, Dispatch::Threaded, &[]);
+    cluster.propose("first");
+    cluster.nodes.iter_mut().for_each(|node| node.stop());
+    cluster.restart(0);
+    let (ended, start) = (|| cluster.nodes[0].group().propose_once("second", BOUND), super::now());
+    assert!(matches!(ended(), Err(raft_engine::CallError::NotApplied(_))) && start.elapsed() < BOUND / 2);
+}
+
+#[test]
 fn a_waiting_call_waits_for_the_first_leader() {
     let cluster = Cluster::new(3, Dispatch::Threaded, &[]);
     let group = cluster.nodes[2].group();

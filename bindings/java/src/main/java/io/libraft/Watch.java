@@ -26,27 +26,30 @@ public final class Watch {
         return next(Wait.FOR_EVER).orElseThrow();
     }
 
-    /** As {@link #next()}, but returns nothing if no change comes for this long. */
+    /**
+     * As {@link #next()}, but returns nothing if no change comes for this long. Fails with {@link Status#UNAVAILABLE} if no member is
+     * up to date then.
+     */
     public Optional<Item> next(Duration longest) throws InterruptedException {
         Wait wait = new Wait(longest);
         while (taken.isEmpty()) {
-            ask(after, wait.sliceMs());
-            if (wait.isOver()) {
-                break;
+            try {
+                ask(after, wait.sliceMs());
+                if (wait.isOver()) {
+                    break;
+                }
+            } catch (RaftException failure) {
+                if (failure.status() != Status.UNAVAILABLE || wait.isOver()) {
+                    throw failure;
+                }
             }
         }
         return Optional.ofNullable(taken.poll());
     }
 
     private void ask(long from, long timeoutMs) throws InterruptedException {
-        try {
-            Answer answer = Wait.interruptible(() -> Answer.of(Native.changes(client, prefix, from, timeoutMs)), unseen -> {});
-            taken.addAll(answer.items());
-            after = answer.revision();
-        } catch (RaftException failure) {
-            if (failure.status() != Status.UNAVAILABLE) {
-                throw failure;
-            }
-        }
+        Answer answer = Wait.interruptible(() -> Answer.of(Native.changes(client, prefix, from, timeoutMs)), unseen -> {});
+        taken.addAll(answer.items());
+        after = answer.revision();
     }
 }

@@ -84,6 +84,8 @@ class ClientTest {
         member.delete("jobs/1");
         assertEquals(List.of("jobs/1", "jobs/2"), List.of(watch.next().key(), watch.next().key()));
         assertTrue(watch.next().isDeleted());
+        member.close();
+        assertFails(Status.UNAVAILABLE, () -> watch.next(Duration.ofMillis(20)));
     }
 
     @Test
