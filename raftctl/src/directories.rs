@@ -250,9 +250,15 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
             ),
         ),
     };
+    let locks = if *holders_gone {
+        ""
+    } else {
+        "\n  A group for coordination gives no lease and no lock for `max_ttl_ms` after its start. If no old holder runs, repeat \
+         `raftctl inspect`, and this command with --holders-gone."
+    };
     let text = format!(
         "{loss}Server {id} is now the only member of group {group}. Its revisions go on after {revision}.\n  What to do:\n    \
-         1. {start}, and check your data.\n    2. {add}.\n    3. Do not start the other old servers again. The group refuses them."
+         1. {start}, and check your data.\n    2. {add}.\n    3. Do not start the other old servers again. The group refuses them.{locks}"
     );
     output.finish(
         &json!({ "group": group.0, "server": id, "dropped": dropped, "revision": revision, "lineage": recovered.lineage.to_string() }),

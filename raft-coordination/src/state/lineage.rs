@@ -67,7 +67,8 @@ impl State {
         }
         let Some(old) = self.leases.get(&self.beginning.revision) else { return Ok(()) };
         Err(Error::Held(format!(
-            "the group was recovered, and gives no lease while programs may rely on older ones: {} ms more at most",
+            "the group was recovered, and gives no lease while programs may rely on older ones: {} ms more at most. If \
+             none does, recover it again with `raftctl recover --holders-gone`",
             old.left.as_millis()
         )))
     }
@@ -84,8 +85,8 @@ impl State {
         }
         Err(Error::Refused(format!(
             "this client has seen revision {} of another lineage of the group, and the member's began at {first}: fencing \
-             tokens have gone back. Stop the member if it is left from before a recovery. Otherwise form the group with a \
-             higher revision_floor, or make a new client",
+             tokens have gone back. Stop the member if it is left from before a recovery. Otherwise recover the group with \
+             `raftctl recover --revision-floor`, or form it with a higher revision_floor",
             seen.revision
         )))
     }

@@ -356,6 +356,8 @@ impl Recovery {
         if !report.configuration.voters().any(|id| is_other(&id))
             && !report.configuration.outgoing_voters.iter().any(is_other)
             && report.behind_damage == 0
+            // An operator may add what was forgotten.
+            && (request.options == RecoveryOptions::default() || report.last != last)
         {
             let is_recovered = found.configurations.last().is_some_and(|entry| entry.kind == EntryKind::Recovery);
             return Err(RecoveryRefusal::OnlyVoter { server, group, index, is_recovered });

@@ -38,6 +38,8 @@ Other servers met this server with a later state of its data directory than the 
 or was restored from one.
   - It may have forgotten votes and entries that it had acknowledged. If it takes part again, entries that clients were told \
 are applied CAN BE LOST, and two servers can lead in one term.
+  - The revisions of such entries are given again, and no client is told: two programs can hold one lock, with one fencing \
+token. A recovery (`raftctl recover`) on the directory of another server does not have this risk.
   - If the later state of the directory still exists, put it back instead. Never run both.
 The safe way is a new server with an empty data directory and an id that was never used. Reopen the directory only if the \
 group could not go on without it.";
