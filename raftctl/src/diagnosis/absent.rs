@@ -35,7 +35,8 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
         ConnectFailure::Refused if let Some(own) = own_name => {
             Finding::degraded("wrong-server", format!("{place} is not accepted: {message}"))
                 .step(format!(
-                    "If {own} has another directory now, wait: while there is a leader, the new server replaces it."
+                    "If {own} has another directory now, wait: while there is a leader, the new server replaces it, \
+                     unless its own problem says otherwise."
                 ))
                 .step("Otherwise correct the name of the cluster, or the host name.")
         }

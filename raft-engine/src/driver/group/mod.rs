@@ -319,8 +319,8 @@ impl Group {
                     Topic::LostData(cx.id()),
                     format_args!(
                         "server {peer} acknowledged entry {acknowledged} and now says that its log differs or ends at \
-                         {denied}: its disk lost data. It no longer counts. Remove it, and add a new server with an empty \
-                         directory under a new id"
+                         {denied}: its disk lost data. It no longer counts. Replace it: a named server only needs an empty \
+                         directory, and another one a new id, too"
                     ),
                 ),
                 other => rest.push(other),

@@ -16,8 +16,7 @@ const TIMEOUTS_OF_A_TURN: u32 = 3;
 
 /// Whether this server has the group, and has reason to doubt that the group counts it.
 pub(super) fn is_in_doubt(cx: &Context<'_>) -> bool {
-    let may_be_replaced = cx.settings.name.is_some() && cx.settings.replace_after.is_some();
-    may_be_replaced && cx.core.raft().is_some_and(|raft| raft.leader().is_none() && raft.removed().is_none())
+    cx.settings.name.is_some() && cx.core.raft().is_some_and(|raft| raft.leader().is_none() && raft.removed().is_none())
 }
 
 /// Asks a peer for the place of this server's name.

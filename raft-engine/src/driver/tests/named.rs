@@ -245,6 +245,9 @@ fn without_the_setting_no_member_is_replaced() {
     cluster.handle(1, Event::Request { group: GROUP, ticket: Ticket(1_000), request });
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
+    cluster.lose_volume(3, 3);
+    cluster.pass(SOON_MS);
+    assert!(cluster.waits_for(3).contains("by hand"), "an earlier volume says why it waits");
 }
 
 #[test]
