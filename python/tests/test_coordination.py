@@ -105,7 +105,7 @@ class Keys(CoordinationTest):
         member = self.member()
         revision, client = member.put("a", "", timeout=SECONDS), self.connect(member)
         member.close()
-        with self.assertRaises(UnavailableError):
+        with self.assertRaises(raft_engine.UnavailableError):
             list(client.watch("", revision, timeout=0.05))
 
     def test_a_watch_that_is_too_far_behind_is_told(self):

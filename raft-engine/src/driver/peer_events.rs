@@ -151,7 +151,7 @@ impl Driver {
                 ConnectionEvent::Operator => self.on_operator(now, id),
                 ConnectionEvent::Refused { by, peer, refusal } => {
                     let Shared { peers, random, effects, .. } = &mut self.shared;
-                    let refused = peers.refused(now, id, by, peer, &refusal, || random.u64(..), effects);
+                    let refused = peers.refused(now, id, (by, &refusal), peer, || random.u64(..), effects);
                     if let Some((peer, reason)) = refused {
                         self.on_peer_refused(now, peer, &reason);
                     }

@@ -87,14 +87,14 @@ int main() {
     // A fourth server joins, and only its own thread calls its state machine.
     servers[4] = raft::server::open(options_of(4, {{"dispatch", "host"}}));
     groups[4] = servers[4].join_group(7, {address_of(1), address_of(2)}, std::make_unique<words>());
-    std::thread host([] {
+    std::thread host([known = groups[3].read()] {
         pollfd readable{servers[4].descriptor(), POLLIN, 0};
         std::string count;
         bool is_asked = false;
         while (count.empty()) {
             CHECK(poll(&readable, 1, 60'000) == 1);
             servers[4].dispatch();
-            if (is_asked || groups[4].status().applied_revision == 0) continue;
+            if (is_asked || groups[4].status().applied_revision < known) continue;
             is_asked = true;
             // This thread calls the callback, in server::dispatch.
             groups[4].async_query("word", raft::stale, [&, self = std::this_thread::get_id()](auto answer) {

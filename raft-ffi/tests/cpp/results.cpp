@@ -11,9 +11,9 @@ class account : public raft::state_machine {
 
     raft::result<raft::bytes> apply(const raft::command &command) override {
         CHECK(std::chrono::abs(command.wall_time - std::chrono::system_clock::now()) < std::chrono::minutes(10));
-        // The first three commands come from waiting calls.
+        // Only the fourth and the fifth command do not come from waiting calls.
         static const std::uint64_t first = command.revision;
-        CHECK(command.is_proposed_here == (command.revision >= first + 3));
+        CHECK(command.is_proposed_here == (command.revision == first + 3 || command.revision == first + 4));
         if (command.data == "fail") return raft::error(raft::errc::callback, "told to fail");
         if (balance == 0) return raft::rejected(1, "the account is empty");
         return std::to_string(--balance);

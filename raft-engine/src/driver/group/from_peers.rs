@@ -48,7 +48,8 @@ impl Group {
             }
             PeerMessage::EntryOneRequest { digest } => Bootstrap::on_entry_one_request(cx, from, digest),
             PeerMessage::PlaceRequest { lineage } => {
-                if replacement::on_request(cx, &peer) && lineage.is_none() {
+                let is_counted = replacement::on_request(cx, &peer);
+                if is_counted && lineage.is_none() {
                     Bootstrap::on_entry_one_request(cx, from, None);
                 }
             }

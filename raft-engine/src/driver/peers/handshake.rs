@@ -168,9 +168,8 @@ impl Peers {
         &mut self,
         now: Time,
         id: ConnectionId,
-        by: RefusedBy,
+        (by, refusal): (RefusedBy, &Refusal),
         peer: Option<(ServerId, Identity)>,
-        refusal: &Refusal,
         seed: impl FnOnce() -> u64,
         effects: &mut Vec<Effect>,
     ) -> Option<(ServerId, String)> {
