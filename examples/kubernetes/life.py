@@ -137,7 +137,8 @@ class Life:
             pod.start()
         for pod in self.pods[:2]:
             log = self.cluster.folder / f"{pod.name}.log"
-            until(f"{pod.name} says why it waits", lambda: "the group exists" in log.read_text())
+            reasons = ("has the place of", "had the group and no leader")
+            until(f"{pod.name} says why it waits", lambda: any(reason in log.read_text() for reason in reasons))
             assert pod.status()["role"] == "forming" and pod.is_alive() and not pod.is_ready()
         assert len(self.pods[2].call("RAFT.MEMBERS")) == 3
 

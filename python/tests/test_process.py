@@ -44,7 +44,7 @@ class Processes(NodeTest):
         self.assertEqual((done.returncode, done.stdout, done.stderr), (code, expected, ""))
 
     def test_the_programs_in_the_readme_work(self):
-        shop, counter, referee = re.findall(r"```python\n(.*?)```", README.read_text(), re.S)
+        shop, counter, referee = re.findall(r"```python\n(import .*?)```", README.read_text(), re.S)
         self.assertLessEqual(len([line for line in counter.splitlines() if line.strip()]), 15)
         ports = free_ports(3)
         for program, outputs in (

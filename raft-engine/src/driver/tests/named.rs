@@ -549,8 +549,13 @@ fn a_maker_that_lost_its_address_keeps_no_founder_busy() {
     let mut cluster = Cluster::of_places(3);
     (1..=2).for_each(|place| cluster.start_at(place, place));
     cluster.pass(SOON_MS);
-    // Server 1 still runs, and dials.
+    let promised = cluster.driver(2).shared.log.storage.promised();
     cluster.start_at(1, 11);
+    cluster.names.insert("shop-1:1".into(), 1);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.driver(2).shared.log.storage.promised(), promised, "the address does not lead to server 11 yet");
+    // Server 1 still runs, and dials.
+    cluster.names.insert("shop-1:1".into(), 11);
     cluster.break_streams(1, 2);
     cluster.pass(SOON_MS);
     let promised = cluster.driver(2).shared.log.storage.promised();
