@@ -173,7 +173,7 @@ fn a_wrong_change_of_members_is_refused_with_a_reason() {
     let gone = if cluster.leader() == 3 { 2 } else { 3 };
     cluster.remove(gone);
     let why = refusal(&cluster, &["RAFT.ADD", &gone.to_string(), "127.0.0.1:1"]);
-    assert!(why.contains("highest"), "{why}");
+    assert!(why.contains("never used again"), "{why}");
     // Another server listens at the address.
     let why = refusal(&cluster, &["RAFT.ADD", "4", &raft(&cluster, 1)]);
     assert!(why.contains("another server than server 4 has this address"), "{why}");
