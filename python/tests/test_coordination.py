@@ -108,6 +108,14 @@ class Keys(CoordinationTest):
         with self.assertRaises(raft_engine.UnavailableError):
             list(client.watch("", revision, timeout=0.05))
 
+    def test_signals_fail_no_request(self):
+        client = self.connect(self.member())
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, lambda *_: None))
+        self.addCleanup(signal.setitimer, signal.ITIMER_REAL, 0)
+        signal.setitimer(signal.ITIMER_REAL, 0.001, 0.001)
+        for _ in range(100):
+            client.put("a", "", timeout=SECONDS)
+
     def test_a_watch_that_is_too_far_behind_is_told(self):
         client = self.member(state_bytes=1 << 20)
         first = client.put("a", "")

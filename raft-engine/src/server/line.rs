@@ -207,8 +207,14 @@ fn timed_out(error: io::Error) -> io::Error {
 
 impl Read for Timed<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.stream.set_read_timeout(Some(self.deadline.left()?))?;
-        self.stream.read(buffer).map_err(timed_out)
+        loop {
+            self.stream.set_read_timeout(Some(self.deadline.left()?))?;
+            match self.stream.read(buffer) {
+                // The system does not restart a call with a timeout after a signal of the host.
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                ended => return ended.map_err(timed_out),
+            }
+        }
     }
 }
 
