@@ -47,7 +47,7 @@ pub enum Error {
     #[error("{0}")]
     Unknown(String),
     /// The members and this client do not accept each other: the credentials, the cluster or the port are wrong, or the
-    /// group's revisions have gone back since the client first used it.
+    /// group's revisions have gone back since the client first used it. Or the group has removed these members.
     #[error("{0}")]
     Refused(String),
     /// There is no such setting, its value is invalid, or settings contradict each other.

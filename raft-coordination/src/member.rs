@@ -202,6 +202,8 @@ impl From<CallError> for Error {
             CallError::Refused(Refused::TooLarge { .. }) | CallError::NotApplied(NotApplied::TooLarge) => {
                 Self::TooLarge(message)
             }
+            // It never serves again, so no call may wait for it.
+            CallError::NotApplied(NotApplied::Removed) => Self::Refused(message),
             CallError::Refused(_) | CallError::NotApplied(_) => Self::Unavailable(message),
             CallError::Unknown(_)
             | CallError::Rejected { .. }

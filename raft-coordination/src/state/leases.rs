@@ -9,6 +9,9 @@ use super::{State, cost_bytes};
 use crate::command::{Grant, Outcome, Process};
 use crate::error::Error;
 
+/// How many released leases the state remembers.
+const MAX_RELEASED: usize = 1024;
+
 /// What a lease takes in memory, with its timer.
 const LEASE_BYTES: usize = 384;
 
@@ -45,6 +48,10 @@ impl State {
         grant.check()?;
         let Grant { owner, call, ttl, office } = grant;
         self.check_grant(ttl)?;
+        // A member that was cut off may propose an attempt long after its client has got the lease elsewhere.
+        if self.released.contains(&(owner, call)) {
+            return Err(Error::Invalid("the lease of this request was released already".into()));
+        }
         if let Some((name, stored)) = office.as_ref().and_then(|(name, _)| self.keys.get_key_value(name)) {
             if !stored.is_office {
                 return Err(Error::Invalid(format!(
@@ -99,6 +106,10 @@ impl State {
             return Err(Error::Invalid(format!(
                 "lease {id} belongs to another client, which relies on it until its end"
             )));
+        }
+        self.released.extend(self.leases.get(&id).map(|lease| (lease.owner, lease.call)));
+        if self.released.len() > MAX_RELEASED {
+            self.released.pop_front();
         }
         self.end(id);
         Ok(())

@@ -10,7 +10,7 @@ mod lineage;
 mod tests;
 mod transactions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -33,6 +33,8 @@ pub(crate) struct State {
     keys: BTreeMap<String, Stored>,
     /// By id: the revision of the grant. So ids only grow, and serve as fencing tokens.
     pub(crate) leases: BTreeMap<u64, Lease>,
+    /// The owners and calls of the leases that were released last, the oldest first.
+    released: VecDeque<(u64, u64)>,
     /// The keys of each lease.
     owned: BTreeSet<(u64, String)>,
     /// The keys of offices. So a transaction finds them without a walk over all keys of a prefix.

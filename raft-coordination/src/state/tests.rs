@@ -53,6 +53,14 @@ fn begin(lineage: u8, max_ttl: Duration, may_have_old_holders: bool) -> Command 
 }
 
 #[test]
+fn a_late_attempt_does_not_take_a_released_office_again() {
+    let mut state = State::default();
+    let lease = state.grants(0, 1, Some("office"));
+    state.at(0, Command::Release { lease, owner: 1 }).unwrap();
+    assert!(state.at(0, grant(1, Some("office"), None)).is_err() && state.names().is_empty());
+}
+
+#[test]
 fn a_recovery_ends_leases_and_watches() {
     let mut state = State::default();
     state.at(0, begin(1, TTL, false)).unwrap();
@@ -289,5 +297,5 @@ fn commands_and_snapshots_keep_their_bytes() {
     let results = commands.clone().map(|command| state.at(1, command));
     assert!(results[0].is_ok());
     let hash = |bytes: Vec<u8>| u64::from_be_bytes(Sha256::digest(bytes)[..8].try_into().unwrap());
-    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [13557827157965300390, 8539028226050300776]);
+    assert_eq!([hash(encode(&commands)), hash(encode(&state))], [13557827157965300390, 6277784094222806208]);
 }

@@ -97,6 +97,16 @@ fn a_watch_leaves_a_member_that_applies_nothing() {
 }
 
 #[test]
+fn no_call_waits_for_a_removed_member() {
+    let cluster = Cluster::start(3, &[]);
+    put(&cluster.own(3), "k", b"");
+    let remove = || vec![raft_engine::MemberChange::Remove { id: raft_engine::ServerId(3) }];
+    until(|| (1..=3).find_map(|id| cluster.group(id).change_members(remove(), BOUND, BOUND).ok()));
+    until(|| cluster.group(3).status()?.removed);
+    assert!(matches!(cluster.own(3).acquire("boss", b"", LONG, BOUND), Err(Error::Refused(_))));
+}
+
+#[test]
 fn a_member_that_applies_nothing_takes_no_office() {
     let mut cluster = Cluster::start(3, &[]);
     cluster.stall(1);
