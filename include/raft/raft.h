@@ -845,9 +845,9 @@ typedef struct raft_command {
     /**
      * The time of day when the command was appended, in nanoseconds since 1970-01-01 00:00 UTC. It is the same on
      * every server, and goes back only by RAFT_CHANGE_RESET_WALL_TIME. It follows the median of the voters' clocks, so
-     * a minority of wrong clocks does not move it ahead. If it is behind, as after all servers were stopped, it jumps: by
-     * up to 40 days at once, and by as many in each further hour. If it is ahead, it runs at half speed until the clocks
-     * have caught up.
+     * a minority of wrong clocks does not move it ahead. If it is behind, as after all servers were stopped, it
+     * jumps: by up to 40 days at once, and by as many in each further hour. If it is ahead, it runs at half speed
+     * until the clocks have caught up.
      */
     uint64_t wall_time;
 } raft_command;
@@ -1425,8 +1425,8 @@ void raft_session_free(raft_session *session);
  * command. A command below it is not applied any more: it ends with RAFT_ERR_REPLY_FORGOTTEN if it was applied
  * before, and with RAFT_ERR_ABANDONED if not.
  *
- * Ids are below 2^53 and can be guessed from each other, and the sessions of all servers share them. So do not take an id from
- * a client unchecked: a client that uses the session of another client can make its commands fail.
+ * Ids are below 2^53 and can be guessed from each other, and the sessions of all servers share them. So do not take
+ * an id from a client unchecked: a client that uses the session of another client can make its commands fail.
  *
  * A session ends when it is closed, when it is not used for `session_expiry_ms`, or when there are more than
  * `max_sessions` and it was used least recently. A new group does not know it, and a recovery from the loss of a
@@ -2018,8 +2018,8 @@ typedef struct raft_group_info {
     /** The server to which this leader is transferring leadership; else 0. */
     uint64_t transferring_to;
     /**
-     * The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group is
-     * formed.
+     * The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the
+     * group is formed.
      */
     uint64_t highest_id;
     /**
@@ -2056,8 +2056,8 @@ typedef struct raft_group_info {
      */
     uint64_t leader_silence_ms;
     /**
-     * If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what members answered;
-     * else empty.
+     * If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for and what
+     * members answered; else empty.
      */
     char damage[RAFT_STATUS_TEXT_BYTES];
 } raft_group_info;
@@ -2581,9 +2581,9 @@ int32_t raft_directory_inspect(const char *directory,
  * Recovers a group that has lost a majority of its voters for good. The server of this directory becomes the only
  * member, and leads when it is started. The server must not run.
  *
- * Its log is kept up to the first damaged entry, if any, and becomes committed. Other committed entries are lost. The group
- * gets a new lineage, so the other servers of the old group can never rejoin it; they can only return as new servers,
- * with an empty directory and a new id. Other groups in the directory are not changed.
+ * Its log is kept up to the first damaged entry, if any, and becomes committed. Other committed entries are lost.
+ * The group gets a new lineage, so the other servers of the old group can never rejoin it; they can only return as
+ * new servers, with an empty directory and a new id. Other groups in the directory are not changed.
  *
  * Read raft_directory_risk and docs/operations.md first. They say which server to choose, and what to do with the
  * others.
