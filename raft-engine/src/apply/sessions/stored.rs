@@ -226,7 +226,7 @@ impl SessionsReader {
             }
             (Record::Reply { revision, term, rejected, bytes }, Some((_, missing @ 1..))) => {
                 *missing -= 1;
-                if !self.unanswered.remove(&revision) || bytes.len() > replies.bound as usize {
+                if revision == 0 || !self.unanswered.remove(&revision) || bytes.len() > replies.bound as usize {
                     return damaged("a reply belongs to no command");
                 }
                 // Replies are in order, so that no earlier one may follow.
