@@ -39,7 +39,9 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
 pub(crate) fn not_ready(own: &Survey, members: &Survey) -> Vec<Finding> {
     let is_own =
         |finding: &Finding| own.servers.iter().any(|asked| asked.id().is_some() && asked.id() == finding.server);
-    diagnose(members).into_iter().filter(|it| is_own(it) && ["no-vote-yet", "behind"].contains(&it.code)).collect()
+    let is_placed =
+        |it: &Finding| it.server.zip(members.configuration.as_ref()).is_none_or(|(id, all)| all.is_placed(id));
+    diagnose(members).into_iter().filter(|it| is_own(it) && (it.code == "behind" || !is_placed(it))).collect()
 }
 
 /// One cause, and the first thing to do about it; `None` if all is well. If the group cannot serve, a voter is mended first.

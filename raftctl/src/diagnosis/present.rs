@@ -17,7 +17,8 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, answer: &Answer) -> Option
     server.of_directory().or_else(|| server.of_disk()).or_else(|| match &answer.group {
         None => Some(server.not_started()),
         Some(status) => (server.of_membership(status).or_else(|| server.of_connections(status)))
-            .or_else(|| server.of_progress(status)),
+            .or_else(|| server.of_progress(status))
+            .or_else(|| server.of_vote()),
     })
 }
 
@@ -163,19 +164,23 @@ impl Present<'_> {
             ));
             return Some(finding.step("Look for errors of this disk in the system's log."));
         }
-        let id = self.answer.server.id;
-        if self.survey.configuration.as_ref().is_some_and(|it| it.member(id).is_some() && !it.is_placed(id)) {
-            let cause = format!("{name} does not have its vote in group {group} yet");
-            return Some(Finding::degraded("no-vote-yet", cause).step(
-                "Stop no other voter, and wait. It gets the vote when it has caught up, unless the voter with its name still answers.",
-            ));
-        }
         let is_outside = self.survey.configuration.is_some() && self.asked.member.is_none();
         (is_outside || status.removed.is_some()).then(|| {
             Finding::degraded("not-a-member", format!("{name} runs, and is no member of group {group} any more"))
                 .seen(self.latest(EventKind::Refused))
                 .step("Stop it, unless it has other groups. It was removed.")
                 .step("To use its machine again, add it as a new server, with a new id and an empty directory.")
+        })
+    }
+
+    /// This comes last: any other problem of the server may be why it waits.
+    fn of_vote(&self) -> Option<Finding> {
+        let (id, members) = (self.answer.server.id, self.survey.configuration.as_ref()?);
+        (members.member(id).is_some() && !members.is_placed(id)).then(|| {
+            let cause = format!("{} does not have its vote in group {} yet", self.name, self.survey.group);
+            Finding::degraded("no-vote-yet", cause).step(
+                "Stop no other voter, and wait. It gets the vote when it has caught up, unless the voter with its name still answers.",
+            )
         })
     }
 
