@@ -8,7 +8,7 @@ use super::super::attacks::LONG_COMMAND_BYTES;
 use super::super::exemptions::Exemption;
 use super::super::trace::Kind;
 use super::super::violation::Violation;
-use super::{Checked, Phase, Scheduled, World};
+use super::{Checked, Phase, Scheduled, World, server_at};
 use crate::types::{Index, Term, Time};
 
 /// How many long commands are proposed, one after the other: to the leader and to a follower by turns.
@@ -73,11 +73,13 @@ impl World {
     /// Checks that the same server leads, and proposes the next long command when all servers have applied the last one.
     pub(super) fn check_slow_links(&mut self, command: LongCommand) -> Checked {
         let (passed, (leader, term)) = (self.queue.now().since(command.since), command.leader);
-        let present = self.leader_and_voters();
-        let is_in_term = |(now, voters): &(usize, Vec<usize>)| {
-            *now == leader && voters.iter().all(|&voter| self.term(voter, 0) == term)
+        // The group need not be at rest: a removed server that restarts has yet to learn of its removal again.
+        let members = self.status_of(leader, 0).and_then(|status| status.configuration);
+        let voters = members.map(|members| Vec::from_iter(members.voters().map(server_at)));
+        let is_in_term = |voters: &Vec<usize>| {
+            self.leader(0) == Some(leader) && voters.iter().all(|&voter| self.term(voter, 0) == term)
         };
-        let Some((_, voters)) = present.filter(is_in_term) else {
+        let Some(voters) = voters.filter(is_in_term) else {
             let what = format!("server {leader} led term {term}, and now {:?} leads", self.leader(0));
             return Err(Violation::new("a long command on a slow link deposes no leader", what));
         };

@@ -106,7 +106,7 @@ impl World {
         process.map_or(server_id(server), |process| process.driver.server_status().id)
     }
 
-    fn status_of(&self, server: usize, group: usize) -> Option<GroupStatus> {
+    pub(super) fn status_of(&self, server: usize, group: usize) -> Option<GroupStatus> {
         self.servers[server].process.as_ref()?.driver.group_status(group_id(group))
     }
 
