@@ -28,8 +28,8 @@ pub(super) struct Identities {
     bound: BTreeMap<ServerId, Identity>,
     /// The names that these configurations give them.
     names: BTreeMap<ServerId, Option<ServerName>>,
-    /// The last newcomer of a member's directory, and its disproof (`transport/handshake.rs`).
-    newcomers: BTreeMap<Identity, (Incarnation, Option<Incarnation>)>,
+    /// The last newcomer of a member's directory that was disproved, and its disproof (`peers/newcomers.rs`).
+    disproved: BTreeMap<Identity, (Incarnation, Incarnation)>,
 }
 
 impl Identities {
@@ -45,7 +45,7 @@ impl Identities {
             remembered,
             bound: BTreeMap::new(),
             names: BTreeMap::new(),
-            newcomers: BTreeMap::new(),
+            disproved: BTreeMap::new(),
         }
     }
 
@@ -72,24 +72,27 @@ impl Identities {
             && self.remembered.insert(peer.identity, peer.incarnation) != Some(peer.incarnation)
     }
 
-    /// A newcomer was refused. Returns whether its disproof is still to be asked for.
-    pub(super) fn note_newcomer(&mut self, &Peer { identity, incarnation, .. }: &Peer) -> bool {
-        let disproof = self.newcomers.get(&identity).filter(|(known, _)| *known == incarnation).and_then(|it| it.1);
-        self.newcomers.insert(identity, (incarnation, disproof));
-        disproof.is_none()
+    /// The connected incarnation of a member's directory has disproved a newcomer.
+    pub(super) fn note_disproof(&mut self, identity: Identity, newcomer: Incarnation, disproof: Incarnation) {
+        self.disproved.insert(identity, (newcomer, disproof));
     }
 
-    /// Whether a newcomer of this directory waits for a decision.
-    pub(super) fn is_contested(&self, identity: Identity) -> bool {
-        self.newcomers.get(&identity).is_some_and(|(_, disproof)| disproof.is_none())
+    /// The disproof of an incarnation that a copy of this server's directory began. `None` for every other incarnation.
+    ///
+    /// A disproof could stop this server, too. So only a peer gets it that could do so anyway, with the newcomer's incarnation.
+    pub(super) fn disprove(&self, newcomer: Incarnation) -> Option<Incarnation> {
+        (self.history_has(newcomer) == Holds::No).then(|| self.key.incarnation(newcomer.number, !newcomer.nonce))
     }
 
-    /// A handshake is done. The peer may have disproved a newcomer of its directory, or be that newcomer.
-    pub(super) fn settle_newcomer(&mut self, peer: &Peer) {
-        if let Some((newcomer, disproof)) = peer.disproved {
-            self.newcomers.insert(peer.identity, (newcomer, Some(disproof)));
-        } else if self.newcomers.get(&peer.identity).is_some_and(|(newcomer, _)| *newcomer == peer.incarnation) {
-            self.newcomers.remove(&peer.identity);
+    fn history_has(&self, pair: Incarnation) -> Holds {
+        if self.history.contains(&pair) {
+            Holds::Yes
+        } else if pair.number <= self.accepted || !self.key.has_begun(&pair) {
+            Holds::Void
+        } else if self.history.first().is_some_and(|oldest| pair.number < oldest.number) {
+            Holds::TooOld
+        } else {
+            Holds::No
         }
     }
 
@@ -153,16 +156,7 @@ impl Registry for Known<'_> {
     }
 
     fn history_has(&self, pair: Incarnation) -> Holds {
-        let Identities { history, key, accepted, .. } = self.identities;
-        if history.contains(&pair) {
-            Holds::Yes
-        } else if pair.number <= *accepted || !key.has_begun(&pair) {
-            Holds::Void
-        } else if history.first().is_some_and(|oldest| pair.number < oldest.number) {
-            Holds::TooOld
-        } else {
-            Holds::No
-        }
+        self.identities.history_has(pair)
     }
 
     fn has_other_name(&self, id: ServerId, name: ServerName) -> bool {
@@ -173,13 +167,8 @@ impl Registry for Known<'_> {
         self.dialled.get(&identity).copied()
     }
 
-    fn newcomer(&self, identity: Identity) -> Option<(Incarnation, Option<Incarnation>)> {
-        self.identities.newcomers.get(&identity).copied()
-    }
-
-    /// A disproof could stop this server, too. So only a peer gets it that could do so anyway, with the newcomer's incarnation.
-    fn disprove(&self, newcomer: Incarnation) -> Option<Incarnation> {
-        let is_copy = self.history_has(newcomer) == Holds::No;
-        is_copy.then(|| self.identities.key.incarnation(newcomer.number, !newcomer.nonce))
+    fn disproof(&self, identity: Identity, incarnation: Incarnation) -> Option<Incarnation> {
+        let &(newcomer, disproof) = self.identities.disproved.get(&identity)?;
+        (newcomer == incarnation).then_some(disproof)
     }
 }

@@ -118,10 +118,7 @@ impl Driver {
         if self.operators.closed(id) {
             return;
         }
-        let Ended { dead, silent, outlived } = self.shared.peers.closed(now, id, refused);
-        if let Some(peer) = outlived {
-            self.shared.peers.hang_up(peer, &mut self.shared.effects);
-        }
+        let Ended { dead, silent } = self.shared.peers.closed(now, id, refused);
         if let Some(peer) = dead {
             self.suspect(now, peer);
         }
@@ -156,7 +153,7 @@ impl Driver {
                         self.on_peer_refused(now, peer, &reason);
                     }
                 }
-                ConnectionEvent::Newcomer(peer) => self.shared.peers.on_newcomer(now, &peer, &mut self.shared.effects),
+                ConnectionEvent::Newcomer(peer) => self.shared.peers.on_newcomer(now, &peer),
                 ConnectionEvent::CopyDetected { reported_by, incarnation } => {
                     let reason = format!(
                         "server {reported_by} knows this data directory as incarnation {}, which its own key proves and its \
@@ -297,6 +294,8 @@ impl Driver {
                     }
                 }
             }
+            PeerMessage::Newcomer(newcomer) => self.shared.peers.answer_about_newcomer(peer, newcomer),
+            PeerMessage::Disproof { newcomer, disproof } => self.shared.peers.on_disproof(peer, newcomer, disproof),
             PeerMessage::Introduce { .. } | PeerMessage::PlaceRequest { .. } if named.is_some() => {
                 self.check_lineage(now, connection, id, peer, is_news)
             }

@@ -55,7 +55,7 @@ pub use options::Options;
 pub use panics::catching;
 pub use profile::Scale;
 pub use report::{Failure, Report, address, record, run, run_workload, shrink};
-pub use shrink::{ATTACKS, FAULTS, Reduction};
+pub use shrink::{FAULTS, Reduction};
 pub use violation::Violation;
 pub use workload::{Turn, Workload};
 pub use world::{Act, Scene, Stage};

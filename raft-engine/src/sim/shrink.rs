@@ -81,7 +81,7 @@ pub const FAULTS: [&str; 14] = [
 ];
 
 /// All attacks. Without them, only random faults are left.
-pub const ATTACKS: [Reduction; 17] = [
+const ATTACKS: [Reduction; 17] = [
     Reduction::FlippedBits,
     Reduction::Drift,
     Reduction::Shapes,

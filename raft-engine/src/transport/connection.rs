@@ -418,8 +418,7 @@ impl Connection {
             true => Ok(()),
             false => Err(Violation::NoLineage { group, kind }),
         };
-        let is_of_all =
-            matches!(kind, FrameKind::Heartbeats | FrameKind::HeartbeatReplies | FrameKind::ServerHeartbeat);
+        let is_of_all = kind.is_of_all_groups();
         if kind.needs_lineage() && !is_of_all {
             knows(group)?;
         }

@@ -18,10 +18,9 @@
 //! bound, which incarnations are remembered, and what the server's own history has. This file only decides. A refusal tells
 //! the peer nothing that it has not said itself: it may be a stranger.
 //!
-//! A *newcomer* is a later incarnation of a directory whose earlier one is still connected. It is refused until the server has
-//! dialled the directory's address again. If the earlier incarnation answers, both run, so the newcomer is a copy. The Confirm
-//! names the newcomer, and the Ready has a *disproof*: an incarnation under the directory's key that no history has. The
-//! newcomer's next Welcome says that the server remembers this one.
+//! A *newcomer* is a later incarnation of a directory whose earlier one is still connected. Both sides of a handshake refuse it, and
+//! the driver asks the earlier one (`driver/peers/newcomers.rs`). If that gives a *disproof*, the newcomer's next handshake says that
+//! the server remembers this incarnation, which no history has.
 //!
 //! The acceptor's number is a challenge. Without encryption, anybody on the way can record what a server sends and send it
 //! again. The recording answers an old challenge, so the handshake fails before it can replace a living connection.
@@ -122,13 +121,8 @@ pub trait Registry {
         None
     }
 
-    /// The last newcomer of a directory that this server refused, and its disproof if there is one yet.
-    fn newcomer(&self, _identity: Identity) -> Option<(Incarnation, Option<Incarnation>)> {
-        None
-    }
-
-    /// The disproof of an incarnation that a copy of this server's directory began. `None` for every other incarnation.
-    fn disprove(&self, _newcomer: Incarnation) -> Option<Incarnation> {
+    /// The disproof of this incarnation of a directory, if an earlier one has given it.
+    fn disproof(&self, _identity: Identity, _incarnation: Incarnation) -> Option<Incarnation> {
         None
     }
 }
@@ -153,8 +147,6 @@ pub struct Peer {
     /// The peer's present incarnation is new, and may be remembered in place of the earlier one. The peer has confirmed
     /// that its history has that one, or there was none.
     pub may_remember: bool,
-    /// The newcomer of the peer's directory that this server named, and the disproof that the peer gave.
-    pub disproved: Option<(Incarnation, Incarnation)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -193,16 +185,12 @@ pub(super) struct Confirm {
     holds: Holds,
     /// The incarnation that the dialler remembers of the acceptor's identity.
     remembered: Option<Incarnation>,
-    /// A newcomer of the acceptor's identity.
-    newcomer: Option<Incarnation>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Ready {
     /// Whether the acceptor's history has the incarnation in the Confirm.
     holds: Holds,
-    /// The disproof of the newcomer in the Confirm.
-    disproof: Option<Incarnation>,
 }
 
 /// One side of a handshake in progress.
@@ -355,8 +343,7 @@ impl Handshake {
         if let Err(refusal) = checked {
             return Ok(refuse(Some((hello.from, hello.identity)), refusal));
         }
-        let newcomer = registry.newcomer(hello.identity).filter(|(newcomer, _)| *newcomer == hello.incarnation);
-        let remembered = newcomer.and_then(|(_, disproof)| disproof).or_else(|| registry.remembered(hello.identity));
+        let remembered = remembered(hello.identity, hello.incarnation, registry);
         let welcome = Welcome {
             version,
             id: self.local.id,
@@ -375,7 +362,6 @@ impl Handshake {
             address: Some(hello.address).filter(|address| !address.is_empty()),
             name: hello.name,
             may_remember: false,
-            disproved: None,
         };
         self.state = State::SentWelcome { peer, challenge, remembered };
         Ok(Step { reply: Some(handshake_frame(FrameKind::Welcome, &welcome)), end: None })
@@ -440,24 +426,16 @@ impl Handshake {
         if let Err(refusal) = checked {
             return Ok(refuse(Some((id, identity)), refusal));
         }
+        let peer = Peer { id, identity, incarnation, version, purpose, address: None, name, may_remember: false };
+        if let Some(refused) = refuse_newcomer(&peer, registry) {
+            return Ok(refused);
+        }
         let holds = holds(handed_back, registry);
-        let newcomer = registry.newcomer(identity).map(|(newcomer, _)| newcomer);
-        let confirm = Confirm { challenge, holds, remembered: registry.remembered(identity), newcomer };
+        let confirm = Confirm { challenge, holds, remembered: remembered(identity, incarnation, registry) };
         let reply = Some(handshake_frame(FrameKind::Confirm, &confirm));
         if let (Holds::No, Some(pair)) = (holds, handed_back) {
             return Ok(Step { reply, end: Some(End::Copy { reported_by: id, incarnation: pair }) });
         }
-        let peer = Peer {
-            id,
-            identity,
-            incarnation,
-            version,
-            purpose,
-            address: None,
-            name,
-            may_remember: false,
-            disproved: None,
-        };
         self.state = State::SentConfirm { peer, confirm };
         Ok(Step { reply, end: None })
     }
@@ -497,15 +475,11 @@ fn on_confirm(
         Ok(may_remember) => may_remember,
         Err(refusal) => return Ok(refuse(Some((peer.id, peer.identity)), refusal)),
     };
-    // This comes first: a newcomer may have met copies of other directories, among them that of this server.
-    if registry.connected(peer.identity).is_some_and(|connected| connected != peer.incarnation) {
-        let text = format!("an earlier start of the data directory of server {} is still connected", peer.id);
-        let reply = Some(refused_frame(&Refusal::new(RefusalKind::Contested, text)));
-        return Ok(Step { reply, end: Some(End::Newcomer(peer)) });
+    if let Some(refused) = refuse_newcomer(&peer, registry) {
+        return Ok(refused);
     }
     let holds = holds(confirm.remembered, registry);
-    let disproof = confirm.newcomer.and_then(|newcomer| registry.disprove(newcomer));
-    let reply = Some(handshake_frame(FrameKind::Ready, &Ready { holds, disproof }));
+    let reply = Some(handshake_frame(FrameKind::Ready, &Ready { holds }));
     let end = match (holds, confirm.remembered) {
         (Holds::No, Some(pair)) => End::Copy { reported_by: peer.id, incarnation: pair },
         _ => End::Established(Peer { may_remember, ..peer }),
@@ -515,12 +489,26 @@ fn on_confirm(
 
 fn on_ready(peer: Peer, confirm: &Confirm, ready: &Ready) -> Result<Step, Violation> {
     let end = match judge(FrameKind::Ready, &peer, confirm.remembered, ready.holds)? {
-        Ok(may_remember) => {
-            End::Established(Peer { may_remember, disproved: confirm.newcomer.zip(ready.disproof), ..peer })
-        }
+        Ok(may_remember) => End::Established(Peer { may_remember, ..peer }),
         Err(refusal) => End::Refused { by: RefusedBy::Us, peer: Some((peer.id, peer.identity)), refusal },
     };
     Ok(Step { reply: None, end: Some(end) })
+}
+
+/// Refuses a peer that is a newcomer. This comes before the server looks for itself in its history: a newcomer may have met copies
+/// of other directories, among them that of this server.
+fn refuse_newcomer(peer: &Peer, registry: &dyn Registry) -> Option<Step> {
+    let connected = registry.connected(peer.identity)?;
+    (connected != peer.incarnation && connected.number <= peer.incarnation.number).then(|| {
+        let text = format!("an earlier start of the data directory of server {} is still connected", peer.id);
+        let reply = Some(refused_frame(&Refusal::new(RefusalKind::Contested, text)));
+        Step { reply, end: Some(End::Newcomer(peer.clone())) }
+    })
+}
+
+/// The incarnation that the history of a peer must have.
+fn remembered(identity: Identity, present: Incarnation, registry: &dyn Registry) -> Option<Incarnation> {
+    registry.disproof(identity, present).or_else(|| registry.remembered(identity))
 }
 
 /// Whether our own history has the incarnation that a peer remembers.

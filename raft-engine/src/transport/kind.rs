@@ -12,6 +12,8 @@ pub enum FrameKind {
     Refused = 0x05,
     OperatorHello = 0x06,
     OperatorWelcome = 0x07,
+    Newcomer = 0x08,
+    Disproof = 0x09,
     Lineage = 0x10,
     LineageRefused = 0x11,
     Introduce = 0x18,
@@ -52,7 +54,7 @@ pub enum FrameKind {
 
 impl FrameKind {
     /// Every kind, in the order of the numbers.
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 45] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -60,6 +62,8 @@ impl FrameKind {
         Self::Refused,
         Self::OperatorHello,
         Self::OperatorWelcome,
+        Self::Newcomer,
+        Self::Disproof,
         Self::Lineage,
         Self::LineageRefused,
         Self::Introduce,
@@ -136,6 +140,8 @@ impl FrameKind {
             | Self::Refused
             | Self::OperatorHello
             | Self::OperatorWelcome
+            | Self::Newcomer
+            | Self::Disproof
             | Self::Lineage
             | Self::LineageRefused
             | Self::Introduce
@@ -150,6 +156,14 @@ impl FrameKind {
             | Self::OperatorRequest
             | Self::OperatorAnswer => false,
         }
+    }
+
+    /// Whether a frame of this kind concerns the whole server, or several groups. It names no group then.
+    pub(super) fn is_of_all_groups(self) -> bool {
+        matches!(
+            self,
+            Self::Heartbeats | Self::HeartbeatReplies | Self::ServerHeartbeat | Self::Newcomer | Self::Disproof
+        )
     }
 
     /// Whether messages of this kind can be long. These use the bulk lane, in their order.

@@ -17,8 +17,8 @@ use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ServerHeartbeat};
 use super::kind::FrameKind;
 use super::text::{cut, received};
 use crate::types::{
-    AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, GroupId, Index, Lineage, LogTime, Message, NewEntry,
-    Position, Revision, ServerId, SnapshotMeta, StateDigest, Term,
+    AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, GroupId, Incarnation, Index, Lineage, LogTime, Message,
+    NewEntry, Position, Revision, ServerId, SnapshotMeta, StateDigest, Term,
 };
 
 /// How many bytes an entry takes in a frame beyond its payload.
@@ -27,8 +27,8 @@ pub const ENTRY_ROW_BYTES: usize = 37;
 /// Payloads shorter than this are copied together: for many tiny pieces, a system call costs more than the copy.
 const SMALL_PAYLOAD_BYTES: usize = 1 << 10;
 
-/// A message between two servers after their handshake. It concerns one group, or it holds heartbeats of any number of
-/// groups.
+/// A message between two servers after their handshake. It concerns one group or the whole server, or it holds heartbeats of
+/// any number of groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerMessage {
     /// A message of the group's core. The receiver must know the sender's lineage first. Heartbeats and their replies
@@ -40,6 +40,15 @@ pub enum PeerMessage {
     HeartbeatReplies(Vec<HeartbeatReplyRow>),
     /// The heartbeat of the whole server, in place of those of groups that rest.
     ServerHeartbeat(ServerHeartbeat),
+    /// The sender has refused this later incarnation of the receiver's data directory.
+    Newcomer(Incarnation),
+    /// The answer to a [`PeerMessage::Newcomer`].
+    Disproof {
+        /// The incarnation that was named.
+        newcomer: Incarnation,
+        /// An incarnation under the directory's key that no history has. `None` if no copy of the directory began `newcomer`.
+        disproof: Option<Incarnation>,
+    },
     /// The lineage of the sender's group. Sent once on each connection, before any [`PeerMessage::Raft`] or snapshot of
     /// the group.
     Lineage(Lineage),
@@ -345,6 +354,8 @@ impl PeerMessage {
             Self::Raft(Message::TimeoutNow { .. }) => FrameKind::TimeoutNow,
             Self::Raft(Message::Removed { .. }) => FrameKind::Removed,
             Self::ServerHeartbeat(_) => FrameKind::ServerHeartbeat,
+            Self::Newcomer(_) => FrameKind::Newcomer,
+            Self::Disproof { .. } => FrameKind::Disproof,
             Self::Lineage(_) => FrameKind::Lineage,
             Self::LineageRefused(_) => FrameKind::LineageRefused,
             Self::Introduce { .. } => FrameKind::Introduce,
@@ -411,6 +422,8 @@ impl PeerMessage {
             Self::Heartbeats(rows) => encoded(FrameDraft::with(rows, 8 + 40 * rows.len()), Vec::new()),
             Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + 40 * rows.len()), Vec::new()),
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
+            Self::Newcomer(newcomer) => plain!(newcomer),
+            Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
             Self::Lineage(lineage) | Self::LineageRefused(lineage) => plain!(lineage),
             Self::Introduce { digest, formed } => plain!(digest, formed),
             Self::EntryOneRequest { digest } => plain!(digest),
@@ -507,6 +520,8 @@ impl PeerMessage {
                 Self::Raft(Message::Removed { index: read_metadata(kind, metadata)? })
             }
             FrameKind::ServerHeartbeat => plain!(|heartbeat| Self::ServerHeartbeat(heartbeat)),
+            FrameKind::Newcomer => plain!(|newcomer| Self::Newcomer(newcomer)),
+            FrameKind::Disproof => plain!(|newcomer, disproof| Self::Disproof { newcomer, disproof }),
             FrameKind::Lineage => plain!(|lineage| Self::Lineage(lineage)),
             FrameKind::LineageRefused => plain!(|lineage| Self::LineageRefused(lineage)),
             FrameKind::Introduce => plain!(|digest, formed| Self::Introduce { digest, formed }),

@@ -23,7 +23,7 @@ const SHORTEST_SPREAD: Duration = Duration::from_millis(2);
 const SPREAD_PER_GROUP: Duration = Duration::from_micros(200);
 
 impl Peers {
-    /// A leader no longer sends to this server, or a peer has a newcomer: dials it, to learn whether its process died.
+    /// A leader no longer sends to this server: dials it, to learn whether its process died.
     pub(in crate::driver) fn check_process(
         &mut self,
         now: Time,

@@ -32,7 +32,6 @@ impl Peers {
     ) -> Established {
         self.have_changed = true;
         self.check_presence_soon();
-        self.identities.settle_newcomer(peer);
         self.close_older(id, peer, effects);
         let Some(stream) = self.streams.get_mut(&id) else { return Established::Redundant };
         stream.useful_at = now;
@@ -148,18 +147,6 @@ impl Peers {
         let is_needed = self.named.contains(&gone) || (!was_contact && self.directories().contains_key(&gone));
         if let Some(link) = self.link_mut(gone).filter(|_| !is_needed) {
             link.address = None;
-        }
-    }
-
-    /// A later incarnation of a connected directory was refused. Finds out whether the earlier one still runs.
-    pub(in crate::driver) fn on_newcomer(&mut self, now: Time, newcomer: &Peer, effects: &mut Vec<Effect>) {
-        let Some(earlier) = self.peer(newcomer.id).map(|peer| peer.incarnation) else { return };
-        match self.address_of(newcomer.id) {
-            None => self.hang_up(newcomer.id, effects),
-            Some(_) if self.identities.note_newcomer(newcomer) => {
-                self.check_process(now, newcomer.id, earlier, effects)
-            }
-            Some(_) => {}
         }
     }
 

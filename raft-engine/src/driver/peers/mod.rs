@@ -9,6 +9,7 @@ mod failure_detector;
 mod handshake;
 mod liveness;
 mod messages;
+mod newcomers;
 mod room;
 mod strangers;
 
@@ -110,6 +111,8 @@ struct Stream {
     statements: Statements,
     /// From the latest heartbeat on it that was answered, to the answer.
     round_trip: Option<Duration>,
+    /// Since when a question about a newcomer on it has no answer.
+    asked_at: Option<Time>,
 }
 
 impl Stream {
@@ -126,8 +129,6 @@ pub(super) struct Ended {
     pub(super) dead: Option<ServerId>,
     /// This peer no longer sends to this server. Its process may be dead.
     pub(super) silent: Option<(ServerId, Incarnation)>,
-    /// This peer has a newcomer, and did not answer a new dial: the connection to it is dead.
-    pub(super) outlived: Option<ServerId>,
 }
 
 /// All peers and connections of a server.
@@ -577,8 +578,6 @@ impl Peers {
             link.is_refusing = refused && peer.is_none();
             let was_check = link.check.take_if(|(check, _)| *check == id).is_some();
             ended.dead = (was_check && refused && peer.is_none()).then_some(to);
-            let is_contested = self.peer(to).is_some_and(|earlier| self.identities.is_contested(earlier.identity));
-            ended.outlived = (was_check && is_contested).then_some(to);
         }
         if let Some(peer) = peer.filter(|peer| stream.dialled.is_none() && peer.purpose == Purpose::Messages) {
             ended.silent = Some((peer.id, peer.incarnation));
@@ -647,6 +646,7 @@ impl Stream {
             part_at: Time(0),
             statements: Statements::default(),
             round_trip: None,
+            asked_at: None,
         }
     }
 

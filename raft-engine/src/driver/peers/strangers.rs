@@ -69,7 +69,8 @@ impl Peers {
 
     /// When something must be done about a connection, although nothing happens on it.
     pub(super) fn deadline_of(&self, stream: &Stream) -> Time {
-        stream.deadline().min(if self.is_strange(stream) { stream.useful_at + USELESS_AFTER } else { Time::NEVER })
+        let useless_at = if self.is_strange(stream) { stream.useful_at + USELESS_AFTER } else { Time::NEVER };
+        stream.deadline().min(useless_at).min(self.answer_deadline(stream))
     }
 
     /// A message of the peer at this connection reached a group.

@@ -619,14 +619,44 @@ fn a_directory_under_another_name_is_refused() {
 }
 
 #[test]
-fn a_server_whose_machine_was_lost_is_dialled_again_at_once() {
+fn a_server_counts_when_its_earlier_process_stays_silent() {
     let mut cluster = Cluster::founded(3);
     // Its peers get no end of their connections.
     cluster.streams.retain(|stream| stream.ends.iter().all(|(server, _)| *server != 3));
     cluster.start_at(3, 3);
     cluster.propose_one(1, b"later");
-    cluster.pass(100);
+    cluster.pass(1_900);
+    assert!(cluster.applied(3).is_empty(), "the earlier process may only be paused");
+    cluster.pass(300);
     assert_eq!(cluster.applied(3), [b"later"]);
+}
+
+#[test]
+fn a_clone_stops_although_the_address_leads_to_it() {
+    let mut cluster = Cluster::founded(3);
+    cluster.files.insert(13, cluster.files[&3].clone());
+    cluster.start_at(3, 13);
+    cluster.propose_one(1, b"later");
+    cluster.pass(3 * SOON_MS);
+    assert!(cluster.driver(13).shared.log.storage.is_directory_refused());
+    assert_eq!(cluster.driver(3).server_status().stopped, None);
+    assert_eq!(cluster.applied(3), [b"later"]);
+}
+
+#[test]
+fn a_member_that_dials_a_clone_does_not_count_it() {
+    let mut cluster = Cluster::founded(3);
+    cluster.make_leader(3);
+    cluster.files.insert(13, cluster.files[&3].clone());
+    cluster.start_at(3, 13);
+    // The clone dials no member. Server 1 dials it, to learn whether its leader has died.
+    cluster.names.extend([("shop-1:1".into(), 0), ("shop-2:1".into(), 0)]);
+    cluster.break_dialled(3, 1);
+    cluster.pass(10);
+    cluster.names.extend([("shop-1:1".into(), 1), ("shop-2:1".into(), 2)]);
+    cluster.pass(3 * SOON_MS);
+    assert!(cluster.driver(13).shared.log.storage.is_directory_refused());
+    assert_eq!(cluster.driver(3).server_status().stopped, None);
 }
 
 #[test]

@@ -177,7 +177,7 @@ impl World {
         // Every port leads to the server, so that a server can change its address.
         let to = address.strip_prefix('s').and_then(|rest| rest.split_once(':')).and_then(|(to, _)| to.parse().ok());
         let delay = self.network.latency(&mut self.rng);
-        let to = self.volumes.as_ref().map_or(to, |volumes| volumes.holder(to?));
+        let to = self.volumes.as_ref().map_or(to, |volumes| self.clone_at(to?).or(volumes.holder(to?)));
         match to.filter(|&to: &usize| to < self.profile.servers) {
             Some(to) => {
                 self.note(server, Kind::Dial, [to as u64 + 1, connection.0]);

@@ -1,6 +1,7 @@
 //! Mistakes with named servers, after they have converged. Neither may harm the group.
 //!
-//! - The disk of a running server is cloned, and the clone starts at another address. The clone must stop, and not the original.
+//! - The disk of a running server is cloned, and the clone starts, at another address or at that of the original. The clone must
+//!   stop, and not the original.
 //! - The operator asks for a vote for a server that `founders` does not name.
 
 use std::time::Duration;
@@ -23,6 +24,7 @@ impl World {
         let place = original.map_or(self.profile.initial, |original| volumes.places[original]);
         volumes.places.push(place);
         volumes.misused = Some(new);
+        volumes.has_clone_the_address = volumes.rng.bool();
         self.profile.servers += 1;
         // A member that cannot reach the original in time counts the clone.
         self.network.profile.slow_permille = 0;
@@ -47,6 +49,12 @@ impl World {
         self.expect_convergence();
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
         Ok(true)
+    }
+
+    /// The clone, while the address of this place leads to it.
+    pub(super) fn clone_at(&self, place: usize) -> Option<usize> {
+        let volumes = self.volumes.as_ref().filter(|volumes| volumes.has_clone_the_address)?;
+        self.running_clone().filter(|&clone| volumes.places[clone] == place)
     }
 
     /// The clone, until it has stopped.

@@ -40,6 +40,8 @@ pub(super) struct Volumes {
     is_maker_doomed: bool,
     /// The server that a mistake has started (`misuse.rs`).
     pub(super) misused: Option<usize>,
+    /// If that is a clone: the address of the original leads to it.
+    pub(super) has_clone_the_address: bool,
     /// What each leader has heard, by server and group.
     heard: BTreeMap<(usize, usize), Heard>,
     /// When the last turn of each server ended. What a turn shows has happened since.
@@ -70,6 +72,7 @@ impl Volumes {
             lost_early: None,
             is_maker_doomed,
             misused: None,
+            has_clone_the_address: false,
             heard,
             turns,
         }

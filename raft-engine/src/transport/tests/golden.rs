@@ -35,18 +35,29 @@ const FRAMES: &[(&str, &str)] = &[
     ),
     (
         "Confirm",
-        "726674 01 03 000000 0000000000000000 0e000000 00000000 366fa84a \
-         a1c4000000000000 000000000000",
+        "726674 01 03 000000 0000000000000000 0d000000 00000000 af3986b3 \
+         a1c4000000000000 0000000000",
     ),
     (
         "Ready",
-        "726674 01 04 000000 0000000000000000 05000000 00000000 9a7fe94e \
-         0000000000",
+        "726674 01 04 000000 0000000000000000 04000000 00000000 6c1c48c3 \
+         00000000",
     ),
     (
         "Refused",
         "726674 01 05 000000 0000000000000000 19000000 00000000 297c552a 0200 0f00000000000000 \
          616e6f7468657220636c7573746572",
+    ),
+    (
+        "Newcomer",
+        "726674 01 08 000000 0000000000000000 20000000 00000000 4602b106 \
+         0600000000000000 0700000000000000 a2a2a2a2a2a2a2a2 a2a2a2a2a2a2a2a2",
+    ),
+    (
+        "Disproof",
+        "726674 01 09 000000 0000000000000000 41000000 00000000 1aa5237d \
+         0600000000000000 0700000000000000 a2a2a2a2a2a2a2a2 a2a2a2a2a2a2a2a2 0106000000000000 0008000000000000 \
+         00a3a3a3a3a3a3a3 a3a3a3a3a3a3a3a3 a3",
     ),
     (
         "Lineage",
@@ -393,6 +404,12 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             let idle = vec![(GROUP, Some(Position { term: 4, index: 15 })), (crate::types::GroupId(8), None)];
             PeerMessage::ServerHeartbeat(ServerHeartbeat { load: Load { leads: 2, votes: 6 }, idle })
         }),
+        ("Newcomer", PeerMessage::Newcomer(Incarnation { number: 6, nonce: 7, mac: [0xa2; 16] })),
+        ("Disproof", {
+            let [newcomer, other] =
+                [(7, 0xa2), (8, 0xa3)].map(|(nonce, mac)| Incarnation { number: 6, nonce, mac: [mac; 16] });
+            PeerMessage::Disproof { newcomer, disproof: Some(other) }
+        }),
         ("DigestQuery", PeerMessage::DigestQuery { index: 15 }),
         ("DigestReport", {
             let digest = StateDigest { host: HostDigest([0xdd; 32]), sessions: 0x0102_0304 };
@@ -414,11 +431,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
 #[test]
 fn the_frame_of_every_message_is_pinned() {
     for (name, message) in messages() {
-        let is_of_all = matches!(
-            message,
-            PeerMessage::Heartbeats(_) | PeerMessage::HeartbeatReplies(_) | PeerMessage::ServerHeartbeat(_)
-        );
-        let group = if is_of_all { OF_ALL_GROUPS } else { GROUP };
+        let group = if message.kind().is_of_all_groups() { OF_ALL_GROUPS } else { GROUP };
         let frame = message.encode().into_frame(group);
         assert_eq!(hex(&frame.to_bytes()), pinned(name), "{name}");
         assert_eq!(frame.len(), frame.to_bytes().len(), "{name}");

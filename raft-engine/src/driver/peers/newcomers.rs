@@ -1,0 +1,56 @@
+//! Which of two incarnations of one data directory counts.
+//!
+//! A *newcomer* is a later incarnation of a member's directory whose earlier one is still connected. Either the earlier process is
+//! dead and nothing has ended its connection yet, or the newcomer runs on a clone. The handshake refuses it, and this server asks the
+//! earlier incarnation. It asks on the open connection, because the member's address may lead to the newcomer by now.
+//!
+//! - If the earlier one runs, it answers with a *disproof*, which stops the newcomer at its next handshake.
+//! - If its machine has restarted, the question ends the connection.
+//! - If it stays silent, this server ends the connection. Then the newcomer counts.
+
+use super::{Peers, Stream};
+use crate::transport::{OF_ALL_GROUPS, Peer, PeerMessage};
+use crate::types::{Incarnation, Time};
+
+impl Peers {
+    /// A handshake has refused a newcomer: asks the earlier incarnation.
+    pub(in crate::driver) fn on_newcomer(&mut self, now: Time, newcomer: &Peer) {
+        let Some(stream) = self.dialled_to_mut(newcomer.id) else { return };
+        stream.asked_at.get_or_insert(now);
+        self.tell(newcomer, &PeerMessage::Newcomer(newcomer.incarnation));
+    }
+
+    /// A peer asks about a newcomer of this server's directory.
+    pub(in crate::driver) fn answer_about_newcomer(&mut self, peer: &Peer, newcomer: Incarnation) {
+        let disproof = self.identities.disprove(newcomer);
+        self.tell(peer, &PeerMessage::Disproof { newcomer, disproof });
+    }
+
+    /// A peer has answered. That counts only if it is the incarnation that was asked.
+    pub(in crate::driver) fn on_disproof(&mut self, peer: &Peer, newcomer: Incarnation, disproof: Option<Incarnation>) {
+        let asked = self.dialled_to_mut(peer.id).filter(|stream| stream.leads_to(peer));
+        if let (Some(_), Some(disproof)) = (asked.and_then(|stream| stream.asked_at.take()), disproof) {
+            self.identities.note_disproof(peer.identity, newcomer, disproof);
+        }
+    }
+
+    /// When the incarnation that was asked on this connection counts as dead. On a slow link its answer may wait behind other
+    /// messages, so those count, too.
+    pub(super) fn answer_deadline(&self, stream: &Stream) -> Time {
+        let Some((asked_at, asked)) = stream.asked_at.zip(stream.peer()) else { return Time::NEVER };
+        let heard = self.streams.values().filter(|it| it.leads_to(asked)).map(|it| it.statements.heard.get());
+        heard.fold(asked_at, Time::max) + self.limits.handshake_timeout
+    }
+
+    /// If the message finds no room, the newcomer's next handshake repeats the question.
+    fn tell(&mut self, peer: &Peer, message: &PeerMessage) {
+        self.send(OF_ALL_GROUPS, None, (peer.id, Some(peer.identity)), message);
+    }
+}
+
+impl Stream {
+    /// Whether this incarnation of this directory is at the other end.
+    fn leads_to(&self, peer: &Peer) -> bool {
+        self.peer().is_some_and(|it| (it.identity, it.incarnation) == (peer.identity, peer.incarnation))
+    }
+}
