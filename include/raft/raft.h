@@ -2615,23 +2615,6 @@ int32_t raft_directory_recover(const char *directory,
 /** What an operator must know before raft_directory_recover: some lines of text. Static: never release it. */
 const char *raft_directory_risk(void);
 
-/**
- * Lets a server start again on a directory that was refused because it is a copy. The server must not run.
- *
- * Read raft_directory_copy_risk first. The safe way is a new server, with an empty directory and a new id.
- *
- * - `directory`: the data directory.
- *
- * Blocks until the change is durable. Not in a callback.
- * Errors: RAFT_ERR_LOCKED (the server runs), RAFT_ERR_INVALID (the directory is not refused, or no server was ever
- * opened on it), RAFT_ERR_STORAGE, RAFT_ERR_IO.
- */
-int32_t raft_directory_reopen(const char *directory,
-                              raft_error **error);
-
-/** What an operator must know before raft_directory_reopen: some lines of text. Static: never release it. */
-const char *raft_directory_copy_risk(void);
-
 /* ---- Testing your state machine ---------------------------------------------------------------------------------- */
 
 enum {

@@ -854,9 +854,6 @@ returned<std::vector<directory_group>> inspect_directory(const std::string &dire
 returned<void> recover_directory(const std::string &directory, const directory_group &group,
                                  std::uint64_t revision_floor = 0, std::uint32_t flags = 0);
 
-/// Lets a server start again on a directory that was refused as a copy. Read raft_directory_copy_risk() first.
-returned<void> reopen_directory(const std::string &directory);
-
 /// Makes a secret for a new cluster: the setting `secret`, or the content of a `secret_file`.
 returned<std::string> generate_secret();
 
@@ -1757,10 +1754,6 @@ inline returned<void> recover_directory(const std::string &directory, const dire
                                         std::uint64_t revision_floor, std::uint32_t flags) {
     return detail::call<void>(raft_directory_recover, directory.c_str(), group.cluster.c_str(), group.server,
                               group.group, group.last_term, group.last_index, revision_floor, flags);
-}
-
-inline returned<void> reopen_directory(const std::string &directory) {
-    return detail::call<void>(raft_directory_reopen, directory.c_str());
 }
 
 inline returned<std::string> generate_secret() {

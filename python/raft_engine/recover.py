@@ -1,6 +1,6 @@
 """Recover a group that has lost a majority of its voters for good, from one of the remaining servers.
 
-On the command line, `raftctl inspect`, `raftctl recover` and `raftctl reopen` do the same.
+On the command line, `raftctl inspect` and `raftctl recover` do the same.
 
 Stop the servers first. docs/operations.md says which server to choose, and what to do with the others.
 """
@@ -13,13 +13,10 @@ from typing import Optional, Union
 
 from . import _native
 
-__all__ = ["COPY_RISK", "RISK", "Directory", "DirectoryGroup", "inspect", "recover", "reopen"]
+__all__ = ["RISK", "Directory", "DirectoryGroup", "inspect", "recover"]
 
 RISK: str = _native.recovery_risk()
 """What you must know before a recovery."""
-
-COPY_RISK: str = _native.copy_risk()
-"""What you must know before you reopen a refused directory."""
 
 
 @dataclass(frozen=True)
@@ -88,18 +85,11 @@ def recover(
     """Make the server of a data directory the only member of a group. Committed data may be lost: read `RISK` first.
 
     `last` is the (term, index) of the last entry in the group's log, as `inspect` returned it. It shows that you have
-    compared the remaining servers. Returns when the change is durable.
+    compared the remaining servers. Returns when the change is durable. A directory that was refused as a copy can be
+    used again when all its groups are recovered.
 
     New commands get revisions above the time of day in microseconds, and above `revision_floor`. A group for
     coordination gives no lease until `max_ttl_ms` has passed, unless `holders_gone` says that no program relies on a
     lease of the old group any more.
     """
     _native.directory_recover(os.fspath(directory), cluster, server, group, last, (revision_floor, holders_gone))
-
-
-def reopen(directory: Union[str, "os.PathLike[str]"]) -> None:
-    """Let a server start on a directory that was refused because it is a copy. Read `COPY_RISK` first.
-
-    Returns when the change is durable.
-    """
-    _native.directory_reopen(os.fspath(directory))

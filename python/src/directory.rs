@@ -3,7 +3,7 @@
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use raft_engine::offline::RecoveryOptions;
-use raft_engine::server::{COPY_RISK, GroupReport, RECOVERY_RISK, inspect, recover_quorum, reopen};
+use raft_engine::server::{GroupReport, RECOVERY_RISK, inspect, recover_quorum};
 use raft_engine::types::{GroupId, Position};
 
 use crate::error;
@@ -61,16 +61,4 @@ pub(crate) fn directory_recover(
 #[pyfunction]
 pub(crate) fn recovery_risk() -> &'static str {
     RECOVERY_RISK
-}
-
-/// Lets a server start again on a directory that was refused because it is a copy.
-#[pyfunction]
-pub(crate) fn directory_reopen(py: Python<'_>, directory: std::path::PathBuf) -> PyResult<()> {
-    py.detach(|| reopen(&directory)).map_err(|failure| error::offline(&failure))
-}
-
-/// What an operator must know before a refused directory is reopened.
-#[pyfunction]
-pub(crate) fn copy_risk() -> &'static str {
-    COPY_RISK
 }

@@ -41,7 +41,7 @@ mod _native {
     #[pymodule_export]
     use crate::coordination::Client;
     #[pymodule_export]
-    use crate::directory::{copy_risk, directory_inspect, directory_recover, directory_reopen, recovery_risk};
+    use crate::directory::{directory_inspect, directory_recover, recovery_risk};
     #[pymodule_export]
     use crate::error::report_unraisable;
     #[pymodule_export]

@@ -93,7 +93,7 @@ class Recover(NodeTest):
             recover.inspect(self.folder / "missing")
         self.assertEqual(list(self.folder.iterdir()), [])
 
-    def test_a_copy_is_refused_until_its_operator_reopens_it(self):
+    def test_a_copy_is_refused_until_its_group_is_recovered(self):
         ports = free_ports(3)
         members = [raft_engine.Member(id, f"127.0.0.1:{port}") for id, port in enumerate(ports, 1)]
         nodes = [self.node(id=member.id, members=members) for member in members]
@@ -114,10 +114,12 @@ class Recover(NodeTest):
         self.assertIn("is a copy", recover.inspect(data).refused)
         with self.assertRaises(errors.RaftError):
             self.node(id=3, members=members)
-        recover.reopen(data)
+        found = recover.inspect(data)
+        group = found.groups[0]
+        recover.recover(data, cluster=found.cluster, server=3, group=group.group, last=group.last)
         self.assertIsNone(recover.inspect(data).refused)
         node = self.node(id=3, members=members)
-        until(lambda: node.status().leader, "server 3 to follow a leader")
+        until(lambda: node.status().leader == 3, "server 3 to lead")
         self.assertIsNone(node.status().stopped)
 
 

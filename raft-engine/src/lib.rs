@@ -243,16 +243,14 @@ pub mod service {
     pub use crate::server::service::*;
 }
 
-/// Data directories of servers that do not run: what they hold, how to recover a group that lost its majority, and how to
-/// reopen a directory that was refused.
+/// Data directories of servers that do not run: what they hold, and how to recover a group that lost its majority.
 ///
-/// Read [`RECOVERY_RISK`](offline::RECOVERY_RISK) or [`COPY_RISK`](offline::COPY_RISK) first, and `docs/operations.md` in the repository.
+/// Read [`RECOVERY_RISK`](offline::RECOVERY_RISK) first, and `docs/operations.md` in the repository.
 #[cfg(feature = "server")]
 pub mod offline {
     #[doc(inline)]
     pub use crate::server::{
-        COPY_RISK, DirectoryReport, GroupReport, OfflineError, RECOVERY_RISK, Recovered, RecoveryRefusal, inspect,
-        recover_quorum, reopen,
+        DirectoryReport, GroupReport, OfflineError, RECOVERY_RISK, Recovered, RecoveryRefusal, inspect, recover_quorum,
     };
     #[doc(inline)]
     pub use crate::types::{Lack, QuorumRecovery, RecoveryOptions};

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use raft_engine::offline::{
-    COPY_RISK, Lack, OfflineError, RECOVERY_RISK, RecoveryOptions, RecoveryRefusal, inspect, recover_quorum, reopen,
+    Lack, OfflineError, RECOVERY_RISK, RecoveryOptions, RecoveryRefusal, inspect, recover_quorum,
 };
 use raft_engine::{GroupId, Position};
 
@@ -173,37 +173,6 @@ pub extern "C" fn raft_directory_risk() -> *const c_char {
     RISK.get_or_init(|| CString::new(RECOVERY_RISK).unwrap_or_default()).as_ptr()
 }
 
-/// Lets a server start again on a directory that was refused because it is a copy. The server must not run.
-///
-/// Read raft_directory_copy_risk first. The safe way is a new server, with an empty directory and a new id.
-///
-/// - `directory`: the data directory.
-///
-/// Blocks until the change is durable. Not in a callback.
-/// Errors: RAFT_ERR_LOCKED (the server runs), RAFT_ERR_INVALID (the directory is not refused, or no server was ever
-/// opened on it), RAFT_ERR_STORAGE, RAFT_ERR_IO.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_directory_reopen(directory: *const c_char, error: *mut *mut raft_error) -> i32 {
-    silence_panics();
-    let body = || {
-        // SAFETY: `directory` is as the header asks.
-        let directory = unsafe { raw_text(directory, "directory") }?;
-        refuse_in_callback("raft_directory_reopen")?;
-        live::refuse_forked()?;
-        reopen(Path::new(OsStr::from_bytes(directory)))?;
-        Ok(())
-    };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
-}
-
-/// What an operator must know before raft_directory_reopen: some lines of text. Static: never release it.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_directory_copy_risk() -> *const c_char {
-    static RISK: std::sync::OnceLock<CString> = std::sync::OnceLock::new();
-    RISK.get_or_init(|| CString::new(COPY_RISK).unwrap_or_default()).as_ptr()
-}
-
 impl From<OfflineError> for Failure {
     fn from(error: OfflineError) -> Self {
         let message = error.to_string();
@@ -215,7 +184,6 @@ impl From<OfflineError> for Failure {
                     RecoveryRefusal::Lacking { what: Lack::Room, .. } => RAFT_ERR_DISK_FULL,
                     RecoveryRefusal::Log(_) | RecoveryRefusal::Lacking { .. } => RAFT_ERR_IO,
                     RecoveryRefusal::NoServer
-                    | RecoveryRefusal::NotRefused
                     | RecoveryRefusal::NoGroup { .. }
                     | RecoveryRefusal::OtherPosition { .. }
                     | RecoveryRefusal::NotMember { .. }

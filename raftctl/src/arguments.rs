@@ -140,13 +140,6 @@ pub(crate) enum Command {
     ///
     /// It needs --cluster and --group. `raftctl inspect` prints the whole command.
     Recover(Recovery),
-    /// Let a server start on a directory that was refused as a copy. Data may be lost
-    Reopen {
-        /// The data directory
-        directory: PathBuf,
-        #[command(flatten)]
-        risk: Risk,
-    },
     /// Make a secret for a cluster. Every holder can pose as every server
     Secret {
         /// A new file for it, which only you can read; without one, it is printed

@@ -1,15 +1,16 @@
-//! The commands for the data directories of servers that do not run: `verify`, `inspect`, `recover` and `reopen`.
+//! The commands for the data directories of servers that do not run: `verify`, `inspect` and `recover`.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use raft_engine::offline::{
-    self, COPY_RISK, DirectoryReport, GroupReport, OfflineError, QuorumRecovery, RECOVERY_RISK, RecoveryRefusal,
+    self, DirectoryReport, GroupReport, OfflineError, QuorumRecovery, RECOVERY_RISK, RecoveryRefusal,
 };
 use raft_engine::{GroupId, OpenError};
 use serde_json::{Value, json};
 
-use crate::arguments::{Recovery, Risk, Target};
+use crate::arguments::{Recovery, Target};
 use crate::diagnosis::Finding;
 use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
 
@@ -127,7 +128,8 @@ fn refused(path: &str, reason: &str) -> Finding {
         .seen([plain(reason)])
         .step("If the real directory still exists, put it back, and start the server.")
         .step(format!("Otherwise {REPLACE}."))
-        .step(format!("Only if the group cannot go on without this server: read what `raftctl reopen {path}` says."))
+        .step(format!("Only if the group cannot go on without this server: compare all remaining directories with `raftctl inspect \
+             {path}`, and recover the group on the highest. Servers start on this one when all its groups are recovered."))
 }
 
 /// The voters of both configurations, if a change is in its joint phase.
@@ -198,9 +200,10 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
         row.extend([list(voters(group)), format!("{}{recovered}", group.lineage), plain(path.display())]);
         rows.push(row);
     }
-    groups.retain(|(_, report, _)| report.refused.is_none());
     groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
-    groups.retain(|(_, report, group)| voters(group) != [report.server.0] || group.behind_damage > 0);
+    groups.retain(|(_, report, group)| {
+        voters(group) != [report.server.0] || group.behind_damage > 0 || group.needs_recovery
+    });
     let mut text = table(&rows);
     if !groups.is_empty() {
         text += "\nOnly if a majority of a group is lost for good, or every copy of an entry: compare LAST (TERM:INDEX) of all \
@@ -212,22 +215,16 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
     finish(&directories, text, output)
 }
 
-/// Fails with the risks, unless the user has accepted them.
-fn accept(risk: &Risk, risks: &str) -> Result<(), Failure> {
-    match risk.is_accepted {
-        true => Ok(()),
-        false => Err(Failure::new(format_args!(
-            "read this first.\n\n{risks}\n\nNothing was changed. To go on, add --i-accept-that-data-may-be-lost."
-        ))),
-    }
-}
-
 pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> Result<Exit, Failure> {
     let (Recovery { directory, id, last, revision_floor, holders_gone, risk }, group) =
         (recovery, GroupId(target.group));
     let cluster =
         target.cluster.as_ref().ok_or_else(|| Failure::usage("give --cluster NAME: see `raftctl inspect`"))?;
-    accept(risk, RECOVERY_RISK)?;
+    if !risk.is_accepted {
+        return Err(Failure::new(format_args!(
+            "read this first.\n\n{RECOVERY_RISK}\n\nNothing was changed. To go on, add --i-accept-that-data-may-be-lost."
+        )));
+    }
     let options = offline::RecoveryOptions { revision_floor: *revision_floor, are_holders_gone: *holders_gone };
     let recovered = offline::recover_quorum(directory, cluster, *id, group, *last, options)?;
     let revision = recovered.revision;
@@ -256,9 +253,10 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         "\n  A group for coordination gives no lease and no lock for `max_ttl_ms` after its start. If no old holder runs, repeat \
          `raftctl inspect`, and this command with --holders-gone."
     };
+    let warnings = [still_refused(directory), ahead_of_clock(revision)].concat();
     let text = format!(
         "{loss}Server {id} is now the only member of group {group}. Its revisions go on after {revision}.\n  What to do:\n    \
-         1. {start}, and check your data.\n    2. {add}.\n    3. Do not start the other old servers again. The group refuses them.{locks}"
+         1. {start}, and check your data.\n    2. {add}.\n    3. Do not start the other old servers again. The group refuses them.{locks}{warnings}"
     );
     output.finish(
         &json!({ "group": group.0, "server": id, "dropped": dropped, "revision": revision, "lineage": recovered.lineage.to_string() }),
@@ -266,8 +264,29 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     )
 }
 
-pub(crate) fn reopen(directory: &Path, risk: &Risk, output: Output) -> Result<Exit, Failure> {
-    accept(risk, COPY_RISK)?;
-    offline::reopen(directory)?;
-    output.finish(&json!({ "reopened": plain(directory.display()) }), "The directory is reopened: start the server.")
+/// What is left to do in a directory that was refused as a copy.
+fn still_refused(directory: &Path) -> String {
+    let Ok(report) = offline::inspect(directory) else { return String::new() };
+    let (path, waiting) = (quoted(directory.display()), report.groups.iter().filter(|group| group.needs_recovery));
+    let step = |group: &GroupReport| {
+        format!(
+            "\n  The directory stays refused until group {} is recovered, too: `{}`. If that group goes on elsewhere, do not \
+             start it here.",
+            group.group,
+            recovery(&path, &report, group)
+        )
+    };
+    waiting.map(step).collect()
+}
+
+/// A new group begins at the clock, so it would give lower revisions.
+fn ahead_of_clock(revision: u64) -> String {
+    let clock = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    match Duration::from_micros(revision).saturating_sub(clock).as_secs() / 60 {
+        0 => String::new(),
+        minutes => format!(
+            "\n  The revisions are {minutes} minutes ahead of this machine's clock: check the clock. If you form a new group in \
+             place of this one before that time has passed, give it a `revision_floor` above the last revision."
+        ),
+    }
 }

@@ -72,7 +72,6 @@ fn carry_out(Arguments { command, target, .. }: Arguments, output: Output) -> Re
         Command::Verify { directories } => directories::verify(&directories, output),
         Command::Inspect { directories } => directories::inspect(&directories, output),
         Command::Recover(recovery) => directories::recover(&target, &recovery, output),
-        Command::Reopen { directory, risk } => directories::reopen(&directory, &risk, output),
         Command::Secret { file } => secret::secret(file.as_deref(), output),
         Command::Completions { shell } => manual::completions(shell, output),
         Command::Manual => manual::page(output),

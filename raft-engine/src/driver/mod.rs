@@ -72,8 +72,8 @@ pub use self::event::{
 pub(crate) use self::notices::{About, NoticeLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, core_messages, frame_of};
 pub use self::offline::{
-    DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, check_directory, inspect,
-    reopen,
+    DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, check_directory, end_refusal,
+    inspect,
 };
 pub use self::outcome::{NotApplied, Outcome, Ticket, Unknown};
 pub use self::settings::{Founder, Settings};

@@ -7,7 +7,8 @@
 //! the remaining servers of the old group and the servers of the new one refuse each other, for this group alone.
 //!
 //! The same ends the wait for an entry of which no member has an intact copy: a recovery drops the log from its first damaged
-//! entry on.
+//! entry on. And it is the only way to use a directory that was refused as a copy: such a directory may have forgotten votes
+//! and entries, so it never takes part in its old lineages again.
 //!
 //! Architecture invariant: a recovery is one write to the log. It begins when everything that the directory held is
 //! durable. So after a crash, the group is either unchanged or recovered.
@@ -39,7 +40,7 @@ pub struct DirectoryReport {
     pub identity: Identity,
     /// The number of its last incarnation: how often the directory was opened, unless it is a copy that was accepted.
     pub incarnation: u64,
-    /// Why no server opens the directory, if it is refused ([`reopen`]).
+    /// Why no server opens the directory, if it is refused. That ends when all its groups are recovered.
     pub refused: Option<String>,
     /// The groups that it holds, in order of id.
     pub groups: Vec<GroupReport>,
@@ -73,6 +74,8 @@ pub struct GroupReport {
     pub lineage: Lineage,
     /// Whether the group was once recovered from the loss of its quorum.
     pub is_recovered: bool,
+    /// The directory is refused, and stays so until this group is recovered.
+    pub needs_recovery: bool,
 }
 
 /// Names the group to recover, and the directory that the caller means.
@@ -114,9 +117,6 @@ pub enum RecoveryRefusal {
         "no server was ever opened on this directory, or it has moved its files into a folder `damaged.new` or `damaged`"
     )]
     NoServer,
-    /// There is no refusal to lift.
-    #[error("the directory is not refused: start the server")]
-    NotRefused,
     /// The directory cannot be used. The text names the file, the place and the remedy.
     #[error(transparent)]
     Directory(StorageError),
@@ -214,7 +214,7 @@ pub enum RecoveryRefusal {
 pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRefusal> {
     let Owner { cluster, server, refused, segment_bytes } = owner(files)?;
     // The random bytes only go into what is written, and nothing is written here.
-    let (storage, recovered) = open(files, cluster.clone(), server, segment_bytes, true, [0; 32])?;
+    let (storage, recovered) = open(files, cluster.clone(), server, segment_bytes, [0; 32])?;
     let formed = recovered.groups.iter().filter(|group| group.entry_one.is_some());
     let tables = recovered.damaged_tables.iter();
     let tables =
@@ -231,17 +231,20 @@ pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRef
         identity: recovered.identity,
         incarnation: recovered.history.iter().rev().nth(1).map_or(0, |last| last.number),
         refused,
-        groups: formed.map(|group| report(&storage, group)).collect::<Result<_, _>>()?,
+        groups: formed.map(|group| report(&storage, group, server)).collect::<Result<_, _>>()?,
     })
 }
 
-/// The work after which servers open a refused directory again. Writes nothing itself.
+/// The work that ends the refusal of a directory. `None` if it is not refused, or if a group still needs its recovery. Call it
+/// after each recovery. Writes nothing itself.
 ///
 /// # Errors
-/// The directory is not refused, no server was ever opened on it, or the manifest cannot be read.
-pub fn reopen(files: &mut dyn ReadFiles) -> Result<DiskWork, RecoveryRefusal> {
-    owner(files)?;
-    Storage::reopen(files).map_err(RecoveryRefusal::Directory)?.ok_or(RecoveryRefusal::NotRefused)
+/// As for [`inspect`].
+pub fn end_refusal(files: &mut dyn ReadFiles) -> Result<Option<DiskWork>, RecoveryRefusal> {
+    if owner(files)?.refused.is_none() || inspect(files)?.groups.iter().any(|group| group.needs_recovery) {
+        return Ok(None);
+    }
+    Storage::reopen(files).map_err(RecoveryRefusal::Directory)
 }
 
 /// Checks that a server was ever opened on a directory. Reads only the manifest, so a server may be running on the
@@ -262,7 +265,6 @@ fn open(
     cluster: ClusterId,
     server: ServerId,
     segment_bytes: u64,
-    ignores_refusal: bool,
     seed: [u8; 32],
 ) -> Result<(Storage, crate::storage::Recovered), RecoveryRefusal> {
     let batch_bytes = Settings::default().batch_bytes;
@@ -272,13 +274,13 @@ fn open(
         segment_bytes,
         planned_bytes: u64::MAX,
         batch_bytes,
-        ignores_refusal,
+        ignores_refusal: true,
         tail_bytes: 0,
     };
     Storage::open(options, files, seed).map_err(RecoveryRefusal::Directory)
 }
 
-fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, RecoveryRefusal> {
+fn report(storage: &Storage, recovered: &RecoveredGroup, server: ServerId) -> Result<GroupReport, RecoveryRefusal> {
     let group = recovered.group;
     let unreadable = |what| RecoveryRefusal::Unreadable { group, what };
     let entry_one = recovered.entry_one.as_ref().ok_or_else(|| unreadable("entry 1 is missing".into()))?;
@@ -289,7 +291,12 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
     let founded = lineage_of(entry_one);
     let lineage = recovered.lineage.unwrap_or(founded);
     let (last, last_revision) = storage.before_damage(group).unwrap_or((recovered.last, recovered.last_revision));
+    let ends_with_recovery = recovered
+        .configurations
+        .last()
+        .is_some_and(|entry| entry.kind == EntryKind::Recovery && entry.index == last.index);
     Ok(GroupReport {
+        needs_recovery: storage.is_directory_refused() && configuration.member(server).is_some() && !ends_with_recovery,
         group,
         last,
         behind_damage: recovered.last.index - last.index,
@@ -343,12 +350,12 @@ impl Recovery {
             return Err(RecoveryRefusal::HighFloor);
         }
         let segment_bytes = owner(files)?.segment_bytes;
-        let (storage, recovered) = open(files, request.cluster.clone(), server, segment_bytes, false, seed)?;
+        let (storage, recovered) = open(files, request.cluster.clone(), server, segment_bytes, seed)?;
         let formed = || recovered.groups.iter().filter(|group| group.entry_one.is_some());
         let Some(found) = formed().find(|recovered| recovered.group == group) else {
             return Err(RecoveryRefusal::NoGroup { group, known: formed().map(|group| group.group).collect() });
         };
-        let report = report(&storage, found)?;
+        let report = report(&storage, found, server)?;
         let index = report.configuration_index;
         let named = report.configuration.member(server).filter(|member| member.identity == recovered.identity);
         let Some(member) = named else { return Err(RecoveryRefusal::NotMember { server, group, index }) };
@@ -356,6 +363,7 @@ impl Recovery {
         if !report.configuration.voters().any(|id| is_other(&id))
             && !report.configuration.outgoing_voters.iter().any(is_other)
             && report.behind_damage == 0
+            && !storage.is_directory_refused()
             // An operator may add what was forgotten.
             && (request.options == RecoveryOptions::default() || report.last != last)
         {

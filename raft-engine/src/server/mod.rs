@@ -65,7 +65,7 @@ pub use error::{CallError, CloseError, DispatchError, OpenError, Refused, Reload
 pub use group::{Answered, Applied, Group, QueryRequest, ReadRequest};
 pub use history::{Log, LogRecord, PastEvent};
 pub use metrics::{GroupMetrics, Lag, Latencies, Metrics};
-pub use offline::{COPY_RISK, OfflineError, RECOVERY_RISK, inspect, recover_quorum, reopen};
+pub use offline::{OfflineError, RECOVERY_RISK, inspect, recover_quorum};
 pub use peers::PeerStatus;
 pub use proposal::Proposal;
 pub(crate) use proposal::Responders;

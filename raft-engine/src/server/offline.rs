@@ -13,7 +13,7 @@ use super::disk::{Directory, DirectoryFiles, Disk};
 use super::lock::DirectoryLock;
 use super::sys::SurvivesFileLimit;
 use crate::driver::{self, DirectoryReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest};
-use crate::types::{ClusterId, DiskDone, DiskWorkId, GroupId, Position, RecoveryOptions, ServerId};
+use crate::types::{ClusterId, DiskDone, DiskWork, DiskWorkId, GroupId, Position, RecoveryOptions, ServerId};
 
 /// What an operator must know before a group is recovered from the loss of its quorum.
 pub const RECOVERY_RISK: &str = "\
@@ -31,18 +31,6 @@ different data. Stop those servers first, wherever they are.
 and an id that was never used.
 Choose the server with the highest last (term, index) of all that remain; compare the term first. Keep a copy of \
 every data directory, and never start a server on a copy.";
-
-/// What an operator must know before a refused directory is reopened.
-pub const COPY_RISK: &str = "\
-Other servers met this server with a later state of its data directory than the one that is here: the directory is a copy, \
-or was restored from one.
-  - It may have forgotten votes and entries that it had acknowledged. If it takes part again, entries that clients were told \
-are applied CAN BE LOST, and two servers can lead in one term.
-  - The revisions of such entries are given again, and no client is told: two programs can hold one lock, with one fencing \
-token. A recovery (`raftctl recover`) on the directory of another server does not have this risk.
-  - If the later state of the directory still exists, put it back instead. Never run both.
-The safe way is a new server with an empty data directory and an id that was never used. Reopen the directory only if the \
-group could not go on without it.";
 
 /// Why a directory was not read, or a group not recovered.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -77,7 +65,8 @@ pub fn inspect(directory: &Path) -> Result<DirectoryReport, OfflineError> {
 /// Its log is kept up to the first damaged entry, if any, and becomes committed. An entry behind the log records the recovery, in a new term and
 /// with a new lineage. `last` must be the last entry of the log, as [`inspect`] reported it: so the caller has compared
 /// the remaining servers. Revisions go on at the time of day, by the clock of this machine. Other groups
-/// in the directory are not changed. Blocks until the recovery is durable.
+/// in the directory are not changed. A directory that was refused as a copy can be used again when all its groups are recovered.
+/// Blocks until the recovery is durable.
 ///
 /// # Errors
 /// As for [`inspect`]; or the directory belongs to another cluster or server, the log does not end at `last`, or the
@@ -105,20 +94,16 @@ pub fn recover_quorum(
     let recovery = guarded(directory, || Recovery::open(&mut files, &request, seed))?;
     let (report, completions) = mpsc::channel();
     let disk = open_disk(&lock, report)?;
-    guarded(directory, move || carry_out(recovery, disk, &completions))
+    let recovered = guarded(directory, move || carry_out(recovery, disk, &completions))?;
+    if let Some(work) = guarded(directory, || driver::end_refusal(&mut files))? {
+        write_manifest(&lock, work)?;
+    }
+    Ok(recovered)
 }
 
-/// Lets a server start again on a directory that was refused because it is a copy. Read [`COPY_RISK`] first. The server must
-/// not run. Blocks until this is durable.
-///
-/// # Errors
-/// As for [`inspect`]; or the directory is not refused. Nothing was changed then.
-pub fn reopen(directory: &Path) -> Result<(), OfflineError> {
-    let _guard = SurvivesFileLimit::new();
-    let (lock, mut files) = take(directory)?;
-    let work = guarded(directory, || driver::reopen(&mut files))?;
+fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OfflineError> {
     let (report, completions) = mpsc::channel();
-    let mut disk = open_disk(&lock, report)?;
+    let mut disk = open_disk(lock, report)?;
     disk.submit(DiskWorkId(1), work);
     let (_, result) = completions.recv().expect("the disk reports the end of all work");
     let failed = |message: String| OfflineError::from(OpenError::System { action: "writing the manifest", message });

@@ -49,10 +49,10 @@ pub enum StorageError {
         /// The one that opened it.
         expected: String,
     },
-    /// The directory was marked as refused. No server opens it, unless an operator accepts the risk.
+    /// The directory was marked as refused. No server opens it, until an operator has recovered its groups.
     #[error(
-        "the data directory is refused: {reason}. Start with an empty directory under a new server id. If no other copy of \
-         this directory ever took part, it can be reopened (docs/operations.md)"
+        "the data directory is refused: {reason}. Start with an empty directory under a new server id. If its group cannot \
+         go on without it, `raftctl inspect` says how to recover the group"
     )]
     Refused {
         /// The reason given when it was marked.

@@ -24,7 +24,7 @@ pub struct StorageOptions {
     pub planned_bytes: u64,
     /// The length of a write in bytes, about. A longer entry gets a write of its own.
     pub batch_bytes: usize,
-    /// Opens the directory even if it is refused. Only for a look at it.
+    /// Opens the directory even if it is refused. Only for a look at it, and for a recovery.
     pub ignores_refusal: bool,
     /// How many bytes of entries [`Recovered`] holds, about: the latest ones of each group.
     pub tail_bytes: usize,

@@ -83,7 +83,6 @@ static void directories() {
     CHECK(thrown_by([&] { return raft::recover_directory("server-2", other), 0; }).code() == raft::errc::invalid);
     raft::recover_directory("server-2", found[0]);
     CHECK(raft::inspect_directory("server-2")[0].recovered);
-    CHECK(thrown_by([] { return raft::reopen_directory("server-2"), 0; }).code() == raft::errc::invalid);
     raft::server alone = raft::server::open(options_of(2));
     CHECK(alone.restart_group(5, std::make_unique<sum>(false)).propose("+").data == "3 2");
 }

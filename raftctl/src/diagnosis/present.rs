@@ -49,7 +49,7 @@ impl Present<'_> {
             let cause = format!("{name} has stopped: its data directory {directory} is an older copy, and is refused");
             let finding = Finding::degraded("directory-refused", cause).seen(server.stopped.clone()).step(put_back);
             return Some(finding.step(format!("Otherwise stop it, and {}.", self.replacement())).step(format!(
-                "Only if the group cannot go on without it: stop it, and read what `raftctl reopen {directory}` says."
+                "Only if the group cannot go on without it: stop it, and read what `raftctl inspect {directory}` says."
             )));
         }
         if self.asked.member.as_ref().is_some_and(|member| member.identity != server.identity) {

@@ -202,13 +202,18 @@ fn a_refused_directory_is_replaced() {
 }
 
 #[test]
-fn a_refused_directory_is_reopened_only_on_purpose() {
+fn a_refused_directory_serves_only_in_a_new_lineage() {
     let (mut cluster, status) = with_a_copy();
-    let (reopen, verify) = (advised(&status, "reopen"), format!("verify {}", cluster.directory(3)));
-    offline(&reopen).says(1, &["CAN BE LOST", "Nothing was changed"]);
+    [1, 2].into_iter().for_each(|id| cluster.stop(id));
+    let (inspect, verify) = (advised(&status, "inspect"), format!("verify {}", cluster.directory(3)));
+    let recover = advised(offline(&inspect).says(1, &["is refused"]), "recover");
+    offline(&recover).says(1, &["is LOST", "Nothing was changed"]);
     offline(&verify).says(1, &["is refused"]);
-    offline(&format!("{reopen} {ACCEPT}")).says(0, &["start the server"]);
+    let floor = 1_u64 << 52;
+    offline(&format!("{recover} {ACCEPT} --revision-floor {floor}"))
+        .says(0, &["only member", "ahead of this machine's clock"]);
     offline(&verify).says(0, &["is intact"]);
+    offline(&inspect).says(0, &["(recovered)"]);
     cluster.start(3);
     cluster.until_healthy(3);
 }

@@ -2,7 +2,7 @@
 //! makes a server believe that its directory is a copy.
 
 use super::*;
-use crate::driver::{Notice, OpenError, inspect, reopen};
+use crate::driver::{Notice, OpenError, Recovery, RecoveryRequest, end_refusal, inspect};
 use crate::transport::{Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Purpose, Refusal, Registry};
 use crate::types::{Identity, Incarnation, MemberChange, MemberRole};
 
@@ -230,8 +230,8 @@ fn strangers_cause_few_notices() {
 }
 
 #[test]
-fn a_copy_is_refused_until_its_operator_accepts_the_risk() {
-    let mut cluster = Cluster::new(3);
+fn a_copy_is_refused_until_all_its_groups_are_recovered() {
+    let mut cluster = Cluster::of_groups(3, 2, |_, _| {});
     let copied = cluster.files[&3].clone();
     // Server 3 is opened once more, and the others remember that.
     cluster.kill(3);
@@ -251,16 +251,27 @@ fn a_copy_is_refused_until_its_operator_accepts_the_risk() {
 
     let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(3) };
     let files = cluster.files.get_mut(&3).expect("a directory");
-    let refused = Driver::open(Settings::default(), me, files, [0; 32]).err();
+    let refused = Driver::open(Settings::default(), me.clone(), files, [0; 32]).err();
     assert!(matches!(refused, Some(OpenError::Storage(_))), "{refused:?}");
     assert_eq!(inspect(files).expect("a directory can always be inspected").refused, Some(reason));
-    let work = reopen(files).expect("a refused directory");
+    let old = inspect(files).expect("a directory").groups;
+    for group in &old {
+        assert!(end_refusal(files).expect("a directory").is_none(), "group {} has its old lineage", group.group);
+        let request = RecoveryRequest { server: me.id, group: group.group, last: group.last, ..offline::request() };
+        let mut recovery = Recovery::open(files, &request, [7; 32]).expect("a member");
+        while recovery.outcome().is_none() {
+            recovery.take_work().into_iter().for_each(|(id, work)| recovery.complete(id, files.perform(work)));
+        }
+    }
+    let work = end_refusal(files).expect("a directory").expect("all groups are recovered");
     files.perform(work).expect("the manifest is written");
-    assert!(reopen(files).is_err(), "there is nothing left to accept");
     cluster.start(3);
     cluster.pass(1_000);
     assert_eq!(cluster.driver(3).server_status().stopped, None);
-    assert!(cluster.driver(1).shared.peers.peer(ServerId(3)).is_some(), "the others accept it again");
+    for group in old {
+        let status = cluster.driver(3).group_status(group.group).expect("a group");
+        assert!(status.role == Role::Leader && status.lineage != Some(group.lineage), "{status:?}");
+    }
 }
 
 #[test]
