@@ -11,7 +11,7 @@ front lane leaves idle. Everything that a step prints is in build/test/STEP.log.
 
 The tests of a step are counted from what its test runner prints. A step that prints no count, or that fails without one, counts as
 one test. If a step fails, the others still run, unless they need it. A line "not run: WHAT, because WHY" names a check that a step had to
-leave out; the summary repeats it.
+leave out; the summary repeats it, and names the tests that failed.
 """
 
 import os
@@ -119,6 +119,8 @@ UNITTEST_COUNT = re.compile(r"^Ran (\d+) tests? in", re.M)
 UNITTEST_BAD = re.compile(r"\b(?:failures|errors)=(\d+)")
 NOT_RUN = re.compile(r"^not run: .+", re.M)
 NODE_COUNT = re.compile(r"^ℹ pass (\d+)\nℹ fail (\d+)$", re.M)
+FAILED_TEST = re.compile(r"^(?:test (\S+) \.\.\. FAILED|(?:FAIL|ERROR): (\w+ \(.+\))|✖ (.+) \([\d.]+ms\))$", re.M)
+PANIC = re.compile(r"^thread '.+' .*panicked at .+\n.*", re.M)
 OWN_COUNT = re.compile(r"\b(\d+) passed, (\d+) failed$", re.M)
 
 
@@ -143,6 +145,7 @@ class Run:
         self.changed = threading.Condition()
         self.ended = {}
         self.not_run = []
+        self.failures = []
         self.began = time.monotonic()
 
     def say(self, text):
@@ -188,6 +191,9 @@ class Run:
         succeeded = process.returncode == 0
         text = log.read_text(errors="replace")
         self.not_run += NOT_RUN.findall(text)
+        if not succeeded:
+            self.failures += [f"{step.name}: failed: {''.join(names)}" for names in FAILED_TEST.findall(text)]
+            self.failures += [f"{step.name}: {' '.join(panic.split())[:400]}" for panic in PANIC.findall(text)[:3]]
         if step.back:
             self.say(f"    {step.name} {'is done' if succeeded else 'FAILED:'}")
             if not succeeded:
@@ -224,8 +230,10 @@ def main():
         if step.name in run.ended:
             verdict, passed, failed, busy, seconds = run.ended[step.name]
             print(f"    {step.name:14} {verdict:7} {passed:5} passed {failed:4} failed {seconds:7.0f} s {busy:7.0f} s of processor time")
-    for line in dict.fromkeys(run.not_run):
+    for line in dict.fromkeys(run.not_run + run.failures):
         print(f"    {line}")
+    if bad := [name for name, ended in run.ended.items() if ended[0] != "ok"]:
+        print(f"    steps that failed: {', '.join(bad)}")
     total_passed = sum(ended[1] for ended in run.ended.values())
     total_failed = sum(ended[2] for ended in run.ended.values())
     print(f"    {(time.monotonic() - run.began) / 60:.1f} minutes in all\n")
