@@ -153,7 +153,7 @@ impl Driver {
                         self.on_peer_refused(now, peer, &reason);
                     }
                 }
-                ConnectionEvent::Newcomer(peer) => self.shared.peers.on_newcomer(now, &peer),
+                ConnectionEvent::Newcomer(peer) => self.on_newcomer(now, &peer),
                 ConnectionEvent::CopyDetected { reported_by, incarnation } => {
                     let reason = format!(
                         "server {reported_by} knows this data directory as incarnation {}, which its own key proves and its \
@@ -204,6 +204,14 @@ impl Driver {
             },
             Established::Accepted | Established::Redundant => {}
         }
+    }
+
+    /// A later incarnation of a connected member was refused. While one of its groups has no leader, the members ask each other for
+    /// votes all the time. Then an election timeout of silence shows that the earlier one is gone.
+    fn on_newcomer(&mut self, now: Time, peer: &Peer) {
+        let needs = |slot: &Slot| slot.core.leader().is_none() && slot.core.identity_of(peer.id) == Some(peer.identity);
+        let timeout = self.groups.iter().any(needs).then_some(self.shared.settings.election_timeout);
+        self.shared.peers.on_newcomer(now, peer, timeout);
     }
 
     /// A peer refused the handshake, or was refused: membership changes that wait for it fail.

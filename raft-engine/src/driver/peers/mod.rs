@@ -111,8 +111,8 @@ struct Stream {
     statements: Statements,
     /// From the latest heartbeat on it that was answered, to the answer.
     round_trip: Option<Duration>,
-    /// Since when a question about a newcomer on it has no answer.
-    asked_at: Option<Time>,
+    /// Since when a question about a newcomer on it has no answer, and for how long the peer may be silent.
+    question: Option<(Time, Duration)>,
 }
 
 impl Stream {
@@ -646,7 +646,7 @@ impl Stream {
             part_at: Time(0),
             statements: Statements::default(),
             round_trip: None,
-            asked_at: None,
+            question: None,
         }
     }
 

@@ -8,15 +8,23 @@
 //! - If its machine has restarted, the question ends the connection.
 //! - If it stays silent, this server ends the connection. Then the newcomer counts.
 
+use std::time::Duration;
+
 use super::{Peers, Stream};
 use crate::transport::{OF_ALL_GROUPS, Peer, PeerMessage};
 use crate::types::{Incarnation, Time};
 
+/// For so long, the earlier incarnation may be silent. It may only be paused, and the newcomer may lack what it has acknowledged.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Peers {
-    /// A handshake has refused a newcomer: asks the earlier incarnation.
-    pub(in crate::driver) fn on_newcomer(&mut self, now: Time, newcomer: &Peer) {
+    /// A handshake has refused a newcomer: asks the earlier incarnation. `shorter_timeout` is for a group that may need the
+    /// newcomer to elect a leader.
+    pub(in crate::driver) fn on_newcomer(&mut self, now: Time, newcomer: &Peer, shorter_timeout: Option<Duration>) {
         let Some(stream) = self.dialled_to_mut(newcomer.id) else { return };
-        stream.asked_at.get_or_insert(now);
+        let asked_at = stream.question.map_or(now, |(asked_at, _)| asked_at);
+        stream.question = Some((asked_at, shorter_timeout.unwrap_or(ANSWER_TIMEOUT).min(ANSWER_TIMEOUT)));
+        self.none_late_before = Time(0);
         self.tell(newcomer, &PeerMessage::Newcomer(newcomer.incarnation));
     }
 
@@ -29,7 +37,7 @@ impl Peers {
     /// A peer has answered. That counts only if it is the incarnation that was asked.
     pub(in crate::driver) fn on_disproof(&mut self, peer: &Peer, newcomer: Incarnation, disproof: Option<Incarnation>) {
         let asked = self.dialled_to_mut(peer.id).filter(|stream| stream.leads_to(peer));
-        if let (Some(_), Some(disproof)) = (asked.and_then(|stream| stream.asked_at.take()), disproof) {
+        if let (Some(_), Some(disproof)) = (asked.and_then(|stream| stream.question.take()), disproof) {
             self.identities.note_disproof(peer.identity, newcomer, disproof);
         }
     }
@@ -37,9 +45,9 @@ impl Peers {
     /// When the incarnation that was asked on this connection counts as dead. On a slow link its answer may wait behind other
     /// messages, so those count, too.
     pub(super) fn answer_deadline(&self, stream: &Stream) -> Time {
-        let Some((asked_at, asked)) = stream.asked_at.zip(stream.peer()) else { return Time::NEVER };
+        let Some(((asked_at, timeout), asked)) = stream.question.zip(stream.peer()) else { return Time::NEVER };
         let heard = self.streams.values().filter(|it| it.leads_to(asked)).map(|it| it.statements.heard.get());
-        heard.fold(asked_at, Time::max) + self.limits.handshake_timeout
+        heard.fold(asked_at, Time::max) + timeout
     }
 
     /// If the message finds no room, the newcomer's next handshake repeats the question.

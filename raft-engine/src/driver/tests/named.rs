@@ -632,6 +632,18 @@ fn a_server_counts_when_its_earlier_process_stays_silent() {
 }
 
 #[test]
+fn a_group_without_a_leader_waits_less_for_a_silent_process() {
+    let mut cluster = Cluster::founded(3);
+    // Two machines are lost, and no connection ends.
+    cluster.streams.clear();
+    cluster.servers.retain(|server, _| *server == 1);
+    cluster.pass(1_000);
+    cluster.start_at(3, 3);
+    cluster.pass(1_200);
+    assert!(cluster.leader().is_some() && cluster.driver(3).group_status(GROUP).unwrap().leader.is_some());
+}
+
+#[test]
 fn a_clone_stops_although_the_address_leads_to_it() {
     let mut cluster = Cluster::founded(3);
     cluster.files.insert(13, cluster.files[&3].clone());
