@@ -141,6 +141,8 @@ func (c *Client) write(ctx context.Context, step Step, conditions []Step) (uint6
 
 // Watch has the changes of the keys with a prefix, in order. None is missed, and none comes twice. It holds nothing, and
 // needs no end. One goroutine at a time may use it.
+//
+// The changes of one transaction have one revision. If you stop between them, continue after that revision minus 1.
 type Watch struct {
 	client *Client
 	prefix string

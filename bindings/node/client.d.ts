@@ -116,6 +116,7 @@ export class Client {
   /**
    * The changes of the keys with a prefix after a revision, in order. None is missed, and none comes twice. The watch outlasts the
    * loss of a leader or of a connection. It fails with `behind` if the group has forgotten the next change: then list the keys again.
+   * The changes of one transaction have one revision. If you stop between them, continue after that revision minus 1.
    */
   watch(prefix: string, after: number, options?: { signal?: AbortSignal }): AsyncGenerator<Item, never>;
 

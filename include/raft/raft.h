@@ -2469,7 +2469,8 @@ int32_t raft_client_grant(raft_client *client,
  * - `token`: receives the fencing token. It is higher than all earlier ones, and is also the id of the lease.
  *
  * Those who wait have no order. A second call of the holder waits, too. The call may take a second longer than
- * `timeout_ms`. After RAFT_ERR_UNKNOWN the client does not hold the office, which may stay taken for `ttl_ms`.
+ * `timeout_ms`, or five if a member stops answering. After RAFT_ERR_UNKNOWN the client does not hold the office, which
+ * may stay taken for `ttl_ms`.
  * Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_FULL, RAFT_ERR_TOO_LARGE.
  */
 int32_t raft_client_acquire(raft_client *client,

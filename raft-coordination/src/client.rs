@@ -25,6 +25,8 @@ use crate::terms::Terms;
 
 /// A request for an office has at least this time, even at the end of the wait. With less, its outcome would often be unknown.
 const LEAST_ATTEMPT: Duration = Duration::from_secs(1);
+/// The time for withdrawing a request for an office. It is enough to leave one silent member.
+const WITHDRAWAL: Duration = Duration::from_secs(4);
 /// While a recovered group gives no lease, a call that waits for an office asks again after this time.
 const RECOVERY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -189,7 +191,8 @@ impl Client {
     /// group, and is also the id of the office's lease. An office serves as an election and as a lock.
     ///
     /// The office is a key with this name and value, which everyone can read and watch, and no transaction can change. Those
-    /// who wait have no order. A second call of the holder waits, too. The call may take a second longer than `timeout`.
+    /// who wait have no order. A second call of the holder waits, too. The call may take five seconds longer than `timeout`
+    /// if a member stops answering, and else one.
     ///
     /// # Errors
     /// [`Error::Held`]: the time is over. [`Error::Invalid`], [`Error::Full`]. After [`Error::Unknown`] the client does not
@@ -282,7 +285,7 @@ impl Client {
         }
     }
 
-    /// Asks for a lease until the client can rely on it.
+    /// Gets a lease. A failure that says *not applied* holds also for an attempt that a silent member may still propose.
     fn lease(
         &self,
         office: Option<(String, Bytes)>,
@@ -292,14 +295,34 @@ impl Client {
     ) -> Result<u64, Error> {
         let route = self.route()?;
         self.0.start_renewer()?;
-        let name = office.as_ref().map(|(name, _)| name.clone()).unwrap_or_default();
         let call = self.0.grants.fetch_add(1, Ordering::Relaxed);
         let grant = Grant { owner: self.0.owner, call, ttl: terms.ttl, office };
-        let request = Request::Grant { grant, may_end_early: terms.may_end_early };
+        let mut is_in_doubt = false;
+        match self.ask_for_lease(&grant, terms, deadline, waits, &mut is_in_doubt) {
+            Err(error) if is_in_doubt && grant.office.is_some() && !matches!(error, Error::Unknown(_)) => {
+                let withdrawn = route.call(&Request::Withdraw(grant), Deadline::after(WITHDRAWAL));
+                let unknown = |why| Error::Unknown(format!("{error}, and an attempt may still take the office: {why}"));
+                withdrawn.map_err(unknown).and(Err(error))
+            }
+            result => result,
+        }
+    }
+
+    /// Asks for a lease until the client can rely on it.
+    fn ask_for_lease(
+        &self,
+        grant: &Grant,
+        terms: Terms,
+        deadline: Deadline,
+        waits: bool,
+        is_in_doubt: &mut bool,
+    ) -> Result<u64, Error> {
+        let (route, name) = (&self.0.route, grant.office.as_ref().map_or("", |(name, _)| name));
+        let request = Request::Grant { grant: grant.clone(), may_end_early: terms.may_end_early };
         loop {
             let attempt = if waits { Deadline::after(deadline.left().max(LEAST_ATTEMPT)) } else { deadline };
             let asked_at = now();
-            let reply = match route.call(&request, attempt) {
+            let reply = match route.call_noting(&request, attempt, is_in_doubt) {
                 Err(Error::Held(_)) if waits && !deadline.is_over() => {
                     route.holding.pause(deadline.left().min(RECOVERY_PAUSE));
                     continue;
@@ -320,7 +343,7 @@ impl Client {
                 }
                 Reply::Outcome(Outcome::Held { token, revision }) => {
                     let held = Error::Held(format!("{name:?} is held with token {token}"));
-                    if !waits || !self.wait_vacant(&name, revision, deadline)? {
+                    if !waits || !self.wait_vacant(name, revision, deadline)? {
                         return Err(held);
                     }
                     held

@@ -40,6 +40,8 @@ pub(crate) enum Command {
     /// The leader hears all members but these.
     Silent(Vec<u64>),
     Begin(Begin),
+    /// The client has given up this request for an office, of which an attempt may still be on its way.
+    Withdraw(Grant),
 }
 
 /// What the leader knows of the lineage, and its limit for ttls.

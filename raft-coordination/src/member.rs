@@ -82,6 +82,7 @@ impl Member {
             }
             Request::Renew(leases) => Command::Renew(leases),
             Request::Release { lease, owner } => Command::Release { lease, owner },
+            Request::Withdraw(grant) => Command::Withdraw(grant),
             Request::Transact(steps) => {
                 self.catch_up(deadline)?;
                 let state = &lock(&self.shared.replica).state;

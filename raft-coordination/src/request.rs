@@ -26,6 +26,7 @@ pub(crate) enum Request {
     },
     Members,
     Metrics,
+    Withdraw(Grant),
 }
 
 impl Request {
@@ -33,7 +34,7 @@ impl Request {
         match self {
             Self::Transact(steps) => check_steps(steps),
             Self::Changes { prefix, .. } => check_prefix(prefix),
-            Self::Grant { grant, .. } => grant.check(),
+            Self::Grant { grant, .. } | Self::Withdraw(grant) => grant.check(),
             Self::Renew(leases) if leases.len() > MAX_LEASES => {
                 Err(Error::TooLarge(format!("one request renews at most {MAX_LEASES} leases")))
             }
@@ -45,7 +46,7 @@ impl Request {
     pub(crate) fn writes(&self) -> bool {
         match self {
             Self::Transact(steps) => steps.iter().any(Step::writes),
-            Self::Grant { .. } | Self::Renew(_) | Self::Release { .. } => true,
+            Self::Grant { .. } | Self::Renew(_) | Self::Release { .. } | Self::Withdraw(_) => true,
             Self::Changes { .. } | Self::Members | Self::Metrics => false,
         }
     }

@@ -30,6 +30,16 @@ pub(crate) struct Route {
 impl Route {
     /// Tries a request until it ends, or until the deadline. There is always one attempt.
     pub(crate) fn call(&self, request: &Request, deadline: Deadline) -> Result<Reply, Error> {
+        self.call_noting(request, deadline, &mut false)
+    }
+
+    /// As [`Route::call`]. Sets `is_in_doubt` if an attempt had an unknown outcome: that one may be applied after the call.
+    pub(crate) fn call_noting(
+        &self,
+        request: &Request,
+        deadline: Deadline,
+        is_in_doubt: &mut bool,
+    ) -> Result<Reply, Error> {
         request.check()?;
         let members = if let Way::Remote(remote) = &self.way { remote.member_count() } else { 1 };
         // Once an attempt had an unknown outcome, no later failure can say that nothing was applied.
@@ -44,6 +54,7 @@ impl Route {
                 Err(Error::Closed) => return Err(unknown.unwrap_or(Error::Closed)),
                 ended => return ended,
             };
+            *is_in_doubt |= unknown.is_some();
             refusals = if matches!(error, Error::Refused(_)) { refusals + 1 } else { 0 };
             failures += 1;
             if failures % members == 0 {

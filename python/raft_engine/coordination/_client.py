@@ -131,6 +131,9 @@ class Client(OfOneProcess):
 
         The watch outlasts the loss of a leader or of a connection. It raises `BehindError` if the group has forgotten
         the next change: then list the keys again.
+
+        The changes of one transaction have one revision. If you stop between them, continue after that revision
+        minus 1.
         """
         return self._changes(prefix, self.list(prefix).revision if after is None else after, timeout)
 

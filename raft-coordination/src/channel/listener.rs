@@ -1,7 +1,7 @@
 //! The member's side of the channel: one thread accepts, and each connection has a thread that serves it.
 //!
 //! A connection is a *stranger* until it has shown its credentials and its greeting. Strangers have places of their own, so
-//! they never take those of clients.
+//! they never take those of clients. Watches can wait, so they never take the last places from renewals and writes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,6 +17,7 @@ use crate::clock::{Deadline, lock};
 use crate::error::Error;
 use crate::keys::Step;
 use crate::member::{Caller, Member};
+use crate::request::Request;
 use crate::settings::Settings;
 
 /// The most strangers. If another one comes, the oldest is closed.
@@ -45,6 +46,8 @@ struct Port {
     limit_bytes: usize,
     /// The long frames in memory.
     used_bytes: AtomicUsize,
+    /// The requests that wait for changes.
+    watches: AtomicUsize,
     places: Mutex<Places>,
 }
 
@@ -55,7 +58,7 @@ struct Places {
     clients: BTreeMap<u64, Interrupter>,
 }
 
-/// Bytes that count against `client_bytes` until this is dropped.
+/// Bytes or watches that count against their limit until this is dropped.
 struct Charge<'a>(&'a AtomicUsize, usize);
 
 impl Drop for Charge<'_> {
@@ -67,8 +70,8 @@ impl Drop for Charge<'_> {
 impl Channel {
     pub(crate) fn start(listener: Listener, member: Arc<Member>, settings: &Settings) -> io::Result<Self> {
         let (max_clients, limit_bytes) = (settings.connections, settings.channel_bytes);
-        let (used_bytes, places) = Default::default();
-        let port = Arc::new(Port { listener, member, max_clients, limit_bytes, used_bytes, places });
+        let (used_bytes, watches, places) = Default::default();
+        let port = Arc::new(Port { listener, member, max_clients, limit_bytes, used_bytes, watches, places });
         let for_thread = port.clone();
         Ok(Self { port, thread: Some(spawn("raft-channel", move || for_thread.accept())?) })
     }
@@ -153,6 +156,10 @@ impl Port {
             Err(error) => return frames.skip(length, step()).and_then(|()| frames.send(&Return::Err(error), step())),
         };
         let (timeout, seen, request): Call = frames.value(length, step())?;
+        let _watch = match self.admit_watch(&request) {
+            Ok(watch) => watch,
+            Err(error) => return frames.send(&Return::Err(error), step()),
+        };
         let writes = request.writes();
         let mut reserved = None;
         let reserve = |bytes| self.charge(bytes, false).map(|charge| reserved = Some(charge));
@@ -167,6 +174,21 @@ impl Port {
             Err(error) => (None, Err(error)),
         };
         frames.send(&result, step())
+    }
+
+    /// Watches may take three quarters of the connections.
+    fn admit_watch(&self, request: &Request) -> Result<Charge<'_>, Error> {
+        let count = usize::from(matches!(request, Request::Changes { .. }));
+        let watches = self.watches.fetch_add(count, Ordering::Relaxed) + count;
+        let (charge, limit) = (Charge(&self.watches, count), (self.max_clients * 3 / 4).max(1));
+        if count == 0 || watches <= limit {
+            return Ok(charge);
+        }
+        self.member.counts.refusals.fetch_add(1, Ordering::Relaxed);
+        Err(Error::Unavailable(format!(
+            "the member serves {limit} watches, and no more (client_connections is {})",
+            self.max_clients
+        )))
     }
 
     fn charge(&self, bytes: usize, is_forced: bool) -> Result<Charge<'_>, Error> {

@@ -107,12 +107,27 @@ impl State {
                 "lease {id} belongs to another client, which relies on it until its end"
             )));
         }
-        self.released.extend(self.leases.get(&id).map(|lease| (lease.owner, lease.call)));
-        if self.released.len() > MAX_RELEASED {
-            self.released.pop_front();
+        if let Some(lease) = self.leases.get(&id) {
+            self.close_call((lease.owner, lease.call));
         }
         self.end(id);
         Ok(())
+    }
+
+    /// Ends the office that an attempt of this request has taken, and refuses those that come later.
+    pub(super) fn withdraw(&mut self, Grant { owner, call, office, .. }: &Grant) {
+        self.close_call((*owner, *call));
+        let is_own = |id: &u64| self.leases.get(id).is_some_and(|lease| (lease.owner, lease.call) == (*owner, *call));
+        if let Some(id) = office.as_ref().and_then(|(name, _)| Some(self.keys.get(name)?.lease)).filter(is_own) {
+            self.end(id);
+        }
+    }
+
+    fn close_call(&mut self, call: (u64, u64)) {
+        self.released.push_back(call);
+        if self.released.len() > MAX_RELEASED {
+            self.released.pop_front();
+        }
     }
 
     /// A renewal that has overtaken the expiry wins, whatever the log time says.

@@ -65,12 +65,17 @@ impl State {
                 "a lease of this group lasts at most {limit_ms} ms, and not {ttl_ms} ms: raise max_ttl_ms on all members"
             )));
         }
-        let Some(old) = self.leases.get(&self.beginning.revision) else { return Ok(()) };
+        let Some(left) = self.recovery_wait() else { return Ok(()) };
         Err(Error::Held(format!(
             "the group was recovered, and gives no lease while programs may rely on older ones: {} ms more at most. If \
              none does, recover it again with `raftctl recover --holders-gone`",
-            old.left.as_millis()
+            left.as_millis()
         )))
+    }
+
+    /// If the group gives no lease because it was recovered: the longest time for which that lasts.
+    pub(crate) fn recovery_wait(&self) -> Option<Duration> {
+        self.leases.get(&self.beginning.revision).map(|old| old.left)
     }
 
     pub(crate) fn seen(&self) -> Seen {

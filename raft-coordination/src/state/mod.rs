@@ -33,7 +33,7 @@ pub(crate) struct State {
     keys: BTreeMap<String, Stored>,
     /// By id: the revision of the grant. So ids only grow, and serve as fencing tokens.
     pub(crate) leases: BTreeMap<u64, Lease>,
-    /// The owners and calls of the leases that were released last, the oldest first.
+    /// The owners and calls of the requests that were released or withdrawn last, the oldest first.
     released: VecDeque<(u64, u64)>,
     /// The keys of each lease.
     owned: BTreeSet<(u64, String)>,
@@ -84,6 +84,7 @@ impl State {
                 return Ok(Outcome::Renewed { ended: leases });
             }
             Command::Release { lease, owner } => self.release(lease, owner)?,
+            Command::Withdraw(grant) => self.withdraw(&grant),
             Command::Expire(leases) => {
                 leases.into_iter().for_each(|(lease, renewed, left)| self.expire(lease, renewed, left, time))
             }
@@ -98,9 +99,14 @@ impl State {
     pub(crate) fn changes(&self, prefix: &str, after: u64) -> Result<Answer, Error> {
         // 0 is before all changes, in any lineage.
         if (1..self.beginning.revision).contains(&after) {
-            return Err(Error::Behind { oldest: self.beginning.revision.max(self.history.forgotten) });
+            return Err(Error::Behind { oldest: self.oldest_revision() });
         }
         self.history.after(prefix, after, self.revision)
+    }
+
+    /// The lowest revision after which a watch can continue.
+    pub(crate) fn oldest_revision(&self) -> u64 {
+        self.beginning.revision.max(self.history.forgotten)
     }
 
     pub(crate) fn key_count(&self) -> usize {

@@ -61,6 +61,33 @@ fn a_late_attempt_does_not_take_a_released_office_again() {
 }
 
 #[test]
+fn a_withdrawn_request_takes_no_office_in_either_order() {
+    let withdraw =
+        |owner| Command::Withdraw(Grant { owner, call: 0, ttl: TTL, office: Some(("office".into(), Bytes::new())) });
+    let mut state = State::default();
+    state.at(0, withdraw(1)).unwrap();
+    assert!(state.at(0, grant(1, Some("office"), None)).is_err() && state.names().is_empty());
+    state.grants(0, 2, Some("office"));
+    state.at(0, withdraw(3)).unwrap();
+    assert_eq!(state.names(), ["office"], "another client holds it");
+    state.at(0, withdraw(2)).unwrap();
+    assert!(state.names().is_empty() && state.leases.is_empty());
+}
+
+#[test]
+fn what_a_transaction_deletes_makes_room_once() {
+    let (delete, below) =
+        (|key: &str| Step::Delete { key: key.into() }, |prefix: &str| Step::DeletePrefix { prefix: prefix.into() });
+    let mut state = State::default();
+    state.does(&[put("a/1", vec![0; 3_000], 0), put("b", vec![0; 4_000], 0)]).unwrap();
+    let twice = [delete("a/1"), delete("a/1"), below("a"), below("a/"), put("a/1", vec![0; 5_000], 0)];
+    assert!(matches!(state.does(&twice), Err(Error::Full(_))));
+    state.does(&[below("a"), put("c", vec![0; 3_000], 0)]).unwrap();
+    state.does(&[put("d", vec![0; 4_000], 0), delete("b")]).unwrap();
+    assert_eq!(state.names(), ["c", "d"]);
+}
+
+#[test]
 fn a_recovery_ends_leases_and_watches() {
     let mut state = State::default();
     state.at(0, begin(1, TTL, false)).unwrap();

@@ -3,6 +3,7 @@
 //! Every member pays for a transaction, also if it is refused, and again at each restart. So the checks copy nothing, and visit
 //! no more keys than the transaction may read.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::{State, Stored, cost_bytes};
@@ -86,7 +87,7 @@ impl State {
     }
 
     fn check_writes(&self, steps: &[Step], state_bytes: u64) -> Result<(), Error> {
-        let (mut added_bytes, mut replaced_bytes) = (0, 0);
+        let mut added_bytes = 0;
         for step in steps {
             match step {
                 Step::Put { key, value, lease } => {
@@ -94,10 +95,7 @@ impl State {
                         return Err(Error::LeaseEnded(*lease));
                     }
                     added_bytes += cost_bytes(key, value, *lease, false);
-                    if let Some(stored) = self.keys.get(key) {
-                        refuse_office((key, stored))?;
-                        replaced_bytes += cost_bytes(key, &stored.value, stored.lease, false);
-                    }
+                    self.keys.get_key_value(key).into_iter().try_for_each(refuse_office)?;
                 }
                 Step::Delete { key } => self.keys.get_key_value(key).into_iter().try_for_each(refuse_office)?,
                 Step::DeletePrefix { prefix } => {
@@ -109,7 +107,27 @@ impl State {
                 _ => {}
             }
         }
-        self.check_room(added_bytes.saturating_sub(replaced_bytes), state_bytes)
+        self.check_room(self.growth(steps, added_bytes), state_bytes)
+    }
+
+    /// What the steps add beyond the keys that they replace or delete. It visits no more keys than make up for `added_bytes`.
+    fn growth(&self, steps: &[Step], added_bytes: usize) -> usize {
+        let (mut prefixes, mut keys) = (BTreeSet::new(), BTreeSet::new());
+        for step in steps {
+            match step {
+                Step::Put { key, .. } | Step::Delete { key } => keys.insert(key.as_str()),
+                Step::DeletePrefix { prefix } => prefixes.insert(prefix.as_str()),
+                _ => continue,
+            };
+        }
+        // Each key counts once.
+        let mut prefixes = Vec::from_iter(prefixes);
+        prefixes.dedup_by(|longer, shorter| longer.starts_with(*shorter));
+        keys.retain(|key| !prefixes.iter().any(|prefix| key.starts_with(prefix)));
+        let single = keys.into_iter().filter_map(|key| self.keys.get_key_value(key));
+        let gone = single.chain(prefixes.into_iter().flat_map(|prefix| self.with_prefix(prefix)));
+        let mut costs = gone.map(|(key, stored)| cost_bytes(key, &stored.value, stored.lease, false));
+        costs.try_fold(added_bytes, usize::checked_sub).unwrap_or(0)
     }
 }
 

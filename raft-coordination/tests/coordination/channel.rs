@@ -1,14 +1,14 @@
 //! The credentials and the limits of the client channel.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use raft_coordination::{Client, Error, Settings, Step};
 use raft_engine::operator::{Credentials, Operator};
 use raft_engine::{GroupId, Server, StartHow, generate_secret};
 
-use crate::cluster::{BOUND, Cluster, put, settings, until};
+use crate::cluster::{BOUND, Cluster, LONG, put, settings, until};
 
 fn first_call(cluster: &str, address: String, pairs: &[(&str, &str)]) -> Result<(), Error> {
     Client::connect(cluster, &[address], &settings(pairs))?.metrics(BOUND).map(drop)
@@ -108,6 +108,52 @@ fn strangers_take_no_place_of_a_client() {
     }
     client.close();
     assert!(cluster.remote().get("k", BOUND).unwrap().is_some());
+}
+
+#[test]
+fn watches_leave_a_place_for_other_requests() {
+    let cluster = Cluster::start(1, &[("client_connections", "2")]);
+    let (first, second) = (cluster.remote(), cluster.remote());
+    let after = put(&cluster.own(1), "k", b"");
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| first.changes("k", after, BOUND));
+        let is_refused = |result| matches!(result, Err(Error::Unavailable(why)) if why.contains("serves 1 watches"));
+        until(|| is_refused(second.changes("k", after, Duration::ZERO)).then_some(()));
+        let revision = put(&second, "k", b"");
+        assert_eq!(waiting.join().unwrap().unwrap().revision, revision);
+    });
+}
+
+#[test]
+fn an_attempt_that_comes_after_a_failed_call_takes_no_office() {
+    let cluster = Cluster::start(1, &[]);
+    let (holder, slow) = (cluster.own(1), TcpListener::bind("127.0.0.1:0").unwrap());
+    let token = holder.acquire("boss", b"", LONG, BOUND).unwrap();
+    let addresses = [slow.local_addr().unwrap().to_string(), cluster.channel(1)];
+    let client = Client::connect("test", &addresses, &Settings::default()).unwrap();
+    let frame_of = |stream: &mut TcpStream| {
+        let mut length = [0; 4];
+        stream.read_exact(&mut length).unwrap();
+        let mut value = vec![0; u32::from_le_bytes(length) as usize];
+        stream.read_exact(&mut value).unwrap();
+        [&length[..], &value].concat()
+    };
+    // The first address leads to the member, too. The request stays in the network there.
+    let mut member = TcpStream::connect(cluster.channel(1)).unwrap();
+    let late = std::thread::scope(|scope| {
+        let call = scope.spawn(|| client.try_acquire("boss", b"", LONG, BOUND));
+        let mut near = slow.accept().unwrap().0;
+        member.write_all(&frame_of(&mut near)).unwrap();
+        near.write_all(&frame_of(&mut member)).unwrap();
+        let late = frame_of(&mut near);
+        drop((near, slow));
+        assert!(matches!(call.join().unwrap(), Err(Error::Held(_))));
+        late
+    });
+    holder.release(token, BOUND).unwrap();
+    member.write_all(&late).unwrap();
+    frame_of(&mut member);
+    assert_eq!(holder.get("boss", BOUND), Ok(None));
 }
 
 #[test]

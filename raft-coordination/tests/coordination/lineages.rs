@@ -58,6 +58,16 @@ fn a_recovered_group_waits_for_the_old_holders() {
 }
 
 #[test]
+fn the_metrics_show_what_a_recovery_means_for_clients() {
+    let mut cluster = Cluster::start(2, &[]);
+    let old = put(&cluster.own(1), "k", b"");
+    cluster.recover(false);
+    put(&cluster.own(1), "k", b"");
+    assert!(cluster.metric(1, "recovery_wait_ms") > 0 && cluster.metric(1, "forgotten_revision") > old);
+    assert_eq!(cluster.metric(1, "leases"), 0);
+}
+
+#[test]
 fn a_client_refuses_a_group_whose_revisions_went_back() {
     let mut cluster = Cluster::start(1, &[]);
     cluster.revision_floor = 1 << 52;

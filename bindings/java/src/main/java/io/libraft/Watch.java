@@ -8,6 +8,8 @@ import java.util.Queue;
 /**
  * The changes of the keys with a prefix, in order. None is missed, and none comes twice. A watch outlasts the loss of a leader or of
  * a connection. It holds nothing, and needs no end. One thread at a time may use it.
+ *
+ * <p>The changes of one transaction have one revision. If you stop between them, continue after that revision minus 1.
  */
 public final class Watch {
     private final long client;
