@@ -120,9 +120,11 @@ fn connect(target: &Target, address: &str) -> Result<Operator, Failure> {
 
 /// An error, and where to look next unless the error says what to do.
 fn explained(error: OperatorError) -> Failure {
+    let text = format!("{error}. `raftctl status` shows the state of the group, and what to do");
     match error {
         OperatorError::Credentials(error) => Failure::usage(error),
         OperatorError::NotApplied(NotApplied::Invalid(_)) => error.into(),
-        _ => Failure::new(format_args!("{error}. `raftctl status` shows the state of the group, and what to do")),
+        OperatorError::Unknown(_) | OperatorError::ConnectionLost { .. } => Failure::unknown(text),
+        _ => Failure::new(text),
     }
 }

@@ -31,9 +31,16 @@ pub(crate) fn keys(target: &Target, command: Keys, output: Output) -> Result<Exi
             output.finish(&as_json(&item), &text(&item))
         }
         Keys::Holder { name, channel } => {
-            let vacant = Failure::new(format_args!("{name:?} has no holder"));
-            let office = transact(&channel, &[Step::Get { key: name }])?.items.pop().filter(|item| item.is_office);
-            let office = office.ok_or(vacant)?;
+            let (client, timeout) = (connect(target, &channel)?, target.timeout.unwrap_or(TIMEOUT));
+            let Some(office) = client.get(&name, timeout).map_err(failure)?.filter(|item| item.is_office) else {
+                return Err(Failure::new(match recovery_wait(&client, timeout)? {
+                    (_, 0) => format!("{name:?} has no holder"),
+                    (_, wait_ms) => format!(
+                        "{name:?} has no holder. The group was recovered, and gives no office for {wait_ms} ms more at most. If \
+                         no old holder runs, recover it again with `raftctl recover --holders-gone`"
+                    ),
+                }));
+            };
             output.finish(&as_json(&office), &format!("{} (token {})", text(&office), office.lease))
         }
         Keys::Put { key, value, if_revision, channel } => {
@@ -100,14 +107,35 @@ fn connect(target: &Target, channel: &Channel) -> Result<Client, Failure> {
     ] {
         value.iter().try_for_each(|value| settings.set(name, value)).map_err(failure)?;
     }
-    Client::connect(cluster, &channel.client_address, &settings).map_err(failure)
+    let client = Client::connect(cluster, &channel.client_address, &settings).map_err(failure)?;
+    // The address chooses the group. Group 1 is the default, so the user may not have named it.
+    if target.group != 1 {
+        let (served, _) = recovery_wait(&client, target.timeout.unwrap_or(TIMEOUT))?;
+        if served != target.group {
+            let wanted = target.group;
+            return Err(Failure::usage(format_args!(
+                "--client-address leads to group {served}, and not to group {wanted}"
+            )));
+        }
+    }
+    Ok(client)
+}
+
+/// The group that a client reaches, and for how many milliseconds it gives no lease. The metrics tell both.
+fn recovery_wait(client: &Client, timeout: Duration) -> Result<(u64, u64), Failure> {
+    let text = client.metrics(timeout).map_err(failure)?;
+    let read = |line: &str| {
+        let (group, value) = line.strip_prefix("raft_coordination_recovery_wait_ms{group=\"")?.split_once("\"} ")?;
+        group.parse().ok().zip(value.parse().ok())
+    };
+    text.lines().find_map(read).ok_or_else(|| Failure::new("the member has other metrics: use its version of raftctl"))
 }
 
 fn failure(error: Error) -> Failure {
     match error {
         Error::Invalid(_) | Error::Setting(_) => Failure::usage(plain(error)),
         Error::Unavailable(_) => Failure::unavailable(plain(error)),
-        Error::Unknown(_) => Failure::new(format_args!("the change may have been made or not: {}", plain(error))),
+        Error::Unknown(_) => Failure::unknown(format_args!("the change may have been made or not: {}", plain(error))),
         _ => error.into(),
     }
 }

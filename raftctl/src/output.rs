@@ -20,6 +20,8 @@ pub(crate) enum Exit {
     Usage = 2,
     /// A group cannot serve, or no server answers.
     Unavailable = 3,
+    /// A change may have been made, or may still be made.
+    Unknown = 4,
 }
 
 /// Why a command did not do its work.
@@ -37,6 +39,11 @@ impl Failure {
     /// No server can serve.
     pub(crate) fn unavailable(message: impl Display) -> Self {
         Self { exit: Exit::Unavailable, message: message.to_string() }
+    }
+
+    /// The outcome of a change is unknown.
+    pub(crate) fn unknown(message: impl Display) -> Self {
+        Self { exit: Exit::Unknown, message: message.to_string() }
     }
 
     /// The arguments are wrong.

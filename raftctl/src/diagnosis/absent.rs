@@ -2,7 +2,7 @@
 
 use raft_engine::operator::ConnectFailure;
 
-use super::{Finding, command, diverged, refusals_of, replacement};
+use super::{Finding, command, diverged, refusals_of, replacement, succession};
 use crate::output::list;
 use crate::survey::{Absence, Asked, Survey};
 
@@ -21,8 +21,10 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
         ConnectFailure::NotListening if has_diverged(survey, asked) => diverged(survey, asked),
         ConnectFailure::NotListening if own_name.is_some() => {
             Finding::degraded("server-down", format!("{place} does not run: {message}"))
+                .step(format!("Start {name}, with the same arguments as always."))
                 .step(format!(
-                    "Start {name}, with the same arguments as always. If it has lost its directory, it replaces itself."
+                    "If it has lost its directory, or says that it was removed, {}.",
+                    replacement(survey, asked.id())
                 ))
                 .step(VERIFY)
         }
@@ -32,11 +34,11 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
             Finding::degraded("wrong-server", format!("{place} is not accepted: {message}"))
                 .step("That server has another lineage, and never replaces this one. Its own problem names the choice.")
         }
-        ConnectFailure::Refused if let Some(own) = own_name => {
+        ConnectFailure::Refused if let Some((own, old)) = own_name.zip(asked.id()) => {
             Finding::degraded("wrong-server", format!("{place} is not accepted: {message}"))
                 .step(format!(
-                    "If {own} has another directory now, wait: while there is a leader, the new server replaces it, \
-                     unless its own problem says otherwise."
+                    "If {own} has another directory now, and no problem of its own: {}.",
+                    succession(survey, old)
                 ))
                 .step("Otherwise correct the name of the cluster, or the host name.")
         }

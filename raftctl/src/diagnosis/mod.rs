@@ -86,6 +86,16 @@ fn command(survey: &Survey, words: impl std::fmt::Display) -> String {
     }
 }
 
+/// How an empty named server gets the place of a member: the end of a sentence.
+fn succession(survey: &Survey, old: ServerId) -> String {
+    let leader = survey.best_informed().and_then(|(asked, _)| asked.answer());
+    if leader.is_none_or(|leader| leader.setting("replace_after_ms") != Some("off")) {
+        return format!("while there is a leader, it replaces server {old} by itself");
+    }
+    let add = command(survey, format_args!("add ID HOST:PORT --replace {old}"));
+    format!("this group replaces no member by itself, so run {add} with the id in its status")
+}
+
 /// How a member is replaced: the end of a sentence.
 fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
     let (Some(configuration), Some(old), Some((contact, _))) = (&survey.configuration, old, survey.best_informed())
@@ -94,9 +104,7 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
         return format!("replace it by a server with a new id. {status} at the address of another member says how");
     };
     if let Some(name) = configuration.member(old).and_then(|member| member.name) {
-        return format!(
-            "start {name} with the same arguments and an empty directory: it replaces server {old} by itself"
-        );
+        return format!("start {name} with the same arguments and an empty directory: {}", succession(survey, old));
     }
     // Each absent member gets advice, and no two new servers may have one id.
     let absent = survey.servers.iter().filter(|asked| asked.result.is_err()).filter_map(Asked::id);

@@ -129,7 +129,7 @@ impl Present<'_> {
                 let add = self.run("add ID HOST:PORT");
                 return Some(
                     finding
-                        .step("A new group needs all its founders once. If the group exists, it replaces a lost member by itself.")
+                        .step("A new group needs all its founders once. If the group exists, the reason above says what this server waits for.")
                         .step(format!("If this server has a new name, give the others `founders` with that name, and add it: {add}."))
                         .step("If no server has a directory of the group any more, restart all founders. They form a new, empty group."),
                 );

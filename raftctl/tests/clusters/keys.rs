@@ -35,6 +35,7 @@ fn keys_are_read_written_and_watched() {
     let first = member.get("a/1", Duration::from_secs(60)).unwrap().unwrap().revision;
     assert_eq!(put, (0, format!("revision {first}\n")));
     assert_eq!([ask("put a/1 z --if-revision 0").0, ask("get a/2").0, ask("holder a/1").0], [1; 3]);
+    assert_eq!(ask("put a/1 z --group 7").0, 2);
     assert_eq!(ask("get a/1").1, "x\\u{1b}y\n");
     let long = Duration::from_secs(300);
     let token = member.acquire("a/boss", b"me", Terms::new(long), long).unwrap();

@@ -42,3 +42,23 @@ fn a_new_voter_is_not_ready_before_it_votes() {
     cluster.change(1, &format!("add {id} {} --replace {old}", cluster.address(4)));
     until(|| Some(cluster.ask(4, "health --local")).filter(|it| it.code == 0).ok_or(cluster.ask(4, "status").text));
 }
+
+#[test]
+fn without_replacement_the_operator_gets_the_command() {
+    let mut cluster = Cluster::stopped();
+    let start = |cluster: &mut Cluster, place, volume: &str| {
+        let mut config = cluster.named_config(place, &format!("{volume}-{place}"));
+        config.set("replace_after_ms", "off").unwrap();
+        cluster.start_named_with(place, config)
+    };
+    let [.., old] = [1, 2, 3].map(|place| start(&mut cluster, place, "first"));
+    cluster.until_healthy(1);
+    cluster.stop(3);
+    let command = format!("raftctl add ID HOST:PORT --replace {old}");
+    cluster.until_problems(1, &[("server-down", Some(old))]).says(1, &["says that it was removed", &command]);
+    let new = start(&mut cluster, 3, "second");
+    let status = cluster.until_problems(1, &[("wrong-server", Some(old)), ("not-formed", Some(new))]);
+    assert!(!status.says(1, &[&command]).text.contains("it replaces"), "{}", status.text);
+    cluster.change(1, &format!("add {new} {} --replace {old}", cluster.address(3)));
+    cluster.until_healthy(3);
+}
