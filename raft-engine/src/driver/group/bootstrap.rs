@@ -305,6 +305,13 @@ impl Bootstrap {
             Self::Done => return,
         };
         let Ok(payload) = EntryOne::read(&entry_one) else { return };
+        let (first, floor) = (entry_one.last_revision, cx.settings.revision_floor);
+        if first < floor && lineage == lineage_of(&entry_one) {
+            cx.warn(format_args!(
+                "its revisions begin at {first}, below this server's revision_floor of {floor}: the server that formed the group \
+                 had a lower one. Form the group again with this floor on all servers, or run `raftctl recover --revision-floor`"
+            ));
+        }
         let restored = Restored {
             longest_lease: Duration::ZERO,
             hard_state: HardState::default(),

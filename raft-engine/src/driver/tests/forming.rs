@@ -104,3 +104,10 @@ fn a_server_is_forming_until_it_is_added() {
     let GroupStatus { role, not_formed, .. } = cluster.status(4, GROUP);
     assert_eq!((role, not_formed), (Role::Follower, None));
 }
+
+#[test]
+fn a_revision_floor_that_the_group_lacks_is_reported() {
+    let cluster = Cluster::with_settings(3, |id, settings| settings.revision_floor = u64::from(id == 2) << 52);
+    let is_warned = |id| format!("{:?}", cluster.servers[&id].notices).contains("revision_floor");
+    assert_eq!([1, 2, 3].map(is_warned), [false, true, false]);
+}
