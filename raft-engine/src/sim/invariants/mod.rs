@@ -530,10 +530,16 @@ impl Invariants {
         Ok(())
     }
 
+    /// Whether a state belongs to this group. A server applies its entry 1 at once, also one that never gets a majority.
+    fn is_comparable(&self, server: usize, index: Index) -> bool {
+        let has_chosen =
+            || self.record.committed(FIRST_INDEX).is_some_and(|it| self.copies[server].entry_one == Some(it));
+        !self.copies[server].is_of_old_group && (index != FIRST_INDEX || has_chosen())
+    }
+
     /// A host has applied everything through `index`, entry by entry or by a snapshot. `digest` is that of its state.
-    /// States are compared from entry 2 on: a server applies its entry 1 at once, also one that never gets a majority.
     pub fn state(&mut self, server: usize, index: Index, digest: u64, is_restored: bool) -> Checked {
-        if self.copies[server].is_of_old_group || index == FIRST_INDEX {
+        if !self.is_comparable(server, index) {
             return Ok(());
         }
         self.record.state(server, index, digest, is_restored)
@@ -554,7 +560,7 @@ impl Invariants {
         replies: Option<u32>,
         is_restored: bool,
     ) -> Checked {
-        if self.copies[server].is_of_old_group || index == FIRST_INDEX {
+        if !self.is_comparable(server, index) {
             return Ok(());
         }
         self.record.sessions(server, index, (decisions, replies), is_restored)

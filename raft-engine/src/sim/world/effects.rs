@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::super::attacks::Moment;
 use super::super::history::{Ended, Request};
 use super::super::host::{Quick, Task};
+use super::super::invariants::Invariants;
 use super::super::network::{Place, Sending};
 use super::super::trace::Kind;
 use super::super::violation::Violation;
@@ -13,7 +14,7 @@ use super::{Checked, Scheduled, World, group_at, group_id, server_at};
 use crate::driver::{ConnectionId, Effect, Event, Frame, NotApplied, Notice, Outcome, Role, Ticket};
 use crate::memory_disk::Lane;
 use crate::sim::tickets::{self, origin_of, tag_of};
-use crate::types::{DiskStep, DiskWork, DiskWorkId, GroupId, LogData, ReadPoint};
+use crate::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint};
 
 impl World {
     /// Carries out effects in order. A crash can come between any two.
@@ -417,14 +418,26 @@ impl World {
         match notice {
             Notice::ServerStopped { reason } => self.stopped(server, None, &reason)?,
             Notice::GroupStopped { group, reason } => self.stopped(server, Some(group_at(group)), &reason)?,
-            Notice::Refused { reason, peer, .. }
-                if !self.may_refuse && self.volumes.is_none() && self.profile.attacks.intrusion_interval.is_none() =>
-            {
+            Notice::Refused { reason, peer, identity, .. } if !self.may_be_refusal(server, identity) => {
                 let what = format!("server {server} and {:?}: {reason}", peer.map(server_at));
                 return Err(Violation::new("no server is refused without a reason", what));
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// Whether a refusal between a server and this peer can be right. Two directories that belong to all groups never refuse each
+    /// other, unless their arguments differ or an intruder poses as one of them.
+    fn may_be_refusal(&self, server: usize, peer: Option<Identity>) -> bool {
+        if self.profile.other_members || self.profile.attacks.intrusion_interval.is_some() {
+            return true;
+        }
+        let belongs = |server: usize| {
+            let is_in = |group: &Invariants| group.has_entry_one(server) && !group.was_left_behind(server);
+            !self.servers[server].is_gone && self.invariants.iter().all(is_in)
+        };
+        let other = peer.and_then(|identity| self.servers.iter().rposition(|it| it.identity == Some(identity)));
+        (self.may_refuse || self.volumes.is_some()) && !(belongs(server) && other.is_some_and(belongs))
     }
 }
