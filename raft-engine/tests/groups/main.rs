@@ -65,6 +65,9 @@ fn idle_groups_do_not_keep_the_log_from_shrinking() {
                 break;
             }
             assert!(start.elapsed() < BOUND, "server {at} has a log of {log_bytes} bytes");
+            // A snapshot may have ended after the last write, and only the next segment frees dead ones. These writes are slow
+            // enough for any snapshot.
+            cluster.processes[0].ask("busy 1 65536");
             wait(Duration::from_millis(20));
         }
     }
