@@ -27,7 +27,7 @@ pub const RAFT_CHANGE_SET_CONTEXT: u32 = 6;
 /// Replace the group's settings. Fields: `settings`.
 pub const RAFT_CHANGE_SET_SETTINGS: u32 = 7;
 /// Set the group's wall time to that of the voters' clocks, however far that is. Only this lets raft_command.wall_time go
-/// back. Queries get the wall time 0 until the next command. No fields.
+/// back. It takes effect up to two heartbeat intervals after the change has ended. No fields.
 pub const RAFT_CHANGE_RESET_WALL_TIME: u32 = 8;
 
 /// One part of a membership change. Zero it, then set `kind` and the fields that belong to that kind.

@@ -47,7 +47,7 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
         Change::ResetTime { limit } => change_members(
             vec![MemberChange::ResetWallTime],
             limit,
-            "the wall time is that of the voters' clocks now".into(),
+            "the wall time is set to the voters' clocks, with their next heartbeat".into(),
         ),
         Change::Cancel { limit } => finish(cancel(target, limit.give_up_after)?),
         Change::Transfer { to, limit } => finish(transfer(target, to, limit.give_up_after)?),

@@ -58,9 +58,14 @@ impl Clocks {
         self.own.bounds(now).earliest
     }
 
+    /// What peers have reported may no longer hold.
+    pub(super) fn forget_peers(&mut self) {
+        self.peers.clear();
+    }
+
     /// This server asks for votes.
     pub(super) fn begin_term(&mut self, now: Time) {
-        self.peers.clear();
+        self.forget_peers();
         self.candidate_since = now;
     }
 

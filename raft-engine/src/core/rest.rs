@@ -4,7 +4,7 @@
 //! then stop calling [`Raft::tick`], for as long as it knows in another way that the other servers are alive and idle at the
 //! same entry: the group *rests*. Before the next event, the caller reports what it has heard meanwhile, by [`Raft::wake`].
 //!
-//! That moves timers, and does nothing else. So no commit, vote, read or lease relies on it.
+//! That moves timers, and may replace a reading of the clocks. So no commit, vote, read or lease relies on it.
 
 use super::progress::Progress;
 use super::replica::Replica;
@@ -46,6 +46,7 @@ impl Raft {
                     peer.heard_at = peer.heard_at.max(at);
                 }
             }
+            leader.doubt_reading(replica, now);
         } else if let Some((_, at)) = heard.into_iter().find(|&(id, _)| self.leader() == Some(id)) {
             self.contact_at = self.contact_at.max(at);
             self.leader_heard_at = Some(self.contact_at);

@@ -11,7 +11,7 @@
 //! - If it is beyond a reading, it runs at half speed until the later bound has caught up. So it never goes back.
 //! - It jumps by 40 days at most. A longer stop of all servers looks like a start with wrong clocks, but these are soon set
 //!   right. So the wall time then runs on from where it was, and makes one such jump for each hour in which the clocks insist.
-//! - An operator can reset it. It then begins anew with the readings, as in a new group.
+//! - An operator can reset it. The next reading then sets it.
 //!
 //! Only a command makes a time final, because only commands show it to a state machine. Until then the next reading
 //! replaces the last one. So an entry that a confused member left in a log is undone by the no-op of the next leader.
@@ -24,6 +24,9 @@ use crate::types::{EntryKind, GroupClock, LogTime, NewEntry, Reading, Time, Wall
 
 /// A leader appends a new reading when a bound has moved into the last one by more than this.
 const TOLERANCE: Duration = Duration::from_millis(250);
+
+/// After a rest, a reading no longer counts if it is further ahead of the leader's own clock than this.
+const DOUBT: Duration = Duration::from_secs(60);
 
 impl Raft {
     /// This server's wall clock showed `time` at the moment `at`. Without this call, the server reports no clock.
@@ -44,18 +47,34 @@ impl Replica {
 }
 
 impl Leader {
-    /// A no-op with a reading of the clocks. The caller appends it now.
+    /// The no-op that opens the term. It has a reading, unless no clock is known. The caller appends it now.
     pub(super) fn no_op_with_reading(&mut self, replica: &Replica, now: Time) -> NewEntry {
-        let reading = replica.read_clocks(now);
-        self.last_reading = (reading, self.log_time(replica, now));
-        NewEntry::of_engine(EntryKind::NoOp, reading.payload())
+        let reading = Some(self.take_reading(replica, now)).filter(|reading| *reading != Reading::ANY);
+        NewEntry::of_engine(EntryKind::NoOp, reading.map(Reading::payload).unwrap_or_default())
     }
 
-    /// Appends the entries after which the wall time is that of the clocks, wherever it was.
+    fn take_reading(&mut self, replica: &Replica, now: Time) -> Reading {
+        self.last_reading = (replica.read_clocks(now), self.log_time(replica, now));
+        self.last_reading.0
+    }
+
+    /// Appends a reset. The clocks may have been set right a moment ago, so only reports that come from now on count for it.
     pub(super) fn reset_wall_time(&mut self, replica: &mut Replica, now: Time) {
         let reset = NewEntry::of_engine(EntryKind::NoOp, Reading::RESET.into());
-        let entries = vec![self.no_op_with_reading(replica, now), reset];
-        self.append(replica, replica.next_entries(self.log_time(replica, now), entries));
+        self.append(replica, replica.next_entries(self.log_time(replica, now), vec![reset]));
+        replica.clocks.forget_peers();
+        self.last_reading.0 = Reading::ANY;
+        self.keep_wall_time(replica, now);
+    }
+
+    /// A rest ends, in which no clock was read. The last reading may be from clocks that were ahead, and the next command would
+    /// make it final. If this server's clock speaks against it, a reading without the old reports replaces it.
+    pub(super) fn doubt_reading(&mut self, replica: &mut Replica, now: Time) {
+        let (log_time, (last, read_at)) = (self.log_time(replica, now), self.last_reading);
+        if replica.clocks.own_bounds(now).latest + DOUBT < last.earliest + log_time.since(read_at) {
+            replica.clocks.forget_peers();
+            self.append_reading(replica, now);
+        }
     }
 
     /// The next entry has this log time. If the wall time may not make the whole step, the last reading no longer holds.
@@ -71,9 +90,15 @@ impl Leader {
         let (passed, present) = (log_time.since(read_at), replica.read_clocks(now));
         let may_be_behind = present.earliest > last.earliest + passed + TOLERANCE;
         let may_be_ahead = present.latest + TOLERANCE < last.latest + passed;
-        if (may_be_behind || may_be_ahead) && replica.can_write() && self.transfer.is_none() {
-            let no_op = self.no_op_with_reading(replica, now);
-            self.append(replica, replica.next_entries(log_time, vec![no_op]));
+        if may_be_behind || may_be_ahead {
+            self.append_reading(replica, now);
+        }
+    }
+
+    fn append_reading(&mut self, replica: &mut Replica, now: Time) {
+        if replica.can_write() && self.transfer.is_none() {
+            let no_op = NewEntry::of_engine(EntryKind::NoOp, self.take_reading(replica, now).payload());
+            self.append(replica, replica.next_entries(self.log_time(replica, now), vec![no_op]));
         }
     }
 }

@@ -168,8 +168,9 @@ impl Groups {
         id: GroupId,
     ) -> Option<(&'a mut Group, Context<'a>)> {
         let slot = self.touched_slot(id)?;
-        slot.group.rest.wake(now, &mut slot.core);
-        Some((&mut slot.group, shared.context(now, &mut slot.core)))
+        let cx = shared.context(now, &mut slot.core);
+        slot.group.rest.wake(now, cx.core);
+        Some((&mut slot.group, cx))
     }
 
     /// The core of a group, to be changed in a way that calls for no other look at the group.

@@ -121,8 +121,8 @@ pub enum MemberChange {
     },
     /// Changes the group's settings.
     SetSettings(GroupSettings),
-    /// Sets the group's wall time to that of the voters' clocks, however far that is. Only this lets it go back. Queries get
-    /// the wall time 0 until the next command.
+    /// Sets the group's wall time to that of the voters' clocks, however far that is. Only this lets it go back. The leader
+    /// reads the clocks anew for it, so it takes effect up to two heartbeat intervals after the change has ended.
     ResetWallTime,
 }
 

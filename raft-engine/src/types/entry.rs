@@ -90,16 +90,12 @@ impl Reading {
     /// Nothing is known.
     pub const ANY: Self = Self { earliest: WallTime(0), latest: WallTime::LAST };
 
-    /// The payload of a no-op after which the wall time begins anew, as in a new group.
+    /// The payload of a no-op after which the next reading sets the wall time, wherever that was.
     pub const RESET: &[u8] = &[1];
 
     /// The payload of a no-op with this reading.
     pub fn payload(self) -> Bytes {
-        if self == Self::ANY {
-            Bytes::new()
-        } else {
-            [self.earliest, self.latest].map(|it| it.0.to_le_bytes()).concat().into()
-        }
+        [self.earliest, self.latest].map(|it| it.0.to_le_bytes()).concat().into()
     }
 
     /// The reading in an entry, if it has one.

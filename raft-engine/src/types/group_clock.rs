@@ -32,6 +32,8 @@ pub struct GroupClock {
     held: u64,
     /// The last far jump of the wall time: the term of its command, and its length in nanoseconds.
     jump: (Term, u64),
+    /// An operator has asked for a reset. The next reading of a quorum of clocks makes it.
+    is_resetting: bool,
 }
 
 impl GroupClock {
@@ -58,10 +60,15 @@ impl GroupClock {
             }
             (self.settled, self.slow, self.steady) = (self.estimate.min(self.shown), self.shown, self.shown);
         } else if entry.kind == EntryKind::NoOp && entry.payload == Reading::RESET {
-            *self = Self { estimate: self.estimate, settled: self.settled.min(self.estimate), ..Self::default() };
+            self.is_resetting = true;
         } else if let Some(reading) = Reading::in_entry(entry) {
             self.estimate = self.settled.min(reading.latest).max(reading.earliest);
             self.slow = self.shown;
+            if self.is_resetting && reading.earliest > Reading::ANY.earliest && reading.latest < Reading::ANY.latest {
+                let time = self.estimate;
+                *self =
+                    Self { shown: time, estimate: time, settled: time, slow: time, steady: time, ..Self::default() };
+            }
         }
     }
 
@@ -69,7 +76,7 @@ impl GroupClock {
         self.steady >= EARLIEST_SET && self.estimate > self.steady + Self::LONGEST_JUMP
     }
 
-    /// The wall time of the last command; 0 before the first, and after a reset.
+    /// The wall time of the last command, or of a later reset; 0 before the first.
     pub fn shown(&self) -> WallTime {
         self.shown
     }

@@ -27,7 +27,7 @@ fn an_operator_changes_members_and_leader() {
             if status["servers"][to - 1]["state"] == "leader" { Ok(()) } else { Err(status.to_string()) }
         });
     }
-    cluster.change(1, "reset-time").says(0, &["the wall time is that of the voters' clocks now"]);
+    cluster.change(1, "reset-time").says(0, &["the wall time is set to the voters' clocks"]);
     let snapshot = cluster.change(2, "snapshot --json").json();
     assert!(snapshot["server"] == 2 && snapshot["revision"].as_u64() >= Some(1), "{snapshot}");
     cluster.change(1, "remove 4").says(0, &["server 4 is no member any more"]);

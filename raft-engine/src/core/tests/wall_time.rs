@@ -23,6 +23,11 @@ impl Cluster {
         self.raft(id).set_wall_clock(Time(0), WallTime((BEGIN + error) as u64 * 1_000_000));
     }
 
+    fn reset_time(&mut self, leader: u64) {
+        let (now, changes) = (self.now, [MemberChange::ResetWallTime]);
+        self.raft(leader).change_members(now, &changes, &BTreeMap::new(), Duration::MAX).expect("a valid change");
+    }
+
     /// By how many milliseconds the wall time is ahead, for a command that server `id` proposes now.
     fn error_at(&mut self, id: u64) -> i64 {
         self.propose(id, b"command");
@@ -144,13 +149,36 @@ fn a_reset_sets_the_wall_time_to_the_clocks() {
     for (leader, error) in [(1, 10 * YEAR), (2, 0)] {
         (1..=3).for_each(|id| cluster.set_clock(id, error));
         cluster.pass(200);
-        let (now, changes) = (cluster.now, [MemberChange::ResetWallTime]);
-        cluster.raft(leader).change_members(now, &changes, &BTreeMap::new(), Duration::MAX).expect("a valid change");
-        cluster.pass(200);
+        cluster.reset_time(leader);
+        cluster.pass(400);
         // The next reading does not undo it.
         cluster.elect(leader + 1);
         assert_eq!(cluster.error_at(leader + 1), error);
     }
+}
+
+#[test]
+fn a_reset_takes_no_report_from_before_it() {
+    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
+    assert_eq!(cluster.error_at(1), 0);
+    (1..=3).for_each(|id| cluster.set_clock(id, 10 * YEAR));
+    cluster.pass(400);
+    (1..=3).for_each(|id| cluster.set_clock(id, 0));
+    cluster.reset_time(1);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.pass(400);
+    assert_eq!(cluster.error_at(1), 0);
+}
+
+#[test]
+fn jumps_have_their_limit_again_after_a_reset() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.reset_time(1);
+    cluster.pass(200);
+    cluster.set_clock(1, 10 * YEAR);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 0);
 }
 
 #[test]

@@ -287,7 +287,7 @@ impl Group {
             cx.core.attempts.plan(cx.now, prospect);
         }
         if cx.peers.has_heartbeats() {
-            self.rest.decide(cx);
+            self.rest.decide(cx, self.wall_time.is_behind());
         }
     }
 

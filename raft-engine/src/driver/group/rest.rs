@@ -8,9 +8,14 @@
 //! Every event wakes the group before the core gets it, and the end of the turn decides anew. So the core never works while it
 //! rests, and whatever ends a condition also withdraws the statement: a proposal, a new term, a stop.
 
+use std::time::Duration;
+
 use crate::core::Raft;
 use crate::driver::context::{Context, Core};
 use crate::types::{LeaderContact, Position, ServerId, Time};
+
+/// While the clocks seem far ahead, a leader wakes so often, to notice that they were set right.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Whether a group rests at this server.
 #[derive(Debug, Default)]
@@ -48,8 +53,9 @@ impl Rest {
         }
     }
 
-    /// At the end of a turn: decides whether the group rests, and what this server says of it.
-    pub(in crate::driver) fn decide(&mut self, cx: &mut Context<'_>) {
+    /// At the end of a turn: decides whether the group rests, and what this server says of it. `is_time_behind`: the last reading
+    /// of the clocks is far ahead of the wall time.
+    pub(in crate::driver) fn decide(&mut self, cx: &mut Context<'_>, is_time_behind: bool) {
         let told_before = std::mem::take(&mut self.told);
         let idle = self.idle.take();
         let at = cx.core.raft().and_then(|raft| raft.idle_at(cx.now));
@@ -61,6 +67,9 @@ impl Rest {
             Some(at) => self.as_follower(cx, at),
             None => None,
         };
+        if let Some(resting) = self.resting.as_mut().filter(|_| is_time_behind && self.idle.is_some()) {
+            resting.until = resting.until.min(cx.now + CLOCK_CHECK_INTERVAL);
+        }
         for to in told_before.into_iter().filter(|to| !self.told.contains(to)) {
             cx.peers.withdraw(to, cx.core.id);
         }

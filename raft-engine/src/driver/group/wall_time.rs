@@ -1,4 +1,4 @@
-//! Warnings about the group's wall time. They decide nothing: the rules are in `core/wall_time.rs`.
+//! Warnings about the group's wall time. The rules are in `core/wall_time.rs`.
 
 use std::time::Duration;
 
@@ -23,11 +23,12 @@ impl WallTimeWarnings {
             return;
         }
         let before = std::mem::replace(&mut self.clock, clock);
+        let group = cx.id();
         let (jumped_in, length) = clock.last_jump();
         if clock.last_jump() != before.last_jump() && jumped_in == term {
             cx.warn(format_args!(
                 "the wall time has jumped ahead by {}. That is right if all servers were stopped for so long. If not, set the \
-                 voters' clocks right, and then run `raftctl reset-time`",
+                 voters' clocks right, and then run `raftctl reset-time --group {group}`",
                 in_words(length)
             ));
         }
@@ -36,9 +37,14 @@ impl WallTimeWarnings {
             && let Some(fault) = self.fault()
         {
             cx.warn(format_args!(
-                "{fault}. Check the clocks. When they are right, `raftctl reset-time` sets it to them"
+                "{fault}. Check the clocks. When they are right, `raftctl reset-time --group {group}` sets it to them"
             ));
         }
+    }
+
+    /// Whether the wall time is too far behind the voters' clocks for one jump.
+    pub(super) fn is_behind(&self) -> bool {
+        self.clock.behind().is_some()
     }
 
     /// What is wrong with the wall time, if it is far from the voters' clocks.

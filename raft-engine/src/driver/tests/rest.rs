@@ -172,3 +172,39 @@ fn a_group_that_wakes_reads_the_clocks_and_rests_again() {
     cluster.pass(1_000);
     assert_eq!((awake(&cluster), status(&cluster, leader).commit), (vec![], before + 2), "the command, and a reading");
 }
+
+/// Sets all clocks to a day, counted from one in the year 2030.
+fn set_day(cluster: &mut Cluster, day: u64) {
+    let now = cluster.now;
+    let time = crate::types::WallTime(now.0) + Duration::from_secs((22_000 + day) * 24 * 3600);
+    (1..=3).for_each(|id| cluster.driver(id).set_wall_clock(now, time));
+}
+
+#[test]
+fn clocks_that_were_ahead_before_a_rest_move_no_command() {
+    for days in [30, 3_650] {
+        let mut cluster = at_rest();
+        let (leader, ..) = cluster.roles();
+        set_day(&mut cluster, 0);
+        for _ in 0..2 {
+            cluster.propose_one(leader, b"has the time of day");
+            cluster.pass(1_000);
+        }
+        let clock = |cluster: &Cluster| cluster.servers[&leader].appliers[&GROUP].clock();
+        let before = clock(&cluster).shown();
+        set_day(&mut cluster, days);
+        let commit = status(&cluster, leader).commit;
+        for _ in 0..100 {
+            cluster.read(leader);
+            cluster.pass(5);
+        }
+        cluster.pass(1_000);
+        assert_eq!(status(&cluster, leader).commit, commit + 1, "the clocks were read");
+        set_day(&mut cluster, 0);
+        cluster.pass(6_000);
+        assert_eq!((awake(&cluster), status(&cluster, leader).wall_time_fault), (vec![], None));
+        cluster.propose_one(leader, b"after the rest");
+        cluster.pass(1_000);
+        assert!(clock(&cluster).shown() < before + Duration::from_secs(60));
+    }
+}
