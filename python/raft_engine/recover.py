@@ -85,8 +85,8 @@ def recover(
     """Make the server of a data directory the only member of a group. Committed data may be lost: read `RISK` first.
 
     `last` is the (term, index) of the last entry in the group's log, as `inspect` returned it. It shows that you have
-    compared the remaining servers. Returns when the change is durable. A directory that was refused as a copy can be
-    used again when all its groups are recovered.
+    compared the remaining servers. Returns when the change is durable. A directory that was refused as a copy
+    serves only the groups that were recovered in it.
 
     New commands get revisions above the time of day in microseconds, and above `revision_floor`. A group for
     coordination gives no lease until `max_ttl_ms` has passed, unless `holders_gone` says that no program relies on a

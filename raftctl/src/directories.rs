@@ -129,7 +129,7 @@ fn refused(path: &str, reason: &str) -> Finding {
         .step("If the real directory still exists, put it back, and start the server.")
         .step(format!("Otherwise {REPLACE}."))
         .step(format!("Only if the group cannot go on without this server: compare all remaining directories with `raftctl inspect \
-             {path}`, and recover the group on the highest. Servers start on this one when all its groups are recovered."))
+             {path}`, and recover the group on the highest. This one then serves only the groups that were recovered in it."))
 }
 
 /// The voters of both configurations, if a change is in its joint phase.
@@ -200,6 +200,7 @@ pub(crate) fn inspect(paths: &[PathBuf], output: Output) -> Result<Exit, Failure
         row.extend([list(voters(group)), format!("{}{recovered}", group.lineage), plain(path.display())]);
         rows.push(row);
     }
+    groups.retain(|(_, report, group)| group.configuration.member(report.server).is_some());
     groups.dedup_by_key(|(_, report, group)| (report.cluster.clone(), group.group));
     groups.retain(|(_, report, group)| {
         voters(group) != [report.server.0] || group.behind_damage > 0 || group.needs_recovery
@@ -253,7 +254,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
         "\n  A group for coordination gives no lease and no lock for `max_ttl_ms` after its start. If no old holder runs, repeat \
          `raftctl inspect`, and this command with --holders-gone."
     };
-    let warnings = [still_refused(directory), ahead_of_clock(revision)].concat();
+    let warnings = [other_groups(directory, group), ahead_of_clock(revision)].concat();
     let text = format!(
         "{loss}Server {id} is now the only member of group {group}. Its revisions go on after {revision}.\n  What to do:\n    \
          1. {start}, and check your data.\n    2. {add}.\n    3. Do not start the other old servers again. The group refuses them.{locks}{warnings}"
@@ -264,19 +265,22 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     )
 }
 
-/// What is left to do in a directory that was refused as a copy.
-fn still_refused(directory: &Path) -> String {
-    let Ok(report) = offline::inspect(directory) else { return String::new() };
-    let (path, waiting) = (quoted(directory.display()), report.groups.iter().filter(|group| group.needs_recovery));
-    let step = |group: &GroupReport| {
+/// What a recovery means for the other groups of the directory.
+fn other_groups(directory: &Path, recovered: GroupId) -> String {
+    let groups = offline::inspect(directory).map(|report| report.groups).unwrap_or_default();
+    let others: Vec<_> = groups.iter().filter(|group| group.group != recovered).collect();
+    let stopped: Vec<_> = others.iter().filter(|group| group.needs_recovery).map(|group| group.group).collect();
+    if others.is_empty() {
+        String::new()
+    } else if stopped.is_empty() {
+        "\n  Other groups may still need the old servers. Then start these, and replace them one at a time in those groups.".into()
+    } else {
         format!(
-            "\n  The directory stays refused until group {} is recovered, too: `{}`. If that group goes on elsewhere, do not \
-             start it here.",
-            group.group,
-            recovery(&path, &report, group)
+            "\n  The directory is a copy, so these groups do not start on it: {}. Replace this server in them. If they have lost \
+             their quorum, too, `raftctl inspect` prints the commands.",
+            list(stopped)
         )
-    };
-    waiting.map(step).collect()
+    }
 }
 
 /// A new group begins at the clock, so it would give lower revisions.

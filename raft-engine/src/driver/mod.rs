@@ -72,7 +72,7 @@ pub use self::event::{
 pub(crate) use self::notices::{About, NoticeLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, core_messages, frame_of};
 pub use self::offline::{
-    DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, check_directory, end_refusal,
+    DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, admit_group, check_directory,
     inspect,
 };
 pub use self::outcome::{NotApplied, Outcome, Ticket, Unknown};

@@ -40,7 +40,7 @@ pub struct DirectoryReport {
     pub identity: Identity,
     /// The number of its last incarnation: how often the directory was opened, unless it is a copy that was accepted.
     pub incarnation: u64,
-    /// Why no server opens the directory, if it is refused. That ends when all its groups are recovered.
+    /// Why no server opens the directory, if it is refused. That ends when one of its groups is recovered.
     pub refused: Option<String>,
     /// The groups that it holds, in order of id.
     pub groups: Vec<GroupReport>,
@@ -74,7 +74,7 @@ pub struct GroupReport {
     pub lineage: Lineage,
     /// Whether the group was once recovered from the loss of its quorum.
     pub is_recovered: bool,
-    /// The directory is refused, and stays so until this group is recovered.
+    /// The directory is a copy, and this group does not start on it until it is recovered.
     pub needs_recovery: bool,
 }
 
@@ -231,20 +231,16 @@ pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRef
         identity: recovered.identity,
         incarnation: recovered.history.iter().rev().nth(1).map_or(0, |last| last.number),
         refused,
-        groups: formed.map(|group| report(&storage, group, server)).collect::<Result<_, _>>()?,
+        groups: formed.map(|group| report(&storage, group)).collect::<Result<_, _>>()?,
     })
 }
 
-/// The work that ends the refusal of a directory. `None` if it is not refused, or if a group still needs its recovery. Call it
-/// after each recovery. Writes nothing itself.
+/// The last step of a recovery, if the directory is a copy: the work after which the group starts on it. Writes nothing itself.
 ///
 /// # Errors
-/// As for [`inspect`].
-pub fn end_refusal(files: &mut dyn ReadFiles) -> Result<Option<DiskWork>, RecoveryRefusal> {
-    if owner(files)?.refused.is_none() || inspect(files)?.groups.iter().any(|group| group.needs_recovery) {
-        return Ok(None);
-    }
-    Storage::reopen(files).map_err(RecoveryRefusal::Directory)
+/// The manifest cannot be read.
+pub fn admit_group(files: &mut dyn ReadFiles, group: GroupId) -> Result<Option<DiskWork>, RecoveryRefusal> {
+    Storage::admit_group(files, group).map_err(RecoveryRefusal::Directory)
 }
 
 /// Checks that a server was ever opened on a directory. Reads only the manifest, so a server may be running on the
@@ -280,7 +276,7 @@ fn open(
     Storage::open(options, files, seed).map_err(RecoveryRefusal::Directory)
 }
 
-fn report(storage: &Storage, recovered: &RecoveredGroup, server: ServerId) -> Result<GroupReport, RecoveryRefusal> {
+fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, RecoveryRefusal> {
     let group = recovered.group;
     let unreadable = |what| RecoveryRefusal::Unreadable { group, what };
     let entry_one = recovered.entry_one.as_ref().ok_or_else(|| unreadable("entry 1 is missing".into()))?;
@@ -291,12 +287,8 @@ fn report(storage: &Storage, recovered: &RecoveredGroup, server: ServerId) -> Re
     let founded = lineage_of(entry_one);
     let lineage = recovered.lineage.unwrap_or(founded);
     let (last, last_revision) = storage.before_damage(group).unwrap_or((recovered.last, recovered.last_revision));
-    let ends_with_recovery = recovered
-        .configurations
-        .last()
-        .is_some_and(|entry| entry.kind == EntryKind::Recovery && entry.index == last.index);
     Ok(GroupReport {
-        needs_recovery: storage.is_directory_refused() && configuration.member(server).is_some() && !ends_with_recovery,
+        needs_recovery: !storage.admits(group),
         group,
         last,
         behind_damage: recovered.last.index - last.index,
@@ -355,7 +347,7 @@ impl Recovery {
         let Some(found) = formed().find(|recovered| recovered.group == group) else {
             return Err(RecoveryRefusal::NoGroup { group, known: formed().map(|group| group.group).collect() });
         };
-        let report = report(&storage, found, server)?;
+        let report = report(&storage, found)?;
         let index = report.configuration_index;
         let named = report.configuration.member(server).filter(|member| member.identity == recovered.identity);
         let Some(member) = named else { return Err(RecoveryRefusal::NotMember { server, group, index }) };
@@ -363,14 +355,17 @@ impl Recovery {
         if !report.configuration.voters().any(|id| is_other(&id))
             && !report.configuration.outgoing_voters.iter().any(is_other)
             && report.behind_damage == 0
-            && !storage.is_directory_refused()
+            && !report.needs_recovery
             // An operator may add what was forgotten.
             && (request.options == RecoveryOptions::default() || report.last != last)
         {
             let is_recovered = found.configurations.last().is_some_and(|entry| entry.kind == EntryKind::Recovery);
             return Err(RecoveryRefusal::OnlyVoter { server, group, index, is_recovered });
         }
-        if report.last != last {
+        // The manifest of a copy was not written after its recovery. The same request does both again.
+        let is_repeated =
+            report.needs_recovery && found.configurations.last().is_some_and(|entry| follows(entry, last, &report));
+        if report.last != last && !is_repeated {
             return Err(RecoveryRefusal::OtherPosition { group, given: last, found: report.last });
         }
         let kept_revision = report.last_revision;
@@ -459,6 +454,14 @@ impl Recovery {
         let last = self.storage.append(Record::Lineage { group, lineage: self.result.lineage });
         self.stage = Stage::Writing(last);
     }
+}
+
+/// Whether the log ends with this entry, which recovers a log that ended at `last`.
+fn follows(entry: &Entry, last: Position, report: &GroupReport) -> bool {
+    let recovery = Some(entry).filter(|entry| entry.kind == EntryKind::Recovery && entry.index == report.last.index);
+    recovery
+        .and_then(|entry| codec::decode_own::<QuorumRecovery>(&entry.payload).ok())
+        .is_some_and(|it| it.kept == last)
 }
 
 /// The configuration whose only member is `member`, as a voter. Ids that were used stay used. A membership change that

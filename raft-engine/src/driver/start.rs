@@ -62,6 +62,12 @@ impl Driver {
         if !server.is_running() {
             return Err("the server is closed or stopped".into());
         }
+        if !self.shared.log.storage.admits(id) {
+            return Err(format!(
+                "the data directory is a copy, and may have forgotten votes and entries of group {id}: only groups start on it \
+                 that were recovered there. Run this group on a new server, or see `raftctl inspect` if it has lost its quorum"
+            ));
+        }
         let me = &server.me;
         let recovered = self.recovered.get(&id).filter(|recovered| recovered.entry_one.is_some());
         let forming = match &how {

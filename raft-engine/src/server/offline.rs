@@ -65,7 +65,7 @@ pub fn inspect(directory: &Path) -> Result<DirectoryReport, OfflineError> {
 /// Its log is kept up to the first damaged entry, if any, and becomes committed. An entry behind the log records the recovery, in a new term and
 /// with a new lineage. `last` must be the last entry of the log, as [`inspect`] reported it: so the caller has compared
 /// the remaining servers. Revisions go on at the time of day, by the clock of this machine. Other groups
-/// in the directory are not changed. A directory that was refused as a copy can be used again when all its groups are recovered.
+/// in the directory are not changed. A directory that was refused as a copy serves only the groups that were recovered in it.
 /// Blocks until the recovery is durable.
 ///
 /// # Errors
@@ -95,7 +95,7 @@ pub fn recover_quorum(
     let (report, completions) = mpsc::channel();
     let disk = open_disk(&lock, report)?;
     let recovered = guarded(directory, move || carry_out(recovery, disk, &completions))?;
-    if let Some(work) = guarded(directory, || driver::end_refusal(&mut files))? {
+    if let Some(work) = guarded(directory, || driver::admit_group(&mut files, group))? {
         write_manifest(&lock, work)?;
     }
     Ok(recovered)

@@ -49,7 +49,7 @@ pub enum StorageError {
         /// The one that opened it.
         expected: String,
     },
-    /// The directory was marked as refused. No server opens it, until an operator has recovered its groups.
+    /// The directory was marked as refused. No server opens it, until an operator has recovered a group in it.
     #[error(
         "the data directory is refused: {reason}. Start with an empty directory under a new server id. If its group cannot \
          go on without it, `raftctl inspect` says how to recover the group"

@@ -297,6 +297,7 @@ pub(crate) mod tests {
             key: DirectoryKey::new([5; 32]),
             refused: None,
             accepted: 0,
+            recovered: Vec::new(),
             promised: None,
             segments: vec![segment(1, Some(8192)), segment(2, None)],
         };

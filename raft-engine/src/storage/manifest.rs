@@ -9,7 +9,7 @@ use super::names::{manifest_name, new_manifest_name};
 use super::segment::{SegmentId, SegmentNonce};
 use super::{DirectoryKey, StorageError};
 use crate::codec;
-use crate::types::{Ballot, ClusterId, DiskStep, Identity, ServerId};
+use crate::types::{Ballot, ClusterId, DiskStep, GroupId, Identity, ServerId};
 
 const MAGIC: [u8; 8] = *b"raftmani";
 const VERSION: u32 = 1;
@@ -24,8 +24,10 @@ pub(super) struct Manifest {
     pub(super) key: DirectoryKey,
     /// Why no server may open the directory, if it is refused.
     pub(super) refused: Option<Refused>,
-    /// An operator reopened the refused directory: incarnations through this number no longer prove that it is a copy.
+    /// An operator recovered a group in the refused directory: incarnations through this number no longer prove that it is a copy.
     pub(super) accepted: u64,
+    /// The groups that were recovered since. If there are any, no other group starts here.
+    pub(super) recovered: Vec<GroupId>,
     /// The ballot whose entry 1 this server takes as a founder (`driver/group/founding.rs`).
     pub(super) promised: Option<Ballot>,
     /// The live segments, in order and without gaps. Writes go to the last one.
@@ -62,6 +64,11 @@ impl LiveSegment {
 }
 
 impl Manifest {
+    /// Whether a group may start on this directory.
+    pub(super) fn admits(&self, group: GroupId) -> bool {
+        self.refused.is_none() && (self.recovered.is_empty() || self.recovered.contains(&group))
+    }
+
     /// The bytes of the file.
     pub(super) fn encode(&self) -> Bytes {
         let body = codec::encode(self);

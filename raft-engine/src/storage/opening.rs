@@ -59,15 +59,26 @@ impl Storage {
         Ok(Some(Owner { cluster: manifest.cluster, server: manifest.server, refused, segment_bytes }))
     }
 
-    /// The work that lets a refused directory be opened again; `None` if it is not refused. Writes nothing itself.
+    /// A group was recovered. If the directory is a copy, returns the work that lets servers open it, and start this group.
+    /// Writes nothing itself.
     ///
     /// # Errors
     /// As for [`Storage::owner`].
-    pub fn reopen(files: &mut dyn ReadFiles) -> Result<Option<DiskWork>, StorageError> {
-        let Some(mut manifest) = Self::manifest(files)? else { return Ok(None) };
-        let Some(refused) = manifest.refused.take() else { return Ok(None) };
-        manifest.accepted = manifest.accepted.max(refused.incarnation);
+    pub fn admit_group(files: &mut dyn ReadFiles, group: GroupId) -> Result<Option<DiskWork>, StorageError> {
+        let Some(mut manifest) = Self::manifest(files)?.filter(|manifest| !manifest.admits(group)) else {
+            return Ok(None);
+        };
+        if let Some(refused) = manifest.refused.take() {
+            manifest.accepted = manifest.accepted.max(refused.incarnation);
+            manifest.recovered.clear();
+        }
+        manifest.recovered.push(group);
         Ok(Some(DiskWork::Job(manifest.replace())))
+    }
+
+    /// Whether a group may start. In a copy of a directory, only those may that were recovered there.
+    pub fn admits(&self, group: GroupId) -> bool {
+        self.manifest.admits(group)
     }
 
     fn manifest(files: &mut dyn ReadFiles) -> Result<Option<Manifest>, StorageError> {
@@ -104,6 +115,7 @@ impl Storage {
                     key: DirectoryKey::new(entropy),
                     refused: None,
                     accepted: 0,
+                    recovered: Vec::new(),
                     promised: None,
                     segments: Vec::new(),
                 };

@@ -554,7 +554,7 @@ impl Storage {
     }
 
     /// Refuses the directory: every later open fails with this reason, until an operator accepts the risk
-    /// ([`Storage::reopen`]). `incarnation` is the number of the one that the directory lacks.
+    /// ([`Storage::admit_group`]). `incarnation` is the number of the one that the directory lacks.
     /// [`StorageEvent::DirectoryRefused`] follows when that is durable.
     pub fn refuse_directory(&mut self, reason: String, incarnation: u64) {
         self.manifest.refused = Some(Refused { reason, incarnation });

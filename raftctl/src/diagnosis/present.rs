@@ -191,10 +191,21 @@ impl Present<'_> {
             "{name} has another lineage of group {group}: the group was formed anew, or recovered, without it. Its directory \
              {directory} is not changed, and may have the last copy of your data"
         );
+        let others: Vec<_> =
+            self.answer.groups.iter().map(|summary| summary.id).filter(|id| *id != group).take(10).collect();
+        let first = if others.is_empty() {
+            String::new()
+        } else {
+            format!(
+                "first replace {name} in its other groups ({}), which may need it for their quorum. Then ",
+                list(others)
+            )
+        };
+        let new = if self.answer.setting("id") == Some("auto") { "it" } else { "a server with a new id, and" };
         Finding::degraded("other-lineage", cause)
             .seen([format!("its log has {} entries, and its term is {}", status.last, status.term)])
             .step(format!(
-                "To keep the group that runs: stop {name}, and move {directory} to a safe place. Start it with an empty \
+                "To keep the group that runs: {first}stop {name}, and move {directory} to a safe place. Start {new} with an empty \
                  directory, and do what {} says then.",
                 self.run("status")
             ))

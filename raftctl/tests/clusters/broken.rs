@@ -113,7 +113,11 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     cluster.ask(3, "status").says(0, &["survives no failure"]);
     // An old server that comes back is told to stay away.
     cluster.start(1);
-    cluster.until_problems(1, &[("other-lineage", Some(1))]).says(1, &["may have the last copy", "stop server 1"]);
+    cluster
+        .until_problems(1, &[("other-lineage", Some(1))])
+        .says(1, &["may have the last copy", "stop server 1", "a new id"]);
+    cluster.start_group(&cluster.server(1), 2);
+    cluster.ask(1, "status").says(1, &["first replace server 1 in its other groups (2)"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! makes a server believe that its directory is a copy.
 
 use super::*;
-use crate::driver::{Notice, OpenError, Recovery, RecoveryRequest, end_refusal, inspect};
+use crate::driver::{Notice, OpenError, Recovery, RecoveryRequest, admit_group, inspect};
 use crate::transport::{Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Purpose, Refusal, Registry};
 use crate::types::{Identity, Incarnation, MemberChange, MemberRole};
 
@@ -230,7 +230,7 @@ fn strangers_cause_few_notices() {
 }
 
 #[test]
-fn a_copy_is_refused_until_all_its_groups_are_recovered() {
+fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     let mut cluster = Cluster::of_groups(3, 2, |_, _| {});
     let copied = cluster.files[&3].clone();
     // Server 3 is opened once more, and the others remember that.
@@ -254,23 +254,29 @@ fn a_copy_is_refused_until_all_its_groups_are_recovered() {
     let refused = Driver::open(Settings::default(), me.clone(), files, [0; 32]).err();
     assert!(matches!(refused, Some(OpenError::Storage(_))), "{refused:?}");
     assert_eq!(inspect(files).expect("a directory can always be inspected").refused, Some(reason));
-    let old = inspect(files).expect("a directory").groups;
-    for group in &old {
-        assert!(end_refusal(files).expect("a directory").is_none(), "group {} has its old lineage", group.group);
-        let request = RecoveryRequest { server: me.id, group: group.group, last: group.last, ..offline::request() };
+    let old = inspect(files).expect("a directory").groups.remove(0);
+    let request = RecoveryRequest { server: me.id, group: GROUP, last: old.last, ..offline::request() };
+    // The first time, the manifest is not written.
+    for _ in 0..2 {
+        assert!(inspect(files).expect("a directory").groups[0].needs_recovery);
         let mut recovery = Recovery::open(files, &request, [7; 32]).expect("a member");
         while recovery.outcome().is_none() {
             recovery.take_work().into_iter().for_each(|(id, work)| recovery.complete(id, files.perform(work)));
         }
     }
-    let work = end_refusal(files).expect("a directory").expect("all groups are recovered");
+    let work = admit_group(files, GROUP).expect("a directory").expect("a copy");
     files.perform(work).expect("the manifest is written");
+    cluster.groups = 1;
     cluster.start(3);
     cluster.pass(1_000);
-    assert_eq!(cluster.driver(3).server_status().stopped, None);
-    for group in old {
-        let status = cluster.driver(3).group_status(group.group).expect("a group");
-        assert!(status.role == Role::Leader && status.lineage != Some(group.lineage), "{status:?}");
+    let now = cluster.now;
+    let (driver, join) = (cluster.driver(3), StartHow::Join { contacts: vec!["host:1".into()] });
+    let status = driver.group_status(GROUP).expect("a group");
+    assert!(status.role == Role::Leader && status.lineage != Some(old.lineage), "{status:?}");
+    assert_eq!(driver.server_status().stopped, None);
+    // The copy has the first one. It may be older than the second.
+    for (group, how) in [(1, StartHow::Restart), (2, join)] {
+        assert!(driver.start_group(now, GroupId(GROUP.0 + group), how, 0).is_err_and(|why| why.contains("is a copy")));
     }
 }
 
