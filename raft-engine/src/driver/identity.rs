@@ -102,22 +102,22 @@ impl Identities {
         self.remembered.len()
     }
 
-    /// Answers the questions of a handshake. `connected` holds the directories that are connected now, and `dialled` the
-    /// peers that this server has dialled for messages.
+    /// Answers the questions of a handshake. `connected` holds the directories that are connected now, and `peers` those
+    /// with a connection for messages.
     pub(super) fn registry(
         &self,
         connected: BTreeMap<ServerId, Identity>,
-        dialled: Vec<&Peer>,
+        peers: Vec<&Peer>,
     ) -> impl Registry + use<'_> {
-        let members = dialled.into_iter().filter(|peer| self.bound.get(&peer.id) == Some(&peer.identity));
-        Known { identities: self, connected, dialled: members.map(|peer| (peer.identity, peer.incarnation)).collect() }
+        let bound = peers.into_iter().filter(|peer| self.bound.get(&peer.id) == Some(&peer.identity));
+        Known { identities: self, connected, members: bound.map(|peer| (peer.identity, peer.incarnation)).collect() }
     }
 }
 
 struct Known<'a> {
     identities: &'a Identities,
     connected: BTreeMap<ServerId, Identity>,
-    dialled: BTreeMap<Identity, Incarnation>,
+    members: BTreeMap<Identity, Incarnation>,
 }
 
 impl Registry for Known<'_> {
@@ -164,7 +164,7 @@ impl Registry for Known<'_> {
     }
 
     fn connected(&self, identity: Identity) -> Option<Incarnation> {
-        self.dialled.get(&identity).copied()
+        self.members.get(&identity).copied()
     }
 
     fn disproof(&self, identity: Identity, incarnation: Incarnation) -> Option<Incarnation> {

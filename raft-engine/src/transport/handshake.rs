@@ -116,7 +116,7 @@ pub trait Registry {
         false
     }
 
-    /// The incarnation of a member's directory to which this server has a connection that it dialled.
+    /// The incarnation of a member's directory with which this server has a connection for messages.
     fn connected(&self, _identity: Identity) -> Option<Incarnation> {
         None
     }

@@ -470,9 +470,11 @@ impl Peers {
         let mut events = Vec::new();
         // Only a handshake asks which directories are connected.
         let registry = match self.streams.get(&id) {
-            Some(stream) if stream.peer().is_none() => self
-                .identities
-                .registry(self.directories(), self.links.keys().filter_map(|&id| self.peer(id)).collect()),
+            Some(stream) if stream.peer().is_none() => {
+                let peers =
+                    self.streams.values().filter_map(Stream::peer).filter(|peer| peer.purpose == Purpose::Messages);
+                self.identities.registry(self.directories(), peers.collect())
+            }
             _ => self.identities.registry(BTreeMap::new(), Vec::new()),
         };
         if let Some(Stream { connection: Some(connection), statements, .. }) = self.streams.get_mut(&id) {

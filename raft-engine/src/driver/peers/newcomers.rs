@@ -5,13 +5,14 @@
 //! earlier incarnation. It asks on the open connection, because the member's address may lead to the newcomer by now.
 //!
 //! - If the earlier one runs, it answers with a *disproof*, which stops the newcomer at its next handshake.
-//! - If its machine has restarted, the question ends the connection.
-//! - If it stays silent, this server ends the connection. Then the newcomer counts.
+//! - If it stays silent, this server ends its connections. Then the newcomer counts.
+//!
+//! A server that has only accepted a connection of the earlier one cannot ask. It waits all the same, so that other members can.
 
 use std::time::Duration;
 
 use super::{Peers, Stream};
-use crate::transport::{OF_ALL_GROUPS, Peer, PeerMessage};
+use crate::transport::{OF_ALL_GROUPS, Peer, PeerMessage, Purpose};
 use crate::types::{Incarnation, Time};
 
 /// For so long, the earlier incarnation may be silent. It may only be paused, and the newcomer may lack what it has acknowledged.
@@ -21,9 +22,11 @@ impl Peers {
     /// A handshake has refused a newcomer: asks the earlier incarnation. `shorter_timeout` is for a group that may need the
     /// newcomer to elect a leader.
     pub(in crate::driver) fn on_newcomer(&mut self, now: Time, newcomer: &Peer, shorter_timeout: Option<Duration>) {
-        let Some(stream) = self.dialled_to_mut(newcomer.id) else { return };
-        let asked_at = stream.question.map_or(now, |(asked_at, _)| asked_at);
-        stream.question = Some((asked_at, shorter_timeout.unwrap_or(ANSWER_TIMEOUT).min(ANSWER_TIMEOUT)));
+        let timeout = shorter_timeout.unwrap_or(ANSWER_TIMEOUT).min(ANSWER_TIMEOUT);
+        let is_earlier = |peer: &Peer| peer.identity == newcomer.identity && peer.purpose == Purpose::Messages;
+        for stream in self.streams.values_mut().filter(|stream| stream.peer().is_some_and(is_earlier)) {
+            stream.question = Some((stream.question.map_or(now, |(asked_at, _)| asked_at), timeout));
+        }
         self.none_late_before = Time(0);
         self.tell(newcomer, &PeerMessage::Newcomer(newcomer.incarnation));
     }
@@ -36,8 +39,9 @@ impl Peers {
 
     /// A peer has answered. That counts only if it is the incarnation that was asked.
     pub(in crate::driver) fn on_disproof(&mut self, peer: &Peer, newcomer: Incarnation, disproof: Option<Incarnation>) {
-        let asked = self.dialled_to_mut(peer.id).filter(|stream| stream.leads_to(peer));
-        if let (Some(_), Some(disproof)) = (asked.and_then(|stream| stream.question.take()), disproof) {
+        let asked = self.streams.values_mut().filter(|stream| stream.leads_to(peer));
+        let questions = asked.filter_map(|stream| stream.question.take()).count();
+        if let Some(disproof) = disproof.filter(|_| questions > 0) {
             self.identities.note_disproof(peer.identity, newcomer, disproof);
         }
     }

@@ -656,6 +656,18 @@ fn a_clone_stops_although_the_address_leads_to_it() {
 }
 
 #[test]
+fn a_member_that_only_hears_the_original_waits_for_others() {
+    let mut cluster = Cluster::founded(3);
+    cluster.files.insert(13, cluster.files[&3].clone());
+    cluster.names.insert("shop-3:1".into(), 13);
+    cluster.break_dialled(2, 3);
+    cluster.start_at(3, 13);
+    cluster.pass(3 * SOON_MS);
+    assert!(cluster.driver(13).shared.log.storage.is_directory_refused());
+    assert_eq!(cluster.driver(3).server_status().stopped, None);
+}
+
+#[test]
 fn a_member_that_dials_a_clone_does_not_count_it() {
     let mut cluster = Cluster::founded(3);
     cluster.make_leader(3);
