@@ -63,10 +63,17 @@ func (c *Client) Grant(ctx context.Context, terms Terms) (*ClientLease, error) {
 // Others see the value, such as the holder's address, under the key with the office's name. The context bounds only the
 // wait.
 func (c *Client) Acquire(ctx context.Context, name string, value []byte, terms Terms) (*ClientLease, error) {
+	var unknown error // Such an attempt may still take the office, whatever a later one says.
 	for {
 		office, err := c.acquire(ctx, name, value, terms, 0, slice(ctx))
 		mayPass := errors.Is(err, ErrHeld) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrUnknown)
+		if errors.Is(err, ErrUnknown) {
+			unknown = err
+		}
 		if !mayPass || ended(ctx) != nil {
+			if mayPass && unknown != nil {
+				return nil, unknown
+			}
 			return office, err
 		}
 	}

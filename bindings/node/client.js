@@ -195,12 +195,15 @@ class Client {
       const ms = timeoutMs === 0 ? TIMEOUT_MS : Math.min(msUntil(end), TIMEOUT_MS);
       return new Lease(this, await this._ask(ACQUIRE, rows, whole('ttlMs', ttlMs), flags, ms));
     };
+    let unknown; // Such an attempt may still take the office, whatever a later one says.
     for (;;) {
       try {
         return await abortable(signal, attempt, (office) => office.release());
       } catch (error) {
         const mayPass = error?.code === 'held' || error?.code === 'unavailable' || error?.outcome === 'unknown';
-        if (!mayPass || signal?.aborted || msUntil(end) === 0) throw error;
+        if (!mayPass || signal?.aborted) throw error;
+        if (error.outcome === 'unknown') unknown = error;
+        if (msUntil(end) === 0) throw unknown ?? error;
       }
     }
   }

@@ -1672,7 +1672,8 @@ enum {
     RAFT_CHANGE_SET_SETTINGS = 7,
     /**
      * Set the group's wall time to that of the voters' clocks, however far that is. Only this lets
-     * raft_command.wall_time go back. Queries get the wall time 0 until the next command. No fields.
+     * raft_command.wall_time go back. It takes effect up to two heartbeat intervals after the change has ended. No
+     * fields.
      */
     RAFT_CHANGE_RESET_WALL_TIME = 8,
 };

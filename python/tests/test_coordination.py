@@ -11,6 +11,7 @@ import sys
 import time
 import unittest
 import warnings
+from unittest import mock
 
 import raft_engine
 from raft_engine.coordination import (
@@ -233,6 +234,13 @@ class Processes(CoordinationTest):
             list(member.watch("primary", timeout=0.3))  # The abandoned attempt has time to win.
             member.acquire("primary", timeout=SECONDS)
         self.assertEqual(program.returncode, 0)
+
+    def test_a_wait_with_an_unknown_attempt_ends_as_unknown(self):
+        native = mock.Mock()
+        native.acquire.side_effect = [raft_engine.UnknownOutcomeError("silent"), raft_engine.UnavailableError("down")]
+        with mock.patch("raft_engine.coordination._waits.Deadline.is_over", side_effect=[False, True]):
+            with self.assertRaises(raft_engine.UnknownOutcomeError):
+                Client(native).acquire("primary", timeout=SECONDS)
 
     def test_a_forked_child_holds_nothing(self):
         office = self.member().acquire("primary", ttl=LONG)

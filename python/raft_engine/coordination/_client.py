@@ -192,12 +192,15 @@ class Client(OfOneProcess):
             seconds = TIMEOUT if timeout == 0 else deadline.slice()
             return Lease(self._native, self, self._native.acquire(name, data, terms, timeout != 0, seconds), ttl)
 
+        unknown: Optional[UnknownOutcomeError] = None
         while True:
             try:
                 return interruptible(attempt, undo=_give_back)
-            except (HeldError, UnavailableError, UnknownOutcomeError):
+            except (HeldError, UnavailableError, UnknownOutcomeError) as error:
+                # Such an attempt may still take the office, whatever a later one says.
+                unknown = error if isinstance(error, UnknownOutcomeError) else unknown
                 if deadline.is_over():
-                    raise
+                    raise (unknown or error) from None
 
     # ---- The group ----
 

@@ -141,6 +141,8 @@ public final class Client implements AutoCloseable {
         byte[] copy = value.clone();
         int flags = terms.flags() | (longest.isZero() ? Constants.LEASE_NO_WAIT : 0);
         Wait wait = new Wait(longest);
+        // Such an attempt may still take the office, whatever a later one says.
+        RaftException unknown = null;
         while (true) {
             long ms = longest.isZero() ? timeoutMs : wait.sliceMs();
             try {
@@ -149,7 +151,11 @@ public final class Client implements AutoCloseable {
             } catch (RaftException failure) {
                 boolean isHeld = failure.status() == Status.HELD;
                 boolean mayPass = isHeld || failure.status() == Status.UNAVAILABLE || failure.outcome() == Outcome.UNKNOWN;
+                unknown = failure.outcome() == Outcome.UNKNOWN ? failure : unknown;
                 if (!mayPass || wait.isOver()) {
+                    if (mayPass && unknown != null) {
+                        throw unknown;
+                    }
                     if (isHeld) {
                         return Optional.empty();
                     }
