@@ -20,8 +20,6 @@ pub(super) struct Identities {
     history: Vec<Incarnation>,
     /// By this key, the directory recognizes incarnations that it began.
     key: DirectoryKey,
-    /// Incarnations through this number no longer prove that the directory is a copy: its operator accepted the risk.
-    accepted: u64,
     /// The last known incarnation of each peer's directory.
     remembered: BTreeMap<Identity, Incarnation>,
     /// Ids that a committed configuration binds to a directory.
@@ -35,18 +33,10 @@ pub(super) struct Identities {
 impl Identities {
     pub(super) fn new(
         history: Vec<Incarnation>,
-        (key, accepted): (DirectoryKey, u64),
+        key: DirectoryKey,
         remembered: BTreeMap<Identity, Incarnation>,
     ) -> Self {
-        Self {
-            history,
-            key,
-            accepted,
-            remembered,
-            bound: BTreeMap::new(),
-            names: BTreeMap::new(),
-            disproved: BTreeMap::new(),
-        }
+        Self { history, key, remembered, bound: BTreeMap::new(), names: BTreeMap::new(), disproved: BTreeMap::new() }
     }
 
     /// Binds the id of a member to its directory and its name. Returns whether that is new.
@@ -87,7 +77,7 @@ impl Identities {
     fn history_has(&self, pair: Incarnation) -> Holds {
         if self.history.contains(&pair) {
             Holds::Yes
-        } else if pair.number <= self.accepted || !self.key.has_begun(&pair) {
+        } else if !self.key.has_begun(&pair) {
             Holds::Void
         } else if self.history.first().is_some_and(|oldest| pair.number < oldest.number) {
             Holds::TooOld

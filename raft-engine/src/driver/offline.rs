@@ -236,11 +236,16 @@ pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRef
 }
 
 /// The last step of a recovery, if the directory is a copy: the work after which the group starts on it. Writes nothing itself.
+/// `seed` is 32 fresh random bytes.
 ///
 /// # Errors
 /// The manifest cannot be read.
-pub fn admit_group(files: &mut dyn ReadFiles, group: GroupId) -> Result<Option<DiskWork>, RecoveryRefusal> {
-    Storage::admit_group(files, group).map_err(RecoveryRefusal::Directory)
+pub fn admit_group(
+    files: &mut dyn ReadFiles,
+    group: GroupId,
+    seed: [u8; 32],
+) -> Result<Option<DiskWork>, RecoveryRefusal> {
+    Storage::admit_group(files, group, seed).map_err(RecoveryRefusal::Directory)
 }
 
 /// Checks that a server was ever opened on a directory. Reads only the manifest, so a server may be running on the

@@ -95,7 +95,7 @@ pub fn recover_quorum(
     let (report, completions) = mpsc::channel();
     let disk = open_disk(&lock, report)?;
     let recovered = guarded(directory, move || carry_out(recovery, disk, &completions))?;
-    if let Some(work) = guarded(directory, || driver::admit_group(&mut files, group))? {
+    if let Some(work) = guarded(directory, || driver::admit_group(&mut files, group, seed))? {
         write_manifest(&lock, work)?;
     }
     Ok(recovered)

@@ -41,8 +41,6 @@ pub struct Recovered {
     pub history: Vec<Incarnation>,
     /// The key by which the directory recognizes its incarnations.
     pub key: DirectoryKey,
-    /// An operator accepted that the directory is a copy: incarnations through this number prove it no more.
-    pub accepted: u64,
     /// The latest confirmed incarnation of each peer.
     pub peers: BTreeMap<Identity, Incarnation>,
     /// Every group in the log, in order of id.

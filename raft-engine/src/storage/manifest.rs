@@ -24,7 +24,7 @@ pub(super) struct Manifest {
     pub(super) key: DirectoryKey,
     /// Why no server may open the directory, if it is refused.
     pub(super) refused: Option<Refused>,
-    /// An operator recovered a group in the refused directory: incarnations through this number no longer prove that it is a copy.
+    /// An operator recovered a group in the refused directory: peers know incarnations through this number.
     pub(super) accepted: u64,
     /// The groups that were recovered since. If there are any, no other group starts here.
     pub(super) recovered: Vec<GroupId>,

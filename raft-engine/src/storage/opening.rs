@@ -60,16 +60,21 @@ impl Storage {
     }
 
     /// A group was recovered. If the directory is a copy, returns the work that lets servers open it, and start this group.
-    /// Writes nothing itself.
+    /// Writes nothing itself. From `entropy` comes a new key, so that no incarnation of the original proves anything any more.
     ///
     /// # Errors
     /// As for [`Storage::owner`].
-    pub fn admit_group(files: &mut dyn ReadFiles, group: GroupId) -> Result<Option<DiskWork>, StorageError> {
+    pub fn admit_group(
+        files: &mut dyn ReadFiles,
+        group: GroupId,
+        entropy: [u8; 32],
+    ) -> Result<Option<DiskWork>, StorageError> {
         let Some(mut manifest) = Self::manifest(files)?.filter(|manifest| !manifest.admits(group)) else {
             return Ok(None);
         };
         if let Some(refused) = manifest.refused.take() {
             manifest.accepted = manifest.accepted.max(refused.incarnation);
+            manifest.key = DirectoryKey::new(entropy);
             manifest.recovered.clear();
         }
         manifest.recovered.push(group);
@@ -242,7 +247,6 @@ impl Storage {
             incarnation,
             history,
             key: self.manifest.key.clone(),
-            accepted: self.manifest.accepted,
             peers: self.state.server.peers.clone(),
             groups,
             torn_tail: None,

@@ -91,7 +91,7 @@ pub enum Holds {
     No,
     /// The incarnation is older than the oldest that the history keeps. This proves nothing.
     TooOld,
-    /// The directory never began it, or its operator accepted that it is missing. It proves nothing, and the present
+    /// The directory's key does not prove it: it is made up, or from before the recovery of a copy. It proves nothing, and the present
     /// incarnation may replace it.
     Void,
 }

@@ -242,6 +242,12 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     cluster.kill(3);
     let leader = cluster.until_led();
     cluster.propose_one(leader, b"and more");
+    // And a third time, which only a member remembers that is down.
+    cluster.held.extend([(3, 1), (3, 2)]);
+    cluster.start(3);
+    let latest = cluster.driver(3).shared.server.incarnation;
+    cluster.kill(3);
+    cluster.held.clear();
     cluster.files.insert(3, copied);
     cluster.start(3);
     cluster.pass(1_000);
@@ -264,11 +270,12 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
             recovery.take_work().into_iter().for_each(|(id, work)| recovery.complete(id, files.perform(work)));
         }
     }
-    let work = admit_group(files, GROUP).expect("a directory").expect("a copy");
+    let work = admit_group(files, GROUP, [8; 32]).expect("a directory").expect("a copy");
     files.perform(work).expect("the manifest is written");
     cluster.groups = 1;
     cluster.start(3);
     cluster.pass(1_000);
+    cluster.meet_stranger(3, 77, Some(latest));
     let now = cluster.now;
     let (driver, join) = (cluster.driver(3), StartHow::Join { contacts: vec!["host:1".into()] });
     let status = driver.group_status(GROUP).expect("a group");

@@ -254,7 +254,8 @@ fn a_reopened_directory_gets_a_new_incarnation_number() {
     world.storage.refuse_directory("it is a copy".into(), 7);
     world.settle();
     let mut disk = world.disk;
-    let work = Storage::admit_group(&mut disk, crate::types::GroupId(1)).unwrap().expect("the directory is refused");
+    let work =
+        Storage::admit_group(&mut disk, crate::types::GroupId(1), [1; 32]).unwrap().expect("the directory is refused");
     disk.perform(work).unwrap();
     for number in [8, 9] {
         let world = ready(disk, number);
