@@ -16,7 +16,7 @@ use super::notices::{About, Topic};
 use super::peers::{Ended, Established};
 use super::validation::{self, GroupViolation};
 use crate::core;
-use crate::transport::{ConnectionEvent, Local, Peer, PeerMessage};
+use crate::transport::{ConnectionEvent, Local, Peer, PeerMessage, Purpose};
 use crate::types::{GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
 
 impl Driver {
@@ -202,6 +202,13 @@ impl Driver {
                 }
                 None => shared.peers.close(id, &mut shared.effects),
             },
+            Established::Accepted if peer.purpose == Purpose::Messages => {
+                for group in self.groups.ids_where(|slot| slot.group.snapshots.is_sent_to(peer.id)) {
+                    if let Some((group, mut cx)) = self.enter(now, group) {
+                        group.snapshots.on_receiver_redialled(&mut cx, peer.id);
+                    }
+                }
+            }
             Established::Accepted | Established::Redundant => {}
         }
     }

@@ -147,6 +147,18 @@ fn a_snapshot_that_is_complete_too_late_is_not_sent_again() {
 }
 
 #[test]
+fn a_lost_end_of_a_snapshot_costs_no_timeout() {
+    let mut busy = Busy::with_a_slow_disk();
+    busy.cluster.pass(1_000);
+    assert!(busy.cluster.slow_sync.as_ref().is_some_and(|(_, waiting)| !waiting.is_empty()), "the whole file came");
+    busy.cluster.break_dialled(busy.slow, busy.leader);
+    busy.cluster.end_slow_work();
+    busy.cluster.propose_one(busy.leader, b"after the snapshot");
+    busy.cluster.pass(1_000);
+    assert_eq!(busy.lag(), 0);
+}
+
+#[test]
 fn a_snapshot_that_is_checked_for_long_is_not_replaced() {
     let mut busy = Busy::with_a_slow_disk();
     busy.write(40_000);

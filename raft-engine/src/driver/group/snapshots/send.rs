@@ -199,6 +199,16 @@ impl Snapshots {
         }
     }
 
+    /// The receiver answers on a new connection. Its last answer may be lost, so the snapshot is offered again.
+    pub(in crate::driver) fn on_receiver_redialled(&mut self, cx: &mut Context<'_>, from: ServerId) {
+        self.sending.failed(cx, from);
+    }
+
+    /// Whether a snapshot is on its way to this peer.
+    pub(in crate::driver) fn is_sent_to(&self, peer: ServerId) -> bool {
+        self.sending.streams.contains_key(&peer)
+    }
+
     /// Chunks were read from the disk; `None` if that failed.
     pub(in crate::driver) fn on_chunk_read(
         &mut self,
