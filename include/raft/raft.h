@@ -846,8 +846,8 @@ typedef struct raft_command {
      * The time of day when the command was appended, in nanoseconds since 1970-01-01 00:00 UTC. It is the same on
      * every server, and goes back only by RAFT_CHANGE_RESET_WALL_TIME. It follows the median of the voters' clocks, so
      * a minority of wrong clocks does not move it ahead. If it is behind, as after all servers were stopped, it
-     * jumps: by up to 40 days at once, and by as many in each further hour. If it is ahead, it runs at half speed
-     * until the clocks have caught up.
+     * jumps: by up to 40 days at once. Clocks that are further ahead move it by so much in each hour. If it is ahead,
+     * it runs at half speed until the clocks have caught up.
      */
     uint64_t wall_time;
 } raft_command;
@@ -1357,8 +1357,9 @@ int32_t raft_group_propose_submit(raft_group *group,
  * It numbers its commands, proposes them again while their outcome is unknown, and keeps itself from expiring. The
  * group opens the session with the first command. Use one session for many commands; several threads may use it.
  *
- * A command has an unknown outcome only if its time ends, the server is closed, or the server had no contact to the
- * group for `session_expiry_ms`. New commands then use the next session.
+ * A command has an unknown outcome only if its time ends, the server is closed, or the group has ended the
+ * session: after `session_expiry_ms` without contact, for `max_sessions` newer ones, or by a recovery.
+ * New commands then use the next session.
  *
  * The handle ends with raft_session_free or raft_server_free. Like a server's, it is a number, not an address.
  */

@@ -37,8 +37,9 @@ class Session(_Proposer):
     The session numbers its commands, and proposes them again until their end is known. All threads may use it. Its
     commands keep their order among themselves. The session ends when nothing refers to it any more.
 
-    An outcome is unknown only if the time is over, if the server is closed, or if this server had no contact to the
-    group for `GroupSettings.session_expiry` seconds.
+    An outcome is unknown only if the time is over, if the server is closed, or if the group has ended the session:
+    this server had no contact to it for `GroupSettings.session_expiry` seconds, `max_sessions` newer ones took its place,
+    or the group was recovered.
     """
 
     @property

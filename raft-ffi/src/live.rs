@@ -33,8 +33,9 @@ pub struct raft_group {}
 /// It numbers its commands, proposes them again while their outcome is unknown, and keeps itself from expiring. The
 /// group opens the session with the first command. Use one session for many commands; several threads may use it.
 ///
-/// A command has an unknown outcome only if its time ends, the server is closed, or the server had no contact to the
-/// group for `session_expiry_ms`. New commands then use the next session.
+/// A command has an unknown outcome only if its time ends, the server is closed, or the group has ended the
+/// session: after `session_expiry_ms` without contact, for `max_sessions` newer ones, or by a recovery.
+/// New commands then use the next session.
 ///
 /// The handle ends with raft_session_free or raft_server_free. Like a server's, it is a number, not an address.
 #[allow(non_camel_case_types)]

@@ -154,6 +154,12 @@ impl Present<'_> {
             .seen([damage.clone()])
             .step("Start the members that have not answered, if any. The server then repairs the damage by itself.")
             .step(format!(
+                "Its state machine must write a new snapshot in place of a damaged one: {} shows whether that fails. Until \
+                 then it sends none, so if it leads, run {}.",
+                self.run("events --warnings"),
+                self.run("transfer")
+            ))
+            .step(format!(
                 "If the damage stays and the group has another leader, stop {name}, and {}.",
                 self.replacement()
             ))

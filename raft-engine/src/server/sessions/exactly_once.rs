@@ -29,8 +29,8 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// Its commands keep their order, as those of [`Group::propose_submit`] do. They may wait in the session, so commands that
 /// do not use this session can overtake them.
 ///
-/// An outcome is unknown only if the time ends, the server is closed, or the session expires because its server had no
-/// contact to the group for [`GroupSettings::session_expiry`]. New commands then use the next session.
+/// An outcome is unknown only if the time ends, the server is closed, or the group has ended the session: after
+/// [`GroupSettings::session_expiry`] without contact, for [`GroupSettings::max_sessions`] newer ones, or by a recovery. New commands then use the next session.
 ///
 /// For a client that goes from server to server, there is [`Group::open_session`].
 pub struct Session {
