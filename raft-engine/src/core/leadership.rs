@@ -55,6 +55,7 @@ impl Leader {
             freed_through,
             reads: Reads::default(),
             last_reading: (Reading::ANY, LogTime(0)),
+            has_doubted: false,
         }
     }
 

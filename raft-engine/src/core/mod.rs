@@ -172,6 +172,8 @@ struct Leader {
     log_time_origin: (LogTime, Time),
     /// The last reading of the wall clocks that this leader appended, and its log time.
     last_reading: (Reading, LogTime),
+    /// It has dropped a reading because of its own clock, and no later one has agreed with that clock.
+    has_doubted: bool,
     /// Entries that are not yet both committed and on this server's disk, in bytes.
     uncommitted_bytes: usize,
     /// The last entry that is both. It and all before it no longer count in `uncommitted_bytes`.

@@ -55,6 +55,7 @@ impl Leader {
 
     fn take_reading(&mut self, replica: &Replica, now: Time) -> Reading {
         self.last_reading = (replica.read_clocks(now), self.log_time(replica, now));
+        self.has_doubted &= self.is_reading_ahead(replica, now);
         self.last_reading.0
     }
 
@@ -69,12 +70,20 @@ impl Leader {
 
     /// A rest ends, in which no clock was read. The last reading may be from clocks that were ahead, and the next command would
     /// make it final. If this server's clock speaks against it, a reading without the old reports replaces it.
+    ///
+    /// If the other clocks say the same again, this server's is the wrong one. It must not cost entries at every wake: a command
+    /// that needs all of `uncommitted_bytes` would never be taken.
     pub(super) fn doubt_reading(&mut self, replica: &mut Replica, now: Time) {
-        let (log_time, (last, read_at)) = (self.log_time(replica, now), self.last_reading);
-        if replica.clocks.own_bounds(now).latest + DOUBT < last.earliest + log_time.since(read_at) {
+        if !self.has_doubted && self.is_reading_ahead(replica, now) {
             replica.clocks.forget_peers();
             self.append_reading(replica, now);
+            self.has_doubted = true;
         }
+    }
+
+    fn is_reading_ahead(&self, replica: &Replica, now: Time) -> bool {
+        let (last, read_at) = self.last_reading;
+        replica.clocks.own_bounds(now).latest + DOUBT < last.earliest + self.log_time(replica, now).since(read_at)
     }
 
     /// The next entry has this log time. If the wall time may not make the whole step, the last reading no longer holds.

@@ -208,3 +208,18 @@ fn clocks_that_were_ahead_before_a_rest_move_no_command() {
         assert!(clock(&cluster).shown() < before + Duration::from_secs(60));
     }
 }
+
+#[test]
+fn a_leader_whose_clock_is_behind_costs_no_entry_at_each_wake() {
+    let mut cluster = at_rest();
+    let (leader, now) = (cluster.roles().0, cluster.now);
+    set_day(&mut cluster, 1);
+    cluster.driver(leader).set_wall_clock(now, crate::types::WallTime(1 << 60));
+    let entries = [(); 4].map(|()| {
+        let before = status(&cluster, leader).commit;
+        cluster.propose_one(leader, b"wakes it");
+        cluster.pass(1_000);
+        status(&cluster, leader).commit - before
+    });
+    assert_eq!(entries[2..], [1, 1], "{entries:?}");
+}
