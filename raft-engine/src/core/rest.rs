@@ -72,6 +72,7 @@ impl Leader {
         let has_reads = !self.reads.fresh.is_empty() || !self.reads.in_round.is_empty();
         !has_reads
             && self.transfer.is_none()
+            && !self.awaits_reading(replica, now)
             && !self.peers.values().any(Progress::is_sent_snapshot)
             && !self.time_until_idle_entry(replica, now).is_zero()
     }

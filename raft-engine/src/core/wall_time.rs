@@ -81,6 +81,11 @@ impl Leader {
         }
     }
 
+    /// Whether the last reading no longer holds, and the voters have yet to answer for the next one. The group must not rest then.
+    pub(super) fn awaits_reading(&self, replica: &Replica, now: Time) -> bool {
+        self.last_reading.0 == Reading::ANY && replica.clocks.own_bounds(now) != Reading::ANY
+    }
+
     fn is_reading_ahead(&self, replica: &Replica, now: Time) -> bool {
         let (last, read_at) = self.last_reading;
         replica.clocks.own_bounds(now).latest + DOUBT < last.earliest + self.log_time(replica, now).since(read_at)

@@ -215,11 +215,19 @@ fn a_leader_whose_clock_is_behind_costs_no_entry_at_each_wake() {
     let (leader, now) = (cluster.roles().0, cluster.now);
     set_day(&mut cluster, 1);
     cluster.driver(leader).set_wall_clock(now, crate::types::WallTime(1 << 60));
+    for _ in 0..100 {
+        cluster.read(leader);
+        cluster.pass(5);
+    }
+    cluster.pass(1_000);
     let entries = [(); 4].map(|()| {
         let before = status(&cluster, leader).commit;
         cluster.propose_one(leader, b"wakes it");
-        cluster.pass(1_000);
+        // What the voters have reported is too old at the next wake.
+        cluster.pass(11_000);
         status(&cluster, leader).commit - before
     });
+    let shown = cluster.servers[&leader].appliers[&GROUP].clock().shown();
+    assert!(shown > crate::types::WallTime(1 << 60) + Duration::from_secs(3600), "it has the time of the others");
     assert_eq!(entries[2..], [1, 1], "{entries:?}");
 }
