@@ -170,13 +170,20 @@ pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure>
     let directories = Read::all(paths);
     let mut text = String::new();
     for Read { path, result } in &directories {
-        let Some(DirectoryReport { server, cluster, .. }) =
+        let Some(DirectoryReport { server, cluster, groups, .. }) =
             result.as_ref().ok().filter(|it| it.refused.is_none() && it.repairable.is_empty())
         else {
             continue;
         };
         let path = quoted(path.display());
         text += &format!("{path} is intact. Server {server} of cluster {cluster} can start on it, and no other.\n");
+        let stopped: Vec<_> = groups.iter().filter(|group| group.needs_recovery).map(|group| group.group).collect();
+        if !stopped.is_empty() {
+            text += &format!(
+                "It is a copy, so these groups do not start on it: {}. Replace the server in them.\n",
+                list(stopped)
+            );
+        }
     }
     if !text.is_empty() {
         text += "If the server still does not start, its error says why. Check its id and cluster, that its port is free, and \

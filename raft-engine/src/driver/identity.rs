@@ -20,6 +20,8 @@ pub(super) struct Identities {
     history: Vec<Incarnation>,
     /// By this key, the directory recognizes incarnations that it began.
     key: DirectoryKey,
+    /// The directory is a recovered copy, which had another key before.
+    is_copy: bool,
     /// The last known incarnation of each peer's directory.
     remembered: BTreeMap<Identity, Incarnation>,
     /// Ids that a committed configuration binds to a directory.
@@ -34,9 +36,18 @@ impl Identities {
     pub(super) fn new(
         history: Vec<Incarnation>,
         key: DirectoryKey,
+        is_copy: bool,
         remembered: BTreeMap<Identity, Incarnation>,
     ) -> Self {
-        Self { history, key, remembered, bound: BTreeMap::new(), names: BTreeMap::new(), disproved: BTreeMap::new() }
+        Self {
+            history,
+            key,
+            is_copy,
+            remembered,
+            bound: BTreeMap::new(),
+            names: BTreeMap::new(),
+            disproved: BTreeMap::new(),
+        }
     }
 
     /// Binds the id of a member to its directory and its name. Returns whether that is new.
@@ -78,7 +89,8 @@ impl Identities {
         if self.history.contains(&pair) {
             Holds::Yes
         } else if !self.key.has_begun(&pair) {
-            Holds::Void
+            // Members of the old group must go on to remember the original: that is how they detect its other copies.
+            if self.is_copy { Holds::TooOld } else { Holds::Void }
         } else if self.history.first().is_some_and(|oldest| pair.number < oldest.number) {
             Holds::TooOld
         } else {

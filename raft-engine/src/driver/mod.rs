@@ -188,7 +188,7 @@ impl Driver {
                 file.0, counts.rare.tables_repaired
             )
         });
-        let identities = Identities::new(recovered.history, recovered.key, recovered.peers);
+        let identities = Identities::new(recovered.history, recovered.key, recovered.is_copy, recovered.peers);
         let server = ServerState {
             me,
             identity: recovered.identity,

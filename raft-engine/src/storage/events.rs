@@ -41,6 +41,8 @@ pub struct Recovered {
     pub history: Vec<Incarnation>,
     /// The key by which the directory recognizes its incarnations.
     pub key: DirectoryKey,
+    /// The directory is a copy, in which an operator has recovered a group.
+    pub is_copy: bool,
     /// The latest confirmed incarnation of each peer.
     pub peers: BTreeMap<Identity, Incarnation>,
     /// Every group in the log, in order of id.

@@ -247,6 +247,7 @@ impl Storage {
             incarnation,
             history,
             key: self.manifest.key.clone(),
+            is_copy: !self.manifest.recovered.is_empty(),
             peers: self.state.server.peers.clone(),
             groups,
             torn_tail: None,

@@ -89,9 +89,9 @@ pub enum Holds {
     Yes,
     /// It does not have it: the directory is a copy, or was restored from one.
     No,
-    /// The incarnation is older than the oldest that the history keeps. This proves nothing.
+    /// The incarnation is older than the oldest that the history keeps, or than the directory's key. This proves nothing.
     TooOld,
-    /// The directory's key does not prove it: it is made up, or from before the recovery of a copy. It proves nothing, and the present
+    /// The directory's key does not prove it: it is made up. It proves nothing, and the present
     /// incarnation may replace it.
     Void,
 }

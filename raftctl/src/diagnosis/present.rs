@@ -101,6 +101,7 @@ impl Present<'_> {
             .seen([format!("the groups of {name} begin with: {others}")])
             .step("If you mean another group, name it with --group.")
             .step("Otherwise read what the program prints, and restart it with the same arguments as always.")
+            .step("If it says that its directory is a copy, replace the server in this group.")
     }
 
     fn of_membership(&self, status: &GroupStatus) -> Option<Finding> {

@@ -248,7 +248,7 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     let latest = cluster.driver(3).shared.server.incarnation;
     cluster.kill(3);
     cluster.held.clear();
-    cluster.files.insert(3, copied);
+    cluster.files.insert(3, copied.clone());
     cluster.start(3);
     cluster.pass(1_000);
     let reason = cluster.driver(3).server_status().stopped.expect("the copy stops");
@@ -285,6 +285,12 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     for (group, how) in [(1, StartHow::Restart), (2, join)] {
         assert!(driver.start_group(now, GroupId(GROUP.0 + group), how, 0).is_err_and(|why| why.contains("is a copy")));
     }
+    // The old members have met the recovered directory, and still detect the copy.
+    cluster.kill(3);
+    cluster.files.insert(3, copied);
+    cluster.start(3);
+    cluster.pass(1_000);
+    assert!(cluster.driver(3).server_status().stopped.is_some());
 }
 
 #[test]
