@@ -20,6 +20,8 @@ const PIECE_BYTES: usize = 1 << 20;
 
 /// How many bytes of entries are moved at a time, about.
 const MOVE_BYTES: u64 = 1 << 20;
+/// And about as much as so many writes hold, if that is less. A vote waits behind the copies.
+const MOVE_BATCHES: u64 = 8;
 
 /// The reads that are under way.
 #[derive(Debug, Default)]
@@ -325,7 +327,7 @@ impl Storage {
         self.reads.moving.len()
     }
 
-    /// Copies live entries of the group from the oldest segment to the end of the log, about 1 MiB in a call. Does
+    /// Copies live entries of the group from the oldest segment to the end of the log, at most about 1 MiB in a call. Does
     /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are given up. A damaged
     /// entry is copied as it is.
     pub fn relocate(&mut self, group: GroupId) {
@@ -340,7 +342,7 @@ impl Storage {
             bytes += u64::from(run.bytes);
             count += run.count as usize;
             runs.push(*run);
-            if bytes >= MOVE_BYTES {
+            if bytes >= MOVE_BYTES.min(MOVE_BATCHES * self.options.batch_bytes as u64) {
                 break;
             }
         }

@@ -201,6 +201,16 @@ fn a_moved_copy_is_read_only_once_it_is_durable() {
 }
 
 #[test]
+fn short_batches_put_few_copies_before_a_vote() {
+    let options = crate::storage::StorageOptions { batch_bytes: 1, ..super::world::options() };
+    let mut world = World::open_with(long_log(1).disk, 2, options).unwrap();
+    world.settle_all();
+    world.storage.relocate(GROUP);
+    world.settle();
+    assert!((1..2 * 1500).contains(&world.storage.pending_bytes()), "{}", world.storage.pending_bytes());
+}
+
+#[test]
 fn a_moved_copy_does_not_restore_a_truncated_entry() {
     let mut world = long_log(1);
     world.storage.relocate(GROUP);

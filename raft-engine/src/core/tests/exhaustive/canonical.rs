@@ -276,8 +276,9 @@ impl Words<'_> {
             failed_transfers: _,   // Likewise.
             reluctant: _,          // The deadline of a transfer comes before.
             check_quorum_at,
-            log_time_origin: _,   // Nothing is decided by log time.
-            last_reading: _,      // No server has a wall clock.
+            log_time_origin: _, // Nothing is decided by log time.
+            last_reading: _,    // No server has a wall clock.
+            has_doubted: _,
             uncommitted_bytes: _, // Never near its budget.
             freed_through,
             reads,
