@@ -18,6 +18,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::replica::Replica;
 use super::{Leader, Raft, quorum};
 use crate::types::{EntryKind, GroupClock, LogTime, NewEntry, Reading, Time, WallTime};
@@ -49,14 +51,9 @@ impl Replica {
 impl Leader {
     /// The no-op that opens the term. It has a reading, unless no clock is known. The caller appends it now.
     pub(super) fn no_op_with_reading(&mut self, replica: &Replica, now: Time) -> NewEntry {
-        let reading = Some(self.take_reading(replica, now)).filter(|reading| *reading != Reading::ANY);
-        NewEntry::of_engine(EntryKind::NoOp, reading.map(Reading::payload).unwrap_or_default())
-    }
-
-    fn take_reading(&mut self, replica: &Replica, now: Time) -> Reading {
-        self.last_reading = (replica.read_clocks(now), self.log_time(replica, now));
-        self.has_doubted &= self.is_reading_ahead(replica, now);
-        self.last_reading.0
+        let reading = replica.read_clocks(now);
+        self.last_reading = (reading, self.log_time(replica, now));
+        NewEntry::of_engine(EntryKind::NoOp, if reading == Reading::ANY { Bytes::new() } else { reading.payload() })
     }
 
     /// Appends a reset. The clocks may have been set right a moment ago, so only reports that come from now on count for it.
@@ -69,26 +66,24 @@ impl Leader {
     }
 
     /// A rest ends, in which no clock was read. The last reading may be from clocks that were ahead, and the next command would
-    /// make it final. If this server's clock speaks against it, a reading without the old reports replaces it.
+    /// make it final. If this server's clock speaks against it, a reading replaces it that goes only as far as that clock.
     ///
     /// If the other clocks say the same again, this server's is the wrong one. It must not cost entries at every wake: a command
     /// that needs all of `uncommitted_bytes` would never be taken.
     pub(super) fn doubt_reading(&mut self, replica: &mut Replica, now: Time) {
-        if !self.has_doubted && self.is_reading_ahead(replica, now) {
+        let (last, read_at) = self.last_reading;
+        let earliest = last.earliest + self.log_time(replica, now).since(read_at);
+        let own = replica.clocks.own_bounds(now);
+        if !self.has_doubted && own.latest + DOUBT < earliest {
             replica.clocks.forget_peers();
-            self.append_reading(replica, now);
+            self.append_reading(replica, now, Reading { earliest: own.earliest, ..Reading::ANY });
             self.has_doubted = true;
         }
     }
 
     /// Whether the last reading no longer holds, and the voters have yet to answer for the next one. The group must not rest then.
     pub(super) fn awaits_reading(&self, replica: &Replica, now: Time) -> bool {
-        self.last_reading.0 == Reading::ANY && replica.clocks.own_bounds(now) != Reading::ANY
-    }
-
-    fn is_reading_ahead(&self, replica: &Replica, now: Time) -> bool {
-        let (last, read_at) = self.last_reading;
-        replica.clocks.own_bounds(now).latest + DOUBT < last.earliest + self.log_time(replica, now).since(read_at)
+        self.last_reading.0.latest == WallTime::LAST && replica.clocks.own_bounds(now) != Reading::ANY
     }
 
     /// The next entry has this log time. If the wall time may not make the whole step, the last reading no longer holds.
@@ -105,14 +100,20 @@ impl Leader {
         let may_be_behind = present.earliest > last.earliest + passed + TOLERANCE;
         let may_be_ahead = present.latest + TOLERANCE < last.latest + passed;
         if may_be_behind || may_be_ahead {
-            self.append_reading(replica, now);
+            self.append_reading(replica, now, present);
         }
     }
 
-    fn append_reading(&mut self, replica: &mut Replica, now: Time) {
+    fn append_reading(&mut self, replica: &mut Replica, now: Time, reading: Reading) {
         if replica.can_write() && self.transfer.is_none() {
-            let no_op = NewEntry::of_engine(EntryKind::NoOp, self.take_reading(replica, now).payload());
-            self.append(replica, replica.next_entries(self.log_time(replica, now), vec![no_op]));
+            let log_time = self.log_time(replica, now);
+            self.last_reading = (reading, log_time);
+            // Only a quorum that agrees with this server's clock ends the doubt. One that is still unknown does not.
+            self.has_doubted &= replica.clocks.own_bounds(now).latest + DOUBT < reading.latest;
+            self.append(
+                replica,
+                replica.next_entries(log_time, vec![NewEntry::of_engine(EntryKind::NoOp, reading.payload())]),
+            );
         }
     }
 }

@@ -212,22 +212,27 @@ fn clocks_that_were_ahead_before_a_rest_move_no_command() {
 #[test]
 fn a_leader_whose_clock_is_behind_costs_no_entry_at_each_wake() {
     let mut cluster = at_rest();
-    let (leader, now) = (cluster.roles().0, cluster.now);
+    let (leader, follower, _) = cluster.roles();
+    let (now, slow) = (cluster.now, crate::types::WallTime(cluster.now.0) + Duration::from_secs(22_000 * 24 * 3600));
     set_day(&mut cluster, 1);
-    cluster.driver(leader).set_wall_clock(now, crate::types::WallTime(1 << 60));
+    cluster.driver(leader).set_wall_clock(now, slow);
     for _ in 0..100 {
         cluster.read(leader);
         cluster.pass(5);
     }
     cluster.pass(1_000);
-    let entries = [(); 4].map(|()| {
+    // The follower that forwards a command reports its clock before the other one.
+    let entries_and_days = [(); 3].map(|()| {
         let before = status(&cluster, leader).commit;
-        cluster.propose_one(leader, b"wakes it");
+        cluster.propose_one(follower, b"wakes it");
         // What the voters have reported is too old at the next wake.
         cluster.pass(11_000);
-        status(&cluster, leader).commit - before
+        let shown = cluster.servers[&leader].appliers[&GROUP].clock().shown();
+        (
+            status(&cluster, leader).commit - before,
+            shown.0.checked_sub(slow.0).map(|ns| ns / (24 * 3600 * 1_000_000_000)),
+        )
     });
-    let shown = cluster.servers[&leader].appliers[&GROUP].clock().shown();
-    assert!(shown > crate::types::WallTime(1 << 60) + Duration::from_secs(3600), "it has the time of the others");
-    assert_eq!(entries[2..], [1, 1], "{entries:?}");
+    assert_eq!(entries_and_days[0].1, Some(0), "the first command has the time of the leader");
+    assert_eq!(entries_and_days[1..], [(1, Some(1)); 2]);
 }
