@@ -116,7 +116,7 @@ class Recover(NodeTest):
             self.node(id=3, members=members)
         found = recover.inspect(data)
         group = found.groups[0]
-        recover.recover(data, cluster=found.cluster, server=3, group=group.group, last=group.last)
+        recover.recover(data, cluster=found.cluster, server=3, group=group.group, last=(group.last_term, group.last_index))
         self.assertIsNone(recover.inspect(data).refused)
         node = self.node(id=3, members=members)
         until(lambda: node.status().leader == 3, "server 3 to lead")
