@@ -56,6 +56,7 @@ impl Leader {
             reads: Reads::default(),
             last_reading: (Reading::ANY, LogTime(0)),
             has_doubted: false,
+            is_reading_due: false,
         }
     }
 

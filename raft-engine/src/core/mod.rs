@@ -174,6 +174,8 @@ struct Leader {
     last_reading: (Reading, LogTime),
     /// It has dropped a reading because of its own clock, and no later one has agreed with that clock.
     has_doubted: bool,
+    /// A reading could not be appended, as on a full disk. It comes before the next command.
+    is_reading_due: bool,
     /// Entries that are not yet both committed and on this server's disk, in bytes.
     uncommitted_bytes: usize,
     /// The last entry that is both. It and all before it no longer count in `uncommitted_bytes`.
@@ -297,6 +299,9 @@ impl Raft {
         let bytes: usize = entries.iter().map(NewEntry::cost_bytes).sum();
         if leader.uncommitted_bytes > 0 && leader.uncommitted_bytes + bytes > replica.options.uncommitted_bytes {
             return Err(Refusal::Overloaded);
+        }
+        if leader.is_reading_due {
+            leader.append_reading(replica, now, replica.read_clocks(now));
         }
         let first = replica.log.last().index + 1;
         let log_time = leader.log_time(replica, now);

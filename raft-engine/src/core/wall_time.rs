@@ -40,7 +40,7 @@ impl Raft {
 impl Replica {
     /// The bounds of the median of the voters' clocks: the latest time that a quorum of them has reached, and the earliest
     /// that a quorum has not passed. A slow answer only widens them.
-    fn read_clocks(&self, now: Time) -> Reading {
+    pub(super) fn read_clocks(&self, now: Time) -> Reading {
         let of = |id| if id == self.id { self.clocks.own_bounds(now) } else { self.clocks.bounds_of(id, now) };
         let earliest = quorum::agreed_value(self.configuration(), |id| of(id).earliest.0);
         let time_left = quorum::agreed_value(self.configuration(), |id| WallTime::LAST.0 - of(id).latest.0);
@@ -76,7 +76,7 @@ impl Leader {
         let own = replica.clocks.own_bounds(now);
         if !self.has_doubted && own.latest + DOUBT < earliest {
             replica.clocks.forget_peers();
-            self.append_reading(replica, now, Reading { earliest: own.earliest, ..Reading::ANY });
+            self.append_or_hold(replica, now, Reading { earliest: own.earliest, ..Reading::ANY });
             self.has_doubted = true;
         }
     }
@@ -100,20 +100,25 @@ impl Leader {
         let may_be_behind = present.earliest > last.earliest + passed + TOLERANCE;
         let may_be_ahead = present.latest + TOLERANCE < last.latest + passed;
         if may_be_behind || may_be_ahead {
-            self.append_reading(replica, now, present);
+            self.append_or_hold(replica, now, present);
         }
     }
 
-    fn append_reading(&mut self, replica: &mut Replica, now: Time, reading: Reading) {
+    /// While the log takes no commands, it takes no reading. One is then due before the next command.
+    fn append_or_hold(&mut self, replica: &mut Replica, now: Time, reading: Reading) {
         if replica.can_write() && self.transfer.is_none() {
-            let log_time = self.log_time(replica, now);
-            self.last_reading = (reading, log_time);
-            // Only a quorum that agrees with this server's clock ends the doubt. One that is still unknown does not.
-            self.has_doubted &= replica.clocks.own_bounds(now).latest + DOUBT < reading.latest;
-            self.append(
-                replica,
-                replica.next_entries(log_time, vec![NewEntry::of_engine(EntryKind::NoOp, reading.payload())]),
-            );
+            self.append_reading(replica, now, reading);
+        } else {
+            self.is_reading_due = true;
         }
+    }
+
+    pub(super) fn append_reading(&mut self, replica: &mut Replica, now: Time, reading: Reading) {
+        let log_time = self.log_time(replica, now);
+        (self.last_reading, self.is_reading_due) = ((reading, log_time), false);
+        // Only a quorum that agrees with this server's clock ends the doubt. One that is still unknown does not.
+        self.has_doubted &= replica.clocks.own_bounds(now).latest + DOUBT < reading.latest;
+        let no_op = NewEntry::of_engine(EntryKind::NoOp, reading.payload());
+        self.append(replica, replica.next_entries(log_time, vec![no_op]));
     }
 }

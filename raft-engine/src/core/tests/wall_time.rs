@@ -182,6 +182,17 @@ fn jumps_have_their_limit_again_after_a_reset() {
 }
 
 #[test]
+fn the_first_command_after_a_full_disk_has_the_time_of_day() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.raft(1).note_room(false);
+    cluster.set_clock(1, HOUR);
+    cluster.pass(200);
+    // Commands that have waited come before the core is told of the room.
+    assert_eq!(cluster.error_at(1), HOUR);
+}
+
+#[test]
 fn clocks_that_agree_cost_no_entry() {
     let mut cluster = Cluster::with_clocks(&[0, 20, -20]);
     let before = cluster.terms(1).len();

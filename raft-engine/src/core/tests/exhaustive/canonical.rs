@@ -279,6 +279,7 @@ impl Words<'_> {
             log_time_origin: _, // Nothing is decided by log time.
             last_reading: _,    // No server has a wall clock.
             has_doubted: _,
+            is_reading_due: _,
             uncommitted_bytes: _, // Never near its budget.
             freed_through,
             reads,
