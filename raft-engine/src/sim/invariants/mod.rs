@@ -530,16 +530,17 @@ impl Invariants {
         Ok(())
     }
 
-    /// Whether a state belongs to this group. A server applies its entry 1 at once, also one that never gets a majority.
-    fn is_comparable(&self, server: usize, index: Index) -> bool {
+    /// Whether a state belongs to this group. A server applies its entry 1 at once, also one that never gets a majority. So
+    /// a snapshot at entry 1 may have a state that was never recorded.
+    fn is_comparable(&self, server: usize, index: Index, is_restored: bool) -> bool {
         let has_chosen =
             || self.record.committed(FIRST_INDEX).is_some_and(|it| self.copies[server].entry_one == Some(it));
-        !self.copies[server].is_of_old_group && (index != FIRST_INDEX || has_chosen())
+        !self.copies[server].is_of_old_group && (index != FIRST_INDEX || (has_chosen() && !is_restored))
     }
 
     /// A host has applied everything through `index`, entry by entry or by a snapshot. `digest` is that of its state.
     pub fn state(&mut self, server: usize, index: Index, digest: u64, is_restored: bool) -> Checked {
-        if !self.is_comparable(server, index) {
+        if !self.is_comparable(server, index, is_restored) {
             return Ok(());
         }
         self.record.state(server, index, digest, is_restored)
@@ -560,7 +561,7 @@ impl Invariants {
         replies: Option<u32>,
         is_restored: bool,
     ) -> Checked {
-        if !self.is_comparable(server, index) {
+        if !self.is_comparable(server, index, is_restored) {
             return Ok(());
         }
         self.record.sessions(server, index, (decisions, replies), is_restored)
