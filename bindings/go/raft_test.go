@@ -181,12 +181,15 @@ func TestRequests(t *testing.T) {
 	if results, err := node.ProposeAll(ctx, []byte("a"), make([]byte, 64<<20)); results != nil || !errors.Is(err, raft.ErrTooLarge) {
 		t.Fatal(results, err)
 	}
-	short, cancel := context.WithTimeout(ctx, time.Millisecond)
-	defer cancel()
-	_, err = node.Read(short, raft.AtLeast(1<<53))
-	if !errors.Is(err, raft.ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatal(err)
-	}
+	// On a busy machine the context can end before the request is made.
+	until(t, "a read that began before its context ended", func() bool {
+		short, cancel := context.WithTimeout(ctx, time.Millisecond)
+		defer cancel()
+		if _, err = node.Read(short, raft.AtLeast(1<<53)); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		return errors.Is(err, raft.ErrUnknown)
+	})
 }
 
 func TestAFounderGivesItsGroupSettings(t *testing.T) {
