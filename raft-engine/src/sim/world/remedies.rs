@@ -62,9 +62,10 @@ impl World {
     pub(super) fn replace_refused(&mut self, leader: usize, group: usize, members: &Configuration) -> Checked<bool> {
         let is_refused = |member: &&Member| self.remedies.successors.contains_key(&server_at(member.id));
         let Some(old) = members.members.iter().find(is_refused) else { return Ok(false) };
-        let Some(new) = self.remedies.successors[&server_at(old.id)].or_else(|| self.add_server()) else {
-            return Ok(false);
-        };
+        // A change that ran out of time has removed its learner, and the group refuses that id.
+        let successor = self.remedies.successors[&server_at(old.id)];
+        let successor = successor.filter(|&new| !members.removed.contains(&server_id(new)));
+        let Some(new) = successor.or_else(|| self.add_server()) else { return Ok(false) };
         self.remedies.successors.insert(server_at(old.id), Some(new));
         let Some((tag, ticket)) = self.begin_operation(leader, group, Request::Change) else { return Ok(true) };
         let (id, address) = (server_id(new), format!("s{new}:1"));
