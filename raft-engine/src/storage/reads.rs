@@ -298,13 +298,19 @@ impl Storage {
         self.groups.values().map(|log| log.places.bytes()).sum()
     }
 
-    /// The oldest segment, if live entries prevent its removal. Once they are gone, the next switch removes it.
+    /// The oldest segment with live entries, unless that is the active one. The next switch removes all before it.
     pub fn oldest_segment_in_use(&self) -> Option<u32> {
-        let oldest = self.manifest.segments.first()?.number;
-        (oldest != self.active.id.number && !self.live.is_dead(oldest)).then_some(oldest)
+        let mut numbers = self.manifest.segments.iter().map(|segment| segment.number);
+        numbers.find(|&number| !self.live.is_dead(number)).filter(|&number| number != self.active.id.number)
     }
 
-    /// The groups with live entries in the oldest segment, except those whose entries are being moved. To free the
+    /// The length of the segments that the next switch removes, in bytes. [`Storage::log_bytes`] counts them.
+    pub fn freed_bytes(&self) -> u64 {
+        let freed = self.manifest.segments.iter().take_while(|segment| self.live.is_dead(segment.number));
+        freed.filter_map(|segment| segment.end).sum()
+    }
+
+    /// The groups with live entries in the oldest segment in use, except those whose entries are being moved. To free the
     /// segment, take a snapshot of each group and [`Storage::compact`] it, or [`Storage::relocate`] its entries. The
     /// call looks at the places of all groups.
     pub fn groups_in_oldest_segment(&self) -> Vec<Pinned> {
@@ -331,8 +337,8 @@ impl Storage {
     /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are given up. A damaged
     /// entry is copied as it is.
     pub fn relocate(&mut self, group: GroupId) {
-        let Some(oldest) = self.manifest.segments.first().map(|segment| segment.number) else { return };
-        if oldest == self.active.id.number || self.reads.moving.contains_key(&group) {
+        let Some(oldest) = self.oldest_segment_in_use() else { return };
+        if self.reads.moving.contains_key(&group) {
             return;
         }
         let Some(log) = self.groups.get(&group).filter(|log| !log.places.damaged.lacks_a_row()) else { return };

@@ -61,8 +61,7 @@ fn idle_groups_do_not_keep_the_log_from_shrinking() {
         let start = now();
         loop {
             let log_bytes = cluster.processes[at].ask("logbytes");
-            // What operators plan for: twice `log_bytes`, and two segments. A log that idle groups kept would have 96 MiB.
-            if log_bytes <= 2 * (32 << 20) + 2 * (4 << 20) {
+            if log_bytes <= (32 << 20) + 2 * (4 << 20) {
                 break;
             }
             assert!(start.elapsed() < BOUND, "server {at} has a log of {log_bytes} bytes");

@@ -7,6 +7,9 @@
 //!   snapshotted. If their snapshots are slow or hang while the log grows on, they are copied, too.
 //! - If more than half of the log is live, copying would free little. Snapshot the groups that have most of it.
 //!
+//! Segments that are free leave the log at the next switch. The work does not wait for that: with one segment freed for each
+//! that is written, the log would never get shorter.
+//!
 //! A full disk counts as a log that is too long: then only snapshots free anything, and only those that are shorter than the
 //! log, of the groups in the oldest segment. They are taken in rounds, because storage can find out only between snapshots
 //! that the disk has room again.
@@ -71,7 +74,14 @@ impl LogLength {
                 take_snapshot(now, groups, shared, id);
             }
         }
-        if shared.log.storage.log_bytes() > shared.settings.log_bytes || !shared.log.storage.has_room() {
+        let storage = &shared.log.storage;
+        // A full disk gets its free segments at once, and may need no more.
+        let is_too_long = if storage.has_room() {
+            bytes_in_use(storage) > shared.settings.log_bytes
+        } else {
+            storage.freed_bytes() == 0
+        };
+        if is_too_long {
             self.shorten(now, groups, shared);
         }
     }
@@ -83,7 +93,7 @@ impl LogLength {
             self.has_begun = false;
             limit_retained(now, groups, shared);
             let storage = &shared.log.storage;
-            let is_half_dead = 2 * storage.live_bytes() <= storage.log_bytes() && storage.has_room();
+            let is_half_dead = 2 * storage.live_bytes() <= bytes_in_use(storage) && storage.has_room();
             self.steps = if is_half_dead { free_oldest(groups, shared) } else { snapshot_longest(groups, shared) };
         }
         while let Some(step) = self.steps.pop_front() {
@@ -152,6 +162,11 @@ impl LogLength {
     }
 }
 
+/// The length of the log without the segments that the next switch removes.
+fn bytes_in_use(storage: &Storage) -> u64 {
+    storage.log_bytes() - storage.freed_bytes()
+}
+
 fn take_snapshot(now: Time, groups: &mut Groups, shared: &mut Shared, id: GroupId) -> bool {
     groups.enter(shared, now, id).is_some_and(|(group, mut cx)| group.snapshots.take(&mut cx))
 }
@@ -164,7 +179,7 @@ fn is_taken(groups: &Groups, id: GroupId) -> bool {
 /// then: a host that stands still never ends one.
 fn is_overdue(shared: &Shared) -> bool {
     let storage = &shared.log.storage;
-    storage.has_room() && storage.log_bytes() / 3 > shared.settings.log_bytes / 2
+    storage.has_room() && bytes_in_use(storage) / 3 > shared.settings.log_bytes / 2
 }
 
 /// Steps that free the oldest segment.

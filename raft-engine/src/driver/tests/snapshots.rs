@@ -117,6 +117,29 @@ fn a_log_that_is_too_long_is_truncated_despite_slow_servers() {
 }
 
 #[test]
+fn a_log_shrinks_although_an_idle_group_keeps_each_segment() {
+    const LOG_BYTES: u64 = 4 << 20;
+    let mut cluster = Cluster::of_groups(1, 17, |_, settings| settings.snapshot_log_bytes = 256 << 10);
+    let segment_bytes = cluster.driver(1).shared.settings.segment_bytes;
+    let fill_a_segment = |cluster: &mut Cluster| {
+        for _ in 0..segment_bytes / 50_000 {
+            cluster.propose_one(1, &[7; 50_000]);
+            cluster.pass(20);
+        }
+    };
+    cluster.pass(1_000);
+    for idle in cluster.group_ids().split_off(1) {
+        cluster.propose_in(idle, 1, &[b"once"]);
+        fill_a_segment(&mut cluster);
+    }
+    assert!(cluster.driver(1).shared.log.storage.log_bytes() > 3 * LOG_BYTES);
+    cluster.driver(1).shared.settings.log_bytes = LOG_BYTES;
+    (0..2).for_each(|_| fill_a_segment(&mut cluster));
+    let log_bytes = cluster.driver(1).shared.log.storage.log_bytes();
+    assert!(log_bytes <= LOG_BYTES + 2 * segment_bytes, "{log_bytes}");
+}
+
+#[test]
 fn nothing_is_kept_for_a_server_that_is_gone() {
     let mut busy = Busy::new(50 << 10, 1 << 30);
     busy.leave_behind();
