@@ -165,10 +165,8 @@ impl Disk {
 
     /// A file was synced. Some file systems only then keep its name.
     fn sync_name(&mut self, file: &FileName) {
-        if self.ignores_directory_syncs
-            && let Some(inode) = self.names.visible(file)
-        {
-            self.names.sync_one(inode);
+        if self.ignores_directory_syncs {
+            self.names.sync_one(file);
         }
     }
 

@@ -85,9 +85,11 @@ impl Names {
         self.synced.clone_from(&self.visible);
     }
 
-    /// Makes the name of one file durable.
-    pub(super) fn sync_one(&mut self, inode: u64) {
-        for change in self.unsynced.extract_if(.., |change| change.inode() == inode) {
+    /// Makes the name of one file durable. A file that had this name before cannot get it back then.
+    pub(super) fn sync_one(&mut self, name: &FileName) {
+        let Some(inode) = self.visible(name) else { return };
+        let is_replaced = |change: &Change| matches!(change, Change::Rename { to, .. } if to == name);
+        for change in self.unsynced.extract_if(.., |change| change.inode() == inode || is_replaced(change)) {
             apply(&mut self.synced, &change);
         }
     }
