@@ -313,7 +313,11 @@ impl Raft {
 
     /// Every record through `mark` is on this server's disk.
     pub fn persisted(&mut self, now: Time, mark: Mark) {
-        for (to, message) in self.replica.durability.persisted(mark) {
+        for (to, mut message) in self.replica.durability.persisted(mark) {
+            // The disk may have taken long, and the new leader's first reading would be behind by that time.
+            if let Message::VoteReply { clock, .. } = &mut message {
+                *clock = self.replica.clocks.own(now);
+            }
             self.replica.effects.push(Effect::Send { to, message });
         }
         if let Some((_, meta)) = self.replica.pending_restore.take_if(|(pending, _)| *pending <= mark) {

@@ -220,6 +220,19 @@ fn late_answers_do_not_slow_the_wall_time() {
 }
 
 #[test]
+fn a_vote_that_waited_for_the_disk_has_a_fresh_clock() {
+    let mut cluster = Cluster::new(2);
+    (1..=2).for_each(|id| cluster.set_clock(id, 0));
+    cluster.nodes.get_mut(&2).expect("a server").is_disk_stuck = true;
+    cluster.raft(1).campaign(Time(0));
+    cluster.settle();
+    cluster.now = Time(0) + Duration::from_millis(700);
+    cluster.nodes.get_mut(&2).expect("a server").is_disk_stuck = false;
+    cluster.settle();
+    assert_eq!(cluster.error_at(1), 0);
+}
+
+#[test]
 fn a_leader_that_was_paused_for_hours_reads_the_clocks() {
     let mut cluster = Cluster::with_clocks(&[0]);
     assert_eq!(cluster.error_at(1), 0);
