@@ -12,6 +12,7 @@ use super::names::segment_name;
 use super::places::{Place, Run};
 use super::segment::SegmentId;
 use super::work::Purpose;
+use super::write::MARK_BYTES;
 use super::{Pinned, ReadError, ReadToken, Storage, StorageError, StorageEvent};
 use crate::types::{DiskError, DiskWork, Entry, GroupId, Index};
 
@@ -334,8 +335,8 @@ impl Storage {
     }
 
     /// Copies live entries of the group from the oldest segment to the end of the log, at most about 1 MiB in a call. Does
-    /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are given up. A damaged
-    /// entry is copied as it is.
+    /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are given up unless
+    /// [`Storage::can_spare`] their length. A damaged entry is copied as it is.
     pub fn relocate(&mut self, group: GroupId) {
         let Some(oldest) = self.oldest_segment_in_use() else { return };
         if self.reads.moving.contains_key(&group) {
@@ -358,9 +359,16 @@ impl Storage {
         }
     }
 
+    /// Whether copies of so many bytes leave half of what the active segment has left. On a full disk, that is the reserve.
+    pub fn can_spare(&self, bytes: u64) -> bool {
+        2 * (bytes + self.pending_bytes as u64 + MARK_BYTES) <= self.active.bytes - self.active.offset
+    }
+
     fn move_entries(&mut self, group: GroupId, entries: Option<Result<Found, ReadError>>) {
+        let bytes = |found: &Found| found.entries.iter().map(|(entry, _)| entry.cost_bytes() as u64).sum();
+        let fit = |found: &Found| !self.switching.lacks_room || self.can_spare(bytes(found));
         match entries {
-            Some(Ok(found)) if !self.switching.lacks_room && found.damaged.iter().all(|it| it.2.is_some()) => {
+            Some(Ok(found)) if fit(&found) && found.damaged.iter().all(|it| it.2.is_some()) => {
                 let damaged = found.damaged.into_iter().filter_map(|(_, from, entry)| Some((entry?, from)));
                 for (entry, from) in found.entries.into_iter().chain(damaged) {
                     self.push_pending(Pending::Moved { group, entry, from });

@@ -12,7 +12,8 @@
 //!
 //! A full disk counts as a log that is too long: then only snapshots free anything, and only those that are shorter than the
 //! log, of the groups in the oldest segment. They are taken in rounds, because storage can find out only between snapshots
-//! that the disk has room again.
+//! that the disk has room again. Only entries that are not applied are copied then, if they are few: no snapshot frees them, and
+//! while a majority is full they are not committed.
 //!
 //! So copying at most doubles the bytes written, and the log is at most twice as long as its live part or as
 //! `log_bytes`.
@@ -95,6 +96,9 @@ impl LogLength {
             let storage = &shared.log.storage;
             let is_half_dead = 2 * storage.live_bytes() <= bytes_in_use(storage) && storage.has_room();
             self.steps = if is_half_dead { free_oldest(groups, shared) } else { snapshot_longest(groups, shared) };
+            if self.steps.is_empty() && !storage.has_room() {
+                self.steps = move_unapplied(groups, storage);
+            }
         }
         while let Some(step) = self.steps.pop_front() {
             if !self.take(now, groups, shared, step) {
@@ -221,6 +225,17 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
     let longest = worth.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
     let long = worth.into_iter().filter(|(_, bytes)| 2 * bytes >= longest);
     long.map(|(group, _)| Step::Snapshot { group, or_move: false }).collect()
+}
+
+/// Steps that free the oldest segment of a full disk, if only a few entries keep it that are not applied.
+fn move_unapplied(groups: &Groups, storage: &Storage) -> VecDeque<Step> {
+    let delivered = |id: GroupId| groups.get(id).and_then(|slot| slot.core.raft()).map(|raft| raft.delivered_index());
+    let mut pinned = storage.groups_in_oldest_segment();
+    let are_unapplied = pinned.iter().all(|it| delivered(it.group).is_some_and(|index| index < it.last));
+    if !are_unapplied || !storage.can_spare(pinned.iter().map(|it| it.bytes).sum()) {
+        pinned.clear();
+    }
+    pinned.into_iter().map(|it| Step::Move(it.group)).collect()
 }
 
 /// What groups keep for servers that catch up fills at most half of `log_bytes`. The group that keeps most gives way

@@ -102,3 +102,19 @@ fn a_log_that_fills_its_disk_is_shortened() {
     let applied: Vec<_> = (1..=3).map(|id| applied_index(&mut cluster, id)).collect();
     assert!(applied[0] > 400 && applied.iter().all(|index| *index == applied[0]), "{applied:?}");
 }
+
+/// No snapshot frees such entries, and they are not committed while the disks of a majority are full.
+#[test]
+fn uncommitted_entries_do_not_keep_a_disk_full() {
+    let mut cluster = Cluster::new(3);
+    let (leader, one, other) = cluster.roles();
+    [one, other].into_iter().for_each(|id| cluster.kill(id));
+    cluster.files.get_mut(&leader).expect("a directory").set_room(Some(1 << 20));
+    // Each write takes 8 KiB of the log, so these are more than the disk holds.
+    for _ in 0..500 {
+        cluster.propose_one(leader, b"short");
+        cluster.settle();
+    }
+    cluster.pass(3_000);
+    assert!(cluster.driver(leader).has_room_on_disk());
+}
