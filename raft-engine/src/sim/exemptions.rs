@@ -65,6 +65,8 @@ exemptions! {
     /// The operator stops a server that still runs although its address leads to another one.
     PredecessorRuns: "operations.md",
         "While the old server of that name still runs and reaches the leader, it keeps its place: stop it.";
+    /// No clone starts while a voter has no connection with the original.
+    CloneCountedFirst: "operations.md", "member counts the clone if it has no connection with the original";
     /// A group that has lost the volumes of a majority does not converge.
     MajorityOfVolumesLost: "operations.md", "If a majority of the directories is lost, the empty servers wait until";
     /// A group does not form after the maker has lost its volume, if no founder can know that an entry 1 is chosen.
@@ -128,7 +130,8 @@ exemptions! {
         "A server that comes back from a partition deposes the leader only if it has won a pre-vote meanwhile.";
     /// A leader whose disk is busy may resign when a partition heals. No disk is slow while links are.
     StalledDiskDeposes: "operations.md", "A leader then transfers leadership or steps down.";
-    /// Links are never so slow that a frame takes them more than a third of the election timeout.
+    /// Links are never so slow that a frame takes them more than a third of the election timeout. Their
+    /// rare longer delays end if a change of the leader interrupts the last comparison of replicas.
     VerySlowLinks: "operations.md", "On slower links, raise `election_timeout_ms`.";
     /// In runs with leases, the rates of the clocks differ by a tenth at most.
     ClockRates: "operations.md",

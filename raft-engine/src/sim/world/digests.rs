@@ -307,7 +307,12 @@ impl World {
             Last::Done(DigestVerdict::Agreed) => return Ok(Ok(false)),
             Last::Done(DigestVerdict::Split) => return Ok(Ok(self.exemptions.grant(Exemption::SplitStates, true))),
             Last::Asked { tag, server, epoch } if self.history.is_open(tag) && self.servers[server].epoch == epoch => {}
-            _ => {
+            last => {
+                // A comparison that waits for a dead member needs one leader for all its time.
+                let was_interrupted = matches!(last, Last::Asked { .. }) && self.network.profile.slow_permille > 0;
+                if self.exemptions.grant(Exemption::VerySlowLinks, was_interrupted) {
+                    self.network.profile.slow_permille = 0;
+                }
                 let epoch = self.servers[leader].epoch;
                 // The answer may come at once.
                 let tag = self.history.next_tag();

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::super::exemptions::Exemption;
 use super::super::history::Request;
 use super::super::network::MAX_SERVERS;
 use super::volumes::address;
@@ -21,6 +22,9 @@ impl World {
         let is_fit = new < MAX_SERVERS && self.remedies.recovered.is_empty();
         let Some(volumes) = self.volumes.as_mut().filter(|it| it.misused.is_none() && is_fit) else { return Ok(false) };
         let original = volumes.rng.bool().then(|| voters[volumes.rng.usize(..voters.len())]);
+        let is_apart = original.is_some_and(|original| voters.iter().any(|&voter| !self.is_connected(voter, original)));
+        let is_excused = self.exemptions.grant(Exemption::CloneCountedFirst, is_apart);
+        let Some(volumes) = self.volumes.as_mut().filter(|_| !is_excused) else { return Ok(false) };
         let place = original.map_or(self.profile.initial, |original| volumes.places[original]);
         volumes.places.push(place);
         volumes.misused = Some(new);
@@ -49,6 +53,13 @@ impl World {
         self.expect_convergence();
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
         Ok(true)
+    }
+
+    /// Whether a server can send messages to another one, or is that one.
+    fn is_connected(&self, server: usize, other: usize) -> bool {
+        let process = self.servers[server].process.as_ref();
+        server == other
+            || process.is_some_and(|it| it.driver.server_status().connected_peers.contains(&self.id_of(other)))
     }
 
     /// The clone, while the address of this place leads to it.
