@@ -30,8 +30,7 @@ build() {
 }
 
 cd "$root"
-sources="Cargo.toml Cargo.lock raft-engine/Cargo.toml raft-engine/src lab/wasm lab/build.sh"
-for mutant in $mutants; do sources="$sources tests/mutants/$mutant.patch"; done
+sources="Cargo.toml Cargo.lock raft-engine/Cargo.toml raft-engine/src lab/wasm lab/build.sh tests/mutants/mutants.toml"
 # shellcheck disable=SC2086 # The names are words.
 sum=$({ rustc --version; find $sources -type f | sort | xargs cat; } | cksum)
 [ "$sum" != "$(cat "$built/sources.sum" 2>/dev/null)" ] || exit 0
@@ -45,11 +44,11 @@ sed 's|^members = .*|members = ["raft-engine", "lab/wasm"]|' Cargo.toml >"$work/
 
 build engine
 for mutant in $mutants; do
+    python3 tests/mutants/run.py --patch "$mutant" >"$built/$mutant.patch.txt"
     # Outside of any repository, git takes the paths of a patch as they are.
-    GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply -C1 "$root/tests/mutants/$mutant.patch"
+    GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply "$built/$mutant.patch.txt"
     build "$mutant"
-    GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply -C1 --reverse "$root/tests/mutants/$mutant.patch"
-    cp "tests/mutants/$mutant.patch" "$built/$mutant.patch.txt"
+    GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply --reverse "$built/$mutant.patch.txt"
 done
 for file in raft-engine/src/core/*.rs; do
     cp "$file" "$built/core/${file##*/}.txt"

@@ -33,5 +33,5 @@ export function functionLink([file, name]) {
 
 /** A link to the patch of a mutant. */
 export function patchLink(text, mutant) {
-  return link(text, `built/${mutant}.patch.txt`, `tests/mutants/${mutant}.patch`, (line) => /^[-+] /.test(line));
+  return link(text, `built/${mutant}.patch.txt`, `the mutant ${mutant}`, (line) => /^[-+] /.test(line));
 }

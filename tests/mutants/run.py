@@ -3,13 +3,13 @@
     python3 tests/mutants/run.py                  every mutant
     python3 tests/mutants/run.py --only vote      those with `vote` in their name
     python3 tests/mutants/run.py --shard 1/4      every fourth of them, from the first on (`make mutants SHARD=1/4`)
-    python3 tests/mutants/run.py --five           five of them, always the same: `make test` runs these
+    python3 tests/mutants/run.py --five           five of them, always the same
     python3 tests/mutants/run.py --list           their names, and the rule that each breaks
-    python3 tests/mutants/run.py --check          only checks that every patch still fits the sources
+    python3 tests/mutants/run.py --check          only checks that the table fits the sources and docs/protocol.md
+    python3 tests/mutants/run.py --patch NAME     prints one mutant for `git apply`
 
-Each `.patch` in this folder breaks one rule; the text above its diff says which. `caught_by.txt` names the test that caught each
-mutant last. That one runs first. If it passes, all unit tests run, then those with real servers, then those of the simulator with
-their 200 seeds; the first failure is noted in `caught_by.txt`. A test that does not end in time counts as a failure.
+The mutants are in `mutants.toml`. The test that the table names runs first. If it passes, all other tests of the crates run, and
+the table needs a correction. A test that does not end in time counts as a failure.
 
 Everything happens in a copy of the sources under build/mutants/. It is built without optimisation, so that one mutant takes a few
 seconds to build.
@@ -19,7 +19,6 @@ import argparse
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -27,17 +26,17 @@ import threading
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-PATCHES = Path(__file__).resolve().parent
-CAUGHT_BY = PATCHES / "caught_by.txt"
+import table
+from table import ROOT
+
 WORK = ROOT / "build" / "mutants"
 TREE = WORK / "tree"
 CARGO = os.environ.get("CARGO", "cargo")
 # The unit tests take a minute, and one of them a few seconds.
 SECONDS_FOR_ONE = 60
 SECONDS_FOR_ALL = 600
-# In caught_by.txt, in front of the tests in raft-engine/tests/server.
-REAL_SERVERS = "real servers: "
+# Files of the test programs that run if the named test passes, in this order.
+ALL_TESTS = ["raft-engine/src", "raft-engine/tests/server", "raft-engine/tests/simulator.rs", "raft-coordination/src"]
 # One rule each of elections, commitment, the disk, reads, and restarts.
 FIVE = [
     "vote-skips-log-check",
@@ -48,41 +47,42 @@ FIVE = [
 ]
 
 
-def copy_sources():
-    """Brings the copy up to date. Files that are the same keep their times, so that cargo does not build them again."""
+def copy_sources(changed):
+    """Brings the copy up to date, with the texts of `changed`. Equal files keep their times, so that cargo does not build them again."""
     listed = subprocess.run(["git", "ls-files", "-z", "-co", "--exclude-standard"], cwd=ROOT, check=True, capture_output=True)
-    names = {name for name in listed.stdout.decode().split("\0") if name and (ROOT / name).is_file()}
-    TREE.mkdir(parents=True, exist_ok=True)
+    names = {Path(name) for name in listed.stdout.decode().split("\0") if name and (ROOT / name).is_file()}
     for path in TREE.rglob("*"):
-        if path.is_file() and str(path.relative_to(TREE)) not in names:
+        if path.is_file() and path.relative_to(TREE) not in names:
             path.unlink()
     for name in names:
-        target = TREE / name
-        if not target.exists() or target.read_bytes() != (ROOT / name).read_bytes():
+        target, content = TREE / name, changed[name].encode() if name in changed else (ROOT / name).read_bytes()
+        if not target.exists() or target.read_bytes() != content:
             target.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(ROOT / name, target)
+            target.write_bytes(content)
 
 
-def build(*what, package="raft-engine"):
-    """Builds a program of the engine from the copy, and returns its path. For some tests, cargo builds `raft-sim`, too."""
+def build(file):
+    """Builds the test program that has the tests of a file, from the copy. Returns its path."""
+    crate, folder, *rest = file.parts
     environment = dict(os.environ, CARGO_TARGET_DIR=str(WORK / "target"), CARGO_INCREMENTAL="1")
     environment.update(CARGO_PROFILE_DEV_DEBUG="0", CARGO_PROFILE_TEST_DEBUG="0", CARGO_PROFILE_TEST_OPT_LEVEL="0")
-    command = [CARGO, *what, "--quiet", "-p", package, "--message-format=json-render-diagnostics"]
-    done = subprocess.run(command, cwd=TREE, env=environment, stdout=subprocess.PIPE, text=True)
+    program = ["--lib"] if folder == "src" else ["--test", Path(rest[0]).stem]
+    command = [CARGO, "test", *program, "--no-run", "--quiet", "--message-format=json-render-diagnostics"]
+    done = subprocess.run(command, cwd=TREE / crate, env=environment, stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:
         sys.exit("a mutant does not build")
-    messages = [json.loads(line) for line in done.stdout.splitlines()]
-    programs = (message for message in messages if message.get("executable"))
-    return next(program["executable"] for program in programs if program["profile"]["test"] == (what[0] == "test"))
+    messages = map(json.loads, done.stdout.splitlines())
+    return next(message["executable"] for message in messages if message.get("executable") and message["profile"]["test"])
 
 
-def first_failure(command, seconds):
-    """Runs tests, and returns the name of the first one that fails; None if all pass."""
+def first_failure(file, test=None):
+    """Runs the tests of the program of a file, or those with a name. Returns the first that fails; None if all pass."""
+    command = [build(file), *([test] if test else [])]
     environment = dict(os.environ, RUST_BACKTRACE="0")
     process = subprocess.Popen(
-        command, cwd=TREE / "raft-engine", env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, process_group=0
+        command, cwd=TREE / file.parts[0], env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, process_group=0
     )
-    limit = threading.Timer(seconds, os.killpg, (process.pid, signal.SIGKILL))
+    limit = threading.Timer(SECONDS_FOR_ONE if test else SECONDS_FOR_ALL, os.killpg, (process.pid, signal.SIGKILL))
     limit.start()
     try:
         for line in process.stdout:
@@ -98,58 +98,51 @@ def first_failure(command, seconds):
             process.wait()
 
 
-def judge(known):
-    """Builds the copy, and returns what catches it: the name of a test; None if nothing does."""
-    programs = {"": ["--lib"], REAL_SERVERS: ["--test", "server"], "simulator: ": ["--test", "simulator"]}
-    kind = REAL_SERVERS if known and known.startswith(REAL_SERVERS) else ""
-    if known and "::" in known:
-        program = build("test", *programs[kind], "--no-run")
-        if first_failure([program, "--exact", known.removeprefix(kind)], SECONDS_FOR_ONE):
-            return known
-    for kind, program in programs.items():
-        failed = first_failure([build("test", *program, "--no-run")], SECONDS_FOR_ALL)
-        if failed:
-            return kind + failed
+def catcher(mutant):
+    """Builds a mutant, and returns what catches it; None if nothing does."""
+    copy_sources(mutant.sources())
+    for file in mutant.test_files():
+        if failed := first_failure(file, mutant.test):
+            return failed
+    for file in ALL_TESTS:
+        if failed := first_failure(Path(file)):
+            return f"{failed}, and not by the test that the table names" if mutant.test else failed
     return None
 
 
-def judge_coordination():
-    """As `judge`, for a mutant of raft-coordination. Its unit tests have its workload for the simulator."""
-    return first_failure([build("test", "--lib", "--no-run", package="raft-coordination"), "--test-threads=1"], SECONDS_FOR_ALL)
-
-
-def apply(patch):
-    """Applies a patch to the copy."""
-    command = ["git", "apply", "-C1", f"--directory={TREE.relative_to(ROOT)}", str(patch)]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True)
-    if done.returncode != 0:
-        sys.exit(f"{patch.name} does not fit the sources any more:\n{done.stderr.decode()}")
-
-
-def check(patches):
-    """Checks that every patch fits the sources as they are."""
+def check(mutants):
+    """Checks that each mutant fits the sources as they are, and that its rule has a row in docs/protocol.md."""
+    page = (ROOT / "docs" / "protocol.md").read_text()
     unfit = 0
-    for patch in patches:
-        done = subprocess.run(["git", "apply", "-C1", "--check", str(patch)], cwd=ROOT, capture_output=True)
-        if done.returncode != 0:
+    for mutant in mutants:
+        try:
+            mutant.sources()
+            mutant.test_files()
+            if f"`{mutant.name}`" not in page:
+                raise table.Unfit(f"{mutant.name}: docs/protocol.md has no row for it")
+        except table.Unfit as error:
             unfit += 1
-            print(f"{patch.name} does not fit the sources any more:\n{done.stderr.decode()}")
-    print(f"{len(patches) - unfit} passed, {unfit} failed")
-    return 1 if unfit else 0
+            print(error)
+    return unfit
 
 
-def shard(patches, part):
-    """Every n-th patch, of `i/n`."""
+def run(mutants):
+    """Runs the mutants, and returns how many survive."""
+    survivors = 0
+    for mutant in mutants:
+        began = time.monotonic()
+        failed = catcher(mutant)
+        survivors += failed is None
+        print(f"{mutant.name:40} {'caught by ' + failed if failed else 'NOT CAUGHT'} ({time.monotonic() - began:.0f} s)", flush=True)
+    return survivors
+
+
+def shard(mutants, part):
+    """Every n-th mutant, of `i/n`."""
     match = re.fullmatch(r"(\d+)/(\d+)", part)
     if not match or not 1 <= int(match[1]) <= int(match[2]):
         sys.exit(f"tests/mutants/run.py: a shard is i/n, for example 1/4, and not {part}")
-    return patches[int(match[1]) - 1 :: int(match[2])]
-
-
-def read_caught_by():
-    """What caught each mutant last."""
-    lines = CAUGHT_BY.read_text().splitlines() if CAUGHT_BY.exists() else []
-    return dict(line.split(None, 1) for line in lines)
+    return mutants[int(match[1]) - 1 :: int(match[2])]
 
 
 def main():
@@ -158,34 +151,21 @@ def main():
     arguments.add_argument("--shard", default="1/1", help="i/n: every n-th mutant")
     arguments.add_argument("--five", action="store_true", help="five of them, always the same")
     arguments.add_argument("--list", action="store_true", help="their names, and the rule that each breaks")
-    arguments.add_argument("--check", action="store_true", help="only checks that every patch still fits the sources")
+    arguments.add_argument("--check", action="store_true", help="only checks that the table fits the sources and docs/protocol.md")
+    arguments.add_argument("--patch", metavar="NAME", help="prints one mutant for `git apply`")
     options = arguments.parse_args()
-    patches = [patch for patch in sorted(PATCHES.glob("*.patch")) if options.only in patch.stem]
-    patches = shard(patches, options.shard)
-    if options.five:
-        patches = [PATCHES / f"{name}.patch" for name in FIVE]
-    if options.list:
-        for patch in patches:
-            print(f"{patch.stem:40} {patch.read_text().splitlines()[0]}")
+    names = FIVE if options.five else [options.patch] if options.patch else None
+    mutants = [mutant for mutant in table.read() if (mutant.name in names if names else options.only in mutant.name)]
+    mutants = shard(mutants, options.shard)
+    if not mutants:
+        sys.exit("tests/mutants/run.py: there is no such mutant. `--list` has the names")
+    if options.list or options.patch:
+        for mutant in mutants:
+            print(mutant.patch() if options.patch else f"{mutant.name:40} {mutant.rule}\n", end="")
         return 0
-    if options.check:
-        return check(patches)
-    caught_by = read_caught_by()
-    survivors = 0
-    for patch in patches:
-        began = time.monotonic()
-        copy_sources()
-        apply(patch)
-        failed = judge_coordination() if " a/raft-coordination/" in patch.read_text() else judge(caught_by.get(patch.stem))
-        survivors += failed is None
-        seconds = time.monotonic() - began
-        print(f"{patch.stem:40} {'caught by ' + failed if failed else 'NOT CAUGHT'} ({seconds:.0f} s)", flush=True)
-        if failed and failed != caught_by.get(patch.stem):
-            caught_by = {**read_caught_by(), patch.stem: failed}
-            CAUGHT_BY.write_text("".join(f"{name:40} {by}\n" for name, by in sorted(caught_by.items())))
-    copy_sources()
-    print(f"{len(patches) - survivors} passed, {survivors} failed")
-    return 1 if survivors else 0
+    failed = check(mutants) or (0 if options.check else run(mutants))
+    print(f"{len(mutants) - failed} passed, {failed} failed")
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":
