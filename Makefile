@@ -163,7 +163,7 @@ pytests: python ## Tests the Python package and its example
 	@cd examples && $(VENV_PYTHON) -W error -m unittest test_tickets
 
 fragments: library $(VENV)/ready ## Compiles or runs the code in the documents; `make bindings` does so for its languages
-	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-engine)
+	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p libraft-engine)
 	@BUILT="$(BUILT)" $(VENV_PYTHON) -W error tests/fragments/test_fragments.py Pages Shell C Rust Python Sql Maven
 
 PATRONI := PYTHONPATH=$(ROOT)/python:$(ROOT)/python/patroni_libraft/tests $(ROOT)/.tools/patroni/bin/python -B
@@ -199,7 +199,7 @@ picture: wasm ## Takes the picture of the README, docs/lab.png
 
 browser: library wasm ## Tests the pages in headless Chromium; PICTURES=folder keeps pictures of them
 	@$(CARGO) build --quiet $(BUILD_DRIVER)
-	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p raft-engine --bin raft-sim)
+	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p libraft-sim)
 	@BUILT="$(BUILT)" lab/tests/run.sh
 
 runtimes: drivers ## Runs a server in each language and runtime that is on this machine

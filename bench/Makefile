@@ -11,7 +11,7 @@ CARGO ?= cargo
 PYTHON ?= python3
 PROFILE ?= release
 # As in the Makefile of the repository: with the words of its other builds, cargo does not build the engine again.
-ENGINE := $(if $(filter checked,$(PROFILE)),--workspace --all-features --profile checked,--profile $(PROFILE) -p raft-engine)
+ENGINE := $(if $(filter checked,$(PROFILE)),--workspace --all-features --profile checked,--profile $(PROFILE) -p libraft-engine)
 CFLAGS ?= -O2 -g
 WARNINGS := -std=c11 -Wall -Wextra -Werror
 

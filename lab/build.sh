@@ -30,17 +30,17 @@ build() {
 }
 
 cd "$root"
-sources="Cargo.toml Cargo.lock raft-engine/Cargo.toml raft-engine/src lab/wasm lab/build.sh tests/mutants/mutants.toml"
+sources="Cargo.toml Cargo.lock raft-proto raft-sim lab/wasm lab/build.sh tests/mutants/mutants.toml"
 # shellcheck disable=SC2086 # The names are words.
 sum=$({ rustc --version; find $sources -type f | sort | xargs cat; } | cksum)
 [ "$sum" != "$(cat "$built/sources.sum" 2>/dev/null)" ] || exit 0
 
 echo "--- the engine for WebAssembly, in lab/built/"
 rm -rf "$work/tree" "$built"
-mkdir -p "$work/tree/lab" "$built/core"
-cp -R Cargo.lock raft-engine "$work/tree"
+mkdir -p "$work/tree/lab" "$built/raft"
+cp -R Cargo.lock raft-proto raft-sim "$work/tree"
 cp -R lab/wasm "$work/tree/lab"
-sed 's|^members = .*|members = ["raft-engine", "lab/wasm"]|' Cargo.toml >"$work/tree/Cargo.toml"
+sed 's|^members = .*|members = ["raft-proto", "raft-sim", "lab/wasm"]|' Cargo.toml >"$work/tree/Cargo.toml"
 
 build engine
 for mutant in $mutants; do
@@ -50,7 +50,7 @@ for mutant in $mutants; do
     build "$mutant"
     GIT_CEILING_DIRECTORIES=$work git -C "$work/tree" apply --reverse "$built/$mutant.patch.txt"
 done
-for file in raft-engine/src/core/*.rs; do
-    cp "$file" "$built/core/${file##*/}.txt"
+for file in raft-proto/src/raft/*.rs; do
+    cp "$file" "$built/raft/${file##*/}.txt"
 done
 echo "$sum" >"$built/sources.sum"

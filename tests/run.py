@@ -71,7 +71,7 @@ STEPS = [
     Step(
         "unit",
         "unit tests, recovery, real servers in one process, raftctl",
-        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-engine/tests"), *tests_in("raft-coordination/tests"), *tests_in("raftctl/tests"), *tests_in("tests/tests")),
+        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-proto/tests"), *tests_in("raft-sim/tests"), *tests_in("raft-engine/tests"), *tests_in("raft-coordination/tests"), *tests_in("raftctl/tests"), *tests_in("tests/tests")),
         ("build",),
     ),
     Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",)),
@@ -110,8 +110,8 @@ STEPS = [
 QUICK = [
     FORMAT,
     LINT,
-    Step("unit", "the engine's unit tests", cargo("test", "-p", "raft-engine", "--lib")),
-    Step("sim", f"{QUICK_SEEDS} seeds of the simulator", cargo("run", "--quiet", "--profile", "test", "-p", "raft-engine", "--bin", "raft-sim", "--", "--seeds", QUICK_SEEDS, "--threads", CORES)),
+    Step("unit", "the engine's unit tests", cargo("test", "-p", "libraft-proto", "-p", "libraft-sim", "-p", "libraft-engine", "--lib")),
+    Step("sim", f"{QUICK_SEEDS} seeds of the simulator", cargo("run", "--quiet", "--profile", "test", "-p", "libraft-sim", "--", "--seeds", QUICK_SEEDS, "--threads", CORES)),
 ]
 
 CARGO_COUNT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed;", re.M)

@@ -8,11 +8,11 @@ mod checked;
 use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
-use raft_engine::fuzz::{TARGETS, Target};
+use raft_engine::fuzz::{Target, targets};
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
     let name = std::env::var("RAFT_FUZZ_DECODER").expect("RAFT_FUZZ_DECODER names a decoder");
-    TARGETS.into_iter().find(|target| target.name == name).unwrap_or_else(|| panic!("there is no decoder {name}"))
+    targets().find(|target| target.name == name).unwrap_or_else(|| panic!("there is no decoder {name}"))
 });
 
 fuzz_target!(|input: &[u8]| {

@@ -13,7 +13,7 @@ import { Run, leaderOf } from "../page/run.js";
  * @property {(cluster: Cluster) => Generator} prepare  runs unseen
  * @property {(cluster: Cluster) => Generator} play  returns `{seen, why}`: what one has seen, and why it is safe
  * @property {boolean} [isAboutTime]  it does not hurry while only heartbeats are sent
- * @property {[string, string]} [source]  the file of core/ that keeps the rule, and a function in it
+ * @property {[string, string]} [source]  the file of raft/ that keeps the rule, and a function in it
  */
 
 /** A script looks at the cluster every so many milliseconds: while it prepares, and while it plays. */

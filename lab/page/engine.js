@@ -50,12 +50,12 @@ export class Engine {
     return Boolean(this.#exports.advance(until));
   }
 
-  /** Carries out an `Act` of raft-engine/src/sim/world/stage/acts.rs, such as `{kill: {server: 2}}`. */
+  /** Carries out an `Act` of raft-sim/src/interactive/acts.rs, such as `{kill: {server: 2}}`. */
   act(act) {
     this.#ask({ act });
   }
 
-  /** The `Scene` of raft-engine/src/sim/world/stage/scene.rs. */
+  /** The `Scene` of raft-sim/src/interactive/scene.rs. */
   scene() {
     return this.#ask("scene");
   }

@@ -25,10 +25,10 @@ function link(text, href, title, isMarked) {
   return html("a", { href, click, class: "source" }, text);
 }
 
-/** A link to a function in a file of core/. */
+/** A link to a function in a file of raft/. */
 export function functionLink([file, name]) {
   const isMarked = (line) => new RegExp(`\\bfn ${name}\\b`).test(line);
-  return link(`core/${file}`, `built/core/${file}.txt`, `raft-engine/src/core/${file}`, isMarked);
+  return link(`raft/${file}`, `built/raft/${file}.txt`, `raft-proto/src/raft/${file}`, isMarked);
 }
 
 /** A link to the patch of a mutant. */

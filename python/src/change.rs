@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use raft_engine::server::{GroupSettings, MemberChange, MemberRole};
-use raft_engine::types::ServerId;
+use raft_engine::{GroupSettings, MemberChange, MemberRole, ServerId};
 
 /// The fields of `raft_engine.GroupSettings`, in their order. The first two are seconds.
 pub(crate) type SettingsRow = (f64, f64, u32, u32);

@@ -3,7 +3,6 @@
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyByteArray, PyBytes, PyMemoryView};
-use raft_engine::server;
 
 /// A committed command: the bytes of one proposal, with their revision and time.
 #[pyclass(frozen, get_all, module = "raft_engine.machine")]
@@ -42,9 +41,9 @@ impl Command {
 
 impl Command {
     /// Copies a command of a batch.
-    pub(crate) fn copy(py: Python<'_>, command: server::Command<'_>) -> Self {
+    pub(crate) fn copy(py: Python<'_>, command: raft_engine::Command<'_>) -> Self {
         let data = PyBytes::new(py, command.data).unbind();
-        let server::Command { revision, term, log_time, wall_time, .. } = command;
+        let raft_engine::Command { revision, term, log_time, wall_time, .. } = command;
         Self { revision, term, log_time: log_time.0, wall_time: wall_time.0, data }
     }
 }

@@ -3,7 +3,7 @@
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use raft_engine::operator::GroupSummary;
-use raft_engine::server::{EngineStatus, GroupStatus};
+use raft_engine::{EngineStatus, GroupStatus};
 
 pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<Bound<'py, PyDict>> {
     let fields = PyDict::new(py);

@@ -2,7 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
-use raft_engine::server::{DigestAnswer, DigestCheck, DigestVerdict};
+use raft_engine::{DigestAnswer, DigestCheck, DigestVerdict};
 
 /// Index, verdict, and a row for each replica: id, answer, digest, digest of the sessions, whether it differs.
 pub(crate) fn row<'py>(py: Python<'py>, check: &DigestCheck) -> PyResult<Bound<'py, PyTuple>> {

@@ -3,8 +3,8 @@
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use raft_engine::offline::RecoveryOptions;
-use raft_engine::server::{GroupReport, RECOVERY_RISK, inspect, recover_quorum};
-use raft_engine::types::{GroupId, Position};
+use raft_engine::offline::{GroupReport, RECOVERY_RISK, inspect, recover_quorum};
+use raft_engine::{GroupId, Position};
 
 use crate::error;
 

@@ -1,10 +1,10 @@
 //! The engine's errors, as exceptions of `raft_engine.errors`.
 
 use pyo3::prelude::*;
-use raft_engine::SimulationError;
+use raft_engine::offline::OfflineError;
 use raft_engine::operator::OperatorError;
-use raft_engine::server::{
-    CloseError, ConfigError, DispatchError, OfflineError, OpenError, Outcome, Refused, ReloadError, StartError,
+use raft_engine::{
+    CloseError, ConfigError, DispatchError, OpenError, Outcome, Refused, ReloadError, SimulationError, StartError,
 };
 
 use crate::outcome;

@@ -6,8 +6,7 @@ use bytes::Bytes;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyTuple};
-use raft_engine::server::{self, Consistency, PastEvent, Proposal, QueryRequest, ReadRequest, SessionId, SessionKey};
-use raft_engine::types::ServerId;
+use raft_engine::{Consistency, PastEvent, Proposal, QueryRequest, ReadRequest, ServerId, SessionId, SessionKey};
 
 use crate::change::{ChangeRow, change, duration, seconds};
 use crate::command::bytes_of;
@@ -18,12 +17,12 @@ use crate::{error, notice, status};
 /// The engine's group.
 #[pyclass(frozen, module = "raft_engine._native")]
 pub(crate) struct Group {
-    group: server::Group,
+    group: raft_engine::Group,
     process: Process,
 }
 
 impl Group {
-    pub(crate) fn new(group: server::Group, process: Process) -> Self {
+    pub(crate) fn new(group: raft_engine::Group, process: Process) -> Self {
         Self { group, process }
     }
 }

@@ -2,11 +2,10 @@
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
-use raft_engine::server::{
-    ApplyBatch, ApplyFailure, Completion, HostDigest, Notice, Query, SnapshotReader, SnapshotSource, SnapshotStep,
-    StateMachine,
+use raft_engine::{
+    ApplyBatch, ApplyFailure, Completion, HostDigest, Notice, Query, Revision, SnapshotReader, SnapshotSource,
+    SnapshotStep, StateMachine,
 };
-use raft_engine::types::Revision;
 
 use crate::command::Command;
 use crate::{notice, outcome, reader};

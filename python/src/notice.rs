@@ -2,8 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
-use raft_engine::server::{Member, MemberRole, Notice};
-use raft_engine::types::ServerId;
+use raft_engine::{Member, MemberRole, Notice, ServerId};
 
 use crate::digest;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyTuple};
 use raft_engine::operator::{Credentials, Operator as Engine, OperatorError};
-use raft_engine::types::{GroupId, ServerId};
+use raft_engine::{GroupId, ServerId};
 
 use crate::change::{ChangeRow, change, duration, seconds};
 use crate::{described, digest, error, status};

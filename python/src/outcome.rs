@@ -3,7 +3,7 @@
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use raft_engine::server::{Completion, NotApplied, Outcome, Unknown};
+use raft_engine::{Completion, NotApplied, Outcome, Unknown};
 
 use crate::digest;
 

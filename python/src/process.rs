@@ -2,7 +2,7 @@
 //! a lock that one of them held stays locked for ever.
 
 use pyo3::PyResult;
-use raft_engine::server::Refused;
+use raft_engine::Refused;
 
 use crate::error;
 

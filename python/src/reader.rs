@@ -7,7 +7,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use pyo3::exceptions::{PyOSError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use raft_engine::server;
 
 /// A snapshot on the local disk. Reading it fails after `restore` has returned.
 #[pyclass(frozen, module = "raft_engine._native")]
@@ -19,14 +18,14 @@ pub(crate) struct SnapshotReader {
     term: u64,
 }
 
-struct Lent(NonNull<server::SnapshotReader>);
+struct Lent(NonNull<raft_engine::SnapshotReader>);
 
 // SAFETY: the engine's reader is Send, and the mutex around this gives it to one thread at a time.
 unsafe impl Send for Lent {}
 
 const _: fn() = || {
     fn is_send<T: Send>() {}
-    is_send::<server::SnapshotReader>();
+    is_send::<raft_engine::SnapshotReader>();
 };
 
 impl SnapshotReader {
@@ -38,7 +37,7 @@ impl SnapshotReader {
 /// Lends the engine's reader to Python for as long as `call` runs.
 pub(crate) fn lend<R>(
     py: Python<'_>,
-    reader: &mut server::SnapshotReader,
+    reader: &mut raft_engine::SnapshotReader,
     call: impl FnOnce(&Bound<'_, SnapshotReader>) -> PyResult<R>,
 ) -> PyResult<R> {
     let (revision, term) = (reader.revision(), reader.term());

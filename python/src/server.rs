@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use raft_engine::server::{self, Config, Dispatch, DispatchError, MemberArgument, Share, StartHow};
-use raft_engine::types::{GroupId, ServerId};
-use raft_engine::{Log, LogLevel};
+use raft_engine::{Config, Dispatch, DispatchError, GroupId, Log, LogLevel, MemberArgument, ServerId, Share, StartHow};
 
 use crate::change::{MemberRow, SettingsRow, settings};
 use crate::coordination::{self, Client};
@@ -25,7 +23,7 @@ type StartRow = (Option<Vec<MemberRow>>, SettingsRow, Option<Vec<String>>);
 /// The engine's server. Dropping it closes it.
 #[pyclass(frozen, module = "raft_engine._native")]
 pub(crate) struct Server {
-    server: ManuallyDrop<server::Server>,
+    server: ManuallyDrop<raft_engine::Server>,
     process: Process,
     lines: Arc<Lines>,
 }
@@ -52,7 +50,7 @@ impl Server {
         let log = lines.clone();
         config.log = Some(Log::new(LogLevel::Info, move |record| log.add(record)));
         let process = Process::current();
-        let server = py.detach(|| server::Server::open(config)).map_err(|failure| error::open(&failure))?;
+        let server = py.detach(|| raft_engine::Server::open(config)).map_err(|failure| error::open(&failure))?;
         Ok(Self { server: ManuallyDrop::new(server), process, lines })
     }
 
@@ -138,7 +136,7 @@ fn start_how((members, group_settings, contacts): StartRow) -> PyResult<StartHow
 /// Makes a secret for a cluster.
 #[pyfunction]
 pub(crate) fn generate_secret() -> PyResult<String> {
-    Ok(server::generate_secret()?)
+    Ok(raft_engine::generate_secret()?)
 }
 
 impl Drop for Server {

@@ -5,7 +5,7 @@ use std::mem::ManuallyDrop;
 
 use pyo3::prelude::*;
 use pyo3::types::PyList;
-use raft_engine::server::{self, Proposal};
+use raft_engine::Proposal;
 
 use crate::change::duration;
 use crate::command::bytes_of;
@@ -15,12 +15,12 @@ use crate::process::Process;
 /// Dropping it closes the session after its last command.
 #[pyclass(frozen, module = "raft_engine._native")]
 pub(crate) struct Session {
-    session: ManuallyDrop<server::Session>,
+    session: ManuallyDrop<raft_engine::Session>,
     process: Process,
 }
 
 impl Session {
-    pub(crate) fn new(session: server::Session, process: Process) -> Self {
+    pub(crate) fn new(session: raft_engine::Session, process: Process) -> Self {
         Self { session: ManuallyDrop::new(session), process }
     }
 }

@@ -3,8 +3,7 @@
 use std::cell::RefCell;
 
 use pyo3::prelude::*;
-use raft_engine::trial::simulate_with;
-use raft_engine::{DifferenceKind, SimulationOptions, StateMachine};
+use raft_engine::{DifferenceKind, SimulationOptions, StateMachine, simulate_with};
 
 use crate::error;
 use crate::machine::PythonMachine;

@@ -2,7 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
-use raft_engine::server::{Change, Configuration, GroupStatus, ServerStatus};
+use raft_engine::{Change, Configuration, GroupStatus, ServerStatus};
 
 use crate::{described, digest, notice};
 

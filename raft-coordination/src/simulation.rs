@@ -11,7 +11,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raft_engine::ServerId;
 use raft_engine::service::{decode, encode};
-use raft_engine::sim::{Call, Committed, Turn, Workload, run_workload};
+use raft_sim::{Call, Committed, Turn, Workload, run_workload};
 
 use crate::command::{Begin, Command, Grant, Outcome, Process};
 use crate::error::Error;

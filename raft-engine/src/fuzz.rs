@@ -1,36 +1,13 @@
-//! Every decoder that reads from the network or from the disk, as a function that takes any bytes.
-//!
-//! The functions check that no input causes a panic, and that a value that was read is written as the same bytes. Most
-//! inputs of a fuzzer would fail a checksum and reach nothing else. So the functions first make the checksums right.
-//!
-//! Each function lies beside its decoder, in the file `fuzz.rs` of its layer. This file lists them for their two callers:
-//! the test `tests/fuzz`, and the program behind `make fuzz`. CONTRIBUTING.md says how to add one.
+//! Every decoder that reads from the network or from the disk, as a function that takes any bytes. For fuzzers: this module
+//! needs the feature `fuzz`, and promises no stable interface.
 
-use crate::{apply, driver, server, storage, transport};
+pub use raft_proto::fuzz::Target;
 
-/// A decoder to fuzz.
-#[derive(Clone, Copy, Debug)]
-pub struct Target {
-    /// The name of the decoder, and of the folder in `/fuzz/corpus`.
-    pub name: &'static str,
-    /// Decodes any bytes. Returns whether they held a value. Panics only if there is a defect.
-    pub run: fn(&[u8]) -> bool,
-}
+use crate::net::tls;
 
 /// All decoders.
-pub const TARGETS: [Target; 11] = [
-    Target { name: "batch", run: storage::fuzz::batch },
-    Target { name: "checkpoint", run: storage::fuzz::checkpoint },
-    Target { name: "connection", run: transport::fuzz::connection },
-    Target { name: "entry", run: driver::fuzz::entry },
-    Target { name: "listing", run: storage::fuzz::listing },
-    Target { name: "manifest", run: storage::fuzz::manifest },
-    Target { name: "message", run: transport::fuzz::message },
-    Target { name: "secret", run: server::fuzz::secret },
-    Target { name: "server_uri", run: server::fuzz::server_uri },
-    Target { name: "sessions", run: apply::sessions::fuzz::sessions },
-    Target { name: "snapshot", run: storage::fuzz::snapshot },
-];
-
-#[cfg(test)]
-mod tests;
+pub fn targets() -> impl Iterator<Item = Target> {
+    let own =
+        [Target { name: "secret", run: tls::fuzz::secret }, Target { name: "server_uri", run: tls::fuzz::server_uri }];
+    raft_proto::fuzz::TARGETS.into_iter().chain(own)
+}

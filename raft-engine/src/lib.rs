@@ -119,47 +119,37 @@
 //! The repository's `docs/` has more: `operations.md` for operators, `architecture.md` for those who read the source.
 //!
 //! The crate runs on Linux, on x86-64 and aarch64. It needs no asynchronous runtime: a server has a few threads of its
-//! own. Without the feature `server`, which is on by default, only the layers that decide and the simulator are left. They
-//! also build for `wasm32-unknown-unknown`.
+//! own. It moves the bytes, and `libraft-proto` takes every decision.
 
 #![deny(unsafe_code)]
-#![cfg_attr(not(feature = "server"), allow(dead_code, unused_imports, reason = "only the server uses some parts"))]
 
 /// Compiles the program in Rust of the repository's front page.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 struct Readme;
 
-// The layers, from the bottom up (docs/architecture.md). `server` and `sim` move bytes, for real or under virtual time,
-// and decide nothing. Everything from `driver` down decides, and touches no file, socket, thread or clock. They are
-// public for the simulator, the tests and the other crates of this repository; what a program uses is exported below.
-#[doc(hidden)]
-pub mod apply;
-#[doc(hidden)]
-pub mod codec;
-#[doc(hidden)]
-pub mod core;
-#[doc(hidden)]
-pub mod driver;
-#[cfg(feature = "server")]
-#[doc(hidden)]
+// Imports go down this list (docs/architecture.md).
+mod api;
+mod check;
+mod client;
+#[cfg(feature = "fuzz")]
 pub mod fuzz;
-#[doc(hidden)]
-pub mod memory_disk;
-#[cfg(feature = "server")]
-#[doc(hidden)]
-pub mod server;
-#[doc(hidden)]
-pub mod sim;
-#[doc(hidden)]
-pub mod storage;
-#[doc(hidden)]
-pub mod transport;
-#[cfg(feature = "server")]
-#[doc(hidden)]
-pub mod trial;
-#[doc(hidden)]
-pub mod types;
+
+mod runtime;
+
+mod machine;
+mod requests;
+
+mod disk;
+
+mod config;
+mod error;
+
+mod monitoring;
+mod net;
+
+mod callback;
+mod os;
 
 /// The bytes of proposals, queries and results: cheap to clone, made from a `Vec<u8>`, a `String` or a literal by
 /// `into()`.
@@ -167,65 +157,78 @@ pub mod types;
 pub use bytes::Bytes;
 
 // A server.
-#[cfg(feature = "server")]
+pub use api::server::Server;
+pub use config::{Config, ConfigError, Dispatch};
+pub use error::{CloseError, DispatchError, OpenError, ReloadError};
+pub use monitoring::peers::PeerStatus;
+pub use monitoring::status::ServerStatus;
+pub use net::plaintext::Plaintext;
+pub use net::tls::generate_secret;
 #[doc(inline)]
-pub use server::{
-    CloseError, Config, ConfigError, Dispatch, DispatchError, EngineStatus, Founder, OpenError, PeerStatus, Plaintext,
-    ReloadError, Server, ServerStatus, Settings, Share, WorkSignal, generate_secret,
-};
+pub use raft_proto::endpoint::{Founder, ServerStatus as EngineStatus, Settings};
+pub use runtime::signal::WorkSignal;
+pub use runtime::work::Share;
 
 // A group on it, and its state machine.
-#[cfg(feature = "server")]
-#[doc(inline)]
-pub use server::{
-    ApplyBatch, ApplyFailure, Command, Group, GroupSettings, GroupStatus, MemberArgument, Notice, Query, Role,
-    SnapshotFile, SnapshotReader, SnapshotSource, SnapshotStep, StartError, StartHow, StateMachine, WorkHandler,
-    WorkItem,
+pub use api::group::Group;
+pub use error::StartError;
+pub use machine::snapshot_files::SnapshotFile;
+pub use machine::state_machine::{
+    ApplyBatch, ApplyFailure, Query, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
 };
+pub use machine::work_item::{WorkHandler, WorkItem};
 #[doc(inline)]
-pub use types::ElectionReason;
+pub use raft_proto::{
+    apply::Command,
+    endpoint::{MemberArgument, Notice, StartHow},
+    types::{ElectionReason, GroupSettings, GroupStatus, Role},
+};
 
 // Requests to a group, and how they end.
-#[cfg(feature = "server")]
+pub use api::group::{Answered, Applied, QueryRequest, ReadRequest};
+pub use api::sessions::Session;
+pub use error::{CallError, Refused};
 #[doc(inline)]
-pub use server::{
-    Answered, Applied, CallError, Completion, Consistency, NotApplied, Outcome, PortableSession, Proposal,
-    QueryRequest, ReadRequest, Refused, Session, SessionId, SessionKey, SessionKeyError, Unknown,
+pub use raft_proto::{
+    apply::{Completion, Outcome, Unknown},
+    endpoint::{Consistency, NotApplied},
+    types::{PortableSession, SessionId, SessionKey, SessionKeyError},
 };
+pub use requests::proposal::Proposal;
 
 // Members.
-#[cfg(feature = "server")]
 #[doc(inline)]
-pub use server::{Change, Configuration, Member, MemberChange, MemberRole};
-#[cfg(feature = "server")]
+pub use raft_proto::types::{Change, Configuration, Member, MemberChange, MemberRole};
+
+// Monitoring.
+pub use monitoring::history::{Log, LogRecord, PastEvent};
+pub use monitoring::metrics::{GroupMetrics, Lag, Latencies, Metrics};
 #[doc(inline)]
-pub use server::{GroupMetrics, Lag, Latencies, Log, LogLevel, LogRecord, Metrics, PastEvent};
+pub use raft_proto::types::LogLevel;
 
 // Comparing replicas.
-#[cfg(feature = "server")]
 #[doc(inline)]
-pub use server::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, HostDigest, StateDigest};
+pub use raft_proto::types::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, HostDigest, StateDigest};
 
 // Your state machine in simulated clusters.
-#[cfg(feature = "server")]
-#[doc(inline)]
-pub use trial::{Difference, DifferenceKind, SimulationError, SimulationOptions, SimulationReport, simulate};
+pub use check::{
+    Difference, DifferenceKind, Factory, SimulationError, SimulationOptions, SimulationReport, simulate, simulate_with,
+};
 
 // Names and places.
 #[doc(inline)]
-pub use types::{
+pub use raft_proto::types::{
     ClusterId, GroupId, Identity, Incarnation, Index, Lineage, LogTime, Position, Revision, ServerId, Term, WallTime,
 };
 
 /// Running servers, over the network: their status, events, metrics and settings, membership changes,
 /// leadership transfers and snapshots. For tools, monitoring and scripts; a program that embeds a server uses its
 /// [`Group`].
-#[cfg(feature = "server")]
 pub mod operator {
     #[doc(inline)]
-    pub use crate::server::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
+    pub use crate::client::operator::{ConnectFailure, Credentials, Operator, OperatorError, ServerReport};
     #[doc(inline)]
-    pub use crate::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
+    pub use raft_proto::types::{Election, EventKind, EventReport, GroupSummary, PeerLink, ServerHealth};
 }
 
 /// Parts for a *service*: a state machine that also serves programs which are no members, on a port of its own.
@@ -235,23 +238,21 @@ pub mod operator {
 /// `raft://shop/client`. The port of the servers refuses such a certificate. What the bytes mean is up to the service.
 ///
 /// The parts keep the engine's promises to its host: they raise no signal, and a forked child keeps none of their sockets.
-#[cfg(feature = "server")]
 pub mod service {
     #[doc(inline)]
-    pub use crate::codec::{CodecError, decode_own as decode, encode, encode_into};
+    pub use crate::client::service::*;
     #[doc(inline)]
-    pub use crate::server::service::*;
+    pub use raft_proto::codec::{CodecError, decode_own as decode, encode, encode_into};
 }
 
 /// Data directories of servers that do not run: what they hold, and how to recover a group that lost its majority.
 ///
 /// Read [`RECOVERY_RISK`](offline::RECOVERY_RISK) first, and `docs/operations.md` in the repository.
-#[cfg(feature = "server")]
 pub mod offline {
     #[doc(inline)]
-    pub use crate::server::{
-        DirectoryReport, GroupReport, OfflineError, RECOVERY_RISK, Recovered, RecoveryRefusal, inspect, recover_quorum,
-    };
+    pub use crate::api::offline::{OfflineError, RECOVERY_RISK, inspect, recover_quorum};
     #[doc(inline)]
-    pub use crate::types::{Lack, QuorumRecovery, RecoveryOptions};
+    pub use raft_proto::endpoint::{DirectoryReport, GroupReport, Recovered, RecoveryRefusal};
+    #[doc(inline)]
+    pub use raft_proto::types::{Lack, QuorumRecovery, RecoveryOptions};
 }

@@ -8,12 +8,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_engine::server::{
-    ApplyBatch, ApplyFailure, Config, Consistency, Group, GroupReport, MemberArgument, MemberChange, MemberRole,
-    Notice, OfflineError, OpenError, RECOVERY_RISK, RecoveryRefusal, Role, Server, SnapshotReader, SnapshotSource,
-    SnapshotStep, StartHow, StateMachine, inspect, recover_quorum,
+use raft_engine::offline::{GroupReport, OfflineError, RECOVERY_RISK, RecoveryRefusal, inspect, recover_quorum};
+use raft_engine::{
+    ApplyBatch, ApplyFailure, Config, Consistency, Group, GroupId, GroupSettings, MemberArgument, MemberChange,
+    MemberRole, Notice, OpenError, Position, Role, Server, ServerId, SnapshotReader, SnapshotSource, SnapshotStep,
+    StartHow, StateMachine,
 };
-use raft_engine::types::{GroupId, GroupSettings, Position, ServerId};
 
 const BOUND: Duration = Duration::from_secs(60);
 const LOST: GroupId = GroupId(1);

@@ -3,8 +3,7 @@
 use std::ffi::{CString, c_char, c_void};
 use std::ptr;
 
-use raft_engine::trial::simulate_with;
-use raft_engine::{DifferenceKind, SimulationError, SimulationOptions, SimulationReport, StateMachine};
+use raft_engine::{DifferenceKind, SimulationError, SimulationOptions, SimulationReport, StateMachine, simulate_with};
 
 use crate::call::{InCallback, Versioned, accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized};
 use crate::error::{Failure, RAFT_ERR_INTERNAL, name, raft_error};

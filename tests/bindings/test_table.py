@@ -10,7 +10,7 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 SOURCES = {
     "C": ["include/raft/raft.h"],
     "C++": ["include/raft/*.hpp"],
-    "Rust": ["raft-engine/src/**/*.rs", "raft-coordination/src/*.rs"],
+    "Rust": ["raft-engine/src/**/*.rs", "raft-proto/src/**/*.rs", "raft-coordination/src/*.rs"],
     "Python": ["python/raft_engine/*.py", "python/raft_engine/coordination/*.py"],
     "Go": ["bindings/go/*.go"],
     "Java": ["bindings/java/src/main/**/*.java", "bindings/java/src/main/native/*.c"],

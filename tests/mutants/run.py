@@ -36,7 +36,7 @@ CARGO = os.environ.get("CARGO", "cargo")
 SECONDS_FOR_ONE = 60
 SECONDS_FOR_ALL = 600
 # Files of the test programs that run if the named test passes, in this order.
-ALL_TESTS = ["raft-engine/src", "raft-engine/tests/server", "raft-engine/tests/simulator.rs", "raft-coordination/src"]
+ALL_TESTS = ["raft-proto/src", "raft-engine/src", "raft-engine/tests/server", "raft-sim/tests/simulator.rs", "raft-coordination/src"]
 # One rule each of elections, commitment, the disk, reads, and restarts.
 FIVE = [
     "vote-skips-log-check",

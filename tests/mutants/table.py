@@ -10,7 +10,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent.parent
 TABLE = Path(__file__).with_name("mutants.toml")
 # The crates whose rules are broken, and whose tests notice it.
-CRATES = ["raft-engine", "raft-coordination"]
+CRATES = ["raft-proto", "raft-sim", "raft-engine", "raft-coordination"]
 
 
 class Unfit(Exception):

@@ -8,11 +8,9 @@
 
 pub mod cluster;
 pub mod durability;
-pub mod edges;
 pub mod history;
 pub mod links;
 pub mod process;
 pub mod resp;
-mod tokens;
 pub mod trace;
 pub mod workload;

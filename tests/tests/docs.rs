@@ -46,9 +46,12 @@ fn missing(page: &str, is_file: impl Fn(&str) -> bool, is_mutant: impl Fn(&str) 
 /// The text of a page whose tables name only what exists.
 fn checked(name: &str) -> String {
     let page = std::fs::read_to_string(root().join(name)).expect("the page");
-    let sources =
-        ["raft-engine", "raft-coordination", "tests/processes"].map(|name| sources(&root().join(name))).concat();
-    let is_file = |name: &str| ["raft-engine/src", ""].iter().any(|folder| root().join(folder).join(name).is_file());
+    let sources = ["raft-proto", "raft-sim", "raft-engine", "raft-coordination", "tests/processes"]
+        .map(|name| sources(&root().join(name)))
+        .concat();
+    let is_file = |name: &str| {
+        ["raft-proto/src", "raft-engine/src", ""].iter().any(|folder| root().join(folder).join(name).is_file())
+    };
     let mutants = std::fs::read_to_string(root().join("tests/mutants/mutants.toml")).expect("the mutants");
     let is_mutant = |name: &str| mutants.contains(&format!("\n[{name}]\n"));
     let missing = missing(&page, is_file, is_mutant, &sources);
@@ -72,7 +75,7 @@ fn everything_that_the_protocol_page_names_exists() {
 
 #[test]
 fn a_missing_name_is_found() {
-    let page = "| a | b | `core/no.rs` | `no_such_test`, mutant `no-such` |\n| a | b | `core/yes.rs` | `a_test` |\n";
-    let found = missing(page, |name| name == "core/yes.rs", |_| false, "fn a_test() {}");
+    let page = "| a | b | `raft/no.rs` | `no_such_test`, mutant `no-such` |\n| a | b | `raft/yes.rs` | `a_test` |\n";
+    let found = missing(page, |name| name == "raft/yes.rs", |_| false, "fn a_test() {}");
     assert_eq!(found.len(), 3, "{found:?}");
 }

@@ -7,8 +7,8 @@
 
 use std::cell::RefCell;
 
-use raft_engine::sim::{Act, Options, Scale, Scene, Stage};
-use raft_engine::types::Time;
+use raft_proto::types::Time;
+use raft_sim::{Act, Options, Scale, Scene, Stage};
 use serde::Deserialize;
 
 #[link(wasm_import_module = "page")]

@@ -7,7 +7,7 @@ mod checked;
 use std::path::{Path, PathBuf};
 
 use checked::run;
-use raft_engine::fuzz::{TARGETS, Target};
+use raft_engine::fuzz::{Target, targets};
 
 /// How many inputs each decoder gets.
 const INPUTS: u64 = 300_000;
@@ -56,10 +56,10 @@ fn input(corpus: &[(PathBuf, Vec<u8>)], seed: u64) -> Vec<u8> {
 }
 
 #[test]
-fn every_decoder_survives_its_corpus() {
-    for target in TARGETS {
+fn every_input_of_the_corpus_holds_a_value() {
+    for target in targets() {
         for (file, input) in corpus(target) {
-            run(target, &input, &file.display().to_string());
+            assert!(run(target, &input, &file.display().to_string()), "{} is refused", file.display());
         }
     }
 }
@@ -67,7 +67,7 @@ fn every_decoder_survives_its_corpus() {
 #[test]
 fn every_decoder_survives_changed_inputs() {
     std::thread::scope(|scope| {
-        for target in TARGETS {
+        for target in targets() {
             scope.spawn(move || {
                 let corpus = corpus(target);
                 let is_value = |seed: &u64| run(target, &input(&corpus, *seed), &format!("that of seed {seed}"));

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::sync::mpsc::channel;
 
-use raft_engine::server::inspect;
+use raft_engine::offline::inspect;
 use raft_engine::{Config, Log, LogLevel, Server};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

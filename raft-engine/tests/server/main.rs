@@ -4,7 +4,7 @@ mod bad_blocks;
 mod budgets;
 mod callbacks;
 mod cluster;
-#[path = "../../src/server/tls/tests/company.rs"]
+#[path = "../../src/net/tls/tests/company.rs"]
 mod company;
 mod digests;
 mod exactly_once;

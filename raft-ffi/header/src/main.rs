@@ -80,7 +80,7 @@ fn run(root: &Path) -> Result<(), String> {
 fn stale(root: &Path) -> Result<Vec<(String, String)>, String> {
     let header = header(root)?;
     let all = Description::read(&header);
-    let statuses = read(&root.join("raft-engine/src/types/status.rs"))?;
+    let statuses = read(&root.join("raft-proto/src/types/status.rs"))?;
     let mut files = java::files(&all);
     let others = [
         ("include/raft/raft.h", header),

@@ -1,5 +1,5 @@
 //! What the Python package shows of the engine: enums, and the plain fields of the statuses. The package uses the engine
-//! itself and not the C ABI, so the statuses are those of `raft-engine/src/types/status.rs`.
+//! itself and not the C ABI, so the statuses are those of `raft-proto/src/types/status.rs`.
 
 use crate::comment::{lines, paragraphs};
 use crate::description::{Description, FAMILIES, translated};
@@ -103,7 +103,7 @@ pub(crate) fn module(all: &Description, source: &str) -> String {
 pub(crate) fn conversions(source: &str) -> String {
     let mut text = String::from(
         "//! The plain fields of statuses, as dicts. NOTE\n\nuse pyo3::prelude::*;\nuse pyo3::types::{PyDict, PyTuple};\n\
-         use raft_engine::operator::GroupSummary;\nuse raft_engine::server::{EngineStatus, GroupStatus};\n",
+         use raft_engine::operator::GroupSummary;\nuse raft_engine::{EngineStatus, GroupStatus};\n",
     );
     for (rust, _, function) in STATUSES {
         let kind = if rust == "ServerStatus" { "EngineStatus" } else { rust };

@@ -3,12 +3,12 @@
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 
-use raft_engine::transport::{
+use raft_engine::{Bytes, ClusterId, GroupId, Identity, Incarnation, Lineage, ServerId};
+use raft_proto::transport::{
     Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Peer, PeerMessage, Purpose, Refusal, Registry,
     frame_of,
 };
-use raft_engine::types::Time;
-use raft_engine::{Bytes, ClusterId, GroupId, Identity, Incarnation, Lineage, ServerId};
+use raft_proto::types::Time;
 use raft_tests::cluster::{pause, poll};
 
 use crate::strangers::{PATIENCE, connect};
@@ -50,7 +50,7 @@ impl Registry for Mask {
         &self,
         _id: ServerId,
         _identity: Identity,
-        _name: Option<raft_engine::types::ServerName>,
+        _name: Option<raft_proto::types::ServerName>,
     ) -> Result<(), Refusal> {
         Ok(())
     }

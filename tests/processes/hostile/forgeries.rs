@@ -5,13 +5,13 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use raft_engine::transport::{
+use raft_engine::{Bytes, ClusterId, Configuration, GroupId, GroupSettings, Lineage, ServerId};
+use raft_proto::transport::{
     ForwardAnswer, ForwardRefusal, HeartbeatReplyRow, HeartbeatRow, PeerMessage, Purpose, RequestId, SnapshotRefusal,
 };
-use raft_engine::types::{
+use raft_proto::types::{
     AppendOutcome, Entry, LogTime, MAX_INDEX, MAX_TERM, Message, NewEntry, Position, SnapshotMeta, WallTime,
 };
-use raft_engine::{Bytes, ClusterId, Configuration, GroupId, GroupSettings, Lineage, ServerId};
 use raft_tests::cluster::pause;
 
 use crate::forger::{CLUSTER, Forger, GROUP, Mask, converse, learn_lineage, refusal_of};

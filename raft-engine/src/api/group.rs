@@ -1,0 +1,554 @@
+//! A host's handle of one group: proposals, reads, snapshots, membership changes, status.
+//!
+//! Every request has two methods. The plain verb waits for the end; the same verb with `_submit` returns at once, and
+//! the end comes as a [`Completion`].
+
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_proto::apply::{Completion, Outcome};
+use raft_proto::endpoint::{Consistency, GroupStatus, Request};
+use raft_proto::types::{
+    CommandsBuilder, DigestCheck, GroupId, Index, MemberChange, NewEntry, Revision, ServerId, Term, Time,
+};
+
+use crate::error::{CallError, Refused};
+use crate::monitoring::history::PastEvent;
+use crate::monitoring::metrics::GroupMetrics;
+use crate::monitoring::peers::PeerStatus;
+use crate::os::sync::lock;
+use crate::requests::proposal::OpenEntry;
+use crate::requests::proposal::Proposal;
+use crate::requests::responder::Responder;
+use crate::requests::table::{OpenRequest, RequestKind};
+use crate::runtime::cell::GroupCell;
+use crate::runtime::input::Input;
+use crate::runtime::shared::Shared;
+
+/// The result of a proposal that was applied.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Applied {
+    /// The revision of the command: unique and ascending in its group, and the same on every server.
+    pub revision: Revision,
+    /// The term of its entry.
+    pub term: Term,
+    /// What the state machine answered.
+    pub result: Bytes,
+}
+
+/// The answer to a query.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Answered {
+    /// The revision of the last command in the state that answered.
+    pub revision: Revision,
+    /// What the state machine answered.
+    pub result: Bytes,
+}
+
+/// A query, for [`Group::query_submit`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct QueryRequest {
+    /// Comes back with the completion. It need not be unique.
+    pub tag: u64,
+    /// How fresh the state must be.
+    pub consistency: Consistency,
+    /// The bytes for [`StateMachine::query`](crate::StateMachine::query).
+    pub request: Bytes,
+}
+
+/// A read without a query, for [`Group::read_submit`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReadRequest {
+    /// Comes back with the completion. It need not be unique.
+    pub tag: u64,
+    /// How fresh the state must be.
+    pub consistency: Consistency,
+}
+
+/// A group on an open server. Any thread may use it; a clone is cheap and means the same group.
+///
+/// # Waiting and submitting
+///
+/// Every request has two methods, which do the same and differ in how they end:
+///
+/// - *Waiting*, as [`Group::propose`]: blocks until the request ends, and for at most `timeout`. After that the outcome
+///   is [unknown](crate::Unknown::TimedOut), and the request continues. In a callback it fails with [`Refused::InCallback`].
+///   With [`Dispatch::Host`](crate::Dispatch::Host), another thread must call
+///   [`Server::dispatch`](super::server::Server::dispatch) meanwhile.
+/// - *Submitting*, as [`Group::propose_submit`]: returns at once, also in a callback. The request then has exactly one
+///   [`Completion`] with the `tag` that you gave, also if the server is closed. If the method returns an error, nothing
+///   was accepted, and no completion comes.
+///
+/// A proposal, a read or a request about a session is tried again until its `timeout` or `give_up_after` is over: while
+/// the group is being formed, has no leader, transfers leadership or is overloaded. If it was never begun until then, it
+/// ends with the last refusal, and nothing was done. After an attempt with an unknown end, only reads and commands of
+/// sessions are tried again, since another command could be applied twice.
+///
+/// Any other request may fail with [`CallError::is_retriable`] true: then nothing was done, and the same call may
+/// succeed later. The methods below name the errors that they add.
+#[derive(Clone)]
+pub struct Group {
+    shared: Arc<Shared>,
+    cell: Arc<GroupCell>,
+}
+
+/// A proposal joins an entry whose deadline comes at most so much earlier. It then has that one.
+const CLOSE_DEADLINES: Duration = Duration::from_millis(10);
+
+/// What a request without data costs the queue's budget, in bytes.
+const REQUEST_BYTES: usize = 64;
+
+impl Group {
+    pub(crate) fn new(shared: Arc<Shared>, cell: Arc<GroupCell>) -> Self {
+        Self { shared, cell }
+    }
+
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.shared
+    }
+
+    pub(crate) fn cell(&self) -> &Arc<GroupCell> {
+        &self.cell
+    }
+
+    /// The group's id.
+    pub fn id(&self) -> GroupId {
+        self.cell.id
+    }
+
+    /// The id of its server.
+    pub fn server_id(&self) -> ServerId {
+        lock(&self.shared.status).engine.id
+    }
+
+    /// Proposes one command, and returns when this server has applied it. Waits.
+    ///
+    /// Any server accepts proposals. One that does not lead forwards them to the leader, unless the setting
+    /// `forwarding` is off.
+    ///
+    /// # Errors
+    /// [`Refused::TooLarge`]: the command is longer than `max_entry_bytes`.
+    /// [`CallError::Rejected`]: the state machine rejected the command.
+    pub fn propose(&self, data: impl AsRef<[u8]>, timeout: Duration) -> Result<Applied, CallError> {
+        self.propose_and_wait(Proposal { tag: 0, data: data.as_ref(), session: None }, timeout)
+    }
+
+    /// As [`Group::propose`], with one attempt. It suits a client that can turn to another server. Waits.
+    ///
+    /// # Errors
+    /// Also [`CallError::NotApplied`], at once, if this server cannot take the command now.
+    pub fn propose_once(&self, data: impl AsRef<[u8]>, timeout: Duration) -> Result<Applied, CallError> {
+        let proposal = std::iter::once(Proposal { tag: 0, data: data.as_ref(), session: None });
+        let completion = self.wait(timeout, |it| self.submit_proposals(proposal, Some(Responder::Waiter(it)), None))?;
+        Ok(Applied { revision: completion.revision, term: completion.term, result: completion.result })
+    }
+
+    /// Submits many proposals, in this order. All of them are accepted or none, and each has a completion of its own.
+    /// Without proposals, the call does nothing.
+    ///
+    /// No command is applied after one that was proposed later at this server, not even one that has ended as unknown. A
+    /// command that fails gives up its place: later ones may be applied without it.
+    ///
+    /// Everything that waits for the engine becomes one entry of the log, up to 96 KiB. So a system call, a lock or a
+    /// write to the disk serves many proposals, whether one call submitted them or many.
+    ///
+    /// With `give_up_after` = 0, there is one attempt, and no deadline. It is refused while an earlier command waits to be
+    /// tried again.
+    ///
+    /// # Errors
+    /// [`Refused::TooLarge`] and [`Refused::SessionKey`] name the proposal that is wrong.
+    pub fn propose_submit<'a, P>(&self, proposals: P, give_up_after: Duration) -> Result<(), Refused>
+    where
+        P: IntoIterator<Item = Proposal<'a>, IntoIter: Clone>,
+    {
+        self.submit_proposals(proposals.into_iter(), None, self.deadline_of(give_up_after))
+    }
+
+    /// The deadline of a request that is submitted now; `None` if it has one attempt.
+    pub(crate) fn deadline_of(&self, give_up_after: Duration) -> Option<Time> {
+        (!give_up_after.is_zero()).then(|| self.deadline(give_up_after))
+    }
+
+    pub(crate) fn propose_and_wait(&self, proposal: Proposal<'_>, timeout: Duration) -> Result<Applied, CallError> {
+        let deadline = self.deadline(timeout);
+        let submit =
+            |waiter| self.submit_proposals(std::iter::once(proposal), Some(Responder::Waiter(waiter)), Some(deadline));
+        let completion = self.wait_by(deadline, submit)?;
+        Ok(Applied { revision: completion.revision, term: completion.term, result: completion.result })
+    }
+
+    /// Copies proposals into the queue, behind the last commands of this group that wait there. The answers go to the
+    /// host's completion stream, or to `responder`.
+    pub(crate) fn submit_proposals<'a>(
+        &self,
+        proposals: impl Iterator<Item = Proposal<'a>> + Clone,
+        responder: Option<Responder>,
+        deadline: Option<Time>,
+    ) -> Result<(), Refused> {
+        let limit_bytes = self.shared.max_entry_bytes;
+        let (mut cost_bytes, mut packed_bytes, mut count) = (Proposal::CALL_BYTES, 0, 0);
+        for (position, proposal) in proposals.clone().enumerate() {
+            if let Some(key) = &proposal.session {
+                key.check().map_err(|error| Refused::SessionKey { position, error })?;
+            }
+            let bytes = proposal.data.len();
+            if bytes > limit_bytes {
+                return Err(Refused::TooLarge { position, bytes, limit_bytes });
+            }
+            cost_bytes += proposal.cost_bytes();
+            packed_bytes += proposal.packed_bytes();
+            count += 1;
+        }
+        if count == 0 {
+            return Ok(());
+        }
+        let limit_bytes = self.shared.inbox.limit_bytes();
+        if cost_bytes > limit_bytes {
+            return Err(Refused::TooLarge { position: count - 1, bytes: cost_bytes, limit_bytes });
+        }
+        let (group, more) = (self.id(), (count, packed_bytes));
+        let is_persistent = matches!(responder, Some(Responder::Session(..)));
+        let input = |entries| Some(Input::Propose { group, entries, deadline, is_persistent });
+        if packed_bytes > CommandsBuilder::MOST_BYTES {
+            // A long copy must not keep the queue locked.
+            let mut entries = Vec::new();
+            OpenEntry::add(&mut entries, more, proposals, responder.as_ref());
+            return self.shared.submit_to(group, cost_bytes, |_| input(entries));
+        }
+        self.shared.submit_to(group, cost_bytes, |last| match last {
+            Some(Input::Propose { entries, deadline: of_last, is_persistent: was_persistent, .. })
+                if is_close(*of_last, deadline) && *was_persistent == is_persistent =>
+            {
+                OpenEntry::add(entries, more, proposals, responder.as_ref());
+                None
+            }
+            _ => {
+                let mut entries = Vec::new();
+                OpenEntry::add(&mut entries, more, proposals, responder.as_ref());
+                input(entries)
+            }
+        })
+    }
+
+    /// Submits an entry that opens, renews or closes a session. Commands that come later do not join earlier ones.
+    pub(crate) fn submit_session(
+        &self,
+        entry: NewEntry,
+        responder: Responder,
+        deadline: Option<Time>,
+    ) -> Result<(), Refused> {
+        let (group, bytes) = (self.id(), entry.cost_bytes());
+        self.shared.submit_to(group, bytes, |_| Some(Input::Session { group, entry, responder, deadline }))
+    }
+
+    /// Asks the state machine, by [`StateMachine::query`](crate::StateMachine::query), and returns its answer. Waits.
+    ///
+    /// # Errors
+    /// [`NotApplied::Failed`](crate::NotApplied::Failed) has the message of the state machine.
+    pub fn query(&self, request: Bytes, consistency: Consistency, timeout: Duration) -> Result<Answered, CallError> {
+        let completion =
+            self.wait_for_read(timeout, || RequestKind::Query(Box::new(request.clone())), request.len(), consistency)?;
+        Ok(Answered { revision: completion.revision, result: completion.result })
+    }
+
+    /// Submits many queries. All of them are accepted or none, and each has a completion of its own, with the answer.
+    /// Without queries, the call does nothing.
+    ///
+    /// # Errors
+    /// The queries were not accepted.
+    pub fn query_submit(
+        &self,
+        queries: impl IntoIterator<Item = QueryRequest>,
+        give_up_after: Duration,
+    ) -> Result<(), Refused> {
+        let open = |QueryRequest { tag, consistency, request }| {
+            (tag, consistency, request.len(), RequestKind::Query(Box::new(request)))
+        };
+        self.submit_reads(queries.into_iter().map(open), give_up_after)
+    }
+
+    /// Returns when this server's state is as fresh as `consistency` demands, with the revision of the last command applied.
+    /// For hosts that read their state directly, without a query. Waits.
+    ///
+    /// # Errors
+    /// The state did not become fresh enough; the read may be repeated.
+    pub fn read(&self, consistency: Consistency, timeout: Duration) -> Result<Revision, CallError> {
+        Ok(self.wait_for_read(timeout, || RequestKind::Read, 0, consistency)?.revision)
+    }
+
+    /// As [`Group::read`], but submits many reads. All of them are accepted or none, and each has a completion of its
+    /// own.
+    ///
+    /// # Errors
+    /// The reads were not accepted.
+    pub fn read_submit(
+        &self,
+        reads: impl IntoIterator<Item = ReadRequest>,
+        give_up_after: Duration,
+    ) -> Result<(), Refused> {
+        let open = |ReadRequest { tag, consistency }| (tag, consistency, 0, RequestKind::Read);
+        self.submit_reads(reads.into_iter().map(open), give_up_after)
+    }
+
+    /// Takes a snapshot now, and returns the revision of the last command that it covers. The engine also takes snapshots by
+    /// itself, whenever the log has grown long enough. Waits.
+    ///
+    /// # Errors
+    /// [`NotApplied::Busy`](crate::NotApplied::Busy): a snapshot is in progress, or no entry was applied since the last
+    /// one. [`NotApplied::Failed`](crate::NotApplied::Failed) has the message of the state machine.
+    pub fn snapshot(&self, timeout: Duration) -> Result<Revision, CallError> {
+        Ok(self.operate(Request::Snapshot, timeout)?.revision)
+    }
+
+    /// As [`Group::snapshot`], but submits.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn snapshot_submit(&self, tag: u64) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::Snapshot)
+    }
+
+    /// Changes the members of the group, and returns the index of the entry that completed the change. To be called at
+    /// the leader. All parts of `changes` are one change: the voters change together or not at all. Waits.
+    ///
+    /// A server that is added must run already, started with [`StartHow::Join`](crate::StartHow::Join). The leader
+    /// connects to it, sends it the log, and promotes it when it has caught up. Then the voters change by joint
+    /// consensus (§6).
+    ///
+    /// The change is given up after `give_up_after` if a new voter cannot be reached or has not caught up by then. The
+    /// servers that it added are then removed again, but new addresses, priorities, contexts and settings may stay.
+    /// Once the voters have begun to change, it always completes.
+    ///
+    /// # Errors
+    /// [`NotApplied::Invalid`](crate::NotApplied::Invalid) says what is impossible, and
+    /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp) what the change waited for.
+    /// [`NotApplied::Busy`](crate::NotApplied::Busy): another change or a leadership transfer is in progress. If the
+    /// outcome is unknown, the next leader continues the change, and [`Group::status`] shows the result.
+    pub fn change_members(
+        &self,
+        changes: Vec<MemberChange>,
+        give_up_after: Duration,
+        timeout: Duration,
+    ) -> Result<Index, CallError> {
+        Ok(self.operate(Request::ChangeMembers { changes, give_up_after }, timeout)?.index)
+    }
+
+    /// As [`Group::change_members`], but submits.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn change_members_submit(
+        &self,
+        tag: u64,
+        changes: Vec<MemberChange>,
+        give_up_after: Duration,
+    ) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::ChangeMembers { changes, give_up_after })
+    }
+
+    /// Cancels the membership change in progress, and removes the servers that it added. To be called at the leader.
+    /// Waits.
+    ///
+    /// # Errors
+    /// [`NotApplied::Invalid`](crate::NotApplied::Invalid): there is no change, or its voters have begun to change.
+    pub fn cancel_change(&self, timeout: Duration) -> Result<Index, CallError> {
+        Ok(self.operate(Request::CancelChange, timeout)?.index)
+    }
+
+    /// As [`Group::cancel_change`], but submits.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn cancel_change_submit(&self, tag: u64) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::CancelChange)
+    }
+
+    /// Transfers leadership to `to`, or to the best voter, and returns when that server leads (dissertation §3.10). To
+    /// be called at the leader. Meanwhile proposals are refused as not applied. Waits.
+    ///
+    /// The transfer is given up after `give_up_after`, when the target has not answered for an election timeout, or when it
+    /// does not take over within three of them. This server then continues to lead.
+    ///
+    /// # Errors
+    /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp): the target did not take over.
+    /// [`NotApplied::Cancelled`](crate::NotApplied::Cancelled): see [`Group::cancel_transfer`].
+    /// [`NotApplied::Invalid`](crate::NotApplied::Invalid): the target cannot lead. The outcome is unknown if no leader
+    /// is known now.
+    pub fn transfer_leadership(
+        &self,
+        to: Option<ServerId>,
+        give_up_after: Duration,
+        timeout: Duration,
+    ) -> Result<(), CallError> {
+        self.operate(Request::TransferLeadership { to, give_up_after }, timeout).map(drop)
+    }
+
+    /// As [`Group::transfer_leadership`], but submits.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn transfer_leadership_submit(
+        &self,
+        tag: u64,
+        to: Option<ServerId>,
+        give_up_after: Duration,
+    ) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::TransferLeadership { to, give_up_after })
+    }
+
+    /// Cancels the leadership transfer in progress, so that this leader accepts proposals again. If the target was
+    /// already told to campaign, it may still win. Waits.
+    ///
+    /// # Errors
+    /// [`NotApplied::Invalid`](crate::NotApplied::Invalid): no transfer is in progress.
+    pub fn cancel_transfer(&self, timeout: Duration) -> Result<(), CallError> {
+        self.operate(Request::CancelTransfer, timeout).map(drop)
+    }
+
+    /// As [`Group::cancel_transfer`], but submits.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn cancel_transfer_submit(&self, tag: u64) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::CancelTransfer)
+    }
+
+    /// Compares the states of all replicas, to find one that differs because of a defect in the state machine or in the
+    /// memory. To be called at the leader. Waits.
+    ///
+    /// The leader appends an entry. Each replica computes its digest when it has applied everything up to that entry
+    /// ([`StateMachine::digest`](crate::StateMachine::digest)), and the leader waits for the answers, for at most
+    /// `give_up_after`. If they differ, all members are notified. If a majority of the voters agrees, the group stops
+    /// on every server whose state differs, and stops there again after a restart.
+    ///
+    /// You may repeat the call after any outcome.
+    ///
+    /// # Errors
+    /// [`NotApplied::Busy`](crate::NotApplied::Busy): another comparison is in progress.
+    /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp): this server did not apply the entry in time.
+    pub fn check_digests(&self, give_up_after: Duration, timeout: Duration) -> Result<Arc<DigestCheck>, CallError> {
+        match self.operate(Request::CheckDigests { give_up_after }, timeout)?.outcome {
+            Outcome::DigestsChecked(check) => Ok(check),
+            other => unreachable!("a comparison of replicas ended as {other:?}"),
+        }
+    }
+
+    /// As [`Group::check_digests`], but submits.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn check_digests_submit(&self, tag: u64, give_up_after: Duration) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::CheckDigests { give_up_after })
+    }
+
+    /// The group's status, also after the server is closed; `None` while the group is being started. Never blocks.
+    ///
+    /// It is from the end of the loop's last turn, with what was applied since. It already shows what a notice
+    /// reported, and the result of a membership change or a transfer that has ended.
+    pub fn status(&self) -> Option<GroupStatus> {
+        self.cell.status_at(self.shared.clock.now())
+    }
+
+    /// Submits reads: each has a tag, a consistency, the length of its query, and its kind.
+    fn submit_reads(
+        &self,
+        reads: impl Iterator<Item = (u64, Consistency, usize, RequestKind)>,
+        give_up_after: Duration,
+    ) -> Result<(), Refused> {
+        let reads: Vec<_> = reads.collect();
+        if reads.is_empty() {
+            return Ok(());
+        }
+        let cost_bytes = reads.iter().map(|(_, _, query_bytes, _)| REQUEST_BYTES + query_bytes).sum();
+        let charge = self.shared.charge(cost_bytes)?;
+        let deadline = self.deadline_of(give_up_after);
+        let open = |(tag, consistency, _, kind)| {
+            let open = OpenRequest {
+                group: self.id(),
+                responder: Responder::Stream(tag),
+                kind,
+                _charge: charge.clone(),
+                deadline: deadline.unwrap_or(Time::NEVER),
+            };
+            (open, Request::Read { consistency, deadline })
+        };
+        self.shared.submit(Input::Requests(reads.into_iter().map(open).collect()), cost_bytes)
+    }
+
+    /// Which peers this server hears, and which seem dead. Empty until [`Group::watch_peers`] was called and the loop has
+    /// made a turn. Never blocks.
+    pub fn peers(&self) -> PeerStatus {
+        lock(&self.shared.peers).status.clone()
+    }
+
+    /// Wakes `waker` whenever [`PeerStatus::dead`] changes, until the server is closed. The engine's loop calls it, so it must
+    /// return at once, and must not call the engine.
+    pub fn watch_peers(&self, waker: Waker) {
+        lock(&self.shared.peers).wakers.push(waker);
+    }
+
+    /// Numbers for monitoring; `None` while the group is being started. Never blocks.
+    pub fn metrics(&self) -> Option<GroupMetrics> {
+        self.cell.metrics(self.shared.clock.now())
+    }
+
+    /// The last 1,000 events of the group on this server, and those of the whole server, oldest first: elections, members,
+    /// snapshots, refused peers, warnings. Also after the group has stopped. Never blocks.
+    pub fn events(&self) -> Vec<PastEvent> {
+        let mut events = self.cell.history.events();
+        events.extend(self.shared.history.events());
+        events.sort_by_key(|event| event.at);
+        events
+    }
+
+    fn wait_for_read(
+        &self,
+        timeout: Duration,
+        kind: impl Fn() -> RequestKind,
+        query_bytes: usize,
+        consistency: Consistency,
+    ) -> Result<Completion, CallError> {
+        let deadline = self.deadline(timeout);
+        let request = Request::Read { consistency, deadline: Some(deadline) };
+        let submit = |waiter| {
+            self.submit_request(Responder::Waiter(waiter), kind(), request.clone(), REQUEST_BYTES + query_bytes)
+        };
+        self.wait_by(deadline, submit)
+    }
+
+    fn operate(&self, request: Request, timeout: Duration) -> Result<Completion, CallError> {
+        self.wait(timeout, |waiter| self.submit_operation(Responder::Waiter(waiter), request))
+    }
+
+    fn operate_submit(&self, tag: u64, request: Request) -> Result<(), Refused> {
+        self.submit_operation(Responder::Stream(tag), request)
+    }
+
+    fn submit_operation(&self, responder: Responder, request: Request) -> Result<(), Refused> {
+        self.submit_request(responder, RequestKind::Operation, request, REQUEST_BYTES)
+    }
+
+    fn submit_request(
+        &self,
+        responder: Responder,
+        kind: RequestKind,
+        request: Request,
+        cost_bytes: usize,
+    ) -> Result<(), Refused> {
+        let charge = self.shared.charge(cost_bytes)?;
+        let deadline = if let Request::Read { deadline, .. } = request { deadline } else { None };
+        let deadline = deadline.unwrap_or(Time::NEVER);
+        let open = OpenRequest { group: self.id(), responder, kind, _charge: charge, deadline };
+        self.shared.submit(Input::Request { open, request }, cost_bytes)
+    }
+}
+
+/// Whether a proposal with the second deadline may get the first one.
+fn is_close(first: Option<Time>, second: Option<Time>) -> bool {
+    match (first, second) {
+        (Some(first), Some(second)) => first <= second && second.since(first) <= CLOSE_DEADLINES,
+        _ => first == second,
+    }
+}

@@ -1,0 +1,158 @@
+//! Tools for the data directory of a server that does not run: look at it, and recover a group that has lost a majority
+//! of its voters.
+//!
+//! They take the directory's lock, as a server does, and carry out the driver's work on the same disk.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+
+use raft_proto::endpoint::{self, DirectoryReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest};
+use raft_proto::types::{ClusterId, DiskDone, DiskWork, DiskWorkId, GroupId, Position, RecoveryOptions, ServerId};
+
+use crate::callback::caught;
+use crate::disk::lock::DirectoryLock;
+use crate::disk::{Directory, DirectoryFiles, Disk};
+use crate::error::OpenError;
+use crate::os::clock::Clock;
+use crate::os::sys::SurvivesFileLimit;
+
+/// What an operator must know before a group is recovered from the loss of its quorum.
+pub const RECOVERY_RISK: &str = "\
+A majority of the group's voters is taken to be gone for good. One server becomes the only member.
+  - What the lost majority had committed and this server does not have is LOST, although clients were told that it \
+was applied.
+  - What this server has and was not committed is kept and BECOMES COMMITTED, although clients may have been told \
+that it failed, or that its outcome is unknown.
+  - If this server has a damaged entry, that entry and all later ones are DROPPED. A member that has a copy repairs it, \
+also without a quorum: try that first.
+  - All sessions, leases and watches of clients end.
+  - If the other servers are only out of reach, they continue as the old group, and there are two groups with \
+different data. Stop those servers first, wherever they are.
+  - A server of the old group can never take part in the new one. It can return only with an empty data directory \
+and an id that was never used.
+Choose the server with the highest last (term, index) of all that remain; compare the term first. Keep a copy of \
+every data directory, and never start a server on a copy.";
+
+/// Why a directory was not read, or a group not recovered.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum OfflineError {
+    /// The directory cannot be used: it does not exist, or a server runs on it.
+    #[error(transparent)]
+    Directory(#[from] OpenError),
+    /// What the directory holds does not allow it.
+    #[error("{path}: {refusal}", path = path.display())]
+    Refused {
+        /// The directory.
+        path: PathBuf,
+        /// Why, and what to do.
+        refusal: RecoveryRefusal,
+    },
+}
+
+/// Reads what the data directory of a server holds, and changes nothing: for each group, the last entry, by which the
+/// remaining servers are compared. Blocks while it reads the log. The server must not run.
+///
+/// # Errors
+/// The server runs, the directory belongs to no server, or it cannot be read.
+pub fn inspect(directory: &Path) -> Result<DirectoryReport, OfflineError> {
+    let _guard = SurvivesFileLimit::new();
+    let (_lock, mut files) = take(directory)?;
+    guarded(directory, || endpoint::inspect(&mut files))
+}
+
+/// Recovers a group that has lost a majority of its voters for good. The server of this directory becomes the only
+/// member, and leads when it is started. Read [`RECOVERY_RISK`] first. The server must not run.
+///
+/// Its log is kept up to the first damaged entry, if any, and becomes committed. An entry behind the log records the recovery, in a new term and
+/// with a new lineage. `last` must be the last entry of the log, as [`inspect`] reported it: so the caller has compared
+/// the remaining servers. Revisions go on at the time of day, by the clock of this machine. Other groups
+/// in the directory are not changed. A directory that was refused as a copy serves only the groups that were recovered in it.
+/// Blocks until the recovery is durable.
+///
+/// # Errors
+/// As for [`inspect`]; or the directory belongs to another cluster or server, the log does not end at `last`, or the
+/// server is not a member or already the only voter and has no damage. Nothing was changed then. If the disk failed, the group is either
+/// unchanged or recovered; [`inspect`] tells which.
+pub fn recover_quorum(
+    directory: &Path,
+    cluster: &str,
+    id: u64,
+    group: GroupId,
+    last: Position,
+    options: RecoveryOptions,
+) -> Result<Recovered, OfflineError> {
+    let _guard = SurvivesFileLimit::new();
+    let name = ClusterId::new(cluster).ok_or_else(|| {
+        let message = format!("the cluster's name must have {}", ClusterId::FORM);
+        OpenError::Config(crate::config::ConfigError::Conflict { message })
+    })?;
+    let request =
+        RecoveryRequest { cluster: name, server: ServerId(id), group, last, options, clock: Clock::new().wall().1 };
+    let (lock, mut files) = take(directory)?;
+    let mut seed = [0; 32];
+    getrandom::fill(&mut seed)
+        .map_err(|error| OpenError::System { action: "drawing a seed", message: error.to_string() })?;
+    let recovery = guarded(directory, || Recovery::open(&mut files, &request, seed))?;
+    let (report, completions) = mpsc::channel();
+    let disk = open_disk(&lock, report)?;
+    let recovered = guarded(directory, move || carry_out(recovery, disk, &completions))?;
+    if let Some(work) = guarded(directory, || endpoint::admit_group(&mut files, group, seed))? {
+        write_manifest(&lock, work)?;
+    }
+    Ok(recovered)
+}
+
+fn write_manifest(lock: &DirectoryLock, work: DiskWork) -> Result<(), OfflineError> {
+    let (report, completions) = mpsc::channel();
+    let mut disk = open_disk(lock, report)?;
+    disk.submit(DiskWorkId(1), work);
+    let (_, result) = completions.recv().expect("the disk reports the end of all work");
+    let failed = |message: String| OfflineError::from(OpenError::System { action: "writing the manifest", message });
+    match result {
+        Ok(DiskDone::Lacking(lacking)) => Err(failed(lacking.error.to_string())),
+        Ok(_) => Ok(()),
+        Err(error) => Err(failed(error.to_string())),
+    }
+}
+
+fn open_disk(lock: &DirectoryLock, report: mpsc::Sender<crate::disk::Completed>) -> Result<Disk, OpenError> {
+    let report: crate::disk::Report = Arc::new(move |completed| drop(report.send(completed)));
+    Disk::open(lock.directory(), &report)
+        .map_err(|error| OpenError::System { action: "starting the threads of the disk", message: error.to_string() })
+}
+
+/// Locks the directory of a server, and leaves any other directory as it is.
+fn take(path: &Path) -> Result<(DirectoryLock, DirectoryFiles), OfflineError> {
+    let directory = Directory::open(path)?;
+    guarded(path, || endpoint::check_directory(&mut DirectoryFiles::new(directory.clone())))?;
+    let lock = DirectoryLock::acquire(directory.clone())?;
+    Ok((lock, DirectoryFiles::new(directory)))
+}
+
+/// Reports a panic as a refusal: it comes from what the log holds.
+fn guarded<T>(directory: &Path, body: impl FnOnce() -> Result<T, RecoveryRefusal>) -> Result<T, OfflineError> {
+    match caught(body) {
+        Ok(result) => result.map_err(|refusal| OfflineError::Refused { path: directory.into(), refusal }),
+        Err(panic) => Err(OpenError::Refused { message: format!("{}: the log {panic}", directory.display()) }.into()),
+    }
+}
+
+fn carry_out(
+    mut recovery: Recovery,
+    mut disk: Disk,
+    completions: &mpsc::Receiver<crate::disk::Completed>,
+) -> Result<Recovered, RecoveryRefusal> {
+    loop {
+        for (id, work) in recovery.take_work() {
+            disk.submit(id, work);
+        }
+        if let Some(outcome) = recovery.outcome() {
+            return outcome.clone();
+        }
+        let (id, result) = match disk.take_write() {
+            Some(write) => disk.written(write.carry_out()),
+            None => completions.recv().expect("the disk reports the end of all work"),
+        };
+        recovery.complete(id, result);
+    }
+}

@@ -1,0 +1,552 @@
+//! A host's handle of one server: open, start groups, dispatch, status, close.
+
+use std::io;
+use std::net::ToSocketAddrs;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use mio::Poll;
+use mio::net::TcpListener;
+use raft_proto::endpoint::{Driver, Event, StartHow};
+use raft_proto::types::GroupId;
+
+use super::group::Group;
+use crate::callback::{call, caught, is_in_callback};
+use crate::config::{Config, ConfigError, Dispatch};
+use crate::disk::lock::DirectoryLock;
+use crate::disk::opening::open_log;
+use crate::disk::{Directory, Disk};
+use crate::error::{CloseError, DispatchError, OpenError, Refused, ReloadError, StartError};
+use crate::machine::state_machine::StateMachine;
+use crate::monitoring::metrics::{Latencies, Metrics};
+use crate::monitoring::status::ServerStatus;
+use crate::net::plaintext::Plaintext;
+use crate::net::resolve::Resolver;
+use crate::net::sockets::{Security, Sockets};
+use crate::net::tls::{Credentials, Loaded, Watch};
+use crate::os::clock::Clock;
+use crate::os::forks::Unshared;
+use crate::os::sync::{Condvar, Mutex, lock, wait};
+use crate::os::sys;
+use crate::requests::responder::Waiter;
+use crate::runtime::dispatch::{Dispatcher, Queue, dispatch};
+use crate::runtime::event_loop::{self, EventLoop, FIRST_CONNECTION, LISTENER, WAKER};
+use crate::runtime::input::{Input, Start};
+use crate::runtime::ownership::Ownership;
+use crate::runtime::shared::{LoopWaker, Shared};
+use crate::runtime::signal::{Signal, WorkSignal};
+use crate::runtime::snapshots::{SnapshotWriter, Sources};
+use crate::runtime::submission::Inbox;
+use crate::runtime::work::Share;
+use crate::runtime::work_queue::WorkQueue;
+
+/// An open server: a data directory, a listen address, and the groups on it. Any thread may use it. A clone is cheap
+/// and means the same server, which closes when the last clone is dropped.
+#[derive(Clone)]
+pub struct Server {
+    handle: Arc<Handle>,
+}
+
+/// A connection breaks if the peer acknowledges nothing for ten election timeouts, but not before this.
+const LEAST_USER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the start of a group costs the queue's budget, in bytes.
+const START_BYTES: usize = 64;
+
+/// Closes when the last clone is gone.
+struct Handle {
+    open: Arc<Open>,
+}
+
+struct Open {
+    shared: Arc<Shared>,
+    queue: Arc<Queue>,
+    /// `None` if connections are not encrypted.
+    watch: Option<Watch>,
+    life: Mutex<Life>,
+    closed: Condvar,
+}
+
+enum Life {
+    /// The threads that write to the directory have the lock, too: it lasts until all of them have ended.
+    Open {
+        threads: Vec<JoinHandle<()>>,
+        directory_lock: Arc<DirectoryLock>,
+    },
+    Closing,
+    Closed,
+}
+
+impl Server {
+    /// Opens a server: locks and recovers its data directory, listens, and starts the threads. Blocks while it reads
+    /// the log. A named server moves files with damage that it cannot repair into the folder `damaged`, and starts empty.
+    ///
+    /// # Errors
+    /// Nothing runs then, and no byte of the log is changed.
+    pub fn open(mut config: Config) -> Result<Self, OpenError> {
+        let _guard = sys::SurvivesFileLimit::new();
+        config.check()?;
+        let loaded = config.load_credentials()?;
+        if loaded.is_none() || config.plaintext == Plaintext::Migrate {
+            // Any program could claim the name of a member.
+            config.settings.replace_after = None;
+        }
+        let directory_lock = Arc::new(DirectoryLock::acquire(Directory::make(&config.data_directory)?)?);
+        let directory = directory_lock.directory();
+        let listener = listen(&config, loaded.is_some())?;
+        let clock = Clock::new();
+        let driver = open_log(&config, directory)?;
+        let credentials = loaded.as_ref().map(Loaded::credentials);
+        let (event_loop, threads) = assemble(&config, directory, clock, driver, listener, credentials)?;
+        let (shared, queue) = (event_loop.shared.clone(), event_loop.queue.clone());
+        let life = Mutex::new(Life::Open { threads, directory_lock: directory_lock.clone() });
+        let watch = loaded.map(|loaded| {
+            let for_watch = shared.inbox.clone();
+            let report = Box::new(move |update| for_watch.report(Input::Credentials(update)));
+            Watch::new(config.sources.clone(), config.owner(), loaded, report)
+        });
+        let closed = Condvar::new();
+        let open = Arc::new(Open { shared: shared.clone(), queue: queue.clone(), watch, life, closed });
+        // From here on, dropping the handle stops the threads.
+        let server = Self { handle: Arc::new(Handle { open }) };
+        let watching = server.handle.open.watch.as_ref().map(Watch::start).transpose();
+        if let (Some(Some(thread)), Life::Open { threads, .. }) =
+            (watching.map_err(system("starting raft-tls"))?, &mut *lock(&server.handle.open.life))
+        {
+            threads.push(thread);
+        }
+        let ownership = Arc::new(Ownership::new(Box::new(event_loop)));
+        for name in ["raft-1", "raft-2", "raft-3"] {
+            let (ownership, shared, queue) = (ownership.clone(), shared.clone(), queue.clone());
+            let directory_lock = directory_lock.clone();
+            let body = move || {
+                event_loop::run(&ownership, &shared, &queue);
+                drop(directory_lock);
+            };
+            let thread = sys::spawn(name, body).map_err(system("starting a thread"))?;
+            if let Life::Open { threads, .. } = &mut *lock(&server.handle.open.life) {
+                threads.push(thread);
+            }
+        }
+        Ok(server)
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
+        &self.handle.open.shared
+    }
+
+    /// Starts a group: forms, continues or joins it, as `how` says. Returns before the group has a leader. Blocks for
+    /// some milliseconds; not in a callback.
+    ///
+    /// # Errors
+    /// Nothing was started, and the state machine is dropped.
+    pub fn start_group(
+        &self,
+        group: GroupId,
+        machine: Box<dyn StateMachine>,
+        how: StartHow,
+    ) -> Result<Group, StartError> {
+        let shared = self.shared();
+        shared.check_process()?;
+        if is_in_callback() {
+            return Err(Refused::InCallback.into());
+        }
+        let stopped = |reason| StartError::Stopped { group, reason };
+        let asked = call(|| (machine.applied(), machine.takes_work()));
+        let (applied, takes_work) = asked.map_err(|panic| stopped(format!("applied {panic}")))?;
+        if takes_work {
+            shared.has_work_takers.store(true, Ordering::Relaxed);
+        }
+        let answer = Arc::new(Waiter::default());
+        let start = Box::new(Start { group, machine, applied, takes_work, how, answer: answer.clone() });
+        shared.submit(Input::Start(start), START_BYTES)?;
+        answer.wait(Duration::MAX).expect("a wait without an end")?;
+        let cell = shared.cell(group).ok_or_else(|| stopped("it was closed at once".into()))?;
+        Ok(Group::new(shared.clone(), cell))
+    }
+
+    /// With [`Dispatch::Host`], calls the state machines on this thread. Waits up to `timeout` for work, and does as much
+    /// as `share` allows. Returns how many commands and other pieces of work it did. Several threads may call it: they
+    /// take turns.
+    ///
+    /// # Errors
+    /// The server is closed, or dispatches by itself; or the call was made in a callback.
+    pub fn dispatch(&self, share: Share, timeout: Duration) -> Result<usize, DispatchError> {
+        let shared = self.shared();
+        if shared.check_process().is_err() {
+            return Err(DispatchError::Forked);
+        }
+        if shared.dispatch == Dispatch::Threaded {
+            return Err(DispatchError::Threaded);
+        }
+        if is_in_callback() {
+            return Err(DispatchError::InCallback);
+        }
+        dispatch(shared, &self.handle.open.queue, share, Some(timeout)).map_err(|_| DispatchError::Closed)
+    }
+
+    /// A file descriptor for the host's event loop. It is readable while there is work for [`Server::dispatch`], and
+    /// after the server is closed. Only wait on it: do not read or write it.
+    pub fn descriptor(&self) -> BorrowedFd<'_> {
+        self.shared().signal.descriptor()
+    }
+
+    /// For a host that takes its work out ([`StateMachine::takes_work`]), and waits for it on [`Server::descriptor`].
+    pub fn work_signal(&self) -> WorkSignal {
+        WorkSignal(self.shared().signal.clone())
+    }
+
+    /// The server's status at the end of the loop's last turn. Never blocks.
+    pub fn status(&self) -> ServerStatus {
+        self.shared().server_status()
+    }
+
+    /// How long it took to write to the log and to make it durable. Never blocks.
+    pub fn log_writes(&self) -> Latencies {
+        self.shared().sync.read()
+    }
+
+    /// Numbers for monitoring, of the server and of all its groups. Printed, they have the format that Prometheus reads.
+    /// Never blocks.
+    pub fn metrics(&self) -> Metrics {
+        let shared = self.shared();
+        let cells: Vec<_> = lock(&shared.groups).values().cloned().collect();
+        let groups = cells.into_iter().filter_map(|cell| Group::new(shared.clone(), cell).metrics());
+        Metrics::new(self.status(), &shared.sync, groups.collect())
+    }
+
+    /// A group that was started on this server.
+    pub fn group(&self, group: GroupId) -> Option<Group> {
+        let shared = self.shared();
+        Some(Group::new(shared.clone(), shared.cell(group)?))
+    }
+
+    /// Reads the files of the secret or of the certificates again, and uses them for new connections. Connections whose
+    /// peers are not trusted any more are closed. The server also does this by itself within a second after a file has
+    /// changed. Blocks while it reads. Does nothing if there are no such files.
+    ///
+    /// # Errors
+    /// A file cannot be read or used. The earlier credentials stay in use.
+    pub fn reload_credentials(&self) -> Result<(), ReloadError> {
+        self.shared().check_process()?;
+        if self.shared().is_closed.load(Ordering::Acquire) {
+            return Err(Refused::Closed.into());
+        }
+        let watch = self.handle.open.watch.as_ref();
+        watch.map_or(Ok(()), Watch::reload).map_err(|message| ReloadError::Unusable { message })
+    }
+
+    /// Closes the server and ends every open request. What was acknowledged is durable, whether a server is closed or
+    /// killed.
+    ///
+    /// It makes [`Server::dispatch`] return, waits for the callback in progress, ends the threads, and completes the
+    /// open requests, on this thread . A second call waits for the first.
+    ///
+    /// # Errors
+    /// The call was made in a callback, or in a forked child. Nothing was done.
+    pub fn close(&self) -> Result<(), CloseError> {
+        self.begin_close()?;
+        self.handle.open.close();
+        Ok(())
+    }
+
+    /// Begins to close the server, and returns at once. The server refuses requests from now on. [`Server::close`] does the
+    /// rest.
+    ///
+    /// This is for a host that takes its work out ([`StateMachine::takes_work`]) and does not answer everything that it has.
+    /// If its state machine fails after this call, the requests end as closed, and the group does not stop.
+    ///
+    /// # Errors
+    /// As [`Server::close`].
+    pub fn begin_close(&self) -> Result<(), CloseError> {
+        if self.shared().check_process().is_err() {
+            return Err(CloseError::Forked);
+        }
+        if is_in_callback() {
+            return Err(CloseError::InCallback);
+        }
+        self.handle.open.begin_close();
+        Ok(())
+    }
+}
+
+impl Open {
+    /// Makes the threads end, and [`Server::dispatch`] return.
+    fn begin_close(&self) {
+        self.shared.inbox.close(Input::Close);
+        self.queue.close();
+        if let Some(watch) = &self.watch {
+            watch.stop();
+        }
+    }
+
+    fn close(&self) {
+        let mut life = lock(&self.life);
+        let (threads, directory_lock) = loop {
+            match std::mem::replace(&mut *life, Life::Closing) {
+                Life::Open { threads, directory_lock } => break (threads, directory_lock),
+                Life::Closing => life = wait(&self.closed, life, None),
+                Life::Closed => {
+                    *life = Life::Closed;
+                    return;
+                }
+            }
+        };
+        drop(life);
+        self.begin_close();
+        let shared = &self.shared;
+        // The loop queues its last work before it ends; the other threads end with the loop or with the queue. Only the
+        // snapshot thread runs until the dispatcher is dropped.
+        let (dispatcher, mut left) = self.queue.take_last();
+        let mut joined_later = Vec::new();
+        for thread in threads {
+            if thread.thread().name() == Some("raft-snapshot") {
+                joined_later.push(thread);
+            } else {
+                let _ = thread.join();
+            }
+        }
+        left.extend(self.queue.take_left());
+        if let Err(defect) = caught(|| dispatcher.close(left, shared)) {
+            debug_assert!(false, "closing {defect}");
+        }
+        joined_later.into_iter().for_each(|thread| drop(thread.join()));
+        shared.end();
+        drop(directory_lock);
+        *lock(&self.life) = Life::Closed;
+        self.closed.notify_all();
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        if self.open.shared.check_process().is_err() {
+            return;
+        }
+        if is_in_callback() {
+            // Closing waits for this callback to return, so another thread must do it.
+            let open = self.open.clone();
+            if sys::spawn("raft-close", move || open.close()).is_err() {
+                // The server still ends, and keeps its directory locked until then.
+                self.open.begin_close();
+            }
+        } else {
+            self.open.close();
+        }
+    }
+}
+
+/// An error of the system, with the action that failed.
+fn system<E: Into<io::Error>>(action: &'static str) -> impl Fn(E) -> OpenError {
+    move |error| OpenError::System { action, message: error.into().to_string() }
+}
+
+/// Puts together the event loop, and starts the threads that it needs besides its own.
+fn assemble(
+    config: &Config,
+    directory: &Arc<Directory>,
+    clock: Clock,
+    driver: Driver,
+    listener: Unshared<TcpListener>,
+    credentials: Option<Arc<Credentials>>,
+) -> Result<(EventLoop, Vec<JoinHandle<()>>), OpenError> {
+    let poll = Poll::new().map_err(system("making a poll"))?;
+    let waker = mio::Waker::new(poll.registry(), WAKER).map_err(system("making a waker"))?;
+    let inbox = Arc::new(Inbox::new(LoopWaker(waker), config.settings.queue_bytes));
+
+    let for_disk = inbox.clone();
+    let report: crate::disk::Report = Arc::new(move |completed| for_disk.report(Input::Disk(completed)));
+    let disk = Disk::open(directory, &report).map_err(system("starting the threads of the disk"))?;
+
+    let listen = listener.local_addr().map_err(system("naming the listener"))?;
+    let for_resolver = inbox.clone();
+    let resolver = Resolver::new(Arc::new(move |resolved| for_resolver.report(Input::Resolved(resolved))));
+    let registry = poll.registry().try_clone().map_err(system("making a poll"))?;
+    let user_timeout = (10 * config.settings.election_timeout).max(LEAST_USER_TIMEOUT);
+    let seed =
+        getrandom::u64().map_err(|error| OpenError::System { action: "drawing a seed", message: error.to_string() })?;
+    let security = Security::new(credentials, config.plaintext, seed);
+    let sockets = Sockets::new(registry, listener, LISTENER, FIRST_CONNECTION, resolver, user_timeout, security)
+        .map_err(system("polling the listener"))?;
+
+    let mut threads = Vec::new();
+    let for_snapshots = inbox.clone();
+    let report = Arc::new(move |group, report| for_snapshots.report(Input::Event(Event::Report { group, report })));
+    let snapshots = match config.dispatch {
+        Dispatch::Host => SnapshotWriter::Here(Sources::new(report)),
+        Dispatch::Threaded => {
+            let (writer, thread) = SnapshotWriter::start_thread(report).map_err(system("starting raft-snapshot"))?;
+            threads.push(thread);
+            writer
+        }
+    };
+    let signal = Arc::new(Signal::new().map_err(system("making a descriptor"))?);
+    let status = ServerStatus {
+        engine: driver.server_status(),
+        listen,
+        log_mode: disk.log_mode(),
+        accept_error: None,
+        is_closed: false,
+        queued_bytes: 0,
+    };
+    let dispatcher = Box::new(Dispatcher::new(directory.clone(), snapshots, config.settings.max_entry_bytes));
+    let announcer = (config.dispatch == Dispatch::Host).then(|| signal.clone());
+    let queue = Arc::new(WorkQueue::new(dispatcher, announcer));
+    let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));
+    Ok((EventLoop::new(driver, clock, poll, shared, queue, sockets, disk), threads))
+}
+
+fn listen(config: &Config, is_encrypted: bool) -> Result<Unshared<TcpListener>, OpenError> {
+    let address = &config.listen;
+    let failed = |message: String| OpenError::Listen { address: address.into(), message };
+    let addresses = address.to_socket_addrs().map_err(|error| failed(error.to_string()))?;
+    let mut message = "the name has no address".to_owned();
+    for address in addresses {
+        if !is_encrypted && !config.plaintext.allows(&address) {
+            let message = format!(
+                "listening on {address} would send and accept unencrypted data beyond this machine. Give every server of \
+                 the cluster the same secret (secret_file or secret; `raftctl secret` and \
+                 raft_secret_generate make one), or certificates (tls_ca, tls_certificate, tls_key). Or listen on a \
+                 loopback address; or set plaintext=anywhere, if only you can reach that network"
+            );
+            return Err(ConfigError::Conflict { message }.into());
+        }
+        match TcpListener::bind(address) {
+            Ok(listener) => {
+                // The server or operator that dials speaks first, with and without encryption.
+                sys::wait_for_first_bytes(listener.as_fd());
+                return Ok(Unshared::new(listener));
+            }
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                message = format!("{error}; does this server run already?");
+            }
+            Err(error) => message = error.to_string(),
+        }
+    }
+    Err(failed(message))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+    use crate::api::group::ReadRequest;
+    use crate::error::CallError;
+    use crate::machine::state_machine::{ApplyBatch, ApplyFailure, SnapshotReader, SnapshotSource};
+    use crate::requests::proposal::Proposal;
+    use raft_proto::apply::{Completion, Unknown};
+    use raft_proto::endpoint::Consistency;
+    use raft_proto::endpoint::MemberArgument;
+    use raft_proto::types::{GroupSettings, ServerId};
+
+    const BOUND: Duration = Duration::from_secs(30);
+
+    /// Sends its completions to the test, and blocks in `apply` until the test drops its end of `gate`.
+    struct Gated {
+        completions: std::sync::mpsc::Sender<Completion>,
+        gate: std::sync::mpsc::Receiver<()>,
+    }
+
+    impl StateMachine for Gated {
+        fn apply(&mut self, _batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
+            let _ = self.gate.recv();
+            Ok(())
+        }
+
+        fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
+            Err("none".into())
+        }
+
+        fn restore(&mut self, _snapshot: &mut SnapshotReader) -> Result<(), String> {
+            Err("none".into())
+        }
+
+        fn completed(&mut self, completions: &[Completion]) {
+            completions.iter().for_each(|completion| drop(self.completions.send(completion.clone())));
+        }
+    }
+
+    #[test]
+    fn every_request_ends_when_a_defect_stops_the_server() {
+        let root = tempfile::tempdir().unwrap();
+        let server = Server::open(Config::new("test", 1, root.path().join("data"), "127.0.0.1:0")).unwrap();
+        let (sender, completions) = std::sync::mpsc::channel();
+        let (open_gate, gate) = std::sync::mpsc::channel();
+        let address = server.status().listen.to_string();
+        let member = MemberArgument::new(ServerId(1), address);
+        let machine = Box::new(Gated { completions: sender, gate });
+        let group = server
+            .start_group(
+                GroupId(1),
+                machine,
+                StartHow::Bootstrap { members: vec![member], settings: GroupSettings::default() },
+            )
+            .unwrap();
+        // This one waits for a command that will never come.
+        group
+            .read_submit([ReadRequest { tag: 1_000, consistency: Consistency::AtLeast(1_000_000) }], Duration::ZERO)
+            .unwrap();
+        // When the defect strikes, some are open in the driver, some are on their way, and some are still queued.
+        let batch = |first: u64| (first..first + 10).map(|tag| Proposal { tag, data: b"x", session: None });
+        let mut expected = 0;
+        for first in (0..1000).step_by(10) {
+            if first == 500 {
+                server.shared().inbox.report(Input::Defect("on purpose".into()));
+            }
+            expected += group.propose_submit(batch(first), Duration::ZERO).map_or(0, |()| 10);
+        }
+        let waited = group.propose("y", BOUND).unwrap_err();
+        assert_ne!(waited, CallError::Unknown(Unknown::TimedOut));
+        drop(open_gate);
+        let mut tags: Vec<u64> = (0..=expected).map(|_| completions.recv_timeout(BOUND).unwrap().tag).collect();
+        tags.sort_unstable();
+        assert_eq!(tags, (0..expected).chain([1_000]).collect::<Vec<_>>());
+        assert!(server.status().engine.stopped.unwrap().contains("on purpose"));
+        assert_eq!(group.propose_submit(batch(0), Duration::ZERO), Err(Refused::Stopped));
+        server.close().unwrap();
+        assert_eq!(group.propose_submit(batch(0), Duration::ZERO), Err(Refused::Closed));
+    }
+
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "the bound of a wait")]
+    fn the_directory_stays_locked_until_all_threads_end() {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path().join("data");
+        let server = Server::open(Config::new("test", 1, &data, "127.0.0.1:0")).unwrap();
+        // This is what remains if the system cannot start the thread that closes the server.
+        let open = &server.handle.open;
+        drop(std::mem::replace(&mut *lock(&open.life), Life::Closed));
+        assert!(DirectoryLock::acquire(Directory::make(&data).unwrap()).is_err());
+        open.begin_close();
+        let begun = std::time::Instant::now();
+        while DirectoryLock::acquire(Directory::make(&data).unwrap()).is_err() {
+            assert!(begun.elapsed() < BOUND);
+        }
+    }
+
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "the system counts real time")]
+    fn silent_connections_stay_in_the_system() {
+        let listener = listen(&Config::new("test", 1, "data", "127.0.0.1:0"), false).unwrap();
+        let connect = || std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let accept = || match listener.accept() {
+            Ok((_, address)) => Some(address),
+            Err(error) => {
+                assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+                None
+            }
+        };
+        let begun = std::time::Instant::now();
+        let (_silent, mut speaking) = (connect(), connect());
+        // After a second, the system gives a silent connection away all the same.
+        assert!(accept().is_none() || begun.elapsed() > Duration::from_millis(900));
+        speaking.write_all(b"x").unwrap();
+        while accept() != speaking.local_addr().ok() {
+            assert!(begun.elapsed() < BOUND);
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Sessions: how a client repeats a command whose outcome is unknown, so that the group applies it once.
+//!
+//! [`Session`] does everything by itself, for clients in this process. The requests here (open, propose, renew, close) are
+//! for clients that go from server to server. Such a session is a plain value.
+
+mod exactly_once;
+mod plan;
+
+use std::time::Duration;
+
+use raft_proto::apply::Completion;
+use raft_proto::types::{NewEntry, PortableSession, SessionId, SessionKey};
+
+use super::group::{Applied, Group};
+use crate::error::{CallError, Refused};
+use crate::requests::proposal::Proposal;
+use crate::requests::responder::Responder;
+
+pub use exactly_once::Session;
+
+impl Group {
+    /// Opens a session. Within a session, a client can repeat a command whose outcome is unknown, and the group applies
+    /// it once (dissertation §6.3). Waits.
+    ///
+    /// A session ends when it is closed, when it is not used for [`GroupSettings::session_expiry`], or when there are
+    /// more than [`GroupSettings::max_sessions`] and it was used least recently. A new group does not know it, and a
+    /// recovery from the loss of a quorum ends it.
+    ///
+    /// # Errors
+    /// If the outcome is unknown, open another session: an unused one expires.
+    ///
+    /// [`GroupSettings::session_expiry`]: crate::GroupSettings::session_expiry
+    /// [`GroupSettings::max_sessions`]: crate::GroupSettings::max_sessions
+    pub fn open_session(&self, timeout: Duration) -> Result<PortableSession, CallError> {
+        let opened = self.wait_session(timeout, NewEntry::session_open())?;
+        Ok(PortableSession::new(SessionId::read(&opened.result).expect("an opening returns the id")))
+    }
+
+    /// As [`Group::open_session`], but submits. [`SessionId::read`] gets the id from the completion's result.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn open_session_submit(&self, tag: u64, give_up_after: Duration) -> Result<(), Refused> {
+        self.submit_session(NewEntry::session_open(), Responder::Stream(tag), self.deadline_of(give_up_after))
+    }
+
+    /// Proposes one command of a session; [`PortableSession::next_key`] makes its key. Waits, and repeats the command
+    /// if a leader was lost. If the outcome is unknown in the end, propose the command again with the same key, at this
+    /// server or at another one: it is applied once, and every call returns the first result.
+    ///
+    /// An error is about this call. If an earlier call for the command ended as unknown, the command may have been
+    /// applied by that one, also when a later call ends as not applied.
+    ///
+    /// To submit commands of a session, give [`Group::propose_submit`] proposals with a key.
+    ///
+    /// # Errors
+    /// After these it is of no use to repeat the command:
+    /// - [`CallError::ReplyForgotten`]: it was applied before, and its result is not kept any more.
+    /// - [`NotApplied::Abandoned`](crate::NotApplied::Abandoned) and [`Unknown::Abandoned`](crate::Unknown::Abandoned):
+    ///   the client has since named a higher [`SessionKey::lowest_outstanding`].
+    /// - [`Unknown::SessionExpired`](crate::Unknown::SessionExpired): the session has ended.
+    /// - [`Refused::SessionKey`]: the key is invalid.
+    pub fn propose_in_session(
+        &self,
+        key: SessionKey,
+        data: impl AsRef<[u8]>,
+        timeout: Duration,
+    ) -> Result<Applied, CallError> {
+        let proposal = Proposal { tag: 0, data: data.as_ref(), session: Some(key) };
+        self.propose_and_wait(proposal, timeout)
+    }
+
+    /// Uses a session without a command, so that it does not expire. Waits.
+    ///
+    /// # Errors
+    /// [`Unknown::SessionExpired`](crate::Unknown::SessionExpired): the session has ended.
+    pub fn renew_session(&self, session: SessionId, timeout: Duration) -> Result<(), CallError> {
+        self.wait_session(timeout, NewEntry::session_renewal(session)).map(drop)
+    }
+
+    /// As [`Group::renew_session`], but submits.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn renew_session_submit(&self, tag: u64, session: SessionId, give_up_after: Duration) -> Result<(), Refused> {
+        self.submit_session(NewEntry::session_renewal(session), Responder::Stream(tag), self.deadline_of(give_up_after))
+    }
+
+    /// Ends a session. You may repeat the call after any outcome. Waits.
+    ///
+    /// # Errors
+    /// As [`Group::propose`].
+    pub fn close_session(&self, session: SessionId, timeout: Duration) -> Result<(), CallError> {
+        self.wait_session(timeout, NewEntry::session_close(session)).map(drop)
+    }
+
+    /// As [`Group::close_session`], but submits.
+    ///
+    /// # Errors
+    /// The request was not accepted.
+    pub fn close_session_submit(&self, tag: u64, session: SessionId, give_up_after: Duration) -> Result<(), Refused> {
+        self.submit_session(NewEntry::session_close(session), Responder::Stream(tag), self.deadline_of(give_up_after))
+    }
+
+    fn wait_session(&self, timeout: Duration, entry: NewEntry) -> Result<Completion, CallError> {
+        let deadline = self.deadline(timeout);
+        let submit = |waiter| self.submit_session(entry.clone(), Responder::Waiter(waiter), Some(deadline));
+        self.wait_by(deadline, submit)
+    }
+}

@@ -1,0 +1,122 @@
+//! Waiting calls: a thread submits a request, and waits for its end.
+//!
+//! The driver tries the request again, and ends it at its deadline (`endpoint/requests/attempts.rs`). Only what the state machine has, or
+//! what the queue into the loop has no room for, is left to the thread itself.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use raft_proto::apply::{Completion, Unknown};
+use raft_proto::endpoint::NotApplied;
+use raft_proto::types::{ServerId, Time};
+
+use super::group::Group;
+use crate::callback::is_in_callback;
+use crate::error::{CallError, Refused, result_of};
+use crate::requests::responder::Waiter;
+use crate::runtime::cell::Leadership;
+use crate::runtime::input::Input;
+
+/// After its deadline, a thread waits so long for the loop to say how the request ended. Mostly that takes microseconds.
+const LAST_WORD: Duration = Duration::from_millis(500);
+
+/// While the queue is full, a thread looks this often whether there is room.
+const PAUSE: Duration = Duration::from_millis(5);
+
+impl Group {
+    /// Returns when this server knows a leader of the group, with the leader's id. Waits.
+    ///
+    /// # Errors
+    /// The last reason why there was none: [`NotApplied::Forming`], [`NotApplied::NotLeader`], [`NotApplied::Removed`],
+    /// or [`NotApplied::Stopped`].
+    pub fn wait_leader(&self, timeout: Duration) -> Result<ServerId, CallError> {
+        self.refuse_in_callback()?;
+        let deadline = self.deadline(timeout);
+        loop {
+            self.shared().check_process()?;
+            if self.shared().is_closed.load(Ordering::Acquire) {
+                return Err(Refused::Closed.into());
+            }
+            let status = self.cell().status();
+            let reason = match status.as_deref() {
+                None => NotApplied::Forming,
+                Some(status) if status.stopped.is_some() => return Err(CallError::NotApplied(NotApplied::Stopped)),
+                Some(status) if status.removed.is_some() => return Err(CallError::NotApplied(NotApplied::Removed)),
+                Some(status) => match (status.leader, status.configuration.is_some()) {
+                    (Some(leader), _) => return Ok(leader),
+                    (None, true) => NotApplied::NotLeader { leader: None },
+                    (None, false) => NotApplied::Forming,
+                },
+            };
+            let left = self.left(deadline);
+            if left.is_zero() {
+                return Err(CallError::NotApplied(reason));
+            }
+            // A removal or the end of the server does not end the wait.
+            self.cell().wait_for_leadership(Leadership::of(status.as_deref()), left.min(10 * PAUSE));
+        }
+    }
+
+    /// Refuses a call that waits if it is made in a callback: it would wait for that callback.
+    pub(crate) fn refuse_in_callback(&self) -> Result<(), Refused> {
+        if is_in_callback() { Err(Refused::InCallback) } else { Ok(()) }
+    }
+
+    /// When a request ends that is submitted now.
+    pub(crate) fn deadline(&self, after: Duration) -> Time {
+        self.shared().clock.now() + after
+    }
+
+    /// The time until a deadline.
+    pub(crate) fn left(&self, deadline: Time) -> Duration {
+        if deadline == Time::NEVER { Duration::MAX } else { deadline.since(self.shared().clock.now()) }
+    }
+
+    /// Calls `submit` until the queue has room.
+    pub(crate) fn submit_by<T>(
+        &self,
+        deadline: Time,
+        mut submit: impl FnMut() -> Result<T, Refused>,
+    ) -> Result<T, Refused> {
+        loop {
+            match submit() {
+                Err(Refused::Full { .. }) if !self.left(deadline).is_zero() => {
+                    let seen = Leadership::of(self.cell().status().as_deref());
+                    self.cell().wait_for_leadership(seen, PAUSE.min(self.left(deadline)));
+                }
+                done => return done,
+            }
+        }
+    }
+
+    /// Submits a request that the driver ends at the deadline, and waits for its end.
+    pub(crate) fn wait_by(
+        &self,
+        deadline: Time,
+        submit: impl Fn(Arc<Waiter>) -> Result<(), Refused>,
+    ) -> Result<Completion, CallError> {
+        self.refuse_in_callback()?;
+        let waiter = Arc::new(Waiter::default());
+        self.submit_by(deadline, || submit(waiter.clone()))?;
+        if let Some(completion) = waiter.wait(self.left(deadline)) {
+            return result_of(completion);
+        }
+        // The loop knows whether the request was applied, unless the state machine has it.
+        self.shared().inbox.report(Input::TimedOut(waiter.clone()));
+        let completion = waiter.wait(LAST_WORD);
+        result_of(completion.unwrap_or_else(|| Completion::unknown(Unknown::TimedOut)))
+    }
+
+    /// Submits a request that has one attempt, and waits for its end.
+    pub(crate) fn wait(
+        &self,
+        timeout: Duration,
+        submit: impl FnOnce(Arc<Waiter>) -> Result<(), Refused>,
+    ) -> Result<Completion, CallError> {
+        self.refuse_in_callback()?;
+        let waiter = Arc::new(Waiter::default());
+        submit(waiter.clone())?;
+        result_of(waiter.wait(timeout).ok_or(CallError::Unknown(Unknown::TimedOut))?)
+    }
+}

@@ -1,0 +1,344 @@
+//! One state machine of the program. Whatever it does wrong comes back as a message.
+
+use std::fmt;
+
+use bytes::Bytes;
+use raft_proto::apply::{Applier, Completion, Outcome, Results};
+use raft_proto::endpoint::NotApplied;
+use raft_proto::types::{
+    Entry, EntryKind, HostDigest, NewEntry, Position, ReadPoint, Reading, ServerId, SnapshotSection,
+};
+use sha2::{Digest, Sha256};
+
+use super::history::Logged;
+use super::options::Factory;
+use crate::callback::call;
+use crate::machine::snapshot_files::{Packing, SnapshotFile};
+use crate::machine::state_machine::{ApplyBatch, Query, SnapshotReader, SnapshotSource, StateMachine};
+use crate::requests::proposal::Responders;
+
+/// The id of its server.
+const ME: ServerId = ServerId(1);
+
+/// The room for one step of a snapshot, in bytes. A server gives more. With less, a small state takes several steps.
+const STEP_BYTES: usize = 4 << 10;
+
+/// The longest snapshot, in bytes.
+const MAX_SNAPSHOT_BYTES: usize = 64 << 20;
+
+/// How many steps of a snapshot may write nothing.
+const MAX_EMPTY_STEPS: usize = 10_000;
+
+/// After so many of them, a millisecond passes after each further one: the state machine may wait for another process.
+const QUICK_EMPTY_STEPS: usize = 100;
+
+/// Longer results, answers and snapshots are compared by their hashes.
+const MAX_SHOWN_BYTES: usize = 200;
+
+/// What one step of a snapshot gave.
+pub(super) type Piece = (SnapshotSection, Bytes);
+
+/// A state machine in one process, with the applier that decides for it as in a server.
+pub(super) struct Machine {
+    machine: Option<Box<dyn StateMachine>>,
+    applier: Applier<()>,
+    results: Results,
+}
+
+impl Machine {
+    /// Makes one. It has the empty state.
+    pub(super) fn new(factory: &mut Factory<'_>) -> Result<Self, String> {
+        let made = call(factory).and_then(|made| made);
+        let machine = made.map_err(|message| format!("no state machine was made: {message}"))?;
+        let applied = call(|| machine.applied()).map_err(|message| format!("`applied` {message}"))?;
+        let results = Results::new(Entry::LONGEST_COMMAND_BYTES);
+        let machine = Self { machine: Some(machine), applier: Applier::new(ME, 0), results };
+        if applied > 0 {
+            return Err(format!("a new state machine says that it has applied command {applied}: make it empty"));
+        }
+        Ok(machine)
+    }
+
+    fn machine(&mut self) -> &mut dyn StateMachine {
+        self.machine.as_deref_mut().expect("only `drop` takes it")
+    }
+
+    /// Applies a batch, and returns the results.
+    pub(super) fn apply(&mut self, commands: &[Logged]) -> Result<Vec<Seen>, String> {
+        let Some(last) = commands.last() else { return Ok(Vec::new()) };
+        // Every result is needed, and no client waits for an answer from `apply`.
+        let proposed = (0..commands.len()).map(|at| (2 * at as u32 + 1, Responders::default()));
+        let batch = self.applier.committed(commands.iter().flat_map(entries_of).collect(), proposed.collect());
+        let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
+        match call(|| machine.apply(&mut ApplyBatch::new(&batch, &mut self.results))) {
+            Ok(Ok(())) => {
+                let mut completions = Vec::with_capacity(commands.len());
+                self.applier.applied(batch, &self.results, None).end_requests(&mut self.results, |_, ends| {
+                    completions.push(ends.of(0, 0));
+                });
+                Ok(completions.iter().map(Seen::from).collect())
+            }
+            Ok(Err(failure)) => {
+                let failed = &commands[failure.applied.min(commands.len() - 1)];
+                Err(format!("`apply` failed at command {}: {}", failed.revision, failure.message))
+            }
+            Err(message) => {
+                let (first, last) = (commands[0].revision, last.revision);
+                Err(format!("`apply` {message}, in a batch from command {first} to {last}"))
+            }
+        }
+    }
+
+    /// Begins a snapshot; `None` if there can be none now, which is no mistake.
+    pub(super) fn snapshot(&mut self) -> Result<Option<Snapshot>, String> {
+        match call(|| self.machine().snapshot()) {
+            Ok(source) => Ok(source.ok().map(Snapshot::new)),
+            Err(message) => Err(format!("`snapshot` {message}")),
+        }
+    }
+
+    /// Replaces the state by that of a snapshot whose last command is `last`.
+    pub(super) fn restore(&mut self, pieces: &[Piece], last: Option<&Logged>) -> Result<(), String> {
+        let (revision, term) = last.map_or((0, 0), |last| (last.revision, last.term));
+        self.applier = Applier::new(ME, 0);
+        if let Some(last) = last {
+            // The last command tells the applier the revision and the times. The state machine does not get it.
+            let batch = self.applier.committed::<()>(entries_of(last).into(), Vec::new());
+            drop(self.applier.applied(batch, &self.results, None));
+        }
+        let mut reader = SnapshotReader::in_memory(pieces, revision, term);
+        match call(|| self.machine().restore(&mut reader)) {
+            Ok(restored) => restored
+                .and_then(|()| reader.check_files_were_taken())
+                .map_err(|message| format!("`restore` failed: {message}")),
+            Err(message) => Err(format!("`restore` {message}")),
+        }
+    }
+
+    /// What can be seen of the state: its digest, or else a snapshot, and the answers to queries.
+    pub(super) fn show(&mut self, queries: &[Vec<u8>]) -> Result<Shown, String> {
+        let digest = call(|| self.machine().digest()).map_err(|message| format!("`digest` {message}"))?;
+        let state = match digest {
+            Ok(Some(digest)) => State::Digest(digest),
+            Ok(None) => self.whole_snapshot()?,
+            Err(_) => State::Hidden,
+        };
+        let mut answers = Vec::with_capacity(queries.len());
+        for query in queries {
+            let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
+            let mut panicked = None;
+            let completion = self.applier.answer(ReadPoint::Index(0), |revision, log_time, wall_time| {
+                let mut reply = Vec::new();
+                match call(|| machine.query(Query { request: query, revision, log_time, wall_time }, &mut reply)) {
+                    Ok(answered) => answered.map(|()| reply.into()).map_err(NotApplied::Failed),
+                    Err(message) => Err(NotApplied::Failed(panicked.insert(message).clone())),
+                }
+            });
+            match (panicked, completion.outcome) {
+                (Some(message), _) => return Err(format!("`query` {message}")),
+                (None, Outcome::NotApplied(NotApplied::Failed(message))) => answers.push(Err(message)),
+                (None, _) => answers.push(Ok(Seen::from(&completion.result[..]))),
+            }
+        }
+        Ok(Shown { state, answers })
+    }
+
+    fn whole_snapshot(&mut self) -> Result<State, String> {
+        let Some(mut snapshot) = self.snapshot()? else { return Ok(State::Hidden) };
+        let Some(pieces) = snapshot.finish()? else { return Ok(State::Hidden) };
+        let pieces: Vec<&[u8]> = pieces.iter().map(|(_, piece)| &piece[..]).collect();
+        Ok(State::Snapshot(Seen::from(&pieces.concat()[..])))
+    }
+}
+
+/// An entry with the command, after one whose reading gives it the wall time that it had in the cluster.
+fn entries_of(command: &Logged) -> [Entry; 2] {
+    // Indexes may have gaps and repeat here, and so each command can have its own revision as the index.
+    let position = Position { term: command.term, index: command.revision };
+    let reading = Reading { earliest: command.wall_time, latest: command.wall_time };
+    let entries = [NewEntry::of_engine(EntryKind::NoOp, reading.payload()), NewEntry::command(None, &command.data)];
+    entries.map(|new| Entry::numbered(position, command.log_time, command.revision - 1, new))
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        let machine = self.machine.take();
+        let _ = call(|| drop(machine));
+    }
+}
+
+/// A snapshot that a state machine began.
+pub(super) struct Snapshot {
+    /// `None` once it is complete or given up.
+    source: Option<Box<dyn SnapshotSource>>,
+    /// What was written; `None` if the host gave it up, which is no mistake.
+    pieces: Option<Vec<Piece>>,
+    bytes: usize,
+    /// How many steps wrote nothing.
+    empty_steps: usize,
+}
+
+impl Snapshot {
+    fn new(source: Box<dyn SnapshotSource>) -> Self {
+        Self { source: Some(source), pieces: Some(Vec::new()), bytes: 0, empty_steps: 0 }
+    }
+
+    /// Writes the next part, if there is one.
+    pub(super) fn step(&mut self) -> Result<(), String> {
+        let (Some(source), Some(pieces)) = (&mut self.source, &mut self.pieces) else { return Ok(()) };
+        let mut buffer = vec![0; STEP_BYTES];
+        let step = match call(|| source.write(&mut buffer)) {
+            Ok(Ok(step)) => step,
+            Ok(Err(_)) => {
+                self.pieces = None;
+                self.release();
+                return Ok(());
+            }
+            Err(message) => return Err(format!("writing a snapshot {message}")),
+        };
+        if step.bytes > buffer.len() {
+            return Err(format!("a step of a snapshot wrote {} bytes to a buffer of {STEP_BYTES}", step.bytes));
+        }
+        buffer.truncate(step.bytes);
+        self.bytes += step.bytes;
+        self.empty_steps += usize::from(buffer.is_empty());
+        if buffer.is_empty() && self.empty_steps > QUICK_EMPTY_STEPS {
+            #[expect(clippy::disallowed_methods, reason = "the state machine has no way to say when it has more")]
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        pieces.push((SnapshotSection::Host, buffer.into()));
+        if step.is_last {
+            match call(|| source.files()).map_err(|message| format!("naming the files of a snapshot {message}"))? {
+                Ok(files) => pack(&files, pieces)?,
+                Err(_) => self.pieces = None,
+            }
+            self.release();
+        } else if self.empty_steps > MAX_EMPTY_STEPS {
+            return Err(format!("a snapshot does not end: {MAX_EMPTY_STEPS} steps wrote nothing"));
+        } else if self.bytes > MAX_SNAPSHOT_BYTES {
+            return Err(too_long());
+        }
+        Ok(())
+    }
+
+    /// Writes what is left, and returns all of it; `None` if the host gave it up.
+    pub(super) fn finish(&mut self) -> Result<Option<&[Piece]>, String> {
+        while self.source.is_some() {
+            self.step()?;
+        }
+        Ok(self.pieces.as_deref())
+    }
+
+    fn release(&mut self) {
+        let source = self.source.take();
+        let _ = call(|| drop(source));
+    }
+}
+
+/// Adds the files that a state machine has named to the pieces of its snapshot.
+fn pack(files: &[SnapshotFile], pieces: &mut Vec<Piece>) -> Result<(), String> {
+    if files.is_empty() {
+        return Ok(());
+    }
+    let failed = |message| format!("a file of a snapshot: {message}");
+    let (mut packing, mut bytes) = (Packing::new(files).map_err(failed)?, 0);
+    while bytes <= MAX_SNAPSHOT_BYTES {
+        let (section, piece, is_last) = packing.next_piece(STEP_BYTES).map_err(failed)?;
+        bytes += piece.len();
+        pieces.push((section, piece));
+        if is_last {
+            return Ok(());
+        }
+    }
+    Err(too_long())
+}
+
+fn too_long() -> String {
+    format!("a snapshot is longer than {MAX_SNAPSHOT_BYTES} bytes: generate commands for less state")
+}
+
+impl Drop for Snapshot {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// What a state machine shows of its state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Shown {
+    pub(super) state: State,
+    pub(super) answers: Vec<Result<Seen, String>>,
+}
+
+/// The state itself.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum State {
+    Digest(HostDigest),
+    Snapshot(Seen),
+    /// There is no digest and no snapshot now.
+    Hidden,
+}
+
+impl State {
+    /// Whether these are two states. A hidden one may be any.
+    pub(super) fn differs(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Digest(one), Self::Digest(other)) => one != other,
+            (Self::Snapshot(one), Self::Snapshot(other)) => one != other,
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Digest(digest) => write!(f, "the digest {digest}"),
+            Self::Snapshot(snapshot) => write!(f, "the snapshot {snapshot}"),
+            Self::Hidden => f.write_str("no digest and no snapshot"),
+        }
+    }
+}
+
+/// Bytes of the program, to compare and to print. Many are kept, so only the hash of long ones is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Seen {
+    Short(Vec<u8>),
+    Long {
+        bytes: usize,
+        sha256: HostDigest,
+    },
+    /// The state machine rejected the command.
+    Rejected {
+        code: i32,
+        reason: Box<Seen>,
+    },
+}
+
+impl From<&[u8]> for Seen {
+    fn from(bytes: &[u8]) -> Self {
+        match bytes.len() {
+            0..=MAX_SHOWN_BYTES => Self::Short(bytes.to_vec()),
+            length => Self::Long { bytes: length, sha256: HostDigest(Sha256::digest(bytes).into()) },
+        }
+    }
+}
+
+impl From<&Completion> for Seen {
+    fn from(Completion { outcome, result, .. }: &Completion) -> Self {
+        match (outcome, Self::from(&result[..])) {
+            (Outcome::Rejected { code }, reason) => Self::Rejected { code: *code, reason: Box::new(reason) },
+            (_, result) => result,
+        }
+    }
+}
+
+impl fmt::Display for Seen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Short(bytes) => write!(f, "\"{}\"", bytes.escape_ascii()),
+            Self::Long { bytes, sha256 } => write!(f, "of {bytes} bytes (SHA-256 {:.16}...)", sha256.to_string()),
+            Self::Rejected { code, reason } => write!(f, "a rejection with code {code} and reason {reason}"),
+        }
+    }
+}

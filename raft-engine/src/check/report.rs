@@ -1,0 +1,140 @@
+//! What a program gets from [`simulate`](super::simulate()).
+
+use std::fmt;
+
+use raft_proto::types::Revision;
+
+use super::compare::Found;
+use super::history::History;
+use super::kind::DifferenceKind;
+use super::script::{Action, Move, script};
+
+/// How many commands and how many actions the text of a difference lists. It says how many more there are.
+const MAX_LISTED: usize = 40;
+
+/// The longest command that the text prints whole, in bytes.
+const MAX_PRINTED_BYTES: usize = 100;
+
+/// What was simulated, and the first difference, if there is one. Print it: the text has everything.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SimulationReport {
+    /// How many seeds ran to their end.
+    pub seeds: u64,
+    /// How many commands were committed in all of them.
+    pub commands: u64,
+    /// How often a server crashed, lost power or was closed, and its state machine began anew.
+    pub restarts: u64,
+    /// How often a state machine was restored from a snapshot.
+    pub restores: u64,
+    /// The first difference. The seeds after it did not run.
+    pub difference: Option<Box<Difference>>,
+}
+
+/// A difference between state machines that must be equal, with a small history that shows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Difference {
+    /// What differs.
+    pub kind: DifferenceKind,
+    /// The seed that shows it. It shows it again, if the state machine fails every time.
+    pub seed: u64,
+    /// The step of the simulated cluster at which it first showed; 0 if a replay of its log is enough.
+    pub step: u64,
+    /// Who answered what, in one sentence.
+    pub what: String,
+    /// The commands that are needed to show it, with their revisions.
+    pub commands: Vec<(Revision, Vec<u8>)>,
+    /// What the servers do with them, one action each.
+    pub actions: Vec<String>,
+}
+
+impl Difference {
+    /// Describes what was found in a history.
+    pub(super) fn new(step: u64, history: &History, found: Found) -> Self {
+        let commands = history.commands.iter().map(|command| (command.revision, command.data.to_vec())).collect();
+        let actions = match found.calls {
+            0 => vec!["a new state machine applies these commands".to_owned()],
+            _ => tell(history),
+        };
+        Self { kind: found.kind, seed: history.seed, step, what: found.what, commands, actions }
+    }
+}
+
+/// Tells what the servers do in a history, one sentence each.
+fn tell(history: &History) -> Vec<String> {
+    let moves = script(history);
+    let mut sentences = Vec::new();
+    for (at, Move { machine, action, .. }) in moves.iter().enumerate() {
+        let server = history.servers[*machine] + 1;
+        let writer = |snapshot: usize| {
+            let is_begin = |it: &&Move| it.action == Action::BeginSnapshot { snapshot };
+            moves.iter().find(is_begin).map_or(0, |it| history.servers[it.machine] + 1)
+        };
+        let is_first = !moves[..at].iter().any(|it| it.machine == *machine);
+        let has_run = moves[..at].iter().any(|it| history.servers[it.machine] + 1 == server);
+        if is_first && has_run {
+            sentences.push(format!("server {server} starts again"));
+        }
+        sentences.push(match action {
+            Action::Apply(range) => {
+                let revisions: Vec<_> =
+                    history.commands[range.clone()].iter().map(|it| it.revision.to_string()).collect();
+                match &revisions[..] {
+                    [one] => format!("server {server} applies command {one}"),
+                    [first, .., last] if revisions.len() > 5 => {
+                        format!("server {server} applies {} commands, {first} to {last}", revisions.len())
+                    }
+                    [few @ .., last] => format!("server {server} applies commands {} and {last}", few.join(", ")),
+                    [] => continue,
+                }
+            }
+            Action::BeginSnapshot { .. } => format!("server {server} begins a snapshot"),
+            Action::WriteSnapshot { .. } => format!("server {server} writes a part of it"),
+            Action::Restore { snapshot, .. } => {
+                format!("server {server} restores the snapshot of server {}", writer(*snapshot))
+            }
+            Action::End { is_power_cut: true } => format!("server {server} loses power"),
+            Action::End { is_power_cut: false } => format!("server {server} crashes"),
+            Action::Show { .. } => continue,
+        });
+    }
+    sentences
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { kind, seed, step, what, commands, actions } = self;
+        writeln!(f, "seed {seed}: {kind}\n\n  {what}\n\nThis is enough to show it:\n")?;
+        for (revision, data) in commands.iter().take(MAX_LISTED) {
+            let printed = data[..data.len().min(MAX_PRINTED_BYTES)].escape_ascii();
+            let rest =
+                if data.len() > MAX_PRINTED_BYTES { format!("... ({} bytes)", data.len()) } else { String::new() };
+            writeln!(f, "  command {revision} is \"{printed}\"{rest}")?;
+        }
+        if commands.len() > MAX_LISTED {
+            writeln!(f, "  ... and {} commands more", commands.len() - MAX_LISTED)?;
+        }
+        for action in actions.iter().take(MAX_LISTED) {
+            writeln!(f, "  {action}")?;
+        }
+        if actions.len() > MAX_LISTED {
+            writeln!(f, "  ... and {} actions more", actions.len() - MAX_LISTED)?;
+        }
+        writeln!(f, "\n{}", kind.hint())?;
+        write!(f, "To run it again, simulate seed {seed} alone")?;
+        if *step > 0 { write!(f, "; it failed at step {step} of the cluster") } else { Ok(()) }
+    }
+}
+
+impl fmt::Display for SimulationReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(difference) = &self.difference {
+            return difference.fmt(f);
+        }
+        let Self { seeds, commands, restarts, restores, .. } = self;
+        write!(
+            f,
+            "no difference in {seeds} seeds, with {commands} commands, {restarts} restarts and {restores} restored \
+             snapshots"
+        )
+    }
+}

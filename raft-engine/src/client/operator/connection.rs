@@ -1,0 +1,156 @@
+//! A connection of an operator to one server. Every call waits, and for nothing longer than a deadline.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_proto::apply::Unknown;
+use raft_proto::endpoint::{NotApplied, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest};
+use raft_proto::types::{ClusterId, GroupId, ServerId};
+
+use super::{ConnectFailure, OperatorError};
+use crate::callback::is_in_callback;
+use crate::net::line::{Deadline, Failure, Line};
+use crate::net::plaintext::Plaintext;
+use crate::net::tls;
+
+/// A server closes connections until it has recovered its log. For so long, an operator tries again after a pause.
+pub(super) const START_TIME: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(10);
+
+impl Failure {
+    fn cause(&self) -> ConnectFailure {
+        match self {
+            Self::TimedOut => ConnectFailure::Silent,
+            Self::Closed => ConnectFailure::Closed,
+            Self::NotListening => ConnectFailure::NotListening,
+            Self::Untrusted(_) => ConnectFailure::Untrusted,
+            Self::Foreign(_) => ConnectFailure::Foreign,
+            Self::Refused(_) => ConnectFailure::Refused,
+            Self::Broken(_) => ConnectFailure::Other,
+        }
+    }
+}
+
+/// How servers of a cluster are reached.
+pub(super) struct Way {
+    pub(super) cluster: ClusterId,
+    /// `None`: connections are not encrypted.
+    pub(super) credentials: Option<Arc<tls::Credentials>>,
+    pub(super) plaintext: Plaintext,
+}
+
+impl Way {
+    /// Connects to server `to` at `address`; `None`: to any server that is there.
+    pub(super) fn dial(
+        &self,
+        address: &str,
+        to: Option<ServerId>,
+        deadline: Deadline,
+    ) -> Result<Connection, OperatorError> {
+        self.dial_during(START_TIME, address, to, deadline)
+    }
+
+    /// As [`Way::dial`]. For `start_time`, tries again if the server closes the connection.
+    pub(super) fn dial_during(
+        &self,
+        start_time: Duration,
+        address: &str,
+        to: Option<ServerId>,
+        deadline: Deadline,
+    ) -> Result<Connection, OperatorError> {
+        if is_in_callback() {
+            return Err(OperatorError::InCallback);
+        }
+        let patience = Deadline::after(start_time);
+        let mut was_closed = false;
+        loop {
+            let failure = match self.try_dial(address, to, deadline) {
+                // A server that has just started is not ready yet.
+                Err(Failure::Closed) if patience.left().is_ok() && deadline.left().is_ok() => {
+                    was_closed = true;
+                    std::thread::park_timeout(PAUSE);
+                    continue;
+                }
+                Err(Failure::TimedOut) if was_closed => Failure::Closed,
+                Err(failure) => failure,
+                Ok(connection) => return Ok(connection),
+            };
+            let (cause, message) = (failure.cause(), failure.to_string());
+            return Err(OperatorError::NoConnection { address: address.into(), cause, message });
+        }
+    }
+
+    fn try_dial(&self, address: &str, to: Option<ServerId>, deadline: Deadline) -> Result<Connection, Failure> {
+        let mut line = Line::dial(address, self.credentials.as_deref(), self.plaintext, deadline)?;
+        let authenticated = match &self.credentials {
+            Some(credentials) => Some(line.secure(credentials, deadline)?),
+            None => None,
+        };
+        let (client, hello) = OperatorClient::dial(&self.cluster, to, authenticated);
+        line.write(hello.pieces().cloned().collect(), deadline)?;
+        let address = address.to_owned();
+        let mut connection = Connection { line, client, received: Bytes::new(), address, server: ServerId(0) };
+        match connection.receive(deadline)? {
+            OperatorReply::Welcome(server) => Ok(Connection { server, ..connection }),
+            OperatorReply::Refused(refusal) => Err(Failure::Refused(refusal.to_string())),
+            OperatorReply::Answer(..) => unreachable!("the client takes no answer before its welcome"),
+        }
+    }
+}
+
+/// A connection to a server that has accepted this operator.
+pub(super) struct Connection {
+    line: Line,
+    client: OperatorClient,
+    received: Bytes,
+    address: String,
+    server: ServerId,
+}
+
+impl Connection {
+    pub(super) fn server(&self) -> ServerId {
+        self.server
+    }
+
+    /// Whether the server has said nothing since its last answer, not even that it closes the connection.
+    pub(super) fn is_open(&self) -> bool {
+        self.line.is_silent()
+    }
+
+    /// Sends a request, and waits for its answer.
+    pub(super) fn ask(
+        &mut self,
+        group: GroupId,
+        request: &OperatorRequest,
+        deadline: Deadline,
+    ) -> Result<OperatorAnswer, OperatorError> {
+        if is_in_callback() {
+            return Err(OperatorError::InCallback);
+        }
+        let Some(frame) = OperatorClient::request(group, request) else {
+            let limit = OperatorRequest::MAX_BYTES;
+            let reason = format!("the request is longer than {limit} bytes: make fewer changes at once");
+            return Err(OperatorError::NotApplied(NotApplied::Invalid(reason)));
+        };
+        let address = self.address.clone();
+        let replied =
+            self.line.write(frame.pieces().cloned().collect(), deadline).and_then(|()| self.receive(deadline));
+        match replied {
+            Ok(OperatorReply::Answer(about, answer)) if about == group => Ok(answer),
+            Ok(_) => Err(OperatorError::ConnectionLost { address, message: "it answered another request".into() }),
+            Err(Failure::TimedOut) => Err(OperatorError::Unknown(Unknown::TimedOut)),
+            Err(failure) => Err(OperatorError::ConnectionLost { address, message: failure.to_string() }),
+        }
+    }
+
+    fn receive(&mut self, deadline: Deadline) -> Result<OperatorReply, Failure> {
+        loop {
+            let reply = self.client.receive(&mut self.received);
+            if let Some(reply) = reply.map_err(|violation| Failure::Foreign(violation.to_string()))? {
+                return Ok(reply);
+            }
+            self.received = self.line.read(deadline)?;
+        }
+    }
+}

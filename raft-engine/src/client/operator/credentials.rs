@@ -1,0 +1,64 @@
+//! What proves to a cluster that a program is its operator.
+
+use raft_proto::types::{ClusterId, Subject};
+
+use super::connection::Way;
+use crate::config::ConfigError;
+use crate::config::{ENCRYPTION, check_encryption, set_encryption};
+use crate::net::plaintext::Plaintext;
+use crate::net::tls::{Loaded, Owner, Sources};
+
+/// The name of a cluster, and what proves to its servers that a program is an operator.
+///
+/// The settings have the names and values that they have for servers ([`Config::set`](crate::Config::set)):
+/// `secret` or `secret_file`; or `tls_ca`, `tls_certificate` and `tls_key`, with `tls_identity` if the cluster has another
+/// one than the default. The certificate of an operator has the word `operator` in the place of a server's id, for
+/// example `raft://shop/operator`. From a secret, the operator makes such a certificate by itself.
+///
+/// Without any of them, nothing is encrypted, and only servers of this machine are asked; `plaintext` = `anywhere` allows
+/// others.
+#[derive(Clone, Debug)]
+pub struct Credentials {
+    cluster: String,
+    sources: Sources,
+    plaintext: Plaintext,
+}
+
+impl Credentials {
+    /// For the cluster with this name, without a secret or a certificate yet.
+    pub fn new(cluster: impl Into<String>) -> Self {
+        Self { cluster: cluster.into(), sources: Sources::default(), plaintext: Plaintext::default() }
+    }
+
+    /// Changes one setting by its name.
+    ///
+    /// # Errors
+    /// Operators have no such setting, or the value is invalid. Nothing was changed.
+    pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
+        if !ENCRYPTION.contains(&key) {
+            let message = format!("there is no such setting for operators; there are {}", ENCRYPTION.join(", "));
+            return Err(ConfigError::Credentials { message });
+        }
+        if (key, value) == ("plaintext", "migrate") {
+            let expected = "loopback or anywhere: an operator gives a secret or certificates to servers that have some";
+            return Err(ConfigError::BadValue { key: key.into(), expected });
+        }
+        set_encryption(&mut self.sources, &mut self.plaintext, key, value)
+    }
+
+    /// Reads the files, and makes what connections need.
+    pub(super) fn load(&self) -> Result<Way, ConfigError> {
+        check_encryption(&self.sources, self.plaintext)?;
+        let cluster = ClusterId::new(self.cluster.clone()).ok_or_else(|| ConfigError::Conflict {
+            message: format!("the cluster's name must have {}", ClusterId::FORM),
+        })?;
+        let credentials = if self.sources.is_empty() {
+            None
+        } else {
+            let owner = Owner { cluster: self.cluster.clone(), subject: Subject::Operator };
+            let loaded = Loaded::new(&self.sources, &owner).map_err(|message| ConfigError::Credentials { message })?;
+            Some(loaded.credentials())
+        };
+        Ok(Way { cluster, credentials, plaintext: self.plaintext })
+    }
+}

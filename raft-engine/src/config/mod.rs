@@ -1,0 +1,594 @@
+//! The configuration of a server: names, addresses, limits, times. It is checked as a whole when the server is opened.
+
+pub(crate) mod listed;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use raft_proto::endpoint::{Founder, Settings};
+use raft_proto::types::{ClusterId, Entry, ServerId, ServerName, Subject, is_plain};
+
+use crate::monitoring::history::Log;
+use crate::net::plaintext::Plaintext;
+use crate::net::tls::{Loaded, Owner, Sources, UriTemplate, may_hold_secret};
+
+/// Why a setting was refused.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ConfigError {
+    /// There is no setting of this name.
+    #[error("there is no setting `{key}`; there are {names} and peer.ID", names = NAMES.join(", "))]
+    UnknownKey {
+        /// The name as given, unless it may hold a secret.
+        key: String,
+    },
+    /// The value is invalid for this setting. It is not repeated: it may be a secret that belongs to another setting.
+    #[error("the value of `{key}` is not valid: expected {expected}")]
+    BadValue {
+        /// The setting.
+        key: String,
+        /// What a valid value looks like.
+        expected: &'static str,
+    },
+    /// A secret, a certificate or a key is invalid, or its file cannot be read. The secret is not repeated.
+    #[error("{message}")]
+    Credentials {
+        /// What is wrong with which setting, and what to do.
+        message: String,
+    },
+    /// Two settings contradict each other.
+    #[error("{message}")]
+    Conflict {
+        /// What the conflict is, and what to do.
+        message: String,
+    },
+}
+
+/// Which thread calls the state machines.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Dispatch {
+    /// The threads of the engine, one callback at a time.
+    #[default]
+    Threaded,
+    /// The threads of the host, in [`Server::dispatch`](crate::Server::dispatch).
+    Host,
+}
+
+/// What a server is opened with.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Config {
+    /// The name that all servers of the cluster share: [`ClusterId::FORM`].
+    pub cluster: String,
+    /// The server's id in the cluster. Never use an id again for another data directory. 0 is `auto`: the directory draws one,
+    /// and the server needs a `name`.
+    pub id: u64,
+    /// Where the server keeps its log and snapshots. It is made if it does not exist (its parent must), for its owner
+    /// only. An open server holds the directory itself, not its name: the directory may be renamed.
+    pub data_directory: PathBuf,
+    /// The address to listen on, as `host:port`. Port 0 takes a free port; see
+    /// [`ServerStatus::listen`](crate::ServerStatus::listen).
+    pub listen: String,
+    /// Which thread calls the state machines.
+    pub dispatch: Dispatch,
+    /// Where messages may travel unencrypted.
+    pub plaintext: Plaintext,
+    /// Limits and times.
+    pub settings: Settings,
+    /// Where events go, for example to the log of the host; `None`: only to the state machines.
+    pub log: Option<Log>,
+    /// Where the server's certificate comes from, and which ones it trusts: [`Config::set`].
+    pub(crate) sources: Sources,
+}
+
+/// The settings that [`Config::set`] knows, except `peer.ID`.
+pub(crate) const NAMES: [&str; 29] = [
+    "election_timeout_ms",
+    "heartbeat_ms",
+    "disk_stall_timeout_ms",
+    "scrub_interval_ms",
+    "revision_floor",
+    "max_entry_bytes",
+    "in_flight_bytes",
+    "uncommitted_bytes",
+    "queue_bytes",
+    "cache_bytes",
+    "connection_bytes",
+    "segment_bytes",
+    "snapshot_log_bytes",
+    "snapshot_bytes_per_second",
+    "log_bytes",
+    "forwarding",
+    "forward_bytes",
+    "balance_leaders",
+    "id",
+    "name",
+    "founders",
+    "replace_after_ms",
+    "plaintext",
+    "secret",
+    "secret_file",
+    "tls_ca",
+    "tls_certificate",
+    "tls_key",
+    "tls_identity",
+];
+
+/// An upper bound of what the queue counts for an entry besides its bytes: its header and its session.
+const BESIDE_AN_ENTRY: usize = 4096;
+
+impl Config {
+    /// A configuration with the default settings. If the name of the data directory is relative, it is resolved now.
+    pub fn new(
+        cluster: impl Into<String>,
+        id: u64,
+        data_directory: impl Into<PathBuf>,
+        listen: impl Into<String>,
+    ) -> Self {
+        let data_directory = data_directory.into();
+        Self {
+            cluster: cluster.into(),
+            id,
+            data_directory: std::path::absolute(&data_directory).unwrap_or(data_directory),
+            listen: listen.into(),
+            dispatch: Dispatch::default(),
+            plaintext: Plaintext::default(),
+            settings: Settings::default(),
+            log: None,
+            sources: Sources::default(),
+        }
+    }
+
+    /// Changes one setting by its name, as an operator writes it. Sizes are in bytes and times in milliseconds.
+    ///
+    /// | names | values |
+    /// |---|---|
+    /// | `election_timeout_ms`, `heartbeat_ms`, `disk_stall_timeout_ms` | times |
+    /// | `scrub_interval_ms` | a time from a second to a year; 0 is never |
+    /// | `max_entry_bytes`, `queue_bytes`, `uncommitted_bytes`, `in_flight_bytes`, `forward_bytes` | sizes |
+    /// | `connection_bytes`, `cache_bytes`, `segment_bytes`, `log_bytes`, `snapshot_log_bytes` | sizes |
+    /// | `snapshot_bytes_per_second` | a size; 0 is no limit |
+    /// | `revision_floor` | a new group gives only revisions above this; at most 2^53 - 2^50 |
+    /// | `forwarding`, `balance_leaders` | `on`, `off` |
+    /// | `id` | a number, or `auto`: the data directory draws one. It replaces [`Config::id`] |
+    /// | `name` | with `id` = `auto`: the name of this server, such as `shop-2` |
+    /// | `founders` | `NAME=HOST:PORT` or `NAME=HOST:PORT/CONTEXT`, separated by commas: they form a group that is started without members |
+    /// | `replace_after_ms` | how long a member is silent before an empty server with its name replaces it; or `off` |
+    /// | `secret` | what [`generate_secret`](crate::generate_secret) returns; several are separated by commas |
+    /// | `secret_file` | a file with secrets, one in a line; a `#` begins a comment |
+    /// | `tls_ca`, `tls_certificate`, `tls_key` | PEM files: trusted authorities, and what this server shows |
+    /// | `tls_identity` | the URI in the certificates; the default is `raft://{cluster}/{id}` |
+    /// | `plaintext` | `loopback`, `anywhere`, `migrate` |
+    /// | `peer.ID` | `HOST:PORT`: connect to server ID here; for the own id, the address to tell the peers |
+    ///
+    /// Relative file names are resolved now. The process may change its working directory later.
+    ///
+    /// With a secret or certificates, all connections between servers are encrypted, and both sides prove which server
+    /// they are. If several are set, the server shows the certificate of the first one and trusts all of them. The
+    /// repository's `docs/security.md` has a guide.
+    ///
+    /// # Errors
+    /// There is no such setting, or the value is invalid; the configuration is unchanged. [`Config::check`] checks that
+    /// the settings fit together.
+    pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
+        let settings = &mut self.settings;
+        match key {
+            "election_timeout_ms" => settings.election_timeout = milliseconds(key, value)?,
+            "heartbeat_ms" => settings.heartbeat_interval = milliseconds(key, value)?,
+            "disk_stall_timeout_ms" => settings.disk_stall_timeout = milliseconds(key, value)?,
+            "scrub_interval_ms" => settings.scrub_interval = interval(key, value)?,
+            "revision_floor" => {
+                let floor = value.parse().ok().filter(|floor| *floor <= raft_proto::types::MAX_REVISION_FLOOR);
+                settings.revision_floor = floor.ok_or_else(|| bad(key, "a whole number, at most 7881299347898368"))?;
+            }
+            "max_entry_bytes" => settings.max_entry_bytes = size(key, value)?,
+            "in_flight_bytes" => settings.in_flight_bytes = size(key, value)?,
+            "uncommitted_bytes" => settings.uncommitted_bytes = size(key, value)?,
+            "queue_bytes" => settings.queue_bytes = size(key, value)?,
+            "cache_bytes" => settings.cache_bytes = size(key, value)?,
+            "connection_bytes" => settings.connection_bytes = size(key, value)?,
+            "segment_bytes" => settings.segment_bytes = positive(key, value)?,
+            "snapshot_log_bytes" => settings.snapshot_log_bytes = positive(key, value)?,
+            "snapshot_bytes_per_second" => {
+                settings.snapshot_bytes_per_second = value.parse().map_err(|_| bad(key, "a number of bytes, or 0"))?;
+            }
+            "log_bytes" => settings.log_bytes = positive(key, value)?,
+            "forwarding" => settings.forwarding = on_or_off(key, value)?,
+            "balance_leaders" => settings.balance_leaders = on_or_off(key, value)?,
+            "forward_bytes" => settings.forward_bytes = size(key, value)?,
+            "id" if value == "auto" => self.id = 0,
+            "id" => self.id = positive(key, value).map_err(|_| bad(key, "auto, or a whole number above 0"))?,
+            "name" => settings.name = Some(name(value).ok_or_else(|| bad(key, ServerName::FORM))?),
+            "founders" => {
+                let founders = value.split(',').map(|it| founder(it.trim())).collect::<Option<_>>();
+                settings.founders = founders.ok_or_else(|| bad(key, "NAME=HOST:PORT, separated by commas"))?;
+            }
+            "replace_after_ms" if value == "off" => settings.replace_after = None,
+            "replace_after_ms" => settings.replace_after = Some(milliseconds(key, value)?),
+            _ if ENCRYPTION.contains(&key) => set_encryption(&mut self.sources, &mut self.plaintext, key, value)?,
+            _ => {
+                let id = key.strip_prefix("peer.").and_then(|id| id.parse().ok()).filter(|&id| id != 0);
+                let id = id.ok_or_else(|| unknown(key))?;
+                if !is_address(value) {
+                    return Err(bad(key, "HOST:PORT"));
+                }
+                settings.peer_addresses.insert(ServerId(id), value.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the settings fit together. [`Server::open`](crate::Server::open) does it, too.
+    ///
+    /// # Errors
+    /// The first conflict, and what to do.
+    pub fn check(&self) -> Result<(), ConfigError> {
+        let conflict = |message: String| Err(ConfigError::Conflict { message });
+        let settings = &self.settings;
+        if ClusterId::new(self.cluster.clone()).is_none() {
+            return conflict(format!("the cluster's name must have {}", ClusterId::FORM));
+        }
+        if self.id == 0 && settings.name.is_none() {
+            return conflict("a server's id must not be 0 or `auto`, unless it has a `name`".into());
+        }
+        if self.id != 0 && (settings.name.is_some() || !settings.founders.is_empty()) {
+            return conflict("`name` and `founders` need `id` = auto".into());
+        }
+        if !is_address(&self.listen) {
+            return conflict("the address to listen on is not valid: expected HOST:PORT".into());
+        }
+        if settings.heartbeat_interval.is_zero() || settings.election_timeout < 3 * settings.heartbeat_interval {
+            return conflict(format!(
+                "election_timeout_ms ({}) must be at least three times heartbeat_ms ({})",
+                settings.election_timeout.as_millis(),
+                settings.heartbeat_interval.as_millis()
+            ));
+        }
+        if settings.disk_stall_timeout.is_zero() {
+            return conflict("disk_stall_timeout_ms must be positive".into());
+        }
+        if !settings.segment_bytes.is_multiple_of(4096) || settings.segment_bytes < 1 << 20 {
+            return conflict("segment_bytes must be a multiple of 4096 and at least 1048576".into());
+        }
+        if settings.log_bytes < 2 * settings.segment_bytes {
+            return conflict("log_bytes must be at least two segments (2 * segment_bytes)".into());
+        }
+        if settings.max_entry_bytes > Entry::LONGEST_COMMAND_BYTES {
+            return conflict(format!("max_entry_bytes must be at most {}", Entry::LONGEST_COMMAND_BYTES));
+        }
+        check_encryption(&self.sources, self.plaintext)?;
+        for (name, bytes) in [
+            ("in_flight_bytes", settings.in_flight_bytes),
+            ("connection_bytes", settings.connection_bytes),
+            ("forward_bytes", settings.forward_bytes),
+        ] {
+            if bytes < 4096 {
+                return conflict(format!("{name} ({bytes}) must be at least 4096"));
+            }
+        }
+        let queue_bytes = settings.max_entry_bytes + BESIDE_AN_ENTRY;
+        for (name, bytes, least) in [
+            ("queue_bytes", settings.queue_bytes, queue_bytes),
+            ("uncommitted_bytes", settings.uncommitted_bytes, settings.max_entry_bytes),
+        ] {
+            if bytes < least {
+                let longest = settings.max_entry_bytes;
+                return conflict(format!(
+                    "{name} ({bytes}) must be at least {least}, so that max_entry_bytes ({longest}) fits"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The server for which the credentials are.
+    pub(crate) fn owner(&self) -> Owner {
+        Owner { cluster: self.cluster.clone(), subject: Subject::of_server(ServerId(self.id), self.settings.name) }
+    }
+
+    /// Reads the files with credentials. `None` if connections are not encrypted.
+    pub(crate) fn load_credentials(&self) -> Result<Option<Loaded>, ConfigError> {
+        if self.sources.is_empty() {
+            return Ok(None);
+        }
+        let loaded = Loaded::new(&self.sources, &self.owner());
+        loaded.map(Some).map_err(|message| ConfigError::Credentials { message })
+    }
+}
+
+/// The settings of encryption, which servers and operators share.
+pub(crate) const ENCRYPTION: [&str; 7] =
+    ["plaintext", "secret", "secret_file", "tls_ca", "tls_certificate", "tls_key", "tls_identity"];
+
+/// Changes one of [`ENCRYPTION`].
+pub(crate) fn set_encryption(
+    sources: &mut Sources,
+    plaintext: &mut Plaintext,
+    key: &str,
+    value: &str,
+) -> Result<(), ConfigError> {
+    match key {
+        "plaintext" => {
+            *plaintext = match value {
+                "loopback" => Plaintext::Loopback,
+                "anywhere" => Plaintext::Anywhere,
+                "migrate" => Plaintext::Migrate,
+                _ => return Err(bad(key, "loopback, anywhere or migrate")),
+            }
+        }
+        "secret" => {
+            let named = |error| ConfigError::Credentials { message: format!("`secret`: {error}") };
+            sources.set_secret(value).map_err(named)?;
+        }
+        "secret_file" => sources.set_secret_file(path(key, value)?),
+        "tls_ca" => sources.set_authorities(path(key, value)?),
+        "tls_certificate" => sources.set_certificate(path(key, value)?),
+        "tls_key" => sources.set_key(path(key, value)?),
+        "tls_identity" => {
+            let expected = "a URI with {id} or {name} in the place of the server, apart from other digits, such as \
+                            spiffe://example.org/{cluster}/{id}";
+            sources.set_uris(UriTemplate::parse(value).ok_or_else(|| bad(key, expected))?);
+        }
+        _ => return Err(unknown(key)),
+    }
+    Ok(())
+}
+
+/// Checks that the settings of encryption fit together.
+pub(crate) fn check_encryption(sources: &Sources, plaintext: Plaintext) -> Result<(), ConfigError> {
+    sources.check().map_err(|message| ConfigError::Conflict { message })?;
+    let message = match (plaintext, sources.is_empty()) {
+        (Plaintext::Anywhere, false) => {
+            "plaintext=anywhere contradicts the secret or the certificates: remove one of them. To give servers of a \
+             running cluster a secret one after the other, set plaintext=migrate"
+        }
+        (Plaintext::Migrate, true) => {
+            "plaintext=migrate leads to encrypted connections, and needs a secret (secret_file or secret) or \
+             certificates (tls_...)"
+        }
+        _ => return Ok(()),
+    };
+    Err(ConfigError::Conflict { message: message.into() })
+}
+
+/// The absolute path of a file. The file is read again whenever it changes, and the process may have another working
+/// directory then. Errors and notices name the file, so a secret in place of its path is refused here.
+fn path(key: &str, value: &str) -> Result<PathBuf, ConfigError> {
+    let expected = "the path of a file, not what the file holds";
+    std::path::absolute(value).ok().filter(|_| !may_hold_secret(value)).ok_or_else(|| bad(key, expected))
+}
+
+/// Notices repeat a name, so a secret in its place is refused here.
+fn name(text: &str) -> Option<ServerName> {
+    ServerName::new(text).filter(|_| !may_hold_secret(text))
+}
+
+/// Reads `NAME=HOST:PORT` or `NAME=HOST:PORT/CONTEXT`.
+fn founder(text: &str) -> Option<Founder> {
+    let (named, rest) = text.split_once('=')?;
+    let (address, context) = rest.split_once('/').unwrap_or((rest, ""));
+    is_address(address).then_some(Founder { name: name(named)?, address: address.into(), context: context.into() })
+}
+
+fn bad(key: &str, expected: &'static str) -> ConfigError {
+    ConfigError::BadValue { key: key.into(), expected }
+}
+
+fn unknown(key: &str) -> ConfigError {
+    ConfigError::UnknownKey { key: if may_hold_secret(key) { "(not shown)" } else { key }.into() }
+}
+
+fn positive(key: &str, value: &str) -> Result<u64, ConfigError> {
+    // Far from the largest number, so that a sum of two settings never overflows.
+    let number = value.parse::<u64>().ok().filter(|&number| number > 0 && number <= u64::MAX / 4);
+    number.ok_or_else(|| bad(key, "a whole number above 0"))
+}
+
+fn on_or_off(key: &str, value: &str) -> Result<bool, ConfigError> {
+    match value {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        _ => Err(bad(key, "on or off")),
+    }
+}
+
+fn size(key: &str, value: &str) -> Result<usize, ConfigError> {
+    usize::try_from(positive(key, value)?).map_err(|_| bad(key, "a size that fits into memory"))
+}
+
+fn milliseconds(key: &str, value: &str) -> Result<Duration, ConfigError> {
+    let number = positive(key, value)?;
+    // More than a day is a mistake of the unit.
+    if number > 86_400_000 {
+        return Err(bad(key, "milliseconds, at most a day"));
+    }
+    Ok(Duration::from_millis(number))
+}
+
+/// The time between two runs of something slow; `None` if it never runs.
+fn interval(key: &str, value: &str) -> Result<Option<Duration>, ConfigError> {
+    match value.parse() {
+        Ok(0) => Ok(None),
+        Ok(number @ 1_000..=31_622_400_000) => Ok(Some(Duration::from_millis(number))),
+        _ => Err(bad(key, "milliseconds, from a second to a year, or 0 for never")),
+    }
+}
+
+/// Whether this has the form `host:port` (`[v6]:port`).
+pub(crate) fn is_address(address: &str) -> bool {
+    let parts = address.rsplit_once(':');
+    parts.is_some_and(|(host, port)| !host.is_empty() && is_plain(host) && port.parse::<u16>().is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config() -> Config {
+        Config::new("cluster", 1, "data", "127.0.0.1:0")
+    }
+
+    #[test]
+    fn settings_are_changed_by_name() {
+        let mut config = config();
+        config.set("election_timeout_ms", "1000").unwrap();
+        config.set("peer.2", "proxy:99").unwrap();
+        assert_eq!(config.settings.election_timeout, Duration::from_secs(1));
+        assert_eq!(config.settings.peer_addresses[&ServerId(2)], "proxy:99");
+    }
+
+    #[test]
+    fn every_setting_named_in_an_error_exists() {
+        for name in NAMES {
+            let value = match name {
+                "plaintext" => "anywhere",
+                "forwarding" | "balance_leaders" => "off",
+                "name" => "shop-2",
+                "founders" => "shop-1=a:1, shop-2=b:1/b:2",
+                "secret" => &crate::net::tls::generate_secret().unwrap(),
+                "tls_identity" => "spiffe://example.org/{id}",
+                _ => "4096",
+            };
+            config().set(name, value).unwrap();
+        }
+    }
+
+    #[test]
+    fn an_unknown_name_and_a_bad_value_are_different_errors() {
+        let mut config = config();
+        for key in ["election_timeout", "peer.", "peer.0", "peer.x", ""] {
+            assert_eq!(config.set(key, "1"), Err(ConfigError::UnknownKey { key: key.into() }));
+        }
+        for (key, value) in [
+            ("log_bytes", "0"),
+            ("log_bytes", "-1"),
+            ("queue_bytes", "1k"),
+            ("peer.1", "nowhere"),
+            ("peer.1", "a\nb:1"),
+        ] {
+            assert!(matches!(config.set(key, value), Err(ConfigError::BadValue { .. })), "{key}={value}");
+        }
+    }
+
+    #[test]
+    fn a_name_and_an_automatic_id_go_together() {
+        let mut config = config();
+        for (key, value, fits) in
+            [("name", "shop-2", false), ("id", "auto", true), ("founders", "shop-2=a:1", true), ("id", "3", false)]
+        {
+            config.set(key, value).unwrap();
+            assert_eq!(config.check().is_ok(), fits, "{key}={value}");
+        }
+        assert!(Config::new("cluster", 0, "data", "127.0.0.1:0").check().is_err());
+        for (key, value) in [
+            ("id", "0"),
+            ("name", "7"),
+            ("founders", ""),
+            ("founders", "a:1"),
+            ("founders", "a=b"),
+            ("founders", "a=b:1,"),
+        ] {
+            assert!(matches!(config.set(key, value), Err(ConfigError::BadValue { .. })), "{key}={value}");
+        }
+    }
+
+    #[test]
+    fn relative_names_are_resolved_when_they_are_set() {
+        let here = std::env::current_dir().unwrap();
+        assert_eq!(config().data_directory, here.join("data"));
+        for key in ["secret_file", "tls_ca", "tls_certificate", "tls_key"] {
+            let (mut relative, mut absolute) = (config(), config());
+            relative.set(key, "folder/file").unwrap();
+            absolute.set(key, here.join("folder/file").to_str().unwrap()).unwrap();
+            assert_eq!(relative, absolute, "{key}");
+            assert!(matches!(relative.set(key, ""), Err(ConfigError::BadValue { .. })));
+        }
+    }
+
+    #[test]
+    fn plaintext_is_limited_to_loopback_by_default() {
+        let mut config = config();
+        let [near, near_in_v6, mapped, far] = ["127.3.2.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "10.0.0.1:1"]
+            .map(|address| address.parse::<std::net::SocketAddr>().unwrap());
+        for address in [near, near_in_v6, mapped] {
+            assert!(config.plaintext.allows(&address), "{address}");
+        }
+        assert!(!config.plaintext.allows(&far));
+        config.set("plaintext", "anywhere").unwrap();
+        assert!(config.plaintext.allows(&far));
+    }
+
+    #[test]
+    fn credentials_and_plaintext_must_fit_together() {
+        let secret = crate::net::tls::generate_secret().unwrap();
+        for (plaintext, has_secret, is_allowed) in [
+            ("loopback", false, true),
+            ("loopback", true, true),
+            ("anywhere", false, true),
+            ("anywhere", true, false),
+            ("migrate", false, false),
+            ("migrate", true, true),
+        ] {
+            let mut config = config();
+            config.set("plaintext", plaintext).unwrap();
+            if has_secret {
+                config.set("secret", &secret).unwrap();
+            }
+            assert_eq!(config.check().is_ok(), is_allowed, "{plaintext} {has_secret}");
+        }
+    }
+
+    #[test]
+    fn a_secret_is_neither_shown_nor_repeated() {
+        let mut config = config();
+        let secret = crate::net::tls::generate_secret().unwrap();
+        config.set("secret", &secret).unwrap();
+        assert!(!format!("{config:?}").contains(&secret[20..40]));
+        let refused = config.set("secret", &secret[..secret.len() - 1]).expect_err("a character is missing");
+        assert!(!format!("{refused} {refused:?}").contains(&secret[20..40]), "{refused}");
+    }
+
+    #[test]
+    fn a_secret_in_the_wrong_place_is_not_repeated() {
+        let secret = crate::net::tls::generate_secret().unwrap();
+        let key = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIGFiY2RlZmdoaWprbG1u\n";
+        for (text, part) in [(&*secret, &secret[30..50]), (&secret[20..], &secret[30..50]), (key, "MC4CAQAwBQ")] {
+            let set = |name: &str, value: &str| {
+                let mut config = config();
+                let refused = config.set(name, value).err();
+                let unread = config.load_credentials().err();
+                format!(
+                    "{refused:?} {unread:?} {config:?} {}",
+                    refused.clone().map_or(String::new(), |it| it.to_string())
+                )
+            };
+            for name in NAMES.into_iter().chain(["peer.2", "no_such_setting"]) {
+                assert!(!set(name, text).contains(part), "{name}: {}", set(name, text));
+            }
+            assert!(!set(text, "1").contains(part), "{}", set(text, "1"));
+            let refused = Config::new("cluster", 1, "data", text).check().unwrap_err();
+            assert!(!refused.to_string().contains(part), "{refused}");
+        }
+    }
+
+    #[test]
+    fn the_queue_must_hold_the_longest_entry() {
+        let mut config = config();
+        config.set("max_entry_bytes", "67108864").unwrap();
+        for (key, too_little, least) in
+            [("queue_bytes", "67108864", "67112960"), ("uncommitted_bytes", "67108863", "67108864")]
+        {
+            config.set(key, too_little).unwrap();
+            let refused = config.check().expect_err("the limit is too low").to_string();
+            assert!(refused.contains(key) && refused.contains(least), "{refused}");
+            config.set(key, least).unwrap();
+        }
+        config.check().unwrap();
+    }
+
+    #[test]
+    fn an_election_timeout_under_three_heartbeats_is_refused() {
+        let mut config = config();
+        config.check().unwrap();
+        config.set("heartbeat_ms", "101").unwrap();
+        assert!(matches!(config.check(), Err(ConfigError::Conflict { .. })));
+    }
+}

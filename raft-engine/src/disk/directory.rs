@@ -1,0 +1,271 @@
+//! The data directory, held by its descriptor.
+//!
+//! A path means another directory once the process has changed its working directory, or an operator has renamed a parent. A
+//! server that looked it up again could write to the files of another server, whose lock it does not hold. So the path is
+//! looked up once. All files are opened, renamed and removed relative to the descriptor.
+//!
+//! A user who can write to the directory could lead the server to other files. So only the server's own user, root, and the
+//! group of the directory may be able to, and no link is followed inside it. The path of the directory itself may be a link.
+
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use raft_proto::types::FileName;
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags};
+use rustix::io::{Errno, retry_on_intr};
+use rustix::process::geteuid;
+
+use crate::error::OpenError;
+use crate::os::forks::Unshared;
+
+/// A data directory. Everything in it is reached through this.
+pub(crate) struct Directory {
+    descriptor: Unshared<OwnedFd>,
+    /// The name by which the host opened it, for errors.
+    path: PathBuf,
+}
+
+impl Directory {
+    /// Opens a directory, unless other users can write to it.
+    pub(crate) fn open(path: &Path) -> Result<Arc<Self>, OpenError> {
+        let opened = open_at(fs::CWD, path, OFlags::RDONLY | OFlags::DIRECTORY);
+        let descriptor = opened.map_err(|error| failed("open", path, &error.into()))?;
+        let status = fs::fstat(&descriptor).map_err(|error| failed("open", path, &error.into()))?;
+        check_owner(status.st_uid, Mode::from_raw_mode(status.st_mode), geteuid().as_raw())
+            .map_err(|reason| failed("open", path, &io::Error::other(reason)))?;
+        Ok(Arc::new(Self { descriptor: Unshared::new(descriptor), path: path.into() }))
+    }
+
+    /// Creates a directory that only its owner can enter, unless it exists, and opens it. Its name is durable too: with it, a
+    /// loss of power would take everything in the directory.
+    pub(crate) fn make(path: &Path) -> Result<Arc<Self>, OpenError> {
+        let was_there = match DirBuilder::new().mode(0o700).create(path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => true,
+            result => result.map(|()| false).map_err(|error| failed("create", path, &error))?,
+        };
+        let directory = Self::open(path)?;
+        // Also if it exists: an earlier start may have ended before this.
+        match open_at(&*directory.descriptor, "..", OFlags::RDONLY).and_then(|parent| fs::fsync(&parent)) {
+            // An operator made the directory in a folder that this process cannot read.
+            Err(Errno::ACCESS) => Ok(directory),
+            // An operator mounted it in a folder whose file system cannot sync folders.
+            Err(Errno::INVAL) if was_there => Ok(directory),
+            Err(error) => Err(failed("create", path, &error.into())),
+            Ok(()) => Ok(directory),
+        }
+    }
+
+    /// The name by which the host opened it, for errors.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// An absolute path that leads to the directory now, for a host that needs one.
+    pub(crate) fn present_path(&self) -> io::Result<PathBuf> {
+        let own = fs::fstat(&*self.descriptor)?;
+        let is_own = |path: &PathBuf| fs::stat(path).is_ok_and(|it| (it.st_dev, it.st_ino) == (own.st_dev, own.st_ino));
+        let link = PathBuf::from(format!("/proc/self/fd/{}", self.descriptor.as_raw_fd()));
+        let found = [&self.path, &link].into_iter().filter_map(|path| path.canonicalize().ok()).find(is_own);
+        found.ok_or_else(|| io::Error::other(format!("the data directory is no longer at {}", self.path.display())))
+    }
+
+    /// Opens a file to read it.
+    pub(crate) fn file(&self, file: &FileName) -> io::Result<File> {
+        self.file_with(file, OFlags::RDONLY)
+    }
+
+    /// Opens a file with these flags. If they create it, only its owner can access it. A link is not followed, and a pipe or a
+    /// device is neither waited for nor written.
+    pub(crate) fn file_with(&self, file: &FileName, flags: OFlags) -> io::Result<File> {
+        let opened = match open_at(&*self.descriptor, checked(file)?, flags | OFlags::NOFOLLOW | OFlags::NONBLOCK) {
+            Err(Errno::NOENT) if flags.contains(OFlags::CREATE) => {
+                return Err(io::Error::new(io::ErrorKind::NotFound, "the data directory was removed"));
+            }
+            Err(Errno::LOOP) => {
+                return Err(io::Error::other("it is a symbolic link, and must be a file in the data directory itself"));
+            }
+            opened => opened?,
+        };
+        if !FileType::from_raw_mode(fs::fstat(&opened)?.st_mode).is_file() {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        Ok(opened.into())
+    }
+
+    /// Creates or empties a file, and opens it to write to it.
+    pub(crate) fn create(&self, file: &FileName) -> io::Result<File> {
+        self.file_with(file, OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)
+    }
+
+    /// Renames a file. Replaces a file that has the new name.
+    pub(crate) fn rename(&self, from: &FileName, to: &FileName) -> io::Result<()> {
+        Ok(fs::renameat(&*self.descriptor, checked(from)?, &*self.descriptor, checked(to)?)?)
+    }
+
+    /// Makes a folder that only its owner can enter, and opens it.
+    pub(crate) fn make_folder(&self, name: &FileName) -> io::Result<Self> {
+        fs::mkdirat(&*self.descriptor, checked(name)?, Mode::RWXU)?;
+        self.folder(name)?.ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    /// Opens a folder in the directory. Returns `None` if the name is missing, or is that of a file or a link.
+    pub(crate) fn folder(&self, name: &FileName) -> io::Result<Option<Self>> {
+        match open_at(&*self.descriptor, checked(name)?, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW) {
+            Ok(descriptor) => Ok(Some(Self { descriptor: Unshared::new(descriptor), path: self.path.join(&name.0) })),
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Moves a file into a folder.
+    pub(crate) fn move_to(&self, file: &FileName, folder: &Self) -> io::Result<()> {
+        Ok(fs::renameat(&*self.descriptor, checked(file)?, &*folder.descriptor, checked(file)?)?)
+    }
+
+    /// Removes a file if it exists.
+    pub(crate) fn remove(&self, file: &FileName) -> io::Result<()> {
+        match fs::unlinkat(&*self.descriptor, checked(file)?, AtFlags::empty()) {
+            Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Makes the names of all files durable.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        Ok(fs::fsync(&*self.descriptor)?)
+    }
+
+    /// All files and their lengths, sorted by name. Without subdirectories.
+    pub(crate) fn list(&self) -> io::Result<Vec<(FileName, u64)>> {
+        let mut files = Vec::new();
+        for entry in fs::Dir::read_from(&*self.descriptor)? {
+            let entry = entry?;
+            let Ok(name) = entry.file_name().to_str() else { continue };
+            match fs::statat(&*self.descriptor, name, AtFlags::SYMLINK_NOFOLLOW) {
+                Ok(status) if FileType::from_raw_mode(status.st_mode).is_file() => {
+                    files.push((FileName(name.into()), status.st_size.cast_unsigned()));
+                }
+                Ok(_) => (),
+                // Another program removed a file of its own. Files of the server cannot disappear, because it holds the
+                // lock.
+                Err(Errno::NOENT) => (),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        files.sort();
+        Ok(files)
+    }
+}
+
+fn open_at(
+    directory: impl std::os::fd::AsFd,
+    path: impl rustix::path::Arg + Copy,
+    flags: OFlags,
+) -> Result<OwnedFd, Errno> {
+    retry_on_intr(|| fs::openat(&directory, path, flags | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR))
+}
+
+/// The name, unless it leads out of the directory. Names come from the server's own log, so that would be a defect or damage.
+fn checked(file: &FileName) -> io::Result<&str> {
+    if matches!(file.0.as_str(), "" | "." | "..") || file.0.contains('/') {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "not the name of a file in the data directory"));
+    }
+    Ok(&file.0)
+}
+
+/// Checks that only the server's user, root and the group of the directory can write to it. Volumes of containers often
+/// belong to root, and give access by their group.
+fn check_owner(owner: u32, mode: Mode, user: u32) -> Result<(), String> {
+    if owner != user && owner != 0 {
+        return Err(format!(
+            "it belongs to user {owner}, and this process runs as user {user}: run it as user {owner}, or give the directory \
+             and its files to user {user} (chown -R)"
+        ));
+    }
+    if mode.contains(Mode::WOTH) {
+        let reason = "every user can write to it: take this away (chmod o-w), or name a new directory in it, which the server \
+                      makes for its own user";
+        return Err(reason.into());
+    }
+    Ok(())
+}
+
+fn failed(action: &'static str, path: &Path, error: &io::Error) -> OpenError {
+    OpenError::Directory { action, path: path.into(), message: error.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::*;
+
+    const NAME: &str = "segment";
+
+    /// Every way in which the server opens a file.
+    fn open_in_every_way(directory: &Directory) -> [io::Result<File>; 4] {
+        let file = FileName(NAME.into());
+        [OFlags::RDONLY, OFlags::WRONLY, OFlags::RDWR | OFlags::CREATE, OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC]
+            .map(|flags| directory.file_with(&file, flags))
+    }
+
+    #[test]
+    fn a_link_in_the_directory_is_not_followed() {
+        let (root, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let victim = root.path().join("victim");
+        symlink(&victim, data.path().join(NAME)).unwrap();
+        let directory = Directory::open(data.path()).unwrap();
+        for content in [None, Some("of another program")] {
+            content.iter().for_each(|content| std::fs::write(&victim, content).unwrap());
+            for opened in open_in_every_way(&directory) {
+                let error = opened.expect_err("followed a link").to_string();
+                assert!(error.contains("symbolic link"), "{error}");
+            }
+            assert_eq!(std::fs::read_to_string(&victim).ok().as_deref(), content);
+        }
+    }
+
+    #[test]
+    fn the_directory_itself_may_be_a_link() {
+        let (root, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let link = root.path().join("data");
+        symlink(data.path(), &link).unwrap();
+        Directory::make(&link).unwrap().create(&FileName(NAME.into())).unwrap();
+        assert!(data.path().join(NAME).exists());
+    }
+
+    #[test]
+    fn a_pipe_in_place_of_a_file_neither_blocks_nor_is_written() {
+        let data = tempfile::tempdir().unwrap();
+        let pipe = data.path().join(NAME);
+        fs::mknodat(fs::CWD, &pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
+        let directory = Directory::open(data.path()).unwrap();
+        let refuse_all = || open_in_every_way(&directory).into_iter().for_each(|opened| drop(opened.unwrap_err()));
+        refuse_all();
+        let _other_end = File::options().read(true).write(true).open(&pipe).unwrap();
+        refuse_all();
+    }
+
+    #[test]
+    fn only_the_servers_user_and_root_may_own_the_directory() {
+        let mode = Mode::from_raw_mode(0o2775);
+        for (owner, user, is_allowed) in [(7, 7, true), (0, 7, true), (0, 0, true), (7, 0, false), (8, 7, false)] {
+            assert_eq!(check_owner(owner, mode, user).is_ok(), is_allowed, "{owner} {user}");
+        }
+    }
+
+    #[test]
+    fn a_directory_that_every_user_can_write_is_refused() {
+        let data = tempfile::tempdir().unwrap();
+        for (mode, is_allowed) in [(0o700, true), (0o775, true), (0o2770, true), (0o777, false), (0o1777, false)] {
+            std::fs::set_permissions(data.path(), std::fs::Permissions::from_mode(mode)).unwrap();
+            let opened = Directory::open(data.path());
+            assert_eq!(opened.is_ok(), is_allowed, "{mode:o}");
+            assert!(opened.err().is_none_or(|error| error.to_string().contains("chmod o-w")));
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! File jobs and reads, as blocking calls, and the files of a directory that is being opened.
+//!
+//! Everything goes through the page cache, except the filling of new segments: it would push useful pages out of it.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use raft_proto::types::{BLANK, DiskDone, DiskError, DiskStep, DiskWork, FileName, LogData, ReadFiles};
+use rustix::fs::{FallocateFlags, OFlags};
+
+use super::memory::AlignedBytes;
+use super::unreadable::read_around;
+use super::{Directory, Ended, Failure, LOCK_NAME, PROBE_NAME, disk_error, lack_of_writing};
+use crate::os::sys;
+
+/// A file is filled in pieces of this many bytes, so that a write to the log, which may come at any moment, and a close
+/// do not wait long. With pieces four times as long, 1 % of the commands of a new cluster took a third longer.
+const BLANK_PIECE_BYTES: usize = 64 << 10;
+
+/// A long file goes to the disk in parts of this many bytes.
+const PART_BYTES: u64 = 1 << 20;
+
+/// Runs file jobs and reads.
+pub(super) struct Files {
+    directory: Arc<Directory>,
+    /// The name of the directory itself in errors.
+    directory_name: FileName,
+    is_closing: Arc<AtomicBool>,
+}
+
+impl Files {
+    pub(super) fn new(directory: Arc<Directory>, is_closing: Arc<AtomicBool>) -> Self {
+        Self { directory, directory_name: FileName(".".into()), is_closing }
+    }
+
+    pub(super) fn carry_out(&self, work: DiskWork) -> Ended {
+        match work {
+            DiskWork::Job(mut steps) => {
+                for at in 0..steps.len() {
+                    let (action, file, result) = self.step(&steps[at]);
+                    if let Err(failure) = result {
+                        let file = file.clone();
+                        return failure.end(action, &file, || DiskWork::Job(steps.split_off(at)));
+                    }
+                }
+                Ok(DiskDone::Done)
+            }
+            DiskWork::Read { ref file, offset, length, is_uncached } => {
+                let opened = self.directory.file(file).map_err(Failure::opening);
+                if is_uncached && let Ok(opened) = &opened {
+                    // The whole file, because the system keeps a large page that a range covers only in part.
+                    let _ = rustix::fs::fadvise(opened, 0, None, rustix::fs::Advice::DontNeed);
+                }
+                let read = |opened| {
+                    read_up_to(&opened, offset, length).or_else(|error| read_around(&opened, offset, length, error))
+                };
+                match opened.and_then(|opened| read(opened).map_err(Failure::opening)) {
+                    Ok(bytes) => Ok(DiskDone::Read(bytes)),
+                    Err(failure) => failure.end("read", &file.clone(), || work),
+                }
+            }
+            DiskWork::WriteLog { .. } => unreachable!("log writes go to the back end of the log"),
+        }
+    }
+
+    /// Runs a step. Returns what it did, to which file, and the result.
+    fn step<'a>(&'a self, step: &'a DiskStep) -> (&'static str, &'a FileName, Result<(), Failure>) {
+        match step {
+            DiskStep::CreateBlank { file, length } => {
+                let created = self.directory.create(file).map_err(Failure::opening);
+                ("create", file, created.and_then(|_| self.fill(file, 0, *length)))
+            }
+            DiskStep::Create { file, data } => {
+                let created = self.directory.create(file).map_err(Failure::opening);
+                ("create", file, created.and_then(|created| created.write_all_at(data, 0).map_err(Failure::writing)))
+            }
+            DiskStep::Write { file, offset, data } => {
+                let opened = self.open_to_write(file);
+                ("write", file, opened.and_then(|opened| write_behind(&opened, data, *offset)))
+            }
+            DiskStep::Copy { from, from_offset, file, offset, length } => {
+                match self.read_exactly(from, *from_offset, *length).map_err(Failure::opening) {
+                    Ok(data) => {
+                        ("write", file, self.open_to_write(file).and_then(|to| write_behind(&to, &data, *offset)))
+                    }
+                    Err(failure) => ("read", from, Err(failure)),
+                }
+            }
+            DiskStep::WriteBlank { file, offset, length } => ("write", file, self.fill(file, *offset, *length)),
+            DiskStep::Sync { file } => {
+                let opened = self.open_to_write(file);
+                ("sync", file, opened.and_then(|opened| opened.sync_all().map_err(Failure::syncing)))
+            }
+            DiskStep::Rename { from, to } => ("rename", from, self.rename(from, to)),
+            DiskStep::Remove { file } => ("remove", file, self.directory.remove(file).map_err(Failure::writing)),
+            DiskStep::SyncDirectory => ("sync", &self.directory_name, self.directory.sync().map_err(Failure::syncing)),
+        }
+    }
+
+    fn read_exactly(&self, file: &FileName, offset: u64, length: usize) -> io::Result<Bytes> {
+        let bytes = read_up_to(&self.directory.file(file)?, offset, length)?;
+        if bytes.len() == length { Ok(bytes) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    }
+
+    fn open_to_write(&self, file: &FileName) -> Result<File, Failure> {
+        self.directory.file_with(file, OFlags::WRONLY).map_err(Failure::opening)
+    }
+
+    /// Renames a file and syncs it. mergerfs and unionfs-fuse do nothing when the directory is synced, but when the file is, the
+    /// file system below them keeps its new name.
+    fn rename(&self, from: &FileName, to: &FileName) -> Result<(), Failure> {
+        // Opened first: if the process has too many open files, nothing was done, and the step can be done again.
+        let file = self.directory.file(from).map_err(Failure::opening)?;
+        self.directory.rename(from, to).map_err(Failure::writing)?;
+        file.sync_all().map_err(Failure::syncing)
+    }
+
+    /// Writes [`BLANK`], past the page cache if the file system allows it. In the cache, it would push out useful pages,
+    /// and copying it there costs more than everything else that a server does.
+    fn fill(&self, file: &FileName, offset: u64, length: u64) -> Result<(), Failure> {
+        let buffered = self.open_to_write(file)?;
+        // New bytes get their space first, if the file system can do that. Then they are in one piece, and a full disk is noticed
+        // before anything is written. Bytes that the file has already need none, but a full XFS would refuse it for them.
+        let end = buffered.metadata().map_err(Failure::opening)?.len();
+        if offset + length > end
+            && let Err(error) = rustix::fs::fallocate(&buffered, FallocateFlags::empty(), offset, length)
+            && lack_of_writing(&error.into()).is_some()
+        {
+            return Err(Failure::writing(error.into()));
+        }
+        let is_aligned = |number: u64| number.is_multiple_of(LogData::ALIGNMENT as u64);
+        let direct = if is_aligned(offset) && is_aligned(length) {
+            self.directory.file_with(file, OFlags::WRONLY | OFlags::DIRECT).ok()
+        } else {
+            None
+        };
+        match direct {
+            Some(direct) if self.write_blank(&direct, offset, length).is_ok() => Ok(()),
+            _ => self.write_blank(&buffered, offset, length).map_err(Failure::writing),
+        }
+    }
+
+    fn write_blank(&self, file: &File, offset: u64, length: u64) -> io::Result<()> {
+        let mut blank = AlignedBytes::zeroed(BLANK_PIECE_BYTES);
+        blank.first(BLANK_PIECE_BYTES).fill(BLANK);
+        let mut done = 0;
+        while done < length {
+            if self.is_closing.load(Ordering::Relaxed) {
+                return Err(io::Error::other("the server is closing"));
+            }
+            let piece = usize::try_from(length - done).unwrap_or(usize::MAX).min(BLANK_PIECE_BYTES);
+            file.write_all_at(blank.first(piece), offset + done)?;
+            done += piece as u64;
+        }
+        Ok(())
+    }
+}
+
+/// Writes through the page cache. When a part of the file is complete, waits for the parts before it, and sends it to the disk.
+/// So the disk works while the next bytes come, a log write never finds much before it, and a sync has little left to do.
+fn write_behind(file: &File, data: &[u8], offset: u64) -> Result<(), Failure> {
+    file.write_all_at(data, offset).map_err(Failure::writing)?;
+    let [begin, end] = [offset, offset + data.len() as u64].map(|at| at - at % PART_BYTES);
+    if begin == end {
+        return Ok(());
+    }
+    // The system reports a failed write only once, so this is as final as a sync.
+    sys::write_back(file, begin.saturating_sub(PART_BYTES)..end).map_err(Failure::syncing)
+}
+
+/// Reads `length` bytes, or fewer at the end of the file. The length may come from damaged bytes, so a failed
+/// allocation is an error, not an abort.
+fn read_up_to(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
+    let present = usize::try_from(file.metadata()?.len().saturating_sub(offset)).unwrap_or(usize::MAX);
+    let length = length.min(present);
+    let mut buffer = Vec::new();
+    buffer.try_reserve_exact(length).map_err(|_| io::ErrorKind::OutOfMemory)?;
+    while buffer.len() < length {
+        let at = offset + buffer.len() as u64;
+        match rustix::io::pread(file, rustix::buffer::spare_capacity(&mut buffer), at) {
+            Ok(0) => break,
+            Ok(_) | Err(rustix::io::Errno::INTR) => (),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    buffer.truncate(length);
+    Ok(buffer.into())
+}
+
+/// The files of a directory that is being opened.
+pub(crate) struct DirectoryFiles {
+    directory: Arc<Directory>,
+    /// The file that was read last. The next read is probably from it, too.
+    open_file: Option<(FileName, File)>,
+    /// The first read that failed, and was done again around the bad blocks.
+    pub(crate) unreadable: Option<DiskError>,
+}
+
+impl DirectoryFiles {
+    pub(crate) fn new(directory: Arc<Directory>) -> Self {
+        Self { directory, open_file: None, unreadable: None }
+    }
+
+    /// The next reads come from the disk itself, and not from the system's cache.
+    pub(crate) fn forget_cache(&self) {
+        let names = self.directory.list().unwrap_or_default();
+        for opened in names.iter().filter_map(|(file, _)| self.directory.file(file).ok()) {
+            let _ = rustix::fs::fadvise(&opened, 0, None, rustix::fs::Advice::DontNeed);
+        }
+    }
+}
+
+impl ReadFiles for DirectoryFiles {
+    fn list(&mut self) -> Result<Vec<(FileName, u64)>, DiskError> {
+        let listed = self.directory.list().map_err(|error| disk_error("list", &FileName(".".into()), &error))?;
+        Ok(listed.into_iter().filter(|(file, _)| file.0 != LOCK_NAME && file.0 != PROBE_NAME).collect())
+    }
+
+    fn read(&mut self, file: &FileName, offset: u64, length: usize) -> Result<Bytes, DiskError> {
+        let describe = |error: io::Error| disk_error("read", file, &error);
+        if self.open_file.as_ref().is_none_or(|(open_name, _)| open_name != file) {
+            let opened = self.directory.file(file).map_err(describe)?;
+            self.open_file = Some((file.clone(), opened));
+        }
+        let Some((_, opened)) = &self.open_file else { unreachable!("just opened") };
+        let around = |error| {
+            self.unreadable.get_or_insert(disk_error("read", file, &error));
+            read_around(opened, offset, length, error)
+        };
+        read_up_to(opened, offset, length).or_else(around).map_err(describe)
+    }
+
+    fn expect(&mut self, files: &[FileName]) {
+        for file in files {
+            if let Ok(opened) = self.directory.file(file) {
+                let _ = rustix::fs::fadvise(&opened, 0, None, rustix::fs::Advice::WillNeed);
+            }
+        }
+    }
+}

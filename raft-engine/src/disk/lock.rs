@@ -1,0 +1,94 @@
+//! The lock of a data directory. It has one holder at a time: a server, or an offline operation on the directory.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::sync::Arc;
+
+use raft_proto::types::FileName;
+use rustix::fs::{FlockOperation, OFlags, flock};
+
+use super::{Directory, LOCK_NAME, PROBE_NAME};
+use crate::error::OpenError;
+use crate::os::forks::Unshared;
+
+/// The lock, held until this is dropped. The system also releases it when the process ends, even if forked children of
+/// the process continue.
+pub(crate) struct DirectoryLock {
+    file: Unshared<File>,
+    directory: Arc<Directory>,
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        // To close the file is not enough: a child that was forked a moment ago may still have a copy of the descriptor.
+        let _ = flock(&*self.file, FlockOperation::Unlock);
+    }
+}
+
+impl DirectoryLock {
+    /// Locks the directory.
+    pub(crate) fn acquire(directory: Arc<Directory>) -> Result<Self, OpenError> {
+        let failed = |action: &'static str, message: String| OpenError::Directory {
+            action,
+            path: directory.path().join(LOCK_NAME),
+            message,
+        };
+        let opened = directory.file_with(&FileName(LOCK_NAME.into()), OFlags::RDWR | OFlags::CREATE);
+        let mut file = Unshared::new(opened.map_err(|error| failed("open", error.to_string()))?);
+        match flock(&*file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => (),
+            Err(rustix::io::Errno::WOULDBLOCK) => {
+                let mut name = String::new();
+                let _ = Read::by_ref(&mut *file).take(20).read_to_string(&mut name);
+                let holder = match name.trim().parse::<u32>() {
+                    Ok(process) => format!("process {process}"),
+                    Err(_) => "another process".into(),
+                };
+                return Err(OpenError::Locked { path: directory.path().into(), holder });
+            }
+            Err(error) => return Err(failed("lock", error.to_string())),
+        }
+        // This is only for the error of a process that finds the directory locked. Nothing depends on it.
+        let _ = file.set_len(0);
+        let _ = writeln!(file, "{}", std::process::id());
+        // An interrupted open may have left this.
+        let _ = directory.remove(&FileName(PROBE_NAME.into()));
+        Ok(Self { file, directory })
+    }
+
+    /// The directory that is locked.
+    pub(crate) fn directory(&self) -> &Arc<Directory> {
+        &self.directory
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    fn lock(path: &Path) -> Result<DirectoryLock, OpenError> {
+        DirectoryLock::acquire(Directory::make(path)?)
+    }
+
+    #[test]
+    fn a_second_lock_is_refused_and_names_the_process() {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("data");
+        let held = lock(&data).unwrap();
+        let Err(OpenError::Locked { holder, .. }) = lock(&data) else { panic!("locked twice") };
+        assert_eq!(holder, format!("process {}", std::process::id()));
+        drop(held);
+        lock(&data).unwrap();
+    }
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let directory = tempfile::tempdir().unwrap();
+        let held = lock(directory.path()).unwrap();
+        let _copy_of_a_child = held.file.try_clone().unwrap();
+        drop(held);
+        lock(directory.path()).unwrap();
+    }
+}

@@ -1,0 +1,184 @@
+//! Log writes by the thread that owns the event loop. It releases the loop meanwhile, as for a call to the host, so
+//! that a stuck disk stops nothing else. There is one write at a time; what gathers during it is the next one.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use raft_proto::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, LogData};
+
+use super::memory::{AlignedBytes, WriteMemory};
+use super::{Completed, Directory, Failure, PROBE_NAME, WriteMode, lack_of_writing};
+use crate::os::forks::Unshared;
+
+/// The writes that wait.
+pub(super) struct LogWriter {
+    directory: Arc<Directory>,
+    mode: WriteMode,
+    /// The segment of the last write, kept open.
+    open_file: Option<(FileName, Arc<Unshared<File>>)>,
+    waiting: VecDeque<LogWrite>,
+    /// A thread carries out a write.
+    is_writing: bool,
+    /// For the next write. The write that is being carried out has it.
+    memory: WriteMemory,
+    /// A failed write or sync is final: the page cache may show bytes that are not on the disk.
+    failure: Option<DiskError>,
+}
+
+/// A write of whole blocks to preallocated bytes.
+pub(crate) struct LogWrite {
+    id: DiskWorkId,
+    name: FileName,
+    file: io::Result<Arc<Unshared<File>>>,
+    offset: u64,
+    data: LogData,
+    mode: WriteMode,
+    memory: WriteMemory,
+}
+
+/// A write that has ended.
+pub(crate) struct Written {
+    pub(crate) completed: Completed,
+    memory: WriteMemory,
+}
+
+impl LogWrite {
+    /// How many bytes it writes.
+    pub(crate) fn length(&self) -> usize {
+        self.data.length()
+    }
+
+    /// Writes. Blocks until the bytes are durable.
+    pub(crate) fn carry_out(self) -> Written {
+        let Self { id, name, file, offset, data, mode, mut memory } = self;
+        let rest = || DiskWork::WriteLog { file: name.clone(), offset, data: data.clone() };
+        let file = match file {
+            Ok(file) => file,
+            Err(error) => {
+                return Written { completed: (id, Failure::opening(error).end("open", &name, rest)), memory };
+            }
+        };
+        let bytes = memory.fill(&data);
+        // `write_all_at` continues after interruptions and short writes. The kernel ends a short direct write at a whole
+        // block, so the rest is aligned. Preallocated bytes can lack room too, on a disk that copies what is overwritten.
+        let result = match file.write_all_at(bytes, offset) {
+            Err(error) => Failure::writing(error).end("write", &name, rest),
+            Ok(()) if matches!(mode, WriteMode::Direct) => Ok(DiskDone::Done),
+            Ok(()) => match file.sync_data() {
+                Ok(()) => Ok(DiskDone::Done),
+                Err(error) => Failure::syncing(error).end("sync", &name, rest),
+            },
+        };
+        memory.shrink();
+        Written { completed: (id, result), memory }
+    }
+}
+
+impl LogWriter {
+    /// Tries a direct write to choose the mode.
+    pub(super) fn open(directory: Arc<Directory>) -> Self {
+        let mode = if can_write_directly(&directory) { WriteMode::Direct } else { WriteMode::Buffered };
+        Self {
+            directory,
+            mode,
+            open_file: None,
+            waiting: VecDeque::new(),
+            is_writing: false,
+            memory: WriteMemory::default(),
+            failure: None,
+        }
+    }
+
+    fn open_file(&mut self, name: &FileName) -> io::Result<Arc<Unshared<File>>> {
+        if let Some((open_name, file)) = &self.open_file
+            && open_name == name
+        {
+            return Ok(file.clone());
+        }
+        let file = Arc::new(Unshared::new(self.mode.open(&self.directory, name)?));
+        self.open_file = Some((name.clone(), file.clone()));
+        Ok(file)
+    }
+}
+
+impl LogWriter {
+    /// The name for the status.
+    pub(super) fn name(&self) -> &'static str {
+        match self.mode {
+            WriteMode::Direct => "direct",
+            WriteMode::Buffered => "buffered",
+        }
+    }
+
+    /// Queues a write of whole blocks to preallocated bytes.
+    pub(super) fn submit(&mut self, id: DiskWorkId, name: FileName, offset: u64, data: LogData) {
+        let (file, mode, memory) = (self.open_file(&name), self.mode, WriteMemory::default());
+        self.waiting.push_back(LogWrite { id, name, file, offset, data, mode, memory });
+    }
+
+    /// Closes the file if it is kept open. Must be called before its name refers to another file.
+    pub(super) fn forget(&mut self, name: &FileName) {
+        // Writes that wait keep the file open themselves.
+        self.open_file.take_if(|(open_name, _)| open_name == name);
+    }
+
+    /// The next write, unless one is being carried out.
+    pub(super) fn take_write(&mut self) -> Option<LogWrite> {
+        if self.is_writing {
+            return None;
+        }
+        let mut write = self.waiting.pop_front()?;
+        write.memory = std::mem::take(&mut self.memory);
+        self.is_writing = true;
+        Some(write)
+    }
+
+    /// That write has ended. Returns what to report.
+    pub(super) fn written(&mut self, written: Written) -> Completed {
+        let Written { completed: (id, result), memory } = written;
+        self.is_writing = false;
+        self.memory = memory;
+        let result = self.failure.clone().map_or(result, Err);
+        if let Err(error) = &result {
+            self.failure.get_or_insert_with(|| error.clone());
+        }
+        (id, result)
+    }
+}
+
+fn can_write_directly(directory: &Directory) -> bool {
+    let probe = FileName(PROBE_NAME.into());
+    let mut data = AlignedBytes::zeroed(LogData::ALIGNMENT);
+    let opened = directory.create(&probe).and_then(|_| WriteMode::Direct.open(directory, &probe));
+    let written = opened.map(|file| file.write_all_at(data.first(LogData::ALIGNMENT), 0));
+    let _ = directory.remove(&probe);
+    // If the write failed only because something was lacking, direct writes work.
+    matches!(written, Ok(Ok(()))) || matches!(written, Ok(Err(error)) if lack_of_writing(&error).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raft_proto::types::Lack;
+
+    #[test]
+    fn a_log_write_to_a_full_disk_can_be_submitted_again() {
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        let data = LogData::new(vec![7; LogData::ALIGNMENT]);
+        let write = LogWrite {
+            id: DiskWorkId(1),
+            name: FileName("segment".into()),
+            file: Ok(Arc::new(Unshared::new(full))),
+            offset: 4096,
+            data: data.clone(),
+            mode: WriteMode::Buffered,
+            memory: WriteMemory::default(),
+        };
+        let Ok(DiskDone::Lacking(lacking)) = write.carry_out().completed.1 else { panic!("the disk is full") };
+        assert_eq!(lacking.what, Lack::Room);
+        assert_eq!(lacking.rest, DiskWork::WriteLog { file: FileName("segment".into()), offset: 4096, data });
+    }
+}

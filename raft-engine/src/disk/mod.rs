@@ -1,0 +1,206 @@
+//! The disk. Three kinds of work run side by side: log writes, which complete in the order of their submission; file
+//! jobs, which run one after the other on a thread; and reads, on another thread.
+//!
+//! The thread that holds the turn carries out the log writes itself, between two turns (`log.rs`). For jobs and reads,
+//! there are threads. Nothing here knows what the bytes mean.
+
+mod directory;
+mod files;
+mod lane;
+pub(crate) mod lock;
+mod log;
+mod memory;
+pub(crate) mod opening;
+mod set_aside;
+mod unreadable;
+
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustix::fs::OFlags;
+
+pub(crate) use directory::Directory;
+pub(crate) use files::DirectoryFiles;
+pub(crate) use log::{LogWrite, Written};
+
+use self::files::Files;
+use self::lane::Lane;
+use self::log::LogWriter;
+use raft_proto::types::{DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lack, Lacking};
+
+/// The lock file in the data directory. The driver does not see it.
+pub(crate) const LOCK_NAME: &str = "LOCK";
+/// The file on which an open tries direct writes.
+pub(crate) const PROBE_NAME: &str = "PROBE";
+
+/// The result of a submission.
+type Ended = Result<DiskDone, DiskError>;
+
+/// A submission that has ended, and its result.
+pub(crate) type Completed = (DiskWorkId, Ended);
+
+/// Receives completions, on any thread.
+pub(crate) type Report = Arc<dyn Fn(Completed) + Send + Sync>;
+
+/// The disk of an open server. Dropping it waits for the work in flight.
+pub(crate) struct Disk {
+    log: LogWriter,
+    jobs: Lane,
+    reads: Lane,
+    is_closing: Arc<AtomicBool>,
+}
+
+impl Disk {
+    /// Starts the threads for a directory.
+    pub(crate) fn open(directory: &Arc<Directory>, report: &Report) -> Result<Self, io::Error> {
+        let log = LogWriter::open(directory.clone());
+        let is_closing = Arc::new(AtomicBool::new(false));
+        let files = Arc::new(Files::new(directory.clone(), is_closing.clone()));
+        let for_reads = files.clone();
+        let jobs = Lane::start("raft-files", report.clone(), move |work| files.carry_out(work))?;
+        let reads = Lane::start("raft-reads", report.clone(), move |work| for_reads.carry_out(work))?;
+        Ok(Self { log, jobs, reads, is_closing })
+    }
+
+    /// How the log is written, for the status.
+    pub(crate) fn log_mode(&self) -> &'static str {
+        self.log.name()
+    }
+
+    /// Submits work. The result comes through the report. Log writes wait until the caller carries them out
+    /// ([`Disk::take_write`]).
+    pub(crate) fn submit(&mut self, id: DiskWorkId, work: DiskWork) {
+        match work {
+            DiskWork::WriteLog { file, offset, data } => self.log.submit(id, file, offset, data),
+            DiskWork::Job(steps) => {
+                for step in &steps {
+                    match step {
+                        DiskStep::Rename { from, to } => {
+                            self.log.forget(from);
+                            self.log.forget(to);
+                        }
+                        DiskStep::Create { file, .. }
+                        | DiskStep::CreateBlank { file, .. }
+                        | DiskStep::Remove { file } => self.log.forget(file),
+                        _ => (),
+                    }
+                }
+                self.jobs.submit(id, DiskWork::Job(steps));
+            }
+            work @ DiskWork::Read { .. } => self.reads.submit(id, work),
+        }
+    }
+
+    /// Stops filling new segments, because the server is closing.
+    pub(crate) fn stop_filling(&self) {
+        self.is_closing.store(true, Ordering::Relaxed);
+    }
+
+    /// The next log write that the caller must carry out, with [`LogWrite::carry_out`]. Then it calls [`Disk::written`].
+    pub(crate) fn take_write(&mut self) -> Option<LogWrite> {
+        self.log.take_write()
+    }
+
+    /// The write that [`Disk::take_write`] returned has ended.
+    pub(crate) fn written(&mut self, written: Written) -> Completed {
+        self.log.written(written)
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        self.stop_filling();
+    }
+}
+
+/// How a log file is written. In both modes, a completed write is durable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum WriteMode {
+    /// O_DIRECT and O_DSYNC: past the page cache. The write itself is durable.
+    Direct,
+    /// Through the page cache, then fdatasync.
+    Buffered,
+}
+
+impl WriteMode {
+    fn open(self, directory: &Directory, file: &FileName) -> io::Result<File> {
+        let more = if self == Self::Direct { OFlags::DIRECT | OFlags::DSYNC } else { OFlags::empty() };
+        directory.file_with(file, OFlags::WRONLY | more)
+    }
+}
+
+fn disk_error(action: &'static str, file: &FileName, error: &io::Error) -> DiskError {
+    DiskError { action, file: file.clone(), message: error.to_string() }
+}
+
+/// Whether opening a file failed only because the system lacked something. A later try may succeed.
+pub(crate) fn may_open_later(error: &io::Error) -> bool {
+    lack_of_opening(error).is_some()
+}
+
+fn lack_of_opening(error: &io::Error) -> Option<Lack> {
+    match error.raw_os_error() {
+        _ if is_out_of_descriptors(error) => Some(Lack::Descriptors),
+        _ if is_full(error) => Some(Lack::Room),
+        _ if error.kind() == io::ErrorKind::OutOfMemory => Some(Lack::Memory),
+        Some(libc::EAGAIN | libc::EINTR) => Some(Lack::Memory),
+        _ => None,
+    }
+}
+
+fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
+}
+
+fn lack_of_writing(error: &io::Error) -> Option<Lack> {
+    match error.raw_os_error() {
+        _ if is_full(error) => Some(Lack::Room),
+        Some(libc::EFBIG) => Some(Lack::Length),
+        _ => None,
+    }
+}
+
+/// Why an operation failed.
+struct Failure {
+    error: io::Error,
+    /// What the system lacked. Set only if it is safe to try the operation again.
+    lack: Option<Lack>,
+}
+
+impl Failure {
+    /// A file could not be opened, or the kernel did not accept a request. Nothing was written.
+    fn opening(error: io::Error) -> Self {
+        let lack = lack_of_opening(&error);
+        Self { error, lack }
+    }
+
+    /// Bytes or a name were not written, or only in part. If the disk is full or the file would be too long, it is safe to
+    /// write them again from the start.
+    fn writing(error: io::Error) -> Self {
+        let lack = lack_of_writing(&error);
+        Self { error, lack }
+    }
+
+    /// A sync failed. This is final, whatever the reason: the page cache may show bytes that are not on the disk.
+    fn syncing(error: io::Error) -> Self {
+        Self { error, lack: None }
+    }
+
+    /// The result of a submission. `rest` is the work that is left of it.
+    fn end(self, action: &'static str, file: &FileName, rest: impl FnOnce() -> DiskWork) -> Ended {
+        let error = disk_error(action, file, &self.error);
+        match self.lack {
+            Some(what) => Ok(DiskDone::Lacking(Box::new(Lacking { what, error, rest: rest() }))),
+            None => Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

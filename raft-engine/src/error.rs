@@ -1,0 +1,290 @@
+//! The errors of the server's calls: what happened, to what, and what to do.
+
+use std::path::PathBuf;
+
+use raft_proto::apply::{Completion, Outcome, Unknown};
+use raft_proto::endpoint::NotApplied;
+use raft_proto::types::{GroupId, Revision, ServerId, SessionKeyError};
+
+use crate::config::ConfigError;
+
+/// Why a server was not opened. Nothing runs then. At most an empty data directory and its lock file were made.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The configuration is invalid.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The data directory cannot be used.
+    #[error("{action} {path}: {message}", path = path.display())]
+    Directory {
+        /// What was tried.
+        action: &'static str,
+        /// On what.
+        path: PathBuf,
+        /// What the system said.
+        message: String,
+    },
+    /// Another server has the data directory open, in this process or in another one.
+    #[error("{path} is in use by {holder}: one process per data directory", path = path.display())]
+    Locked {
+        /// The directory.
+        path: PathBuf,
+        /// `process N`, or `another process` if its number is unknown.
+        holder: String,
+    },
+    /// The server cannot listen on this address.
+    #[error("listening on {address}: {message}")]
+    Listen {
+        /// The address as given.
+        address: String,
+        /// What the system said.
+        message: String,
+    },
+    /// The log is damaged, belongs to another server, or has a format that this version does not know.
+    #[error("{message}")]
+    Refused {
+        /// The file, the reason and the remedy.
+        message: String,
+    },
+    /// The system lacks something: descriptors, memory or threads.
+    #[error("{action}: {message}")]
+    System {
+        /// What was tried.
+        action: &'static str,
+        /// What the system said.
+        message: String,
+    },
+}
+
+/// Why a request was not accepted. It is certainly not applied, and has no completion.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Refused {
+    /// The queue is full (`queue_bytes`), or the host does not take its completions. Try again after some completions.
+    #[error("the submission queue is full ({limit_bytes} bytes): wait for completions and try again")]
+    Full {
+        /// The limit.
+        limit_bytes: usize,
+    },
+    /// A proposal is longer than an entry may be (`max_entry_bytes`), or the batch is longer than the queue.
+    #[error("proposal {position} has {bytes} bytes, more than the limit of {limit_bytes}")]
+    TooLarge {
+        /// The position of the proposal in its batch.
+        position: usize,
+        /// Its length. If only the batch is too long, that of the batch; `position` is then the last one.
+        bytes: usize,
+        /// The limit.
+        limit_bytes: usize,
+    },
+    /// The session key of a proposal is invalid.
+    #[error("proposal {position}: {error}")]
+    SessionKey {
+        /// The position of the proposal in its batch.
+        position: usize,
+        /// What is wrong, and what to do.
+        error: SessionKeyError,
+    },
+    /// The server is closed or closing.
+    #[error("the server is closed")]
+    Closed,
+    /// The server stopped because of a failure. Its status says why.
+    #[error("the server stopped: its status says why")]
+    Stopped,
+    /// The method waits, and was called in a callback. It would wait for that callback.
+    #[error("this call waits, and cannot be made in a callback")]
+    InCallback,
+    /// The process was forked after the server was opened. The server lives in the parent only.
+    #[error("the server was opened before a fork: it lives in the parent process only")]
+    Forked,
+}
+
+/// Why the credentials were not read again. The earlier ones stay in use.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ReloadError {
+    /// The request was not accepted.
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    /// A file cannot be read or used.
+    #[error("{message}")]
+    Unusable {
+        /// Which file, why, and what to do.
+        message: String,
+    },
+}
+
+/// Why a group was not started.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum StartError {
+    /// The request was not accepted.
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    /// The group is already started on this server.
+    #[error("group {0} is already started")]
+    AlreadyStarted(GroupId),
+    /// The group cannot start in this way: wrong arguments, a directory without the group, a state machine ahead of the
+    /// log.
+    #[error("group {group}: {reason}")]
+    Stopped {
+        /// The group.
+        group: GroupId,
+        /// Why, and what to do.
+        reason: String,
+    },
+}
+
+/// Why a waiting request failed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum CallError {
+    /// The request was not accepted, so it is certainly not applied.
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    /// The state machine rejected the command, and gave this code and reason.
+    #[error("rejected: {reason}")]
+    Rejected {
+        /// The code that the state machine gave.
+        code: i32,
+        /// Its reason.
+        reason: String,
+        /// The revision of the command.
+        revision: Revision,
+    },
+    /// The command is applied, and its result is longer than the limit
+    /// ([`ApplyBatch::set_result`](crate::ApplyBatch::set_result)).
+    #[error("the command is applied, but its result is longer than this server allows (max_entry_bytes)")]
+    ResultTooLarge,
+    /// The command of a session was applied before, and its result is not kept any more.
+    #[error("the command was applied before, and its result is not kept any more")]
+    ReplyForgotten,
+    /// The request was not carried out and never will be. Repeating it is safe.
+    #[error("{}", match .0 {
+        // That of a query: nothing could be applied.
+        NotApplied::Failed(message) => message.clone(),
+        reason => format!("not applied: {}", describe(reason)),
+    })]
+    NotApplied(NotApplied),
+    /// The request may be carried out, now or later, or not at all.
+    #[error("unknown: {}", match .0 {
+        Unknown::LeadershipLost => "this server lost leadership, or its connection to the leader",
+        Unknown::Closed => "the server was closed",
+        Unknown::Stopped => "the group stopped on this server: its status says why",
+        Unknown::DiskStalled => "the disk of this server does not answer, and the group may have applied the request",
+        Unknown::TimedOut => "the timeout is over, and the request continues",
+        Unknown::SessionExpired => "the session has ended; the command was not applied now, but may have been before",
+        Unknown::Abandoned => "the client abandoned this command long ago, and it may have been applied before that",
+    })]
+    Unknown(Unknown),
+}
+
+impl CallError {
+    /// Whether the same request may succeed later without a repair, at this server or at the leader. Never true for an
+    /// unknown outcome.
+    pub fn is_retriable(&self) -> bool {
+        match self {
+            Self::Refused(refused) => matches!(refused, Refused::Full { .. }),
+            Self::NotApplied(reason) => match reason {
+                NotApplied::NotLeader { .. }
+                | NotApplied::Overloaded
+                | NotApplied::DiskFull
+                | NotApplied::DiskStalled
+                | NotApplied::Busy
+                | NotApplied::Transferring
+                | NotApplied::GivenUp(_)
+                | NotApplied::Forming => true,
+                NotApplied::TooLarge
+                | NotApplied::Removed
+                | NotApplied::Closed
+                | NotApplied::Stopped
+                | NotApplied::Invalid(_)
+                | NotApplied::Abandoned
+                | NotApplied::Behind
+                | NotApplied::Cancelled
+                | NotApplied::Failed(_) => false,
+            },
+            Self::Rejected { .. } | Self::ResultTooLarge | Self::ReplyForgotten | Self::Unknown(_) => false,
+        }
+    }
+
+    /// The leader, as far as the server that refused the request knows.
+    pub fn leader(&self) -> Option<ServerId> {
+        match self {
+            Self::NotApplied(NotApplied::NotLeader { leader }) => *leader,
+            _ => None,
+        }
+    }
+}
+
+/// The end of a waiting call.
+pub(crate) fn result_of(completion: Completion) -> Result<Completion, CallError> {
+    match completion.outcome {
+        Outcome::Applied | Outcome::Answered | Outcome::SnapshotTaken | Outcome::Done | Outcome::DigestsChecked(_) => {
+            Ok(completion)
+        }
+        Outcome::Rejected { code } => {
+            let reason = String::from_utf8_lossy(&completion.result).into_owned();
+            Err(CallError::Rejected { code, reason, revision: completion.revision })
+        }
+        Outcome::ResultTooLarge => Err(CallError::ResultTooLarge),
+        Outcome::ReplyForgotten => Err(CallError::ReplyForgotten),
+        Outcome::NotApplied(reason) => Err(CallError::NotApplied(reason)),
+        Outcome::Unknown(reason) => Err(CallError::Unknown(reason)),
+    }
+}
+
+fn describe(reason: &NotApplied) -> String {
+    match reason {
+        NotApplied::NotLeader { leader: Some(leader) } => format!("server {leader} leads, not this one"),
+        NotApplied::NotLeader { leader: None } => "this server does not lead, and knows no leader".into(),
+        NotApplied::Removed => "this server was removed from the group".into(),
+        NotApplied::Overloaded => "too many bytes are not committed yet".into(),
+        NotApplied::TooLarge => "longer than the leader allows (max_entry_bytes)".into(),
+        NotApplied::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause".into(),
+        NotApplied::DiskStalled => {
+            "the disk of this server does not answer: ask another server, or try again later".into()
+        }
+        NotApplied::Closed => "the server is closed, or the group is not started on it".into(),
+        NotApplied::Stopped => "the group or the server stopped because of a failure: its status says why".into(),
+        NotApplied::Busy => {
+            "another such request is in progress (wait for it, or cancel it), or there is nothing to do".into()
+        }
+        NotApplied::Forming => "the group is not formed yet".into(),
+        NotApplied::Transferring => "a leadership transfer is in progress".into(),
+        NotApplied::Abandoned => {
+            "the client has abandoned this command by a higher `lowest_outstanding`: propose it with a new sequence"
+                .into()
+        }
+        NotApplied::Behind => {
+            "the revision is from before the group was formed anew or recovered, and its command may be lost: make a \
+             linearizable read"
+                .into()
+        }
+        NotApplied::Cancelled => "it was cancelled".into(),
+        NotApplied::Failed(message) | NotApplied::Invalid(message) | NotApplied::GivenUp(message) => message.clone(),
+    }
+}
+
+/// Why [`Server::dispatch`](crate::Server::dispatch) did nothing.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum DispatchError {
+    /// The server is closed or closing.
+    #[error("the server is closed")]
+    Closed,
+    /// The engine calls the state machines by itself ([`Dispatch::Threaded`](crate::Dispatch::Threaded)).
+    #[error("the server calls its state machines on a thread of its own (dispatch = threaded)")]
+    Threaded,
+    /// It was called in a callback.
+    #[error("dispatch was called in a callback")]
+    InCallback,
+    /// The process was forked after the server was opened.
+    #[error("the server was opened before a fork: it lives in the parent process only")]
+    Forked,
+}
+
+/// Why a server was not closed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum CloseError {
+    /// It was called in a callback, and would wait for it.
+    #[error("close was called in a callback: call it from outside")]
+    InCallback,
+    /// The process was forked after the server was opened.
+    #[error("the server was opened before a fork: it lives in the parent process only")]
+    Forked,
+}

@@ -1,0 +1,188 @@
+//! The files of a host: read into a snapshot, and written out of one into a folder.
+//!
+//! Both are copies. So neither the host nor the engine can change what the other one has.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, Metadata};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use raft_proto::endpoint::{Extent, ListedFile, Listing, Packer};
+use raft_proto::types::SnapshotSection;
+
+/// The shortest block in which files are compared, in bytes: a page of most databases.
+const LEAST_BLOCK_BYTES: u32 = 4096;
+
+/// Restored files are written in pieces of the first of these lengths, and synced after the second. One sync of a long file would
+/// hold up the log for seconds.
+const WRITE_BYTES: (usize, u64) = (1 << 20, 16 << 20);
+
+/// A file of a snapshot, or a folder with all files below it ([`SnapshotSource::files`](super::state_machine::SnapshotSource::files)).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SnapshotFile {
+    name: String,
+    path: PathBuf,
+}
+
+impl SnapshotFile {
+    /// The file or folder at `path` will be `name` in [`SnapshotReader::folder`](super::state_machine::SnapshotReader::folder). Symbolic links
+    /// are followed. Only names and contents are kept: no permissions, no times, and no empty folders.
+    ///
+    /// # Errors
+    /// `name` is not a relative path of up to 1,024 bytes without `.`, `..` and control characters; or `path` is empty.
+    pub fn new(name: &str, path: impl AsRef<Path>) -> Result<Self, String> {
+        Listing::check_name(name)?;
+        let path = std::path::absolute(path).map_err(|error| format!("the path of {name:?}: {error}"))?;
+        Ok(Self { name: name.into(), path })
+    }
+
+    /// Adds it to `found`, or the files below it.
+    fn find(&self, found: &mut Vec<(Self, Metadata)>) -> Result<(), String> {
+        let failed = |error: io::Error| self.failed(error);
+        let metadata = fs::metadata(&self.path).map_err(failed)?;
+        if metadata.is_file() {
+            found.push((self.clone(), metadata));
+            return Ok(());
+        }
+        if !metadata.is_dir() {
+            return Err(self.failed("it is neither a regular file nor a folder"));
+        }
+        for entry in fs::read_dir(&self.path).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(failed)? {
+            let name = entry.file_name().into_string().map_err(|_| self.failed("a name in it is not UTF-8"))?;
+            Self::new(&format!("{}/{name}", self.name), entry.path())?.find(found)?;
+        }
+        Ok(())
+    }
+
+    fn failed(&self, why: impl std::fmt::Display) -> String {
+        format!("{}: {why}", self.path.display())
+    }
+}
+
+/// Reads the files of a snapshot.
+pub(crate) struct Packing {
+    packer: Packer,
+    /// In the order of the listing, as they were at first.
+    files: Vec<(SnapshotFile, Metadata)>,
+}
+
+impl Packing {
+    /// Finds the files.
+    pub(crate) fn new(named: &[SnapshotFile]) -> Result<Self, String> {
+        let mut files = Vec::new();
+        named.iter().try_for_each(|file| file.find(&mut files))?;
+        files.sort_by(|(left, _), (right, _)| left.name.cmp(&right.name));
+        let listed = files.iter().map(|(file, metadata)| ListedFile { name: file.name.clone(), bytes: metadata.len() });
+        Ok(Self { packer: Packer::new(Listing::new(listed.collect(), LEAST_BLOCK_BYTES)?), files })
+    }
+
+    /// As [`Packer::next_piece`]. Fails if a file has changed: the snapshot might hold parts of two states.
+    pub(crate) fn next_piece(&mut self, step_bytes: usize) -> Result<(SnapshotSection, Bytes, bool), String> {
+        self.packer.next_piece(step_bytes, |extent| {
+            let (file, at_first) = &self.files[extent.file];
+            read_unchanged(&file.path, at_first, extent).map_err(|error| file.failed(error))
+        })
+    }
+}
+
+fn read_unchanged(path: &Path, at_first: &Metadata, extent: Extent) -> io::Result<Bytes> {
+    // A pipe may have taken its place.
+    let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
+    let mut bytes = vec![0; extent.length];
+    let read = file.read_exact_at(&mut bytes, extent.offset);
+    let version = |it: &Metadata| (it.dev(), it.ino(), it.len(), it.mtime(), it.mtime_nsec());
+    if version(&file.metadata()?) != version(at_first) {
+        let why =
+            "it changed while the snapshot was taken: name a copy that stays as it is until the snapshot is released";
+        return Err(io::Error::other(why));
+    }
+    read.map(|()| bytes.into())
+}
+
+/// A folder with the files of a snapshot. Dropping it removes the folder, with all that the host has left in it.
+pub(crate) struct Folder {
+    path: PathBuf,
+    /// The files that are not complete yet, the next one last, with the lengths that they lack.
+    unwritten: Vec<ListedFile>,
+    open: Option<BufWriter<File>>,
+}
+
+impl Folder {
+    /// Makes an empty folder that only its owner can enter. There must be none of this name.
+    pub(crate) fn create(path: PathBuf) -> io::Result<Self> {
+        DirBuilder::new().mode(0o700).create(&path)?;
+        Ok(Self { path, unwritten: Vec::new(), open: None })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Takes the next piece of a snapshot. A file is durable with its last piece.
+    pub(crate) fn push(&mut self, section: SnapshotSection, piece: &[u8]) -> io::Result<()> {
+        match section {
+            SnapshotSection::Listing => self.create_files(&Listing::decode(piece).map_err(io::Error::other)?),
+            SnapshotSection::Contents => self.write(piece),
+            SnapshotSection::Sessions | SnapshotSection::Host | SnapshotSection::Hashes => Ok(()),
+        }
+    }
+
+    fn create_files(&mut self, listing: &Listing) -> io::Result<()> {
+        let folders: BTreeSet<_> = listing.files().iter().flat_map(ListedFile::folders).collect();
+        folders.iter().try_for_each(|folder| DirBuilder::new().mode(0o700).create(self.path.join(folder)))?;
+        for file in listing.files() {
+            File::options().write(true).create_new(true).mode(0o600).open(self.path.join(&file.name))?;
+        }
+        self.unwritten = listing.files().iter().rev().filter(|file| file.bytes > 0).cloned().collect();
+        folders.into_iter().chain(["."]).try_for_each(|folder| File::open(self.path.join(folder))?.sync_all())
+    }
+
+    fn write(&mut self, piece: &[u8]) -> io::Result<()> {
+        let next = self.unwritten.last_mut().filter(|next| next.bytes >= piece.len() as u64);
+        let next = next.ok_or_else(|| io::Error::other("the contents are longer than their files"))?;
+        let mut open = match self.open.take() {
+            Some(open) => open,
+            None => {
+                BufWriter::with_capacity(WRITE_BYTES.0, File::options().write(true).open(self.path.join(&next.name))?)
+            }
+        };
+        open.write_all(piece)?;
+        let before = next.bytes;
+        next.bytes -= piece.len() as u64;
+        if next.bytes.div_ceil(WRITE_BYTES.1) != before.div_ceil(WRITE_BYTES.1) {
+            open.flush()?;
+            open.get_ref().sync_data()?;
+        }
+        if self.unwritten.pop_if(|next| next.bytes == 0).is_none() {
+            self.open = Some(open);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        // If this fails, the next restore removes it.
+        let _ = fs::remove_dir_all(&self.path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_changes_while_it_is_read_is_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("live.db");
+        fs::write(&path, "before").unwrap();
+        File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        let mut packing = Packing::new(&[SnapshotFile::new("a", &path).unwrap()]).unwrap();
+        let sections = [(); 2].map(|()| packing.next_piece(4096).unwrap().0);
+        assert_eq!(sections, [SnapshotSection::Listing, SnapshotSection::Hashes]);
+        fs::write(&path, "after!").unwrap();
+        assert!(packing.next_piece(4096).unwrap_err().contains("live.db: it changed"));
+    }
+}

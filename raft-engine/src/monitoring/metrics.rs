@@ -1,0 +1,340 @@
+//! Numbers for monitoring: counters and latencies that only grow, and what the status says now.
+//!
+//! The threads of the server count with atomic operations. A reader sees each number exactly, but not all of them at the
+//! same moment.
+
+use std::collections::VecDeque;
+use std::fmt::{self, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use raft_proto::endpoint::{GroupStatus, Notice, Role};
+use raft_proto::types::{GroupId, Index, ServerId, Time};
+
+use super::status::ServerStatus;
+use crate::os::sync::{Mutex, lock};
+
+/// The first bucket counts latencies below this; each further one twice as much.
+const FIRST_BOUND_US: u64 = 16;
+
+/// How often something took how long.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Latencies {
+    /// How many there were.
+    pub count: u64,
+    /// The sum of all.
+    pub total: Duration,
+    /// How many took less than 16 µs, from there to 32 µs, to 64 µs and so on. The last one counts all longer ones.
+    pub buckets: [u64; Self::BUCKETS],
+}
+
+impl Latencies {
+    /// The number of buckets.
+    pub const BUCKETS: usize = 24;
+
+    /// A latency that this share of all does not exceed, for example 0.99: the upper bound of its bucket.
+    pub fn quantile(&self, share: f64) -> Duration {
+        let wanted = (self.count as f64 * share).ceil() as u64;
+        let mut sum = 0;
+        for (place, bucket) in self.buckets.iter().enumerate() {
+            sum += bucket;
+            if sum >= wanted {
+                return if wanted == 0 { Duration::ZERO } else { Duration::from_micros(FIRST_BOUND_US << place) };
+            }
+        }
+        Duration::from_micros(FIRST_BOUND_US << (Self::BUCKETS - 1))
+    }
+}
+
+/// Counts latencies.
+#[derive(Default)]
+pub(crate) struct Histogram {
+    total_us: AtomicU64,
+    buckets: [AtomicU64; Latencies::BUCKETS],
+}
+
+impl Histogram {
+    /// Adds a latency that so many requests had.
+    pub(crate) fn add(&self, latency: Duration, count: usize) {
+        let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+        let place = (us / FIRST_BOUND_US).checked_ilog2().map_or(0, |log| log as usize + 1);
+        self.total_us.fetch_add(us.wrapping_mul(count as u64), Ordering::Relaxed);
+        self.buckets[place.min(Latencies::BUCKETS - 1)].fetch_add(count as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn read(&self) -> Latencies {
+        let buckets = self.buckets.each_ref().map(|bucket| bucket.load(Ordering::Relaxed));
+        let total = Duration::from_micros(self.total_us.load(Ordering::Relaxed));
+        Latencies { count: buckets.iter().sum(), total, buckets }
+    }
+}
+
+/// What one group counts on this server.
+#[derive(Default)]
+pub(crate) struct GroupCounters {
+    proposals: AtomicU64,
+    applied: AtomicU64,
+    campaigns: AtomicU64,
+    leader_changes: AtomicU64,
+    snapshots: AtomicU64,
+    pub(crate) commit: Histogram,
+    growth: Mutex<Growth>,
+}
+
+impl GroupCounters {
+    pub(crate) fn proposed(&self, commands: usize) {
+        self.proposals.fetch_add(commands as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn applied(&self, commands: usize) {
+        self.applied.fetch_add(commands as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn noticed(&self, notice: &Notice) {
+        let counter = match notice {
+            Notice::Role { role: Role::Candidate, .. } => &self.campaigns,
+            Notice::Role { leader: Some(_), .. } => &self.leader_changes,
+            Notice::Snapshot { .. } => &self.snapshots,
+            _ => return,
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The log has reached this entry.
+    pub(crate) fn grown(&self, now: Time, last: Index) {
+        lock(&self.growth).add(now, last);
+    }
+
+    pub(crate) fn read(&self, id: GroupId, now: Time, status: &GroupStatus) -> GroupMetrics {
+        let growth = lock(&self.growth);
+        let followers = status.followers.iter().map(|&(server, durable)| Lag {
+            server,
+            entries: status.last.saturating_sub(durable),
+            time: growth.age(now, durable),
+        });
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        GroupMetrics {
+            id,
+            role: status.role,
+            term: status.term,
+            proposals: load(&self.proposals),
+            applied: load(&self.applied),
+            unapplied_entries: status.commit.saturating_sub(status.applied),
+            campaigns: load(&self.campaigns),
+            leader_changes: load(&self.leader_changes),
+            snapshots: load(&self.snapshots),
+            snapshot_lag_entries: status.last.saturating_sub(status.snapshot),
+            commit: self.commit.read(),
+            followers: followers.collect(),
+        }
+    }
+}
+
+/// When the log reached which entry, to tell how old the first entry is that a member lacks.
+#[derive(Default)]
+struct Growth(VecDeque<(Time, Index)>);
+
+impl Growth {
+    /// A sample this often, and so many of them.
+    const INTERVAL: Duration = Duration::from_millis(100);
+    const SAMPLES: usize = 600;
+
+    fn add(&mut self, now: Time, last: Index) {
+        match self.0.back_mut() {
+            Some((_, reached)) if *reached >= last => (),
+            // The sample is as old as its first entry.
+            Some((at, reached)) if now.since(*at) < Self::INTERVAL => *reached = last,
+            _ => {
+                if self.0.len() == Self::SAMPLES {
+                    self.0.pop_front();
+                }
+                self.0.push_back((now, last));
+            }
+        }
+    }
+
+    fn age(&self, now: Time, has: Index) -> Duration {
+        let first_lacking = self.0.partition_point(|(_, reached)| *reached <= has);
+        self.0.get(first_lacking).map_or(Duration::ZERO, |(at, _)| now.since(*at))
+    }
+}
+
+/// How far a member is behind, as the leader knows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lag {
+    /// The member.
+    pub server: ServerId,
+    /// How many entries of the leader's log it does not have on its disk.
+    pub entries: u64,
+    /// How old the first of them is, to a tenth of a second; at most a minute.
+    pub time: Duration,
+}
+
+/// The numbers of one group on this server. Counters begin with 0 when the server is opened.
+#[derive(Clone, PartialEq, Debug)]
+pub struct GroupMetrics {
+    /// The group.
+    pub id: GroupId,
+    /// The role of this server.
+    pub role: Role,
+    /// The term.
+    pub term: u64,
+    /// Commands that were proposed at this server.
+    pub proposals: u64,
+    /// Commands that the state machine has applied.
+    pub applied: u64,
+    /// Committed entries that the state machine has not applied yet.
+    pub unapplied_entries: u64,
+    /// How many times this server asked for votes.
+    pub campaigns: u64,
+    /// How many times the group got a new leader.
+    pub leader_changes: u64,
+    /// Snapshots that this server took or received.
+    pub snapshots: u64,
+    /// How many entries the latest snapshot does not cover.
+    pub snapshot_lag_entries: u64,
+    /// From when the engine takes a proposal of this server until it is committed.
+    pub commit: Latencies,
+    /// At the leader: how far each other member is behind.
+    pub followers: Vec<Lag>,
+}
+
+/// The numbers of a server. As text ([`Display`](fmt::Display)) they have the format that Prometheus reads.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Metrics {
+    /// The status of the server.
+    pub server: ServerStatus,
+    /// How long it took to write to the log and to make it durable.
+    pub sync: Latencies,
+    /// Each group.
+    pub groups: Vec<GroupMetrics>,
+}
+
+impl Metrics {
+    pub(crate) fn new(server: ServerStatus, sync: &Histogram, groups: Vec<GroupMetrics>) -> Self {
+        Self { server, sync: sync.read(), groups }
+    }
+}
+
+impl fmt::Display for Metrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { server, sync, groups } = self;
+        let mut page = Page { text: f, server: server.engine.id };
+        page.server(
+            "queued_bytes",
+            "gauge",
+            "Bytes of requests that wait for the engine.",
+            server.queued_bytes as u64,
+        )?;
+        page.server("log_bytes", "gauge", "Length of the log on disk.", server.engine.log_bytes)?;
+        page.server("log_writes_total", "counter", "Writes to the log.", server.engine.log_writes)?;
+        let peers = server.engine.connected_peers.len() as u64;
+        page.server("connected_peers", "gauge", "Servers with a connection to this one.", peers)?;
+        let stopped = u64::from(server.engine.stopped.is_some());
+        page.server("stopped", "gauge", "1 if the server stopped because of a failure.", stopped)?;
+        page.head("log_sync_seconds", "histogram", "Time to write to the log and to make it durable.")?;
+        page.histogram("log_sync_seconds", None, sync)?;
+        let rows: [Row; 10] = [
+            ("leader", "gauge", "1 if this server leads the group.", |it| u64::from(it.role == Role::Leader)),
+            ("term", "gauge", "The term of the group.", |it| it.term),
+            ("proposals_total", "counter", "Commands that were proposed at this server.", |it| it.proposals),
+            ("applied_total", "counter", "Commands that the state machine has applied.", |it| it.applied),
+            ("unapplied_entries", "gauge", "Committed entries that are not applied yet.", |it| it.unapplied_entries),
+            ("campaigns_total", "counter", "How many times this server asked for votes.", |it| it.campaigns),
+            ("leader_changes_total", "counter", "How many times the group got a new leader.", |it| it.leader_changes),
+            ("snapshots_total", "counter", "Snapshots that were taken or received.", |it| it.snapshots),
+            ("snapshot_lag_entries", "gauge", "Entries after the latest snapshot.", |it| it.snapshot_lag_entries),
+            ("followers", "gauge", "Members whose log this leader knows.", |it| it.followers.len() as u64),
+        ];
+        for (name, kind, help, value) in rows {
+            page.head(name, kind, help)?;
+            for group in groups {
+                page.line(name, &format!("group=\"{}\"", group.id), value(group))?;
+            }
+        }
+        page.head("commit_seconds", "histogram", "Time from a proposal to its commit, at the server that took it.")?;
+        for group in groups {
+            page.histogram("commit_seconds", Some(group.id), &group.commit)?;
+        }
+        page.head("follower_lag_entries", "gauge", "Entries that a member does not have on its disk.")?;
+        for (group, lag) in groups.iter().flat_map(|group| group.followers.iter().map(|lag| (group.id, lag))) {
+            page.line("follower_lag_entries", &format!("group=\"{group}\",member=\"{}\"", lag.server), lag.entries)?;
+        }
+        page.head("follower_lag_seconds", "gauge", "How old the first entry is that a member lacks.")?;
+        for (group, lag) in groups.iter().flat_map(|group| group.followers.iter().map(|lag| (group.id, lag))) {
+            let labels = format!("group=\"{group}\",member=\"{}\"", lag.server);
+            page.line("follower_lag_seconds", &labels, lag.time.as_secs_f64())?;
+        }
+        Ok(())
+    }
+}
+
+/// A number of a group: its name, its kind, what it means, and how to get it.
+type Row = (&'static str, &'static str, &'static str, fn(&GroupMetrics) -> u64);
+
+/// Writes the text format of Prometheus. All names begin with `raft_`, and all lines name the server.
+struct Page<'a, 'f> {
+    text: &'a mut fmt::Formatter<'f>,
+    server: ServerId,
+}
+
+impl Page<'_, '_> {
+    fn head(&mut self, name: &str, kind: &str, help: &str) -> fmt::Result {
+        writeln!(self.text, "# HELP raft_{name} {help}\n# TYPE raft_{name} {kind}")
+    }
+
+    fn line(&mut self, name: &str, labels: &str, value: impl fmt::Display) -> fmt::Result {
+        let comma = if labels.is_empty() { "" } else { "," };
+        writeln!(self.text, "raft_{name}{{server=\"{}\"{comma}{labels}}} {value}", self.server)
+    }
+
+    fn server(&mut self, name: &str, kind: &str, help: &str, value: u64) -> fmt::Result {
+        self.head(name, kind, help)?;
+        self.line(name, "", value)
+    }
+
+    fn histogram(&mut self, name: &str, group: Option<GroupId>, latencies: &Latencies) -> fmt::Result {
+        let mut labels = String::new();
+        if let Some(group) = group {
+            write!(labels, "group=\"{group}\",")?;
+        }
+        let mut sum = 0;
+        for (place, bucket) in latencies.buckets[..Latencies::BUCKETS - 1].iter().enumerate() {
+            sum += bucket;
+            let bound = Duration::from_micros(FIRST_BOUND_US << place).as_secs_f64();
+            self.line(&format!("{name}_bucket"), &format!("{labels}le=\"{bound}\""), sum)?;
+        }
+        self.line(&format!("{name}_bucket"), &format!("{labels}le=\"+Inf\""), latencies.count)?;
+        self.line(&format!("{name}_sum"), labels.trim_end_matches(','), latencies.total.as_secs_f64())?;
+        self.line(&format!("{name}_count"), labels.trim_end_matches(','), latencies.count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latencies_fall_into_buckets_that_double() {
+        let histogram = Histogram::default();
+        for us in [0, 15, 16, 31, 32, 1 << 60] {
+            histogram.add(Duration::from_micros(us), 1);
+        }
+        let read = histogram.read();
+        assert_eq!((read.count, &read.buckets[..4]), (6, &[2, 2, 1, 0][..]));
+        assert_eq!(read.buckets[Latencies::BUCKETS - 1], 1);
+        assert_eq!(read.quantile(0.5), Duration::from_micros(32));
+        assert_eq!(Latencies::default().quantile(0.99), Duration::ZERO);
+    }
+
+    #[test]
+    fn the_age_of_a_missing_entry_is_known() {
+        let (mut growth, at) = (Growth::default(), |ms| Time::default() + Duration::from_millis(ms));
+        growth.add(at(0), 10);
+        growth.add(at(50), 11);
+        growth.add(at(1_000), 12);
+        assert_eq!(growth.age(at(2_000), 12), Duration::ZERO);
+        assert_eq!(growth.age(at(2_000), 11), Duration::from_secs(1));
+        assert_eq!(growth.age(at(2_000), 3), Duration::from_secs(2));
+    }
+}

@@ -1,0 +1,23 @@
+//! The status of a server, as its host sees it.
+
+use std::net::SocketAddr;
+
+use raft_proto::endpoint;
+
+/// The status of a server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerStatus {
+    /// Its identity, its peers and its log.
+    pub engine: endpoint::ServerStatus,
+    /// The address that it listens on, with the port that it got if the configuration says 0.
+    pub listen: SocketAddr,
+    /// How the log is written: `direct`, or `buffered` where the file system has no direct writes.
+    pub log_mode: &'static str,
+    /// Why the server cannot accept connections at present, for example for lack of descriptors. It tries again by
+    /// itself.
+    pub accept_error: Option<String>,
+    /// Whether it is closed.
+    pub is_closed: bool,
+    /// The bytes of requests that wait for the loop.
+    pub queued_bytes: usize,
+}

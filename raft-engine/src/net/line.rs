@@ -1,0 +1,289 @@
+//! A stream with or without encryption, for threads that wait: those of operators and of services. Every call waits for
+//! nothing longer than a deadline.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use raft_proto::endpoint::ConnectionId;
+use raft_proto::types::{Subject, Time};
+use rustix::net::RecvFlags;
+
+use super::resolve::Resolver;
+use super::tls;
+use crate::net::plaintext::Plaintext;
+use crate::os::clock::Clock;
+use crate::os::forks::Unshared;
+
+/// How much is received at a time.
+const BUFFER_BYTES: usize = 16 << 10;
+
+/// The first byte of an alert and of a handshake (RFC 8446, section 5.1).
+const TLS_RECORDS: [u8; 2] = [21, 22];
+
+/// When the time of a call is over.
+#[derive(Clone, Copy)]
+pub(crate) struct Deadline {
+    clock: Clock,
+    at: Time,
+}
+
+impl Deadline {
+    pub(crate) fn after(timeout: Duration) -> Self {
+        let clock = Clock::new();
+        Self { clock, at: clock.now() + timeout }
+    }
+
+    /// The time that is left: more than nothing.
+    pub(crate) fn left(&self) -> io::Result<Duration> {
+        let left = self.at.since(self.clock.now());
+        if left.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(left) }
+    }
+}
+
+/// Why a connection cannot be used any more.
+pub(crate) enum Failure {
+    TimedOut,
+    /// The server closed it.
+    Closed,
+    /// The system of the server says that no process listens at the address.
+    NotListening,
+    /// The TLS handshake failed, for this reason.
+    Untrusted(String),
+    /// The first bytes of the other side are not those of a server that speaks as this operator does.
+    Foreign(String),
+    /// The server refused the operator, or is not the wanted one.
+    Refused(String),
+    /// What happened, for people.
+    Broken(String),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::TimedOut => "it did not answer in time",
+            Self::Closed => "the server closed the connection",
+            Self::NotListening => "no program listens there",
+            Self::Untrusted(message) | Self::Foreign(message) | Self::Refused(message) | Self::Broken(message) => {
+                message
+            }
+        })
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            ErrorKind::TimedOut => Self::TimedOut,
+            ErrorKind::ConnectionRefused => Self::NotListening,
+            ErrorKind::ConnectionReset => Self::Closed,
+            _ => Self::Broken(error.to_string()),
+        }
+    }
+}
+
+/// Opens a stream to the first address that accepts it. Each has the same part of the time that is left.
+fn open(
+    addresses: Vec<SocketAddr>,
+    allows: impl Fn(&SocketAddr) -> bool,
+    deadline: Deadline,
+) -> Result<TcpStream, Failure> {
+    let mut failure = Failure::Broken("the name has no address".into());
+    for (untried, address) in (1..=addresses.len() as u32).rev().zip(addresses) {
+        if !allows(&address) {
+            failure = Failure::Broken(format!(
+                "{address} is beyond this machine, where everything would travel unencrypted. Set secret_file or \
+                 secret, or tls_ca, tls_certificate and tls_key. Set plaintext=anywhere only where no other machine \
+                 can reach that network"
+            ));
+            continue;
+        }
+        match TcpStream::connect_timeout(&address, deadline.left()? / untried) {
+            Ok(stream) => return Ok(stream),
+            Err(error) => failure = error.into(),
+        }
+    }
+    Err(failure)
+}
+
+/// Looks up `host:port`. The system's resolver may block for minutes, so another thread asks it.
+fn resolve(address: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, Failure> {
+    if let Ok(address) = address.parse() {
+        return Ok(vec![address]);
+    }
+    let (sender, results) = mpsc::channel();
+    let mut resolver = Resolver::new(Arc::new(move |(_, result)| drop(sender.send(result))));
+    resolver.resolve(ConnectionId(0), address.to_owned(), false);
+    results.recv_timeout(deadline.left()?).map_err(|_| Failure::TimedOut)?.map_err(Failure::Broken)
+}
+
+/// A stream, and its encryption.
+pub(crate) struct Line {
+    pub(crate) stream: Arc<Unshared<TcpStream>>,
+    session: Option<tls::Session>,
+    /// The other side has sent a record of TLS.
+    speaks_tls: bool,
+}
+
+impl Line {
+    pub(crate) fn new(stream: TcpStream, session: Option<tls::Session>) -> io::Result<Self> {
+        stream.set_nodelay(true)?;
+        Ok(Self { stream: Arc::new(Unshared::new(stream)), session, speaks_tls: false })
+    }
+
+    /// Connects to `host:port`. With credentials, [`Line::secure`] must follow.
+    pub(crate) fn dial(
+        address: &str,
+        credentials: Option<&tls::Credentials>,
+        plaintext: Plaintext,
+        deadline: Deadline,
+    ) -> Result<Self, Failure> {
+        let allows = |address: &SocketAddr| credentials.is_some() || plaintext.allows(address);
+        let stream = open(resolve(address, deadline)?, allows, deadline)?;
+        Ok(Self::new(stream, credentials.map(tls::Session::dial).transpose().map_err(Failure::Broken)?)?)
+    }
+
+    /// Whether the other side has sent nothing that is still to be read, not even the end of the stream.
+    pub(crate) fn is_silent(&self) -> bool {
+        let peeked = rustix::net::recv(&**self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        peeked.is_err_and(|error| error == rustix::io::Errno::WOULDBLOCK)
+    }
+
+    /// Finishes the TLS handshake, if it is not finished. Returns the subject of the other side's certificate.
+    pub(crate) fn secure(&mut self, credentials: &tls::Credentials, deadline: Deadline) -> Result<Subject, Failure> {
+        while self.session.as_ref().is_some_and(tls::Session::is_handshaking) {
+            self.write(VecDeque::new(), deadline)?;
+            self.read(deadline)?;
+        }
+        let session = self.session.as_ref().ok_or_else(|| Failure::Broken("there is no session".into()))?;
+        session.peer(credentials).map_err(Failure::Untrusted)
+    }
+
+    pub(crate) fn write(&mut self, mut queue: VecDeque<Bytes>, deadline: Deadline) -> Result<(), Failure> {
+        let mut stream = Timed { stream: &self.stream, deadline };
+        match &mut self.session {
+            Some(session) => session.write(&mut queue, &mut stream).1?,
+            None => queue.iter().try_for_each(|piece| stream.write_all(piece))?,
+        }
+        Ok(())
+    }
+
+    /// Waits for more bytes.
+    pub(crate) fn read(&mut self, deadline: Deadline) -> Result<Bytes, Failure> {
+        if self.session.as_ref().is_some_and(tls::Session::has_ended) {
+            return Err(Failure::Closed);
+        }
+        let mut buffer = [0; BUFFER_BYTES];
+        let length = Timed { stream: &self.stream, deadline }.read(&mut buffer)?;
+        if length == 0 {
+            return Err(Failure::Closed);
+        }
+        let Some(session) = &mut self.session else { return Ok(Bytes::copy_from_slice(&buffer[..length])) };
+        self.speaks_tls |= TLS_RECORDS.contains(&buffer[0]);
+        let mut received = BytesMut::new();
+        if let Err(reason) = session.receive(&buffer[..length], &mut received) {
+            // The other side learns the reason, if it still listens.
+            let _ = self.write(VecDeque::new(), deadline);
+            return Err(if self.speaks_tls { Failure::Untrusted(reason) } else { Failure::Foreign(reason) });
+        }
+        Ok(received.freeze())
+    }
+}
+
+/// A stream whose reads and writes end at a deadline. It raises no SIGPIPE, as `write_vectored` of the standard library
+/// would.
+struct Timed<'a> {
+    stream: &'a TcpStream,
+    deadline: Deadline,
+}
+
+/// The system reports the end of a timeout as if the call would block.
+fn timed_out(error: io::Error) -> io::Error {
+    if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
+}
+
+impl Read for Timed<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            self.stream.set_read_timeout(Some(self.deadline.left()?))?;
+            match self.stream.read(buffer) {
+                // The system does not restart a call with a timeout after a signal of the host.
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                ended => return ended.map_err(timed_out),
+            }
+        }
+    }
+}
+
+impl Write for Timed<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream.set_write_timeout(Some(self.deadline.left()?))?;
+        self.stream.write(bytes).map_err(timed_out)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::super::tls::{Loaded, Owner, Sources};
+    use super::*;
+    use crate::net::tls::generate_secret;
+    use raft_proto::types::ServerId;
+
+    const BOUND: Duration = Duration::from_secs(30);
+
+    #[test]
+    fn an_address_that_does_not_answer_leaves_time_for_others() {
+        let [silent, listening] = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
+        let addresses = [&silent, &listening].map(|listener| listener.local_addr().unwrap());
+        // The system drops further connections, because one fills the queue.
+        rustix::net::listen(&silent, 0).unwrap();
+        let _first = TcpStream::connect(addresses[0]).unwrap();
+        let stream = open(addresses.to_vec(), |_| true, Deadline::after(Duration::from_secs(2)));
+        assert_eq!(stream.ok().expect("the second one answers").peer_addr().unwrap(), addresses[1]);
+    }
+
+    #[test]
+    fn a_server_that_ends_the_session_ends_the_connection() {
+        let mut sources = Sources::default();
+        sources.set_secret(&generate_secret().unwrap()).unwrap();
+        let [server, operator] = [Subject::Server(ServerId(1)), Subject::Operator]
+            .map(|subject| Loaded::new(&sources, &Owner { cluster: "test".into(), subject }).unwrap().credentials());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (mut accepted, _) = listener.accept().unwrap();
+        let deadline = Deadline::after(BOUND);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let mut session = rustls::ServerConnection::new(server.to_accept.clone()).unwrap();
+                while session.is_handshaking() {
+                    session.complete_io(&mut accepted).unwrap();
+                }
+                let mut last = Vec::new();
+                session.send_close_notify();
+                session.write_tls(&mut last).unwrap();
+                // More than rustls reads at once.
+                last.extend([0; 10_000]);
+                accepted.write_all(&last).unwrap();
+            });
+            let mut line = Line::new(stream, Some(tls::Session::dial(&operator).unwrap())).unwrap();
+            assert!(line.secure(&operator, deadline).and_then(|_| line.write(VecDeque::new(), deadline)).is_ok());
+            // The stream itself stays open.
+            let failure = loop {
+                if let Err(failure) = line.read(deadline) {
+                    break failure;
+                }
+            };
+            assert!(matches!(failure, Failure::Closed), "{failure}");
+        });
+    }
+}

@@ -1,0 +1,223 @@
+//! Resolves host names on threads, because the system's resolver may block for minutes. A thread starts with its first
+//! name. Numeric addresses do not need it.
+//!
+//! Without encryption, a stranger can name a host whose look-up takes as long as the stranger likes. So the names that
+//! strangers give have a thread of their own, and delay no member.
+//!
+//! A look-up may take longer than its dial: five seconds, if one of two name servers is down. So it goes on when the dial
+//! has ended, and the last addresses of each name are kept for the next dials.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+
+use raft_proto::endpoint::ConnectionId;
+
+use crate::os::sync::{Condvar, Mutex, lock, wait};
+use crate::os::sys;
+
+/// The most addresses of one name that count.
+const MAX_ADDRESSES: usize = 8;
+/// The most names whose last addresses are kept: of members, and of strangers.
+const MAX_NAMES: usize = 256;
+
+/// The addresses of a name, in the order to try them; or why it has none.
+pub(crate) type Resolved = (ConnectionId, Result<Vec<SocketAddr>, String>);
+
+/// Receives results, on any thread.
+pub(crate) type ReportResolved = Arc<dyn Fn(Resolved) + Send + Sync>;
+
+/// Asks the system for the addresses of a name. Blocks.
+type LookUp = Arc<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
+
+/// The resolver. Dropping it ends its threads after their current lookups.
+pub(crate) struct Resolver {
+    report: ReportResolved,
+    look_up: LookUp,
+    /// For the names of members, and for those of strangers.
+    lanes: [Lane; 2],
+}
+
+#[derive(Default)]
+struct Lane {
+    shared: Arc<Shared>,
+    is_started: bool,
+}
+
+#[derive(Default)]
+struct Shared {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    names: VecDeque<(ConnectionId, String)>,
+    /// The last addresses of each name. The name that was looked up last is at the end.
+    last: VecDeque<(String, Vec<SocketAddr>)>,
+    is_closing: bool,
+}
+
+impl Resolver {
+    pub(crate) fn new(report: ReportResolved) -> Self {
+        Self::with(report, Arc::new(|address| Ok(address.to_socket_addrs()?.take(MAX_ADDRESSES).collect())))
+    }
+
+    fn with(report: ReportResolved, look_up: LookUp) -> Self {
+        Self { report, look_up, lanes: Default::default() }
+    }
+
+    /// Looks up `host:port`, and reports the result.
+    pub(crate) fn resolve(&mut self, connection: ConnectionId, address: String, is_of_stranger: bool) {
+        let lane = &mut self.lanes[usize::from(is_of_stranger)];
+        if !lane.is_started {
+            let (shared, report, look_up) = (lane.shared.clone(), self.report.clone(), self.look_up.clone());
+            // The thread is not joined at a close: its lookup may take minutes, and uses nothing of the server.
+            match sys::spawn("raft-resolve", move || shared.run(&*report, &*look_up)) {
+                Ok(_) => lane.is_started = true,
+                Err(error) => return (self.report)((connection, Err(format!("starting raft-resolve: {error}")))),
+            }
+        }
+        lock(&lane.shared.state).names.push_back((connection, address));
+        lane.shared.changed.notify_one();
+    }
+
+    /// What the last successful look-up of `host:port` found; nothing if there was none.
+    pub(crate) fn last(&self, address: &str, is_of_stranger: bool) -> Vec<SocketAddr> {
+        let state = lock(&self.lanes[usize::from(is_of_stranger)].shared.state);
+        state.last.iter().find(|(name, _)| name == address).map(|(_, addresses)| addresses.clone()).unwrap_or_default()
+    }
+
+    /// Forgets a name whose addresses are not needed any more, unless its lookup has begun.
+    pub(crate) fn cancel(&mut self, connection: ConnectionId) {
+        for lane in &self.lanes {
+            lock(&lane.shared.state).names.retain(|(waiting, _)| *waiting != connection);
+        }
+    }
+}
+
+impl Shared {
+    fn run(&self, report: &dyn Fn(Resolved), look_up: &dyn Fn(&str) -> io::Result<Vec<SocketAddr>>) {
+        loop {
+            let (connection, address) = {
+                let mut state = lock(&self.state);
+                loop {
+                    if state.is_closing {
+                        return;
+                    }
+                    if let Some(next) = state.names.pop_front() {
+                        break next;
+                    }
+                    state = wait(&self.changed, state, None);
+                }
+            };
+            let result = look_up(&address).map_err(|error| format!("{address}: {error}"));
+            let others = lock(&self.state).looked_up(address, &result);
+            for connection in [connection].into_iter().chain(others) {
+                report((connection, result.clone()));
+            }
+        }
+    }
+}
+
+impl State {
+    /// Keeps the addresses of a name. Returns the other connections that wait for them.
+    fn looked_up(&mut self, address: String, result: &Result<Vec<SocketAddr>, String>) -> Vec<ConnectionId> {
+        let same = self.names.iter().filter(|(_, name)| *name == address).map(|(connection, _)| *connection).collect();
+        self.names.retain(|(_, name)| *name != address);
+        if let Ok(addresses) = result {
+            self.last.retain(|(name, _)| *name != address);
+            self.last.push_back((address, addresses.clone()));
+            if self.last.len() > MAX_NAMES {
+                self.last.pop_front();
+            }
+        }
+        same
+    }
+}
+
+impl Drop for Resolver {
+    fn drop(&mut self) {
+        for lane in &self.lanes {
+            lock(&lane.shared.state).is_closing = true;
+            lane.shared.changed.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn the_names_of_strangers_delay_no_member() {
+        let (reports, reported) = channel();
+        let (release, released) = channel::<()>();
+        let released = Mutex::new(released);
+        let look_up = move |address: &str| {
+            if address == "slow:1" {
+                let _ = released.lock().unwrap().recv(); // It ends when the test drops the sender.
+            }
+            Ok(vec![SocketAddr::from(([127, 0, 0, 1], 1))])
+        };
+        let report = move |(connection, _): Resolved| reports.send(connection).unwrap();
+        let mut resolver = Resolver::with(Arc::new(report), Arc::new(look_up));
+        let next = || reported.recv_timeout(Duration::from_secs(30)).unwrap();
+        for (connection, address, is_of_stranger) in
+            [(2, "slow:1", true), (4, "stranger:1", true), (6, "stranger:2", true), (8, "member:1", false)]
+        {
+            resolver.resolve(ConnectionId(connection), address.into(), is_of_stranger);
+        }
+        assert_eq!(next(), ConnectionId(8));
+        resolver.cancel(ConnectionId(4));
+        drop(release);
+        assert_eq!([next(), next()], [ConnectionId(2), ConnectionId(6)]);
+    }
+
+    #[test]
+    fn one_look_up_serves_every_dial_of_its_name() {
+        let (reports, reported) = channel();
+        let (release, released) = channel::<()>();
+        let (released, count) = (Mutex::new(released), Arc::new(AtomicUsize::new(0)));
+        let counted = count.clone();
+        let look_up = move |_: &str| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            let _ = released.lock().unwrap().recv();
+            Ok(vec![SocketAddr::from(([127, 0, 0, 1], 1))])
+        };
+        let report = move |(connection, result): Resolved| reports.send((connection, result.unwrap().len())).unwrap();
+        let mut resolver = Resolver::with(Arc::new(report), Arc::new(look_up));
+        for connection in [2, 4, 6] {
+            resolver.resolve(ConnectionId(connection), "slow:1".into(), false);
+        }
+        drop(release);
+        for connection in [2, 4, 6] {
+            assert_eq!(reported.recv_timeout(Duration::from_secs(30)), Ok((ConnectionId(connection), 1)));
+        }
+        assert_eq!(count.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn strangers_fill_no_memory_and_displace_no_member() {
+        let (reports, reported) = channel();
+        let look_up = |_: &str| Ok(vec![SocketAddr::from(([127, 0, 0, 1], 1))]);
+        let report = move |_: Resolved| reports.send(()).unwrap();
+        let mut resolver = Resolver::with(Arc::new(report), Arc::new(look_up));
+        resolver.resolve(ConnectionId(2), "member:1".into(), false);
+        for port in 0..=MAX_NAMES {
+            resolver.resolve(ConnectionId(4), format!("stranger:{port}"), true);
+        }
+        for _ in 0..MAX_NAMES + 2 {
+            reported.recv_timeout(Duration::from_secs(30)).unwrap();
+        }
+        let is_kept = |address: &str, is_of_stranger| !resolver.last(address, is_of_stranger).is_empty();
+        assert!(is_kept("member:1", false));
+        assert!(!is_kept("stranger:0", true) && is_kept("stranger:1", true));
+    }
+}

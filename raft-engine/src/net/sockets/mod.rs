@@ -1,0 +1,511 @@
+//! TCP connections to and from peers, on mio. Frames of the driver are sent in order, and received bytes are passed to
+//! the driver unchanged, both through TLS if the server has credentials. Nothing here knows what is in a frame. No call
+//! blocks or raises SIGPIPE.
+
+mod connection;
+mod dials;
+mod rate_limit;
+mod security;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::io;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use mio::net::{TcpListener, TcpStream};
+use mio::{Interest, Registry, Token};
+use rustix::net::{RecvFlags, sockopt};
+use socket2::SockRef;
+
+use self::connection::{Connection, Layer, Progress, State};
+use self::dials::Unresolved;
+use self::rate_limit::RateLimit;
+use self::security::HANDSHAKES_PER_TURN;
+pub(crate) use self::security::Security;
+use super::resolve::Resolver;
+use crate::os::forks::Unshared;
+use raft_proto::endpoint::{About, ConnectionId, Event, Frame, Notice, NoticeLimit, Topic};
+use raft_proto::types::Time;
+
+/// The most accepted connections at once: 256 of servers, and the 8 that the driver grants to operators. Further ones are
+/// closed immediately.
+const MAX_ACCEPTED: usize = 256 + 8;
+/// The most connections that are accepted at once.
+const MOST_ACCEPTS: usize = 32;
+/// How long the listener rests after it has accepted connections. A flood of them wakes the loop only once in this time.
+const ACCEPT_REST: Duration = Duration::from_millis(1);
+/// How long the listener pauses when the system lacks descriptors or memory for another connection.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a closed connection may take to send what was queued.
+const DRAIN: Duration = Duration::from_secs(5);
+/// How long a closed connection waits for the peer to close it, too, after everything was sent.
+const LINGER: Duration = Duration::from_secs(1);
+/// The most closed connections that still send, or that wait for their peers.
+const MAX_CLOSED: usize = 64;
+/// How many bytes the system takes beyond what the link carries at the moment. Without this limit it takes megabytes, and
+/// a heartbeat behind them comes too late on a slow link.
+const MOST_UNSENT_BYTES: u32 = 512 << 10;
+/// The size of the buffer that all connections read into.
+const BUFFER_BYTES: usize = 256 << 10;
+/// The least free space in the buffer that is worth a system call. Encrypted bytes are received in pieces of this length.
+const LEAST_ROOM_BYTES: usize = 64 << 10;
+/// A connection that has read this much in a turn waits for the next turn.
+const TURN_BYTES: usize = 1 << 20;
+
+/// All connections of a server, and its listener.
+pub(crate) struct Sockets {
+    registry: Registry,
+    listener: Unshared<TcpListener>,
+    listener_token: Token,
+    /// The token of a connection is this number plus its place in `connections`.
+    first_token: usize,
+    connections: Vec<Option<Connection>>,
+    free: Vec<usize>,
+    /// The places of the connections that the driver knows.
+    places: BTreeMap<ConnectionId, usize>,
+    resolver: Resolver,
+    resolving: BTreeMap<ConnectionId, Unresolved>,
+    /// When the present turn began: the time of the last [`Sockets::tick`].
+    now: Time,
+    /// The places of connections that have something to write.
+    to_write: Vec<usize>,
+    /// The places of connections that have something to read.
+    to_read: Vec<usize>,
+    rate_limit: RateLimit,
+    buffer: BytesMut,
+    /// For bytes that are not decrypted yet. Empty between two reads.
+    encrypted: BytesMut,
+    /// The id of the next accepted connection. It is odd, because the driver gives even ids to the ones that it dials.
+    next_accepted: u64,
+    /// The listener rests until then, and the poll does not report it.
+    accept_at: Option<Time>,
+    accept_error: Option<String>,
+    user_timeout: Duration,
+    security: Security,
+    /// Notices for the host.
+    notices: Vec<Notice>,
+    notice_limit: NoticeLimit,
+}
+
+impl Sockets {
+    /// Takes over a bound listener. A connection breaks if the peer does not acknowledge bytes for `user_timeout`.
+    pub(crate) fn new(
+        registry: Registry,
+        mut listener: Unshared<TcpListener>,
+        listener_token: Token,
+        first_token: usize,
+        resolver: Resolver,
+        user_timeout: Duration,
+        security: Security,
+    ) -> io::Result<Self> {
+        registry.register(&mut *listener, listener_token, Interest::READABLE)?;
+        // On Linux, the connections that it accepts have the same options.
+        configure(&*listener, user_timeout);
+        Ok(Self {
+            registry,
+            listener,
+            listener_token,
+            first_token,
+            connections: Vec::new(),
+            free: Vec::new(),
+            places: BTreeMap::new(),
+            resolver,
+            resolving: BTreeMap::new(),
+            now: Time::default(),
+            to_write: Vec::new(),
+            to_read: Vec::new(),
+            rate_limit: RateLimit::default(),
+            buffer: BytesMut::with_capacity(BUFFER_BYTES),
+            encrypted: BytesMut::new(),
+            next_accepted: 1,
+            accept_at: None,
+            accept_error: None,
+            user_timeout,
+            security,
+            notices: Vec::new(),
+            notice_limit: NoticeLimit::default(),
+        })
+    }
+
+    fn insert(&mut self, mut connection: Connection) -> io::Result<usize> {
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.connections.push(None);
+            self.connections.len() - 1
+        });
+        let token = Token(self.first_token + place);
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        if let Err(error) = self.registry.register(&mut *connection.stream, token, interest) {
+            self.free.push(place);
+            return Err(error);
+        }
+        if connection.is_known_to_driver() {
+            self.places.insert(connection.id, place);
+        }
+        self.connections[place] = Some(connection);
+        Ok(place)
+    }
+
+    fn remove(&mut self, place: usize) -> Option<Connection> {
+        let mut connection = self.connections[place].take()?;
+        let _ = self.registry.deregister(&mut *connection.stream);
+        self.places.remove(&connection.id);
+        self.rate_limit.forget(place);
+        self.free.push(place);
+        Some(connection)
+    }
+
+    fn fail(&mut self, place: usize, refused: bool, events: &mut Vec<Event>) {
+        if let Some(connection) = self.remove(place)
+            && connection.is_known_to_driver()
+        {
+            events.push(Event::Closed { connection: connection.id, refused });
+        }
+    }
+
+    /// Queues a frame. [`Sockets::write`] sends it.
+    pub(crate) fn send(&mut self, id: ConnectionId, frame: Frame) {
+        // The connection broke in this turn. The driver will get an event for it.
+        let Some(&place) = self.places.get(&id) else { return };
+        let Some(connection) = &mut self.connections[place] else { return };
+        connection.queue(frame);
+        if !std::mem::replace(&mut connection.is_to_write, true) {
+            self.to_write.push(place);
+        }
+    }
+
+    /// Closes a connection after its queued frames are sent. No event follows.
+    pub(crate) fn close(&mut self, id: ConnectionId) {
+        if self.resolving.remove(&id).is_some() {
+            self.resolver.cancel(id);
+        }
+        let Some(&place) = self.places.get(&id) else { return };
+        let Some(connection) = &self.connections[place] else { return };
+        if matches!(connection.state, State::Connecting { .. } | State::Securing { .. }) {
+            self.remove(place);
+        } else {
+            self.drain(place);
+        }
+    }
+
+    /// Closes a connection after its queue is sent. The driver hears no more of it.
+    fn drain(&mut self, place: usize) {
+        let Some(connection) = &mut self.connections[place] else { return };
+        connection.state = State::Draining { until: self.now + DRAIN };
+        self.places.remove(&connection.id);
+        if !std::mem::replace(&mut connection.is_to_write, true) {
+            self.to_write.push(place);
+        }
+    }
+
+    /// Notes that a connection is ready, as the poll reported.
+    pub(crate) fn ready(&mut self, event: &mio::event::Event, events: &mut Vec<Event>) {
+        let Some(place) = event.token().0.checked_sub(self.first_token) else { return };
+        let Some(Some(connection)) = self.connections.get_mut(place) else { return };
+        if matches!(connection.state, State::Connecting { .. }) {
+            match connection.connected() {
+                Ok(false) => return,
+                Ok(true) => {
+                    configure(&*connection.stream, self.user_timeout);
+                    if let Err(reason) = self.security.dialled(connection, events) {
+                        return self.failed(place, &reason, events);
+                    }
+                }
+                Err(error) => return self.try_next_address(place, is_refusal(&error), events),
+            }
+        }
+        if event.is_writable() && !std::mem::replace(&mut connection.is_to_write, true) {
+            self.to_write.push(place);
+        }
+        let is_over = event.is_error() || event.is_read_closed();
+        connection.has_end |= is_over;
+        if (event.is_readable() || is_over) && !std::mem::replace(&mut connection.is_to_read, true) {
+            self.to_read.push(place);
+        }
+    }
+
+    /// Refuses new connections from now on, so that peers learn at once that this server has stopped.
+    pub(crate) fn stop_listening(&self) {
+        let _ = rustix::net::shutdown(&*self.listener, rustix::net::Shutdown::Both);
+    }
+
+    /// Accepts the connections that wait at the listener.
+    pub(crate) fn accept(&mut self, now: Time, events: &mut Vec<Event>) {
+        let mut has_accepted = false;
+        for _ in 0..MOST_ACCEPTS {
+            match self.listener.accept() {
+                Ok((stream, address)) => {
+                    self.accept_error = None;
+                    has_accepted = true;
+                    if has_ended(&stream) {
+                        continue;
+                    }
+                    let id = ConnectionId(self.next_accepted);
+                    self.next_accepted += 2;
+                    self.admit_stranger(Connection::new(id, stream, address, State::Open, Layer::Plain), now, events);
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted) => {
+                }
+                Err(error) => {
+                    // The system lacks descriptors or memory.
+                    self.accept_error = Some(error.to_string());
+                    return self.rest(now + ACCEPT_PAUSE);
+                }
+            }
+        }
+        if has_accepted {
+            self.rest(now + ACCEPT_REST);
+        } else if self.accept_at.is_some() {
+            // The poll reports connections that have come meanwhile.
+            match self.registry.register(&mut *self.listener, self.listener_token, Interest::READABLE) {
+                Ok(()) => self.accept_at = None,
+                Err(_) => self.accept_at = Some(now + ACCEPT_PAUSE),
+            }
+        }
+    }
+
+    /// Lets the listener rest until then. New connections wait in the system.
+    fn rest(&mut self, until: Time) {
+        if self.accept_at.replace(until).is_none() {
+            let _ = self.registry.deregister(&mut *self.listener);
+        }
+    }
+
+    /// How many accepted connections the driver knows.
+    fn accepted(&self) -> usize {
+        self.places.keys().filter(|id| id.0 % 2 == 1).count()
+    }
+
+    /// Warns the host of something about the credentials of this server. Peers cannot suppress it.
+    pub(crate) fn warn(&mut self, message: String) {
+        self.notices.push(Notice::Warning { group: None, message });
+    }
+
+    /// Warns the host of a peer, unless it hears of this too often.
+    fn warn_about(&mut self, about: About, topic: Topic, message: impl Display) {
+        let message = self.notice_limit.tell(self.now, about, topic, message);
+        self.notices.extend(message.map(|message| Notice::Warning { group: None, message }));
+    }
+
+    /// Notifies the host that one side refused the connection, unless it hears of this too often.
+    fn notice_refusal(&mut self, about: About, reason: String) {
+        let reason = self.notice_limit.tell(self.now, about, Topic::Refusal, reason);
+        self.notices.extend(reason.map(|reason| Notice::Refused { group: None, peer: None, identity: None, reason }));
+    }
+
+    /// Takes what the host should be notified of.
+    pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
+        std::mem::take(&mut self.notices)
+    }
+
+    /// Why the listener cannot accept connections at present.
+    pub(crate) fn accept_error(&self) -> Option<&str> {
+        self.accept_error.as_deref()
+    }
+
+    /// Reads what has arrived. `can_wait`: whether what comes on this connection can wait.
+    pub(crate) fn read(&mut self, now: Time, can_wait: impl Fn(ConnectionId) -> bool, events: &mut Vec<Event>) {
+        let mut handshakes = 0;
+        self.rate_limit.release(now, &mut self.to_read);
+        let mut places = std::mem::take(&mut self.to_read);
+        for place in places.drain(..) {
+            let Some(connection) = &mut self.connections[place] else { continue };
+            if connection.is_stranger() {
+                handshakes += 1;
+                if handshakes > HANDSHAKES_PER_TURN {
+                    self.to_read.push(place);
+                    continue;
+                }
+            }
+            let can_wait = connection.is_closed() || can_wait(connection.id);
+            if can_wait && !self.rate_limit.admits(now, place) {
+                continue;
+            }
+            connection.is_to_read = false;
+            if matches!(connection.state, State::Connecting { .. }) {
+                // It has the place of one that has ended.
+                continue;
+            }
+            match self.read_one(place, can_wait.then_some(now), events) {
+                Progress::Moved(_) => {
+                    if let Some(connection) = &mut self.connections[place] {
+                        connection.is_to_read = true;
+                        self.to_read.push(place);
+                    }
+                }
+                Progress::MovedAll => (),
+                Progress::Ended { refused } => self.ended(place, refused, events),
+                Progress::Failed(reason) => self.failed(place, &reason, events),
+            }
+        }
+        keep_memory(&mut self.to_read, places);
+    }
+
+    /// Reads from one connection, up to its share of the turn. `paced`: its bytes can wait, and now is this time.
+    fn read_one(&mut self, place: usize, paced: Option<Time>, events: &mut Vec<Event>) -> Progress {
+        let connection = self.connections[place].as_ref();
+        // Before the first answer, one read is enough for what an honest peer has to say.
+        let is_answered = connection.is_some_and(|connection| connection.is_dialled() || connection.has_sent);
+        let mut share_bytes = if is_answered && paced.is_none() { TURN_BYTES } else { 0 };
+        loop {
+            if self.buffer.capacity() - self.buffer.len() < LEAST_ROOM_BYTES {
+                // This uses the same memory again if everything that was read into it was dropped.
+                self.buffer.reserve(BUFFER_BYTES);
+            }
+            let Some(connection) = &mut self.connections[place] else { return Progress::MovedAll };
+            if !matches!(connection.layer, Layer::Plain) {
+                self.encrypted.reserve(LEAST_ROOM_BYTES);
+            }
+            let progress = connection.read(&mut self.buffer, &mut self.encrypted);
+            let bytes = if self.buffer.is_empty() { Bytes::new() } else { self.buffer.split().freeze() };
+            paced.into_iter().for_each(|now| self.rate_limit.spend(now, bytes.len()));
+            if matches!(connection.state, State::Securing { .. })
+                && let Err(reason) = self.secured(place, events)
+            {
+                return Progress::Failed(reason);
+            }
+            let Some(connection) = &mut self.connections[place] else { return Progress::MovedAll };
+            if let State::Lingering { left_bytes, .. } = &mut connection.state {
+                match left_bytes.checked_sub(bytes.len()) {
+                    Some(left) => *left_bytes = left,
+                    None => return Progress::Ended { refused: false },
+                }
+            }
+            if !bytes.is_empty() && connection.is_known_to_driver() {
+                events.push(Event::Received { connection: connection.id, bytes });
+            }
+            match progress {
+                Progress::Moved(bytes) if bytes < share_bytes => share_bytes -= bytes,
+                over => return over,
+            }
+        }
+    }
+
+    /// Sends what is queued.
+    pub(crate) fn write(&mut self, now: Time, events: &mut Vec<Event>) {
+        let mut places = std::mem::take(&mut self.to_write);
+        for place in places.drain(..) {
+            let Some(connection) = &mut self.connections[place] else { continue };
+            connection.is_to_write = false;
+            if matches!(connection.state, State::Connecting { .. }) {
+                continue;
+            }
+            let (bytes, result) = connection.write();
+            if bytes > 0 && connection.is_known_to_driver() {
+                events.push(Event::Sent { connection: connection.id, bytes });
+            }
+            if result.is_err() {
+                if !connection.is_known_to_driver() {
+                    self.remove(place);
+                } else if !std::mem::replace(&mut connection.is_to_read, true) {
+                    // Read what the peer sent last, and then the end of the connection.
+                    self.to_read.push(place);
+                }
+            } else if connection.is_closed() {
+                if matches!(connection.state, State::Draining { .. }) && connection.is_all_written() {
+                    // A close with unread bytes would reset the connection, and the peer might lose what was sent last.
+                    let _ = connection.stream.shutdown(std::net::Shutdown::Write);
+                    connection.state = State::Lingering { until: now + LINGER, left_bytes: connection.linger_bytes() };
+                    if !std::mem::replace(&mut connection.is_to_read, true) {
+                        self.to_read.push(place);
+                    }
+                }
+                self.limit_closed();
+            }
+        }
+        keep_memory(&mut self.to_write, places);
+    }
+
+    /// Whether there is something to read or write now.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.to_read.is_empty() || !self.to_write.is_empty()
+    }
+
+    /// The latest time for the next call of [`Sockets::tick`].
+    pub(crate) fn deadline(&self) -> Time {
+        let limited = self.limited().map(|(_, until)| until);
+        let resolving = self.resolving.values().map(|dial| dial.until);
+        limited.chain(resolving).chain(self.accept_at).min().unwrap_or(Time::NEVER).min(self.rate_limit.deadline())
+    }
+
+    /// Accepts again after a pause, and drops connections whose peers took too long: for their handshake, or to close
+    /// what this server has closed. Dials go on without a name server or an address that takes too long.
+    pub(crate) fn tick(&mut self, now: Time, events: &mut Vec<Event>) {
+        self.now = now;
+        if self.accept_at.is_some_and(|at| at <= now) {
+            self.accept(now, events);
+        }
+        if self.deadline() <= now {
+            self.stop_resolving(events);
+            let over: Vec<usize> = self.limited().filter(|(_, until)| *until <= now).map(|(at, _)| at).collect();
+            for place in over {
+                let connection = self.connections[place].as_ref();
+                if connection.is_some_and(|connection| matches!(connection.state, State::Connecting { .. })) {
+                    self.try_next_address(place, false, events);
+                } else {
+                    self.remove(place);
+                }
+            }
+        }
+    }
+
+    /// The connections that have a deadline.
+    fn limited(&self) -> impl Iterator<Item = (usize, Time)> + '_ {
+        let places = self.connections.iter().enumerate();
+        places.filter_map(|(place, connection)| match connection.as_ref()?.state {
+            State::Connecting { until, .. }
+            | State::Securing { until }
+            | State::Draining { until }
+            | State::Lingering { until, .. } => Some((place, until)),
+            State::Open => None,
+        })
+    }
+
+    /// Drops the closed connection whose time is over first, if there are too many.
+    fn limit_closed(&mut self) {
+        let is_closed = |place: usize| self.connections[place].as_ref().is_some_and(Connection::is_closed);
+        let closed = || self.limited().filter(|(place, _)| is_closed(*place));
+        if closed().count() > MAX_CLOSED
+            && let Some((place, _)) = closed().min_by_key(|(_, until)| *until)
+        {
+            self.remove(place);
+        }
+    }
+}
+
+/// Gives a list that was worked off back its memory, unless it has grown again meanwhile.
+fn keep_memory(list: &mut Vec<usize>, worked_off: Vec<usize>) {
+    if list.is_empty() {
+        *list = worked_off;
+    }
+}
+
+/// Sets the options of a connection. Without them it is slower, or breaks later, but works.
+fn configure(socket: impl AsFd, user_timeout: Duration) {
+    let _ = sockopt::set_tcp_nodelay(&socket, true);
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(MOST_UNSENT_BYTES);
+    let milliseconds = u32::try_from(user_timeout.as_millis()).unwrap_or(u32::MAX);
+    let _ = sockopt::set_tcp_user_timeout(&socket, milliseconds);
+    // This also breaks an idle connection to a machine that is gone. Until then, its id is refused to another
+    // directory.
+    let _ = sockopt::set_tcp_keepidle(&socket, user_timeout);
+    let _ = sockopt::set_socket_keepalive(&socket, true);
+}
+
+/// Whether the peer of a new connection has gone already, without a word.
+fn has_ended(stream: &TcpStream) -> bool {
+    match rustix::net::recv(stream, &mut [0], RecvFlags::PEEK) {
+        Ok((_, bytes)) => bytes == 0,
+        Err(error) => !matches!(error, rustix::io::Errno::AGAIN | rustix::io::Errno::INTR),
+    }
+}
+
+/// Whether the peer's system reported that no process listens there, or that the process has ended.
+fn is_refusal(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,214 @@
+//! How a connection becomes one with a known server: the TLS handshake, its limits, and what happens without TLS.
+//!
+//! A peer that dialled is a *stranger* until its handshake is done. Strangers take no places of members, and a flood of
+//! them delays no heartbeat: their number, their time, their memory (rustls keeps at most 64 KiB of a handshake) and
+//! their work in a turn have limits.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mio::net::TcpStream;
+use raft_proto::endpoint::{About, Event, Topic};
+use raft_proto::types::Time;
+
+use super::super::tls::{Credentials, Session};
+use super::connection::{Connection, Layer, State, Untried};
+use super::{MAX_ACCEPTED, Sockets, is_refusal};
+use crate::net::plaintext::Plaintext;
+
+/// The most strangers at once. When another one comes, a random one goes: so a flood cannot keep members out.
+const MAX_STRANGERS: usize = 64;
+/// How long a handshake may take.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
+/// From how many strangers a turn reads. Each may cost a millisecond, if the server's key is an RSA key.
+pub(super) const HANDSHAKES_PER_TURN: usize = 1;
+
+/// Which connections are encrypted, and with what.
+pub(crate) struct Security {
+    credentials: Option<Arc<Credentials>>,
+    plaintext: Plaintext,
+    random: fastrand::Rng,
+}
+
+impl Security {
+    /// `seed` decides which strangers go when there are too many.
+    pub(crate) fn new(credentials: Option<Arc<Credentials>>, plaintext: Plaintext, seed: u64) -> Self {
+        Self { credentials, plaintext, random: fastrand::Rng::with_seed(seed) }
+    }
+
+    /// Whether a server at this address may be dialled.
+    pub(super) fn allows(&self, address: &SocketAddr) -> bool {
+        self.credentials.is_some() || self.plaintext.allows(address)
+    }
+
+    fn is_migrating(&self) -> bool {
+        self.plaintext == Plaintext::Migrate
+    }
+
+    /// A connection that was dialled can carry bytes: begins its handshake.
+    pub(super) fn dialled(&self, connection: &mut Connection, events: &mut Vec<Event>) -> Result<(), String> {
+        if let Some(credentials) = self.credentials.as_ref().filter(|_| !connection.falls_back) {
+            connection.layer = Layer::Tls(Box::new(Session::dial(credentials)?));
+            // The driver has a deadline for what it dials.
+            connection.state = State::Securing { until: Time::NEVER };
+        } else {
+            connection.state = State::Open;
+            events.push(Event::Dialled { connection: connection.id, authenticated: None });
+        }
+        Ok(())
+    }
+}
+
+impl Sockets {
+    /// Uses these credentials for new connections, and closes those whose peers they do not trust.
+    pub(crate) fn use_credentials(&mut self, credentials: Arc<Credentials>, events: &mut Vec<Event>) {
+        for place in 0..self.connections.len() {
+            let Some(connection) = &self.connections[place] else { continue };
+            let Connection { layer: Layer::Tls(session), state: State::Open, address, .. } = connection else {
+                continue;
+            };
+            if let Err(reason) = session.peer(&credentials) {
+                let reason = format!("closed the connection with {address}, which is not trusted any more: {reason}");
+                self.notice_refusal(connection.about(), reason);
+                self.fail(place, false, events);
+            }
+        }
+        self.security.credentials = Some(credentials);
+    }
+
+    /// Takes a connection that a peer dialled.
+    pub(super) fn admit_stranger(&mut self, mut connection: Connection, now: Time, events: &mut Vec<Event>) {
+        let Some(credentials) = &self.security.credentials else {
+            if self.accepted() < MAX_ACCEPTED {
+                let id = connection.id;
+                if self.insert(connection).is_ok() {
+                    events.push(Event::Accepted { connection: id, authenticated: None });
+                }
+            }
+            return;
+        };
+        let may_be_plain = self.security.is_migrating();
+        connection.layer = Layer::Awaited { credentials: credentials.clone(), may_be_plain };
+        connection.state = State::Securing { until: now + HANDSHAKE_TIME };
+        let is_stranger = |place: &usize| self.connections[*place].as_ref().is_some_and(Connection::is_stranger);
+        let strangers: Vec<usize> = (0..self.connections.len()).filter(is_stranger).collect();
+        if strangers.len() >= MAX_STRANGERS {
+            let one = self.security.random.usize(..strangers.len());
+            self.remove(strangers[one]);
+        }
+        let _ = self.insert(connection);
+    }
+
+    /// Goes on with a connection after its peer has sent a part of the handshake. If the handshake is done, the driver
+    /// learns of the connection.
+    pub(super) fn secured(&mut self, place: usize, events: &mut Vec<Event>) -> Result<(), String> {
+        let Some(connection) = &mut self.connections[place] else { return Ok(()) };
+        let authenticated = match &connection.layer {
+            Layer::Tls(session) => {
+                if session.wants_write() && !std::mem::replace(&mut connection.is_to_write, true) {
+                    self.to_write.push(place);
+                }
+                if session.is_handshaking() {
+                    return Ok(());
+                }
+                // They may have changed since the handshake began.
+                let credentials = self.security.credentials.as_ref().ok_or("this server has no credentials")?;
+                Some(session.peer(credentials)?)
+            }
+            Layer::Awaited { .. } => return Ok(()),
+            Layer::Plain => None,
+        };
+        let (id, address) = (connection.id, connection.address);
+        if connection.is_dialled() {
+            connection.state = State::Open;
+            events.push(Event::Dialled { connection: id, authenticated });
+            return Ok(());
+        }
+        if self.accepted() >= MAX_ACCEPTED {
+            self.remove(place);
+            return Ok(());
+        }
+        if authenticated.is_none() {
+            let address = address.ip();
+            let text = format_args!(
+                "a server at {address} connected without encryption, which plaintext=migrate allows: give it the secret or \
+                 certificates, too, and then remove plaintext=migrate everywhere"
+            );
+            self.warn_about(About::Stranger, Topic::Plaintext, text);
+        }
+        if let Some(connection) = &mut self.connections[place] {
+            connection.state = State::Open;
+        }
+        self.places.insert(id, place);
+        events.push(Event::Accepted { connection: id, authenticated });
+        Ok(())
+    }
+
+    /// A connection has ended.
+    pub(super) fn ended(&mut self, place: usize, refused: bool, events: &mut Vec<Event>) {
+        if self.fall_back(place, events) {
+            return;
+        }
+        if let Some(connection) = &self.connections[place]
+            && let Connection { state: State::Securing { .. }, speaks_tls: false, address, .. } = connection
+            && connection.is_dialled()
+            && !refused
+        {
+            let text = format!(
+                "{address} closed the connection instead of answering in TLS: if it is a server of this cluster, give it the \
+                 same secret or certificates"
+            );
+            self.warn_about(connection.about(), Topic::Plaintext, text);
+        }
+        self.fail(place, refused, events);
+    }
+
+    /// The TLS session of a connection failed. The peer gets the reason as an alert, and the host gets a notice.
+    pub(super) fn failed(&mut self, place: usize, reason: &str, events: &mut Vec<Event>) {
+        if self.fall_back(place, events) {
+            return;
+        }
+        let Some(connection) = &mut self.connections[place] else { return };
+        let (id, address, about) = (connection.id, connection.address, connection.about());
+        let reason = match connection.is_dialled() {
+            true => format!("no secure connection to {address}: {reason}"),
+            // Its port is another one each time.
+            false => format!("refused a connection from {}: {reason}", address.ip()),
+        };
+        if connection.is_known_to_driver() {
+            events.push(Event::Closed { connection: id, refused: false });
+        }
+        connection.clear_queue();
+        self.drain(place);
+        self.notice_refusal(about, reason);
+    }
+
+    /// During a migration, dials again without TLS if the peer does not speak it. Returns whether it did.
+    fn fall_back(&mut self, place: usize, events: &mut Vec<Event>) -> bool {
+        let Some(connection) = &self.connections[place] else { return false };
+        let is_securing = matches!(connection.state, State::Securing { .. });
+        let may_fall_back = is_securing && connection.is_dialled() && !connection.speaks_tls;
+        if !may_fall_back || !self.security.is_migrating() {
+            return false;
+        }
+        let (id, address, is_named, about) =
+            (connection.id, connection.address, connection.is_named, connection.about());
+        self.remove(place);
+        let text = format_args!(
+            "{address} does not speak TLS, and plaintext=migrate allows a connection without encryption: give that server \
+             the secret or certificates, too, and then remove plaintext=migrate everywhere"
+        );
+        self.warn_about(about, Topic::Plaintext, text);
+        let dialled = TcpStream::connect(address).and_then(|stream| {
+            let state = State::Connecting { others: Untried::default(), until: Time::NEVER };
+            let mut connection = Connection::new(id, stream, address, state, Layer::Plain);
+            (connection.falls_back, connection.is_named) = (true, is_named);
+            self.insert(connection)
+        });
+        if let Err(error) = dialled {
+            events.push(Event::Closed { connection: id, refused: is_refusal(&error) });
+        }
+        true
+    }
+}

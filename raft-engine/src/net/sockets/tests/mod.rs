@@ -1,0 +1,516 @@
+//! Connections over loopback.
+
+mod security;
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
+
+use mio::{Events, Poll};
+
+use super::super::resolve::Resolved;
+use super::*;
+use crate::net::plaintext::Plaintext;
+use crate::os::sys;
+
+const BOUND: Duration = Duration::from_secs(20);
+const LISTENER: Token = Token(1);
+
+struct Endpoint {
+    poll: Poll,
+    sockets: Sockets,
+    resolved: Receiver<Resolved>,
+    address: SocketAddr,
+    events: Vec<Event>,
+    /// The time for what can wait.
+    now: Time,
+    /// How much of this time a turn takes.
+    turn_time: Duration,
+    /// The connections whose bytes can wait.
+    strange: Vec<ConnectionId>,
+}
+
+impl Endpoint {
+    fn new() -> Self {
+        Self::with(Security::new(None, Plaintext::Loopback, 0))
+    }
+
+    fn with(security: Security) -> Self {
+        let poll = Poll::new().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let (sender, resolved) = channel();
+        let resolver = Resolver::new(Arc::new({
+            let sender = std::sync::Mutex::new(sender);
+            move |resolved| drop(sender.lock().unwrap().send(resolved))
+        }));
+        let registry = poll.registry().try_clone().unwrap();
+        let sockets = Sockets::new(registry, Unshared::new(listener), LISTENER, 8, resolver, BOUND, security).unwrap();
+        Self {
+            poll,
+            sockets,
+            resolved,
+            address,
+            events: Vec::new(),
+            now: Time(0),
+            turn_time: Duration::from_secs(1),
+            strange: Vec::new(),
+        }
+    }
+
+    /// Reads and writes once. Waits up to a millisecond for something to do.
+    fn turn(&mut self) {
+        let mut polled = Events::with_capacity(64);
+        let wait = if self.sockets.is_busy() { Duration::ZERO } else { Duration::from_millis(1) };
+        self.poll.poll(&mut polled, Some(wait)).unwrap();
+        let is_rested = self.sockets.accept_at.is_some();
+        if is_rested || polled.iter().any(|event| event.token() == LISTENER) {
+            self.sockets.accept(Time(0), &mut self.events);
+        }
+        polled.iter().filter(|event| event.token() != LISTENER).for_each(|event| {
+            self.sockets.ready(event, &mut self.events);
+        });
+        self.now = self.now + self.turn_time;
+        self.sockets.read(self.now, |id| self.strange.contains(&id), &mut self.events);
+        self.sockets.write(Time(0), &mut self.events);
+    }
+
+    fn received(&self, id: ConnectionId) -> Vec<u8> {
+        let mut all = Vec::new();
+        for event in &self.events {
+            if let Event::Received { connection, bytes } = event
+                && *connection == id
+            {
+                all.extend_from_slice(bytes);
+            }
+        }
+        all
+    }
+
+    fn sent(&self, id: ConnectionId) -> usize {
+        let sent = self.events.iter().map(|event| match event {
+            Event::Sent { connection, bytes } if *connection == id => *bytes,
+            _ => 0,
+        });
+        sent.sum()
+    }
+
+    /// The field `refused` of the connection's closing event; `None` if there is no such event.
+    fn refused(&self, id: ConnectionId) -> Option<bool> {
+        self.events.iter().find_map(|event| match event {
+            Event::Closed { connection, refused } if *connection == id => Some(*refused),
+            _ => None,
+        })
+    }
+}
+
+#[allow(clippy::disallowed_methods, reason = "the bound of a wait")]
+fn wait_until(endpoints: &mut [&mut Endpoint], mut condition: impl FnMut(&[&mut Endpoint]) -> bool) {
+    let start = std::time::Instant::now();
+    while !condition(endpoints) {
+        assert!(
+            start.elapsed() < BOUND,
+            "timed out: {:.2000}",
+            format!("{:?}", endpoints.iter().map(|endpoint| &endpoint.events).collect::<Vec<_>>())
+        );
+        endpoints.iter_mut().for_each(|endpoint| endpoint.turn());
+    }
+}
+
+const DIALLED: ConnectionId = ConnectionId(2);
+const ACCEPTED: ConnectionId = ConnectionId(1);
+
+/// An endpoint that listens, and one that has connected to it.
+fn pair() -> (Endpoint, Endpoint) {
+    let (mut listening, mut dialling) = (Endpoint::new(), Endpoint::new());
+    dialling.sockets.dial(DIALLED, listening.address.to_string(), false, &mut dialling.events);
+    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
+        endpoints[0].events.contains(&Event::Accepted { connection: ACCEPTED, authenticated: None })
+            && endpoints[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+    });
+    (listening, dialling)
+}
+
+#[test]
+fn both_ends_of_a_connection_have_the_same_options() {
+    let (listening, dialling) = pair();
+    for endpoint in [listening, dialling] {
+        let stream = &*endpoint.sockets.connections.iter().flatten().next().unwrap().stream;
+        assert!(sockopt::tcp_nodelay(stream).unwrap() && sockopt::socket_keepalive(stream).unwrap());
+        assert_eq!(u128::from(sockopt::tcp_user_timeout(stream).unwrap()), BOUND.as_millis());
+        assert_eq!(sockopt::tcp_keepidle(stream).unwrap(), BOUND);
+        assert_eq!(SockRef::from(stream).tcp_notsent_lowat().unwrap(), MOST_UNSENT_BYTES);
+    }
+}
+
+/// The peer reads nothing, and its system takes little. What this system takes beyond that would delay a heartbeat.
+#[test]
+fn the_system_takes_little_that_it_cannot_send() {
+    let mut listening = Endpoint::new();
+    let peer = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    peer.set_recv_buffer_size(64 << 10).unwrap();
+    peer.connect(&listening.address.into()).unwrap();
+    let accepted = Event::Accepted { connection: ACCEPTED, authenticated: None };
+    wait_until(&mut [&mut listening], |endpoints| endpoints[0].events.contains(&accepted));
+    listening.sockets.send(ACCEPTED, Frame { head: Bytes::from(vec![5; 16 << 20]), payloads: Vec::new() });
+    (0..20).for_each(|_| listening.turn());
+    let sent = listening.sent(ACCEPTED);
+    assert!((1..1 << 20).contains(&sent), "{sent}");
+}
+
+#[test]
+fn frames_of_any_size_arrive_whole_and_in_order() {
+    let (mut listening, mut dialling) = pair();
+    let mut expected = Vec::new();
+    for at in 0..200_usize {
+        // Short and long payloads: more than one system call accepts, and more than the system's buffers hold.
+        let head = Bytes::from(format!("frame {at};"));
+        let payloads: Vec<Bytes> =
+            (0..at % 90).map(|piece| Bytes::from(vec![at as u8; (piece * 1371 + at) % 5000])).collect();
+        expected.extend_from_slice(&head);
+        payloads.iter().for_each(|payload| expected.extend_from_slice(payload));
+        dialling.sockets.send(DIALLED, Frame { head, payloads });
+    }
+    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
+        endpoints[0].received(ACCEPTED).len() == expected.len()
+    });
+    assert!(listening.received(ACCEPTED) == expected);
+    assert_eq!(dialling.sent(DIALLED), expected.len());
+}
+
+#[test]
+fn a_close_sends_the_queued_frames_first() {
+    let (mut listening, mut dialling) = pair();
+    // The peer has sent something that is not read. The close must not become a reset.
+    listening.sockets.send(ACCEPTED, Frame { head: Bytes::from_static(b"unread"), payloads: Vec::new() });
+    let length = 3 << 20;
+    dialling.sockets.send(DIALLED, Frame { head: Bytes::from(vec![5; length]), payloads: Vec::new() });
+    dialling.sockets.close(DIALLED);
+    wait_until(&mut [&mut listening, &mut dialling], |endpoints| endpoints[0].refused(ACCEPTED).is_some());
+    assert_eq!(listening.received(ACCEPTED).len(), length);
+    assert_eq!(listening.refused(ACCEPTED), Some(false));
+    assert_eq!(dialling.refused(DIALLED), None, "a close by the driver causes no event");
+    wait_until(&mut [&mut dialling], |endpoints| endpoints[0].sockets.connections.iter().all(Option::is_none));
+}
+
+#[test]
+fn a_closed_connection_is_dropped_at_its_deadline() {
+    let (_listening, mut dialling) = pair();
+    dialling.sockets.close(DIALLED);
+    dialling.turn();
+    let deadline = dialling.sockets.deadline();
+    assert!(deadline < Time::NEVER);
+    dialling.sockets.tick(deadline, &mut dialling.events);
+    assert!(dialling.sockets.connections.iter().all(Option::is_none));
+}
+
+#[test]
+fn a_closed_connection_does_not_take_bytes_for_ever() {
+    let mut listening = Endpoint::new();
+    let mut peer = std::net::TcpStream::connect(listening.address).unwrap();
+    let accepted = Event::Accepted { connection: ACCEPTED, authenticated: None };
+    wait_until(&mut [&mut listening], |endpoints| endpoints[0].events.contains(&accepted));
+    listening.sockets.close(ACCEPTED);
+    // The peer never reads that the connection is closed.
+    peer.set_nonblocking(true).unwrap();
+    wait_until(&mut [&mut listening], |_| {
+        loop {
+            if let Err(error) = peer.write_all(&[0; 64 << 10]) {
+                return error.kind() != io::ErrorKind::WouldBlock;
+            }
+        }
+    });
+}
+
+#[test]
+fn closed_connections_that_are_not_read_have_limits() {
+    let mut listening = Endpoint::new();
+    let head = Bytes::from(vec![0; 16 << 20]);
+    let mut peers = Vec::new();
+    for number in 0..MAX_CLOSED as u64 + 8 {
+        let id = ConnectionId(1 + 2 * number);
+        peers.push(std::net::TcpStream::connect(listening.address).unwrap());
+        let accepted = Event::Accepted { connection: id, authenticated: None };
+        wait_until(&mut [&mut listening], |endpoints| endpoints[0].events.contains(&accepted));
+        let connection = listening.sockets.connections[listening.sockets.places[&id]].as_ref().unwrap();
+        sockopt::set_socket_send_buffer_size(&*connection.stream, 4 << 10).unwrap();
+        listening.sockets.send(id, Frame { head: head.clone(), payloads: Vec::new() });
+        listening.sockets.close(id);
+    }
+    listening.turn();
+    let open = |endpoint: &Endpoint| endpoint.sockets.connections.iter().flatten().count();
+    assert_eq!(open(&listening), MAX_CLOSED);
+    assert!(listening.sockets.deadline() <= Time(0) + DRAIN);
+    listening.sockets.tick(Time(0) + DRAIN, &mut listening.events);
+    assert_eq!(open(&listening), 0);
+}
+
+/// What a server still takes from a stranger costs it time. Only who got an answer must be able to read it.
+#[test]
+fn a_peer_without_an_answer_is_not_heard_for_long() {
+    for (answer, most_bytes) in [(None, 64 << 10), (Some(Bytes::from_static(b"the reason")), 16 << 20)] {
+        let (mut listening, _dialling) = pair();
+        if let Some(head) = answer {
+            listening.sockets.send(ACCEPTED, Frame { head, payloads: Vec::new() });
+        }
+        listening.sockets.close(ACCEPTED);
+        listening.sockets.write(Time(0), &mut listening.events);
+        let state = &listening.sockets.connections.iter().flatten().next().unwrap().state;
+        assert!(matches!(state, State::Lingering { left_bytes, .. } if *left_bytes == most_bytes), "{state:?}");
+    }
+}
+
+/// All strangers together are read at 16 MiB a second, as docs/security.md says.
+#[test]
+fn members_do_not_wait_for_strangers() {
+    const LENGTH: usize = 4 << 20;
+    let mut listening = Endpoint::new();
+    let mut dialling: Vec<Endpoint> = (0..3).map(|_| Endpoint::new()).collect();
+    for (number, endpoint) in dialling.iter_mut().enumerate() {
+        endpoint.sockets.dial(DIALLED, listening.address.to_string(), false, &mut endpoint.events);
+        let accepted = Event::Accepted { connection: ConnectionId(1 + 2 * number as u64), authenticated: None };
+        wait_until(&mut [&mut listening, endpoint], |endpoints| endpoints[0].events.contains(&accepted));
+        endpoint.sockets.send(DIALLED, Frame { head: Bytes::from(vec![5; LENGTH]), payloads: Vec::new() });
+    }
+    let [member, strangers @ ..] = [1, 3, 5].map(ConnectionId);
+    listening.strange = strangers.to_vec();
+    listening.turn_time = Duration::ZERO;
+    let [one, two, three] = &mut dialling[..] else { unreachable!() };
+    wait_until(&mut [&mut listening, one, two, three], |endpoints| endpoints[0].received(member).len() == LENGTH);
+    let read = |endpoint: &Endpoint| strangers.map(|id| endpoint.received(id).len()).iter().sum::<usize>();
+    let before = read(&listening);
+    assert!(before <= BUFFER_BYTES + (16 << 10), "{before} bytes of strangers were read, and no time has passed");
+    assert!(!listening.sockets.is_busy(), "the loop does not spin while strangers wait");
+    assert!(listening.sockets.deadline() > listening.now, "and the loop wakes up for them");
+    assert!(listening.sockets.deadline() < listening.now + Duration::from_millis(20));
+    let begun = listening.now;
+    listening.turn_time = Duration::from_millis(1);
+    wait_until(&mut [&mut listening, one, two, three], |endpoints| read(endpoints[0]) == 2 * LENGTH);
+    assert!(listening.now.since(begun) > Duration::from_millis(450), "half a second for 8 MiB");
+}
+
+#[test]
+fn strangers_are_heard_in_turn() {
+    let mut rate_limit = RateLimit::default();
+    rate_limit.spend(Time(0), 1 << 20);
+    let now = |milliseconds: u64| Time(0) + Duration::from_millis(milliseconds);
+    assert!(!rate_limit.admits(now(1), 7) && !rate_limit.admits(now(1), 8), "they wait");
+    let mut to_read = vec![9];
+    rate_limit.release(now(1), &mut to_read);
+    assert_eq!(to_read, [9]);
+    rate_limit.forget(8);
+    rate_limit.release(now(100), &mut to_read);
+    assert_eq!(to_read, [7, 9], "who has waited comes before who speaks now");
+    // Many that say little are heard in one turn.
+    assert!((0..100).all(|place| {
+        rate_limit.spend(now(100), 100);
+        rate_limit.admits(now(100), place)
+    }));
+}
+
+#[test]
+fn the_listener_rests_after_it_has_accepted() {
+    let mut listening = Endpoint::new();
+    let accepted = |endpoint: &Endpoint| endpoint.sockets.connections.iter().flatten().count();
+    // This one has gone before anybody looks.
+    drop(std::net::TcpStream::connect(listening.address).unwrap());
+    let _first = std::net::TcpStream::connect(listening.address).unwrap();
+    listening.sockets.accept(Time(0), &mut listening.events);
+    assert_eq!((accepted(&listening), listening.events.len()), (1, 1));
+    let _second = std::net::TcpStream::connect(listening.address).unwrap();
+    let mut polled = Events::with_capacity(8);
+    listening.poll.poll(&mut polled, Some(Duration::ZERO)).unwrap();
+    assert!(polled.iter().all(|event| event.token() != LISTENER), "the poll does not report a listener that rests");
+    assert_eq!(listening.sockets.deadline(), Time(0) + ACCEPT_REST);
+    listening.sockets.tick(Time(0) + ACCEPT_REST, &mut listening.events);
+    assert_eq!(accepted(&listening), 2);
+    // No connection waits at the listener now, so the poll reports the next one again.
+    listening.sockets.tick(Time(0) + 2 * ACCEPT_REST, &mut listening.events);
+    assert_eq!(listening.sockets.deadline(), Time::NEVER);
+    let _third = std::net::TcpStream::connect(listening.address).unwrap();
+    listening.poll.poll(&mut polled, Some(BOUND)).unwrap();
+    assert!(polled.iter().any(|event| event.token() == LISTENER));
+}
+
+#[test]
+fn a_write_to_a_dead_peer_raises_no_signal() {
+    // A thread of the library blocks all signals. So a signal that was raised would be pending there.
+    let body = || {
+        let (mut listening, mut dialling) = pair();
+        listening.sockets.close(ACCEPTED);
+        drop(listening);
+        let frame = || Frame { head: Bytes::from(vec![0; 64 << 10]), payloads: Vec::new() };
+        for _ in 0..64 {
+            dialling.sockets.send(DIALLED, frame());
+        }
+        wait_until(&mut [&mut dialling], |endpoints| endpoints[0].refused(DIALLED).is_some());
+        // The connection has ended. Nothing more happens.
+        dialling.sockets.send(DIALLED, frame());
+        dialling.turn();
+        assert_eq!(dialling.events.iter().filter(|event| matches!(event, Event::Closed { .. })).count(), 1);
+        let status = std::fs::read_to_string("/proc/thread-self/status").unwrap();
+        let mask = |name: &str| {
+            let line = status.lines().find(|line| line.starts_with(name)).unwrap();
+            u64::from_str_radix(line.split_whitespace().last().unwrap(), 16).unwrap()
+        };
+        let sigpipe = 1 << (libc::SIGPIPE - 1);
+        assert_eq!((mask("SigPnd") & sigpipe, mask("SigBlk") & sigpipe), (0, sigpipe));
+    };
+    sys::spawn("test", body).unwrap().join().unwrap();
+}
+
+/// An address at which no process listens. The socket keeps the system from giving the port to a listener.
+fn refusing_address() -> (socket2::Socket, std::net::SocketAddr) {
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+    let address = socket.local_addr().unwrap().as_socket().unwrap();
+    (socket, address)
+}
+
+#[test]
+fn a_refused_dial_is_reported_as_refused() {
+    let (_reserved, free) = refusing_address();
+    let mut dialling = Endpoint::new();
+    dialling.sockets.dial(DIALLED, free.to_string(), false, &mut dialling.events);
+    wait_until(&mut [&mut dialling], |endpoints| endpoints[0].refused(DIALLED).is_some());
+    assert_eq!(dialling.refused(DIALLED), Some(true));
+}
+
+#[test]
+fn every_address_of_a_host_name_is_tried() {
+    let (mut listening, mut dialling) = (Endpoint::new(), Endpoint::new());
+    dialling.sockets.dial(DIALLED, format!("localhost:{}", listening.address.port()), false, &mut dialling.events);
+    assert!(dialling.events.is_empty());
+    let (id, result) = dialling.resolved.recv_timeout(BOUND).unwrap();
+    assert_eq!(id, DIALLED);
+    assert!(!result.unwrap().is_empty());
+    // No process listens at the first address.
+    let (_reserved, free) = refusing_address();
+    dialling.sockets.resolved((DIALLED, Ok(vec![free, listening.address])), &mut dialling.events);
+    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
+        endpoints[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+    });
+
+    let closed = ConnectionId(4);
+    dialling.sockets.dial(closed, "localhost:1".into(), false, &mut dialling.events);
+    dialling.sockets.close(closed);
+    dialling.sockets.resolved((closed, Err("unknown".into())), &mut dialling.events);
+    let unknown = ConnectionId(6);
+    dialling.sockets.dial(unknown, "localhost:2".into(), false, &mut dialling.events);
+    dialling.sockets.resolved((unknown, Err("unknown".into())), &mut dialling.events);
+    assert_eq!((dialling.refused(closed), dialling.refused(unknown)), (None, Some(false)));
+}
+
+#[test]
+fn a_look_up_that_takes_too_long_serves_the_next_dial() {
+    let (mut listening, mut dialling) = (Endpoint::new(), Endpoint::new());
+    let name = format!("localhost:{}", listening.address.port());
+    dialling.sockets.dial(DIALLED, name.clone(), false, &mut dialling.events);
+    let late = dialling.resolved.recv_timeout(BOUND).unwrap();
+    dialling.sockets.close(DIALLED);
+    dialling.sockets.resolved(late, &mut dialling.events);
+    // This time, no answer comes.
+    let next = ConnectionId(4);
+    dialling.sockets.dial(next, name, false, &mut dialling.events);
+    let deadline = dialling.sockets.deadline();
+    assert!(deadline < Time::NEVER);
+    dialling.sockets.tick(deadline, &mut dialling.events);
+    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
+        endpoints[1].events.contains(&Event::Dialled { connection: next, authenticated: None })
+    });
+}
+
+#[test]
+fn an_address_that_does_not_answer_leaves_time_for_others() {
+    let (mut listening, mut dialling) = (Endpoint::new(), Endpoint::new());
+    // The system drops further connections, because one fills the queue.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::listen(&silent, 0).unwrap();
+    let silent_address = silent.local_addr().unwrap();
+    let _first = std::net::TcpStream::connect(silent_address).unwrap();
+    dialling.sockets.dial(DIALLED, "localhost:1".into(), false, &mut dialling.events);
+    let addresses = vec![silent_address, silent_address, listening.address];
+    dialling.sockets.resolved((DIALLED, Ok(addresses)), &mut dialling.events);
+    for _ in 0..2 {
+        dialling.turn();
+        let deadline = dialling.sockets.deadline();
+        assert!(deadline < Time(0) + Duration::from_secs(2), "the driver gives the dial up then");
+        dialling.sockets.tick(deadline, &mut dialling.events);
+    }
+    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
+        endpoints[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+    });
+}
+
+#[test]
+fn a_name_whose_address_is_silent_is_given_up_after_a_second() {
+    let mut dialling = Endpoint::new();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::listen(&silent, 0).unwrap();
+    let _first = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
+    dialling.sockets.dial(DIALLED, "localhost:1".into(), false, &mut dialling.events);
+    dialling.sockets.resolved((DIALLED, Ok(vec![silent.local_addr().unwrap()])), &mut dialling.events);
+    dialling.sockets.tick(Time(0) + Duration::from_secs(1), &mut dialling.events);
+    assert_eq!(dialling.events, [Event::Closed { connection: DIALLED, refused: false }]);
+}
+
+#[test]
+fn the_number_of_accepted_connections_is_limited() {
+    let mut listening = Endpoint::new();
+    let mut streams = Vec::new();
+    for _ in 0..MAX_ACCEPTED + 8 {
+        streams.push(std::net::TcpStream::connect(listening.address).unwrap());
+        listening.turn();
+    }
+    let last = streams.last().unwrap();
+    last.set_nonblocking(true).unwrap();
+    wait_until(&mut [&mut listening], |_| matches!(last.peek(&mut [0]), Ok(0)));
+    let accepted = listening.events.iter().filter(|event| matches!(event, Event::Accepted { .. }));
+    assert_eq!(accepted.count(), MAX_ACCEPTED);
+}
+
+#[test]
+fn remote_addresses_are_dialled_only_if_allowed() {
+    let mut endpoint = Endpoint::new();
+    // No machine has this address (RFC 5737). If it were allowed, it would be dialled all the same.
+    for _ in 0..2 {
+        endpoint.sockets.dial(DIALLED, "192.0.2.1:9".into(), false, &mut endpoint.events);
+    }
+    let closed = |event: &Event| matches!(event, Event::Closed { connection: DIALLED, refused: false });
+    assert!(endpoint.events.len() == 2 && endpoint.events.iter().all(closed), "{:?}", endpoint.events);
+    let notices = endpoint.sockets.take_notices();
+    let is_about = |notice: &Notice| format!("{notice:?}").contains("192.0.2.1:9 is not dialled");
+    assert!(notices.len() == 1 && is_about(&notices[0]), "each address is reported once: {notices:?}");
+}
+
+#[test]
+fn strangers_suppress_no_warning_about_credentials() {
+    let mut endpoint = Endpoint::new();
+    for number in 0..1_000 {
+        endpoint.sockets.notice_refusal(About::Stranger, format!("stranger {number}"));
+    }
+    endpoint.sockets.take_notices();
+    endpoint.sockets.warn("the certificate of this server expires".into());
+    assert_eq!(endpoint.sockets.take_notices().len(), 1);
+}
+
+/// When a process dies, its listener closes last. Connections that wait in its backlog are then reset.
+#[test]
+fn a_reset_counts_as_a_refusal_for_reads_and_for_writes() {
+    for is_noticed_by_write in [false, true] {
+        let dying = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut dialling = Endpoint::new();
+        dialling.sockets.dial(DIALLED, dying.local_addr().unwrap().to_string(), false, &mut dialling.events);
+        wait_until(&mut [&mut dialling], |endpoints| {
+            endpoints[0].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+        });
+        drop(dying);
+        if is_noticed_by_write {
+            dialling.sockets.send(DIALLED, Frame { head: Bytes::from_static(b"hello"), payloads: Vec::new() });
+            dialling.sockets.write(Time(0), &mut dialling.events);
+        }
+        wait_until(&mut [&mut dialling], |endpoints| endpoints[0].refused(DIALLED).is_some());
+        assert_eq!(dialling.refused(DIALLED), Some(true), "noticed by a write: {is_noticed_by_write}");
+    }
+}

@@ -1,0 +1,274 @@
+//! Connections over loopback with TLS, with strangers, and during a migration.
+
+use std::io::{Read, Write};
+
+use raft_proto::types::{ServerId, Subject};
+
+use super::super::super::tls::{Credentials, Loaded, Owner, Sources};
+use super::super::security::HANDSHAKES_PER_TURN;
+use super::*;
+
+/// The limit of strangers, as docs/security.md says it.
+const MAX_STRANGERS: usize = 64;
+
+fn secret() -> String {
+    crate::net::tls::generate_secret().unwrap()
+}
+
+fn credentials(secret: &str, id: u64) -> Arc<Credentials> {
+    let mut sources = Sources::default();
+    sources.set_secret(secret).unwrap();
+    Loaded::new(&sources, &Owner { cluster: "shop".into(), subject: Subject::Server(ServerId(id)) })
+        .unwrap()
+        .credentials()
+}
+
+fn secure(secret: &str, id: u64) -> Endpoint {
+    Endpoint::with(Security::new(Some(credentials(secret, id)), Plaintext::Loopback, id))
+}
+
+fn migrating(secret: &str, id: u64) -> Endpoint {
+    Endpoint::with(Security::new(Some(credentials(secret, id)), Plaintext::Migrate, id))
+}
+
+fn dial(from: &mut Endpoint, to: &Endpoint) {
+    from.sockets.dial(DIALLED, to.address.to_string(), false, &mut from.events);
+}
+
+fn id_of(subject: Subject) -> u64 {
+    match subject {
+        Subject::Server(id) => id.0,
+        other => panic!("{other} is not expected here"),
+    }
+}
+
+fn accepted(endpoint: &Endpoint) -> Option<(ConnectionId, Option<u64>)> {
+    endpoint.events.iter().find_map(|event| match event {
+        Event::Accepted { connection, authenticated } => Some((*connection, authenticated.map(id_of))),
+        _ => None,
+    })
+}
+
+fn dialled(endpoint: &Endpoint) -> Option<Option<u64>> {
+    endpoint.events.iter().find_map(|event| match event {
+        Event::Dialled { authenticated, .. } => Some(authenticated.map(id_of)),
+        _ => None,
+    })
+}
+
+fn notices(endpoint: &mut Endpoint) -> String {
+    endpoint.sockets.take_notices().iter().map(|notice| format!("{notice:?}\n")).collect()
+}
+
+fn frame(length: usize) -> Frame {
+    Frame { head: Bytes::from_static(b"head"), payloads: vec![Bytes::from(vec![7; length])] }
+}
+
+#[test]
+fn members_are_known_by_id_and_frames_are_encrypted() {
+    let secret = secret();
+    let (mut one, mut two) = (secure(&secret, 1), secure(&secret, 2));
+    dial(&mut two, &one);
+    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+    assert_eq!((accepted(&one).unwrap().1, dialled(&two).unwrap()), (Some(2), Some(1)));
+    let at = accepted(&one).unwrap().0;
+    let length = 5 << 20;
+    two.sockets.send(DIALLED, frame(length));
+    one.sockets.send(at, frame(9));
+    wait_until(&mut [&mut one, &mut two], |ends| {
+        ends[0].received(at).len() == length + 4 && ends[1].received(DIALLED).len() == 13
+    });
+    assert_eq!((two.sent(DIALLED), one.sent(at)), (length + 4, 13), "frames are counted, not their encrypted form");
+    two.sockets.close(DIALLED);
+    wait_until(&mut [&mut one, &mut two], |ends| ends[0].refused(at) == Some(false));
+}
+
+#[test]
+fn a_close_sends_the_queued_frames_first_through_tls() {
+    let secret = secret();
+    let (mut one, mut two) = (secure(&secret, 1), secure(&secret, 2));
+    dial(&mut two, &one);
+    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+    let at = accepted(&one).unwrap().0;
+    one.sockets.send(at, frame(100));
+    let length = 3 << 20;
+    two.sockets.send(DIALLED, frame(length));
+    two.sockets.close(DIALLED);
+    wait_until(&mut [&mut one, &mut two], |ends| ends[0].refused(at).is_some());
+    assert_eq!(one.received(at).len(), length + 4);
+}
+
+#[test]
+fn a_peer_that_ends_its_session_ends_the_connection() {
+    let secret = secret();
+    let mut one = secure(&secret, 1);
+    let mut stream = std::net::TcpStream::connect(one.address).unwrap();
+    stream.set_nonblocking(true).unwrap();
+    let config = credentials(&secret, 2).to_dial.clone();
+    let mut peer = rustls::ClientConnection::new(config, "libraft".try_into().unwrap()).unwrap();
+    wait_until(&mut [&mut one], |ends| {
+        let _ = peer.complete_io(&mut stream); // It would block.
+        accepted(ends[0]).is_some()
+    });
+    let mut last = Vec::new();
+    peer.send_close_notify();
+    peer.write_tls(&mut last).unwrap();
+    // More than rustls reads at once.
+    last.extend([0; 10_000]);
+    stream.write_all(&last).unwrap();
+    let at = accepted(&one).unwrap().0;
+    wait_until(&mut [&mut one], |ends| ends[0].refused(at).is_some());
+    assert_eq!(one.refused(at), Some(false));
+}
+
+#[test]
+fn another_secret_is_refused_on_both_sides_with_a_notice() {
+    let (mut one, mut two) = (secure(&secret(), 1), secure(&secret(), 2));
+    dial(&mut two, &one);
+    wait_until(&mut [&mut one, &mut two], |ends| ends[1].refused(DIALLED).is_some());
+    assert_eq!((accepted(&one), dialled(&two)), (None, None));
+    let reason = notices(&mut two);
+    assert!(reason.contains("no secure connection to 127.0.0.1") && reason.contains("another secret"), "{reason}");
+    let mut reason = String::new();
+    while reason.is_empty() {
+        one.turn();
+        reason = notices(&mut one);
+    }
+    assert!(reason.contains("refused a connection from 127.0.0.1: it does not trust"), "{reason}");
+}
+
+#[test]
+fn strangers_hide_no_member_with_another_secret() {
+    let (mut one, mut two) = (secure(&secret(), 1), secure(&secret(), 2));
+    for number in 0..1_000 {
+        one.sockets.notice_refusal(About::Stranger, format!("stranger {number}"));
+    }
+    assert_eq!(one.sockets.take_notices().len(), 1);
+    dial(&mut one, &two);
+    wait_until(&mut [&mut one, &mut two], |ends| ends[0].refused(DIALLED).is_some());
+    assert!(notices(&mut one).contains("another secret"));
+}
+
+#[test]
+fn a_server_without_tls_learns_nothing() {
+    let (mut one, mut plain) = (secure(&secret(), 1), Endpoint::new());
+    dial(&mut plain, &one);
+    wait_until(&mut [&mut one, &mut plain], |ends| dialled(ends[1]).is_some());
+    plain.sockets.send(DIALLED, Frame { head: Bytes::from_static(b"rft\x01 hello"), payloads: Vec::new() });
+    wait_until(&mut [&mut one, &mut plain], |ends| ends[1].refused(DIALLED).is_some());
+    assert_eq!(accepted(&one), None);
+    let answer = plain.received(DIALLED);
+    assert!(answer.len() == 7 && answer[0] == 21, "only an alert comes back: {answer:?}");
+    assert!(notices(&mut one).contains("does not speak TLS"));
+
+    // And it is not told anything when it is dialled.
+    let (mut one, mut plain) = (secure(&secret(), 1), Endpoint::new());
+    dial(&mut one, &plain);
+    wait_until(&mut [&mut one, &mut plain], |ends| !ends[1].received(ACCEPTED).is_empty());
+    plain.sockets.close(ACCEPTED);
+    wait_until(&mut [&mut one, &mut plain], |ends| ends[0].refused(DIALLED).is_some());
+    assert_eq!((dialled(&one), one.refused(DIALLED)), (None, Some(false)));
+    assert!(notices(&mut one).contains("instead of answering in TLS"));
+}
+
+#[test]
+fn a_migration_accepts_both_and_dials_tls_first() {
+    let secret = secret();
+    let (mut one, mut two, mut plain) = (migrating(&secret, 1), migrating(&secret, 2), Endpoint::new());
+    dial(&mut two, &one);
+    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+    assert_eq!((accepted(&one).unwrap().1, dialled(&two).unwrap()), (Some(2), Some(1)));
+    assert_eq!((notices(&mut one), notices(&mut two)), (String::new(), String::new()));
+
+    one.events.clear();
+    dial(&mut plain, &one);
+    wait_until(&mut [&mut one, &mut plain], |ends| dialled(ends[1]).is_some());
+    plain.sockets.send(DIALLED, Frame { head: Bytes::from_static(b"rft hello"), payloads: Vec::new() });
+    wait_until(&mut [&mut one, &mut plain], |ends| accepted(ends[0]).is_some());
+    let (at, authenticated) = accepted(&one).unwrap();
+    assert_eq!((authenticated, &one.received(at)[..]), (None, &b"rft hello"[..]));
+    assert!(notices(&mut one).contains("connected without encryption"));
+
+    // The old server closes the connection when it sees TLS. The next one is plain.
+    let mut plain = Endpoint::new();
+    dial(&mut one, &plain);
+    wait_until(&mut [&mut one, &mut plain], |ends| !ends[1].received(ACCEPTED).is_empty());
+    plain.sockets.close(ACCEPTED);
+    one.events.clear();
+    wait_until(&mut [&mut one, &mut plain], |ends| dialled(ends[0]).is_some());
+    assert_eq!((dialled(&one), one.refused(DIALLED)), (Some(None), None));
+    assert!(notices(&mut one).contains("does not speak TLS"));
+}
+
+#[test]
+fn a_migration_does_not_fall_back_from_another_secret() {
+    let (mut one, mut two) = (migrating(&secret(), 1), migrating(&secret(), 2));
+    dial(&mut two, &one);
+    wait_until(&mut [&mut one, &mut two], |ends| ends[1].refused(DIALLED).is_some());
+    assert_eq!((accepted(&one), dialled(&two)), (None, None));
+}
+
+#[test]
+fn new_credentials_close_connections_that_they_do_not_trust() {
+    let (old, new) = (secret(), secret());
+    let (mut one, mut two) = (secure(&old, 1), secure(&old, 2));
+    dial(&mut two, &one);
+    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+    let at = accepted(&one).unwrap().0;
+    one.sockets.use_credentials(credentials(&format!("{new},{old}"), 1), &mut one.events);
+    assert_eq!(one.refused(at), None);
+    one.sockets.use_credentials(credentials(&new, 1), &mut one.events);
+    assert_eq!(one.refused(at), Some(false));
+    assert!(notices(&mut one).contains("not trusted any more"));
+    wait_until(&mut [&mut one, &mut two], |ends| ends[1].refused(DIALLED).is_some());
+}
+
+#[test]
+fn a_flood_of_strangers_does_not_keep_members_out() {
+    let secret = secret();
+    let (mut one, mut two) = (secure(&secret, 1), secure(&secret, 2));
+    let mut strangers: Vec<std::net::TcpStream> = Vec::new();
+    for number in 0..3 * MAX_STRANGERS {
+        let mut stranger = std::net::TcpStream::connect(one.address).unwrap();
+        // Half of them say nothing, and the others begin a handshake.
+        if number % 2 == 0 {
+            stranger.write_all(&[22, 3, 1, 0, 200, 1]).unwrap();
+        }
+        strangers.push(stranger);
+        one.turn();
+    }
+    let open = one.sockets.connections.iter().flatten().filter(|connection| connection.is_stranger()).count();
+    assert_eq!(open, MAX_STRANGERS);
+    assert_eq!(accepted(&one), None);
+    dial(&mut two, &one);
+    wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
+
+    let deadline = one.sockets.deadline();
+    assert!(deadline < Time::NEVER);
+    one.sockets.tick(deadline, &mut one.events);
+    assert!(one.sockets.connections.iter().flatten().all(|connection| !connection.is_stranger()));
+    for stranger in &mut strangers {
+        stranger.set_read_timeout(Some(BOUND)).unwrap();
+        let left = stranger.read(&mut [0; 100]);
+        assert!(matches!(left, Ok(0) | Err(_)), "a stranger gets no answer: {left:?}");
+    }
+}
+
+#[test]
+fn a_turn_reads_from_few_strangers() {
+    let mut one = secure(&secret(), 1);
+    let mut strangers = Vec::new();
+    for _ in 0..3 * HANDSHAKES_PER_TURN {
+        let mut stranger = std::net::TcpStream::connect(one.address).unwrap();
+        stranger.write_all(b"no TLS").unwrap();
+        strangers.push(stranger);
+    }
+    wait_until(&mut [&mut one], |ends| ends[0].sockets.connections.iter().flatten().count() == 3 * HANDSHAKES_PER_TURN);
+    let left =
+        |endpoint: &Endpoint| endpoint.sockets.connections.iter().flatten().filter(|one| one.is_stranger()).count();
+    while left(&one) > 0 {
+        let before = left(&one);
+        one.turn();
+        assert!(before - left(&one) <= HANDSHAKES_PER_TURN);
+    }
+}

@@ -1,0 +1,235 @@
+//! What a server shows to its peers, and what it trusts, at one moment.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_proto::types::Subject;
+use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group::X25519;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
+
+use super::explain::explain;
+use super::identity::{UriTemplate, Uris};
+use super::secret::Secret;
+use super::sources::{Files, Source, Sources};
+use super::verify::{Side, Trust};
+
+/// The protocol that both sides name in the handshake. A certificate that also serves other programs is then useless to
+/// confuse them with a server (RFC 7301).
+const PROTOCOL: &[u8] = b"libraft";
+/// How long before a certificate expires the host is notified.
+const NOTICE_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// The server or operator that the credentials are for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Owner {
+    /// The name of its cluster.
+    pub(crate) cluster: String,
+    /// What its certificate must name.
+    pub(crate) subject: Subject,
+}
+
+/// A certificate with those that lead from it to its authority, and its private key.
+type Shown = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
+/// What a server shows and trusts.
+pub(crate) struct Credentials {
+    pub(crate) to_dial: Arc<ClientConfig>,
+    pub(crate) to_accept: Arc<ServerConfig>,
+    pub(super) trust: Arc<Trust>,
+    shown: Vec<CertificateDer<'static>>,
+}
+
+impl Credentials {
+    /// Makes the credentials of a server or of an operator. The error says what is wrong with which setting.
+    pub(super) fn new(sources: &Sources, files: &Files, owner: &Owner) -> Result<Self, String> {
+        let credentials = Self::unchecked(sources, files, owner)?;
+        credentials.check_own(owner)?;
+        Ok(credentials)
+    }
+
+    /// Makes credentials that peers may refuse.
+    pub(super) fn unchecked(sources: &Sources, files: &Files, owner: &Owner) -> Result<Self, String> {
+        let provider = Arc::new(provider());
+        let mut trust = Trust::new(&provider);
+        let mut shown: Option<Shown> = None;
+        for source in sources.in_order() {
+            let from_source = match source {
+                Source::Secrets(secrets) => trust_secrets(secrets, &mut trust, owner, &provider)?,
+                Source::SecretFile(path) => {
+                    let named = |error| format!("secret_file {}: {error}", path.display());
+                    let secrets = secrets_in(files.get(path)).map_err(named)?;
+                    trust_secrets(&secrets, &mut trust, owner, &provider)?
+                }
+                Source::Certificates => trust_files(sources, files, &mut trust, owner, &provider)?,
+            };
+            shown = shown.or(from_source);
+        }
+        let (certificates, key) = shown.ok_or("this server has no certificate to show: set tls_certificate")?;
+        let trust = Arc::new(trust);
+        let failed = |error: Error| match error {
+            Error::InconsistentKeys(_) => "tls_key is not the key of the certificate in tls_certificate".to_owned(),
+            error => format!("the certificate or its key cannot be used: {error}"),
+        };
+        let versions = &[&rustls::version::TLS13];
+        let to_dial = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions);
+        let to_dial = to_dial.map_err(failed)?.dangerous().with_custom_certificate_verifier(trust.clone());
+        let mut to_dial = to_dial.with_client_auth_cert(certificates.clone(), key.clone_key()).map_err(failed)?;
+        let to_accept = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions);
+        let to_accept = to_accept.map_err(failed)?.with_client_cert_verifier(trust.clone());
+        let mut to_accept = to_accept.with_single_cert(certificates.clone(), key).map_err(failed)?;
+        // A resumed session would not check certificates again, and early data can be replayed.
+        to_dial.resumption = Resumption::disabled();
+        to_dial.enable_early_data = false;
+        to_dial.enable_sni = false;
+        to_dial.alpn_protocols = vec![PROTOCOL.to_vec()];
+        to_accept.session_storage = Arc::new(NoServerSessionStorage {});
+        to_accept.send_tls13_tickets = 0;
+        to_accept.max_early_data_size = 0;
+        to_accept.alpn_protocols = vec![PROTOCOL.to_vec()];
+        Ok(Self { to_dial: Arc::new(to_dial), to_accept: Arc::new(to_accept), trust, shown: certificates })
+    }
+
+    /// Checks that peers with the same settings accept this server. A certificate that is too old or too new is no
+    /// error: the clock may be wrong, and the file may be replaced while the server runs.
+    fn check_own(&self, owner: &Owner) -> Result<(), String> {
+        let sides: &[Side] = match owner.subject {
+            Subject::Server(_) | Subject::Named(_) => &[Side::Acceptor, Side::Dialler],
+            // No program dials an operator or a client.
+            Subject::Operator | Subject::Client => &[Side::Dialler],
+        };
+        for &side in sides {
+            match self.trust.check(&self.shown, side, UnixTime::now()) {
+                Ok(named) if named == owner.subject => (),
+                Ok(named) => {
+                    let own = owner.subject;
+                    return Err(format!("tls_certificate is that of {named}, and this is {own}: exchange the file"));
+                }
+                Err(error) if is_about_time(&error) => (),
+                Err(error) => return Err(format!("peers would refuse tls_certificate: {}", explain(&error))),
+            }
+        }
+        Ok(())
+    }
+
+    /// What the host should know about the age of the shown certificate: it has expired, or will soon.
+    pub(super) fn expiry(&self, now: UnixTime) -> Option<String> {
+        let soon = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()) + NOTICE_BEFORE);
+        let at = |time| self.trust.check(&self.shown, Side::Acceptor, time).err().filter(is_about_time);
+        if let Some(error) = at(now) {
+            return Some(format!(
+                "peers refuse this server, because its certificate is not valid now ({}): replace the files of \
+                 tls_certificate and tls_key, or correct the clock",
+                explain(&error)
+            ));
+        }
+        let left = match at(soon)? {
+            Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
+                format!("in {} days", not_after.as_secs().saturating_sub(now.as_secs()) / (24 * 3600))
+            }
+            _ => "within two weeks".to_owned(),
+        };
+        Some(format!("the certificate of this server expires {left}: replace the files of tls_certificate and tls_key"))
+    }
+}
+
+/// The cryptography of all connections. Not the default of the process: that belongs to the host, and may be missing.
+///
+/// Both sides are servers of this library, so one key exchange is enough. The others would cost a server up to ten times as
+/// much, and strangers could ask for them.
+#[expect(
+    deprecated,
+    reason = "it has no key exchange against quantum computers (docs/dependencies.md says why it is used)"
+)]
+fn provider() -> CryptoProvider {
+    CryptoProvider { kx_groups: vec![X25519], ..rustls::crypto::ring::default_provider() }
+}
+
+fn is_about_time(error: &Error) -> bool {
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    let Error::InvalidCertificate(error) = error else { return false };
+    matches!(error, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
+}
+
+/// The secrets in a file: one in a line. A `#` begins a comment.
+fn secrets_in(contents: &[u8]) -> Result<Vec<Secret>, String> {
+    let text = std::str::from_utf8(contents).map_err(|_| "it is not a text file".to_owned())?;
+    let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim()).enumerate();
+    let lines = lines.filter(|(_, line)| !line.is_empty());
+    let secrets = lines.map(|(at, line)| Secret::parse(line).map_err(|error| format!("line {}: {error}", at + 1)));
+    let secrets = secrets.collect::<Result<Vec<_>, _>>()?;
+    if secrets.is_empty() { Err("it holds no secret".into()) } else { Ok(secrets) }
+}
+
+/// Trusts every holder of these secrets. Returns a certificate by the first one.
+fn trust_secrets(
+    secrets: &[Secret],
+    trust: &mut Trust,
+    owner: &Owner,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Option<Shown>, String> {
+    let uris = UriTemplate::default().of(&owner.cluster);
+    let mut shown = None;
+    for secret in secrets {
+        let failed = |error| format!("no certificate can be made from the secret: {error}");
+        let authority = secret.authority(&owner.cluster).map_err(failed)?;
+        trust_authorities([authority.certificate().clone()], uris.clone(), trust, provider)?;
+        if shown.is_none() {
+            let (certificate, key) = authority.issue(&uris.uri(owner.subject)).map_err(failed)?;
+            shown = Some((vec![certificate], key));
+        }
+    }
+    Ok(shown)
+}
+
+/// Trusts the authorities in `tls_ca`. Returns the certificate in `tls_certificate`, if it is set.
+fn trust_files(
+    sources: &Sources,
+    files: &Files,
+    trust: &mut Trust,
+    owner: &Owner,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Option<Shown>, String> {
+    let path = sources.authorities.as_deref().ok_or("tls_ca is not set")?;
+    let authorities =
+        certificates_in(files.get(path)).map_err(|error| format!("tls_ca {}: {error}", path.display()))?;
+    trust_authorities(authorities, sources.uris.of(&owner.cluster), trust, provider)?;
+    let (Some(certificate), Some(key)) = (&sources.certificate, &sources.key) else { return Ok(None) };
+    let named = |error| format!("tls_certificate {}: {error}", certificate.display());
+    let certificates = certificates_in(files.get(certificate)).map_err(named)?;
+    let named = |error| format!("tls_key {} holds no private key that can be used: {}", key.display(), problem(&error));
+    let key = PrivateKeyDer::from_pem_slice(files.get(key)).map_err(named)?;
+    Ok(Some((certificates, key)))
+}
+
+fn trust_authorities(
+    certificates: impl IntoIterator<Item = CertificateDer<'static>>,
+    uris: Uris,
+    trust: &mut Trust,
+    provider: &Arc<CryptoProvider>,
+) -> Result<(), String> {
+    let failed = |error: &dyn std::fmt::Display| format!("an authority's certificate cannot be used: {error}");
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates {
+        roots.add(certificate).map_err(|error| failed(&error))?;
+    }
+    trust.add(roots, uris, provider).map_err(|error| failed(&error))
+}
+
+fn certificates_in(contents: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let certificates = CertificateDer::pem_slice_iter(contents).collect::<Result<Vec<_>, _>>();
+    let certificates = certificates.map_err(|error| problem(&error).to_owned())?;
+    if certificates.is_empty() { Err("it holds no certificate in PEM".into()) } else { Ok(certificates) }
+}
+
+/// What is wrong with a PEM file. The text of the error itself would repeat a line of the file, which may be the key.
+fn problem(error: &pem::Error) -> &'static str {
+    match error {
+        pem::Error::NoItemsFound => "it has no such part in PEM",
+        _ => "it is not a valid PEM file: copy it again, with its line ends",
+    }
+}

@@ -1,0 +1,174 @@
+//! The URI that names a server in its certificate, such as `raft://CLUSTER/ID`. An operator has the word `operator` in
+//! the place of the id, and a client of a service the word `client`. A named server has its name there.
+
+use std::fmt::Write;
+
+use raft_proto::types::{ServerId, ServerName, Subject};
+
+/// What operators have in the place of an id.
+const OPERATOR: &str = "operator";
+/// What clients of a service have in the place of an id.
+const CLIENT: &str = "client";
+/// The place of the server's id in a template.
+const ID: &str = "{id}";
+/// The same place, in a template for named servers.
+const NAME: &str = "{name}";
+/// The place of the cluster's name in a template.
+const CLUSTER: &str = "{cluster}";
+
+/// The form of the URIs: text in which `{cluster}` stands for the cluster's name, and `{id}` or `{name}` for the server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct UriTemplate(String);
+
+impl Default for UriTemplate {
+    fn default() -> Self {
+        Self(format!("raft://{CLUSTER}/{ID}"))
+    }
+}
+
+impl UriTemplate {
+    /// The template, as the setting has it.
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Reads a template. `None` if it is not a URI, or if a URI would not name exactly one server.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let place = if text.contains(ID) { ID } else { NAME };
+        let (before, after) = text.split_once(place)?;
+        // The end of the cluster's name, or another digit, could be taken for a part of the id.
+        let is_apart = |next: Option<char>| next.is_none_or(|next| !next.is_ascii_digit() && !"{}".contains(next));
+        let is_one = is_apart(before.chars().next_back()) && is_apart(after.chars().next()) && !after.contains(place);
+        let plain = text.replace(CLUSTER, "").replace(place, "");
+        let is_uri =
+            before.contains("://") && plain.bytes().all(|byte| byte.is_ascii_graphic() && !b"{}".contains(&byte));
+        (is_one && is_uri).then(|| Self(text.to_owned()))
+    }
+
+    /// The URIs of the servers of one cluster.
+    pub(super) fn of(&self, cluster: &str) -> Uris {
+        let (before, after) = self.0.split_once(ID).or(self.0.split_once(NAME)).expect("every template names a server");
+        // Other programs may have URIs of an operator's form, with a word in the place of the id. The default form is ours alone.
+        let (has_ids, has_names) = (self.0.contains(ID), self.0.contains(NAME) || *self == Self::default());
+        let cluster = percent_encoded(cluster);
+        Uris { before: before.replace(CLUSTER, &cluster), after: after.replace(CLUSTER, &cluster), has_ids, has_names }
+    }
+}
+
+/// The URIs of the servers of one cluster: the text before and after the id.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Uris {
+    before: String,
+    after: String,
+    has_ids: bool,
+    has_names: bool,
+}
+
+impl Uris {
+    /// The URI of a server or of an operator.
+    pub(super) fn uri(&self, subject: Subject) -> String {
+        match subject {
+            Subject::Server(id) => format!("{}{id}{}", self.before, self.after),
+            Subject::Client => format!("{}{CLIENT}{}", self.before, self.after),
+            Subject::Named(name) => format!("{}{name}{}", self.before, self.after),
+            Subject::Operator => format!("{}{OPERATOR}{}", self.before, self.after),
+        }
+    }
+
+    /// The server or operator with this URI. `None` if the URI differs in a single byte from that of each of them.
+    pub(super) fn subject(&self, uri: &str) -> Option<Subject> {
+        let subject = match uri.strip_prefix(&*self.before)?.strip_suffix(&*self.after)? {
+            OPERATOR => Subject::Operator,
+            CLIENT => Subject::Client,
+            name if self.has_names
+                && let Some(name) = ServerName::new(name) =>
+            {
+                Subject::Named(name)
+            }
+            id => Subject::Server(ServerId(id.parse().ok().filter(|id| *id != 0 && self.has_ids)?)),
+        };
+        (self.uri(subject) == uri).then_some(subject)
+    }
+
+    /// The form of the URIs, for people.
+    pub(super) fn describe(&self) -> String {
+        format!("{}{}{}", self.before, if self.has_ids { "ID" } else { "NAME" }, self.after)
+    }
+}
+
+/// A name as a part of a URI (RFC 3986, section 2.1). Different names stay different.
+fn percent_encoded(name: &str) -> String {
+    let mut encoded = String::with_capacity(name.len());
+    for byte in name.bytes() {
+        match byte {
+            b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' | b'-' | b'.' | b'_' | b'~' => encoded.push(char::from(byte)),
+            _ => write!(encoded, "%{byte:02X}").expect("a string takes everything"),
+        }
+    }
+    encoded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_uri_names_one_server_of_one_cluster() {
+        let uris = UriTemplate::default().of("my shop/1");
+        let server = |id| Subject::Server(ServerId(id));
+        assert_eq!(uris.uri(server(12)), "raft://my%20shop%2F1/12");
+        assert_eq!(uris.subject("raft://my%20shop%2F1/12"), Some(server(12)));
+        assert_eq!(uris.uri(Subject::Operator), "raft://my%20shop%2F1/operator");
+        assert_eq!(uris.subject("raft://my%20shop%2F1/operator"), Some(Subject::Operator));
+        for wrong in [
+            "raft://my%20shop%2F1/",
+            "raft://my%20shop%2F1/0",
+            "raft://my%20shop%2F1/012",
+            "raft://my%20shop%2F1/+12",
+            "raft://my%20shop%2F1/12/",
+            "raft://my%20shop%2f1/12",
+            "raft://other/12",
+            "RAFT://my%20shop%2F1/12",
+            "raft://my%20shop%2F1/Operator",
+            "raft://my%20shop%2F1/operator/",
+            "raft://other/operator",
+            "",
+        ] {
+            assert_eq!(uris.subject(wrong), None, "{wrong}");
+        }
+        let spiffe = UriTemplate::parse("spiffe://example.org/{cluster}/raft-{id}/server").unwrap().of("shop");
+        assert_eq!(spiffe.subject("spiffe://example.org/shop/raft-3/server"), Some(server(3)));
+        assert_eq!(spiffe.subject("spiffe://example.org/shop/raft-3"), None);
+        assert_eq!(spiffe.subject("spiffe://example.org/shop/raft-operator/server"), Some(Subject::Operator));
+    }
+
+    #[test]
+    fn a_template_admits_only_the_ids_or_the_names_that_it_has() {
+        let (named, numbered) = (Subject::Named(ServerName::new("shop-2").unwrap()), Subject::Server(ServerId(2)));
+        for (template, admits) in
+            [("raft://{cluster}/{id}", [true, true]), ("a://b/{id}", [false, true]), ("a://b/{name}", [true, false])]
+        {
+            let uris = UriTemplate::parse(template).unwrap().of("shop");
+            assert_eq!([named, numbered].map(|it| uris.subject(&uris.uri(it)) == Some(it)), admits, "{template}");
+            assert_eq!(uris.subject(&uris.uri(Subject::Operator)), Some(Subject::Operator));
+        }
+    }
+
+    #[test]
+    fn a_template_must_name_exactly_one_server() {
+        for wrong in [
+            "raft://{cluster}",
+            "raft://{cluster}{id}",
+            "raft://{id}{cluster}",
+            "raft://{cluster}/1{id}",
+            "raft://{cluster}/{id}/{id}",
+            "{cluster}/{id}",
+            "raft://{cluster}/{id}/a b",
+            "raft://{name}/{id}",
+            "",
+        ] {
+            assert_eq!(UriTemplate::parse(wrong), None, "{wrong}");
+        }
+        UriTemplate::parse("spiffe://example.org/{id}").unwrap();
+    }
+}

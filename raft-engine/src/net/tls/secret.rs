@@ -1,0 +1,223 @@
+//! One secret for a whole cluster: its form as text, and the private certification authority that follows from it.
+//!
+//! Every holder derives the same authority, and issues its own certificate. So a cluster with a secret uses the same
+//! certificates, checks and connections as one with files. A certificate crosses the network, and a guessed secret can be
+//! checked against it without asking a server. So only random secrets of 256 bits are accepted, and their form has a
+//! checksum that a password does not pass.
+
+use std::fmt;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PKCS_ED25519, SanType, date_time_ymd,
+};
+use ring::hkdf;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use sha2::{Digest, Sha256};
+
+/// What every secret begins with. The number is that of the form and of the derivation.
+const PREFIX: &str = "raft-secret-1-";
+/// The digits: those of base 32 by Crockford, without `i`, `l`, `o` and `u`.
+const DIGITS: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
+/// The random bytes of a secret.
+const SECRET_BYTES: usize = 32;
+/// The bytes of the checksum. Together with the secret, they fill whole digits.
+const CHECK_BYTES: usize = 3;
+/// How many digits follow the prefix.
+const DIGIT_COUNT: usize = (SECRET_BYTES + CHECK_BYTES) * 8 / 5;
+
+/// A private key of Ed25519 in PKCS #8 (RFC 8410) is this, and then the 32 bytes of the key.
+const PKCS8_ED25519: [u8; 16] =
+    [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
+
+/// What all servers of a cluster know, and no other program does. It is never printed, except by [`Secret::reveal`].
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Secret([u8; SECRET_BYTES]);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Secret")
+    }
+}
+
+impl Secret {
+    /// A new secret, from the random numbers of the operating system.
+    pub(crate) fn generate() -> Result<Self, getrandom::Error> {
+        let mut bytes = [0; SECRET_BYTES];
+        getrandom::fill(&mut bytes)?;
+        Ok(Self(bytes))
+    }
+
+    /// The secret as text.
+    pub(crate) fn reveal(&self) -> String {
+        let mut text = PREFIX.to_owned();
+        let (mut bits, mut count) = (0_u32, 0);
+        for byte in self.0.into_iter().chain(self.checksum()) {
+            (bits, count) = (bits << 8 | u32::from(byte), count + 8);
+            while count >= 5 {
+                count -= 5;
+                text.push(char::from(DIGITS[(bits >> count) as usize & 31]));
+            }
+        }
+        text
+    }
+
+    /// Reads a secret as [`Secret::reveal`] writes it. The error says what is wrong, and does not repeat the text.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        const REMEDY: &str = "make one with the function for it (raft_secret_generate in C, generate_secret in Python), or with \
+                              `raftctl secret FILE`";
+        let Some(digits) = text.strip_prefix(PREFIX) else {
+            return Err(format!("a secret begins with `{PREFIX}`: passwords are not accepted; {REMEDY}"));
+        };
+        if digits.len() != DIGIT_COUNT {
+            let found = digits.chars().count();
+            return Err(format!("a secret has {DIGIT_COUNT} characters after `{PREFIX}`, not {found}: copy it again"));
+        }
+        let mut bytes = Vec::with_capacity(SECRET_BYTES + CHECK_BYTES);
+        let (mut bits, mut count) = (0_u32, 0);
+        for (at, digit) in digits.bytes().enumerate() {
+            let value = DIGITS.iter().position(|known| *known == digit);
+            let Some(value) = value else {
+                let place = PREFIX.len() + at + 1;
+                return Err(format!("character {place} of the secret is not one that secrets have: copy it again"));
+            };
+            (bits, count) = (bits << 5 | value as u32, count + 5);
+            if count >= 8 {
+                count -= 8;
+                bytes.push((bits >> count) as u8);
+            }
+        }
+        let (secret, checksum) = bytes.split_at(SECRET_BYTES);
+        let secret = Self(secret.try_into().expect("split there"));
+        if checksum != secret.checksum() {
+            return Err(format!(
+                "the secret is mistyped or made up (its checksum is wrong): copy it again, or {REMEDY}"
+            ));
+        }
+        Ok(secret)
+    }
+
+    fn checksum(&self) -> [u8; CHECK_BYTES] {
+        let hash = Sha256::new().chain_update(PREFIX).chain_update(self.0).finalize();
+        std::array::from_fn(|at| hash[at])
+    }
+
+    /// The certification authority of the cluster with this name.
+    pub(super) fn authority(&self, cluster: &str) -> Result<Authority, rcgen::Error> {
+        let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, cluster.as_bytes());
+        let mut key = [0; 32];
+        let info = [&b"libraft certification authority"[..]];
+        let derived = salt.extract(&self.0).expand(&info, hkdf::HKDF_SHA256).and_then(|okm| okm.fill(&mut key));
+        derived.map_err(|ring::error::Unspecified| rcgen::Error::RingUnspecified)?;
+        Authority::new(&key)
+    }
+}
+
+/// Whether a text may be a secret or a private key, or a long part of one. Errors and notices do not repeat such a text. Paths
+/// may have long hexadecimal names, and secrets are in base 32.
+pub(crate) fn may_hold_secret(text: &str) -> bool {
+    let is_random = |word: &str| word.len() >= 40 && !word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    text.contains("-----BEGIN") || text.split(|letter: char| !letter.is_ascii_alphanumeric()).any(is_random)
+}
+
+/// The private certification authority of a cluster.
+pub(super) struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    certificate: CertificateDer<'static>,
+}
+
+impl Authority {
+    fn new(key: &[u8; 32]) -> Result<Self, rcgen::Error> {
+        let pkcs8 = [&PKCS8_ED25519[..], key].concat();
+        let key = KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(pkcs8), &PKCS_ED25519)?;
+        let mut params = timeless();
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        // The name tells the authorities of several secrets apart, so that a certificate is checked against its own.
+        let fingerprint = Sha256::digest(key.public_key_raw());
+        let name: String = fingerprint.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        params.distinguished_name = named(&format!("libraft {name}"));
+        let certificate = params.self_signed(&key)?.der().clone();
+        Ok(Self { issuer: Issuer::new(params, key), certificate })
+    }
+
+    /// Its own certificate, the same for every holder of the secret.
+    pub(super) fn certificate(&self) -> &CertificateDer<'static> {
+        &self.certificate
+    }
+
+    /// A certificate for the server with this URI, and its new private key.
+    pub(super) fn issue(&self, uri: &str) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), rcgen::Error> {
+        let key = KeyPair::generate_for(&PKCS_ED25519)?;
+        let mut params = timeless();
+        params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.distinguished_name = named("libraft server");
+        let certificate = params.signed_by(&key, &self.issuer)?;
+        Ok((certificate.der().clone(), PrivateKeyDer::Pkcs8(key.serialize_der().into())))
+    }
+}
+
+/// A certificate that is valid whatever the clock says: a wrong clock must not keep a member out. It ends with its
+/// secret.
+fn timeless() -> CertificateParams {
+    let mut params = CertificateParams::default();
+    (params.not_before, params.not_after) = (date_time_ymd(1970, 1, 1), date_time_ymd(9999, 12, 31));
+    params
+}
+
+fn named(name: &str) -> DistinguishedName {
+    let mut names = DistinguishedName::new();
+    names.push(DnType::CommonName, name);
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_survives_its_text_form() {
+        let secret = Secret::generate().unwrap();
+        let text = secret.reveal();
+        assert_eq!(text.len(), PREFIX.len() + 56);
+        assert_eq!(Secret::parse(&text), Ok(secret.clone()));
+        assert_ne!(Secret::generate().unwrap(), secret);
+        assert_eq!(format!("{secret:?}"), "Secret");
+    }
+
+    #[test]
+    fn the_text_form_never_changes() {
+        let secret = Secret(std::array::from_fn(|at| at as u8));
+        assert_eq!(secret.reveal(), "raft-secret-1-000g40r40m30e209185gr38e1w8124gk2gahc5rr34d1p70x3rfkcx8b");
+    }
+
+    #[test]
+    fn every_mistyped_character_is_noticed() {
+        let text = Secret::generate().unwrap().reveal();
+        for at in 0..text.len() {
+            let mut typed = text.clone().into_bytes();
+            typed[at] = if typed[at] == b'x' { b'y' } else { b'x' };
+            let typed = String::from_utf8(typed).unwrap();
+            let error = Secret::parse(&typed).expect_err("a character is wrong");
+            assert!(!error.contains(&text[20..30]), "the error shows the secret: {error}");
+        }
+        for wrong in ["", "correct horse battery staple", &text[1..], &text[..text.len() - 1], &text.to_uppercase()] {
+            Secret::parse(wrong).expect_err(wrong);
+        }
+    }
+
+    #[test]
+    fn the_authority_depends_on_secret_and_cluster_only() {
+        let (secret, other) = (Secret([7; 32]), Secret([8; 32]));
+        let authority = |secret: &Secret, cluster| secret.authority(cluster).unwrap().certificate().to_vec();
+        assert_eq!(authority(&secret, "a"), authority(&secret, "a"));
+        assert_ne!(authority(&secret, "a"), authority(&secret, "b"));
+        assert_ne!(authority(&secret, "a"), authority(&other, "a"));
+        // Servers of different versions must derive the same key. Its hash is in the name of the authority.
+        let demo = authority(&secret, "demo");
+        let name = b"libraft aca7f4f233acbc45";
+        assert!(demo.windows(name.len()).any(|part| part == name));
+    }
+}

@@ -1,0 +1,136 @@
+//! One TLS session, between the frames of the driver and the bytes of a stream. There is no socket here: received bytes
+//! come as slices, and bytes to send go to a writer.
+
+use std::collections::VecDeque;
+use std::io::{self, BufRead, IoSlice, Write};
+
+use bytes::{Buf, Bytes, BytesMut};
+use raft_proto::types::Subject;
+use rustls::pki_types::{ServerName, UnixTime};
+use rustls::{ClientConnection, Connection, ServerConnection};
+
+use super::credentials::Credentials;
+use super::explain::explain;
+use super::verify::Side;
+
+/// The most pieces that are encrypted in one call.
+const PIECES: usize = 64;
+
+/// A TLS session.
+pub(crate) struct Session {
+    tls: Connection,
+    /// Which side the peer is.
+    peer_side: Side,
+    /// When the peer showed its certificate.
+    shown_at: UnixTime,
+    /// Bytes of frames that are encrypted, and not all written.
+    unwritten: usize,
+    /// The peer has ended the session.
+    has_ended: bool,
+}
+
+impl Session {
+    /// Begins the dialler's side.
+    pub(crate) fn dial(credentials: &Credentials) -> Result<Self, String> {
+        // The name is not sent. The certificate is checked by its URI.
+        let name = ServerName::try_from("libraft").expect("a valid name");
+        let tls = ClientConnection::new(credentials.to_dial.clone(), name).map_err(|error| error.to_string())?;
+        Ok(Self::new(tls.into(), Side::Acceptor))
+    }
+
+    /// Begins the acceptor's side.
+    pub(crate) fn accept(credentials: &Credentials) -> Result<Self, String> {
+        let tls = ServerConnection::new(credentials.to_accept.clone()).map_err(|error| error.to_string())?;
+        Ok(Self::new(tls.into(), Side::Dialler))
+    }
+
+    fn new(tls: Connection, peer_side: Side) -> Self {
+        Self { tls, peer_side, shown_at: UnixTime::now(), unwritten: 0, has_ended: false }
+    }
+
+    /// Whether the handshake is not done.
+    pub(crate) fn is_handshaking(&self) -> bool {
+        self.tls.is_handshaking()
+    }
+
+    /// Whether the peer has ended the session: nothing more can be received.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// The server or operator at the other end, if these credentials trust the certificate that it showed. They may be
+    /// newer than the session. A certificate that has expired since the handshake still counts.
+    pub(crate) fn peer(&self, credentials: &Credentials) -> Result<Subject, String> {
+        let certificates = self.tls.peer_certificates().unwrap_or_default();
+        credentials.trust.check(certificates, self.peer_side, self.shown_at).map_err(|error| explain(&error))
+    }
+
+    /// Takes received bytes, and appends the bytes of frames in them to `plaintext`. After an error, [`Session::write`]
+    /// sends the reason to the peer, and nothing more can be received.
+    pub(crate) fn receive(&mut self, mut received: &[u8], plaintext: &mut BytesMut) -> Result<(), String> {
+        // What comes after the end does not count (RFC 8446, section 6.1), and rustls does not take it.
+        while !received.is_empty() && !self.has_ended {
+            self.tls.read_tls(&mut received).map_err(|error| error.to_string())?;
+            let state = self.tls.process_new_packets().map_err(|error| explain(&error))?;
+            self.has_ended = state.peer_has_closed();
+            let mut left = state.plaintext_bytes_to_read();
+            while left > 0 {
+                let mut reader = self.tls.reader();
+                let chunk = reader.fill_buf().map_err(|error| error.to_string())?;
+                plaintext.extend_from_slice(chunk);
+                let length = chunk.len();
+                reader.consume(length);
+                left -= length;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether there are bytes to write that are in no queue: those of the handshake, or the rest of what was encrypted.
+    pub(crate) fn wants_write(&self) -> bool {
+        self.tls.wants_write()
+    }
+
+    /// Encrypts and writes pieces of the queue, until it is empty or `stream` accepts no more. Returns how many of their
+    /// bytes are written, even if a later write failed.
+    pub(crate) fn write(&mut self, queue: &mut VecDeque<Bytes>, stream: &mut dyn Write) -> (usize, io::Result<()>) {
+        let mut written = 0;
+        loop {
+            while self.tls.wants_write() {
+                match self.tls.write_tls(stream) {
+                    Ok(_) => (),
+                    Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => return (written, Ok(())),
+                    Err(error) => return (written, Err(error)),
+                }
+            }
+            written += std::mem::take(&mut self.unwritten);
+            if queue.is_empty() || self.tls.is_handshaking() {
+                return (written, Ok(()));
+            }
+            let mut slices = [IoSlice::new(&[]); PIECES];
+            let count = queue.len().min(PIECES);
+            slices.iter_mut().zip(&*queue).for_each(|(slice, piece)| *slice = IoSlice::new(piece));
+            match self.tls.writer().write_vectored(&slices[..count]) {
+                Ok(bytes) => {
+                    advance(queue, bytes);
+                    self.unwritten = bytes;
+                }
+                Err(error) => return (written, Err(error)),
+            }
+        }
+    }
+}
+
+/// Removes this many bytes from the front of a queue.
+pub(crate) fn advance(queue: &mut VecDeque<Bytes>, mut bytes: usize) {
+    while bytes > 0 {
+        let Some(front) = queue.front_mut() else { return };
+        if front.len() > bytes {
+            front.advance(bytes);
+            return;
+        }
+        bytes -= front.len();
+        queue.pop_front();
+    }
+}

@@ -1,0 +1,390 @@
+//! Two sessions that are joined in memory.
+
+mod company;
+
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use raft_proto::types::{ServerId, Subject};
+
+use self::company::Company;
+use super::watch::ReportUpdate;
+use super::*;
+
+const BOUND: Duration = Duration::from_secs(20);
+
+fn server(id: u64) -> Subject {
+    Subject::Server(ServerId(id))
+}
+
+fn owner(id: u64) -> Owner {
+    Owner { cluster: "shop".into(), subject: server(id) }
+}
+
+fn operator() -> Owner {
+    Owner { cluster: "shop".into(), subject: Subject::Operator }
+}
+
+fn with_secrets(secrets: &[&Secret]) -> Sources {
+    let mut sources = Sources::default();
+    let texts: Vec<String> = secrets.iter().map(|secret| secret.reveal()).collect();
+    sources.set_secret(&texts.join(", ")).unwrap();
+    sources
+}
+
+fn load(sources: &Sources, owner: &Owner) -> Arc<Credentials> {
+    sources.check().unwrap();
+    Loaded::new(sources, owner).unwrap().credentials()
+}
+
+fn from_files(company: &Company, name: &str) -> Sources {
+    let mut sources = Sources::default();
+    sources.set_authorities(company.path("ca.pem"));
+    sources.set_certificate(company.path(&format!("{name}.pem")));
+    sources.set_key(company.path(&format!("{name}.key")));
+    sources
+}
+
+/// One side, and the bytes that it has written.
+struct End {
+    session: Session,
+    credentials: Arc<Credentials>,
+    queue: VecDeque<Bytes>,
+    plaintext: BytesMut,
+    written: usize,
+    failure: Option<String>,
+}
+
+impl End {
+    fn new(session: Session, credentials: Arc<Credentials>) -> Self {
+        let (queue, plaintext) = (VecDeque::new(), BytesMut::new());
+        Self { session, credentials, queue, plaintext, written: 0, failure: None }
+    }
+
+    /// Gives the other side everything that it writes. Returns whether that was anything.
+    fn give(&mut self, to: &mut Self) -> bool {
+        let mut wire = Vec::new();
+        let (written, result) = self.session.write(&mut self.queue, &mut wire);
+        result.unwrap();
+        self.written += written;
+        if to.failure.is_none() {
+            to.failure = to.session.receive(&wire, &mut to.plaintext).err();
+        }
+        !wire.is_empty()
+    }
+
+    fn peer(&self) -> Result<Subject, String> {
+        match &self.failure {
+            Some(failure) => Err(failure.clone()),
+            None if self.session.is_handshaking() => Err("the handshake is not done".into()),
+            None => self.session.peer(&self.credentials),
+        }
+    }
+}
+
+fn exchange(left: &mut End, right: &mut End) {
+    while left.give(right) | right.give(left) {}
+}
+
+/// The dialler and the acceptor, after they have said everything.
+fn meet(dialler: &Arc<Credentials>, acceptor: &Arc<Credentials>) -> (End, End) {
+    let mut dialler = End::new(Session::dial(dialler).unwrap(), dialler.clone());
+    let mut acceptor = End::new(Session::accept(acceptor).unwrap(), acceptor.clone());
+    exchange(&mut dialler, &mut acceptor);
+    (dialler, acceptor)
+}
+
+#[test]
+fn holders_of_one_secret_know_each_other_by_id() {
+    let secret = Secret::generate().unwrap();
+    let sources = with_secrets(&[&secret]);
+    let (dialler, acceptor) = meet(&load(&sources, &owner(1)), &load(&sources, &owner(2)));
+    assert_eq!((dialler.peer(), acceptor.peer()), (Ok(server(2)), Ok(server(1))));
+}
+
+#[test]
+fn strangers_cannot_ask_for_an_expensive_key_exchange() {
+    let credentials = load(&with_secrets(&[&Secret::generate().unwrap()]), &owner(1));
+    for provider in [credentials.to_dial.crypto_provider(), credentials.to_accept.crypto_provider()] {
+        let groups: Vec<_> = provider.kx_groups.iter().map(|group| group.name()).collect();
+        assert_eq!(groups, [rustls::NamedGroup::X25519]);
+    }
+}
+
+#[test]
+fn frames_arrive_whole_and_are_counted_when_written() {
+    let secret = Secret::generate().unwrap();
+    let sources = with_secrets(&[&secret]);
+    let (mut dialler, mut acceptor) = meet(&load(&sources, &owner(1)), &load(&sources, &owner(2)));
+    let mut expected = Vec::new();
+    for at in 0..300_usize {
+        let piece = vec![at as u8; at * 997 % 40_000 + 1];
+        expected.extend_from_slice(&piece);
+        dialler.queue.push_back(piece.into());
+    }
+    // A system that accepts few bytes at a time, and nothing in between.
+    struct Narrow(Vec<u8>, usize);
+    impl Write for Narrow {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            let taken = bytes.len().min(self.1);
+            self.1 -= taken;
+            self.0.extend_from_slice(&bytes[..taken]);
+            if taken == 0 { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(taken) }
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let (mut written, mut turns) = (0, 0);
+    while written < expected.len() {
+        let mut stream = Narrow(Vec::new(), 50_000);
+        let (bytes, result) = dialler.session.write(&mut dialler.queue, &mut stream);
+        result.unwrap();
+        acceptor.session.receive(&stream.0, &mut acceptor.plaintext).unwrap();
+        written += bytes;
+        turns += 1;
+        assert!(written <= acceptor.plaintext.len(), "bytes count as written only when the peer can have them");
+    }
+    assert!(turns > 50 && !dialler.session.wants_write());
+    assert!(acceptor.plaintext == expected);
+}
+
+#[test]
+fn another_secret_or_cluster_is_refused_with_a_reason() {
+    let (ours, theirs) = (Secret::generate().unwrap(), Secret::generate().unwrap());
+    let member = load(&with_secrets(&[&ours]), &owner(1));
+    let stranger = load(&with_secrets(&[&theirs]), &owner(2));
+    let neighbour = load(&with_secrets(&[&ours]), &Owner { cluster: "bank".into(), subject: server(2) });
+    for other in [stranger, neighbour] {
+        let (dialler, acceptor) = meet(&other, &member);
+        assert!(dialler.peer().unwrap_err().contains("another secret"), "{:?}", dialler.failure);
+        assert!(acceptor.peer().unwrap_err().contains("does not trust"), "{:?}", acceptor.failure);
+        assert!(acceptor.plaintext.is_empty());
+        let (dialler, acceptor) = meet(&member, &other);
+        assert!(dialler.peer().is_err() && acceptor.peer().is_err());
+    }
+}
+
+#[test]
+fn a_stranger_who_trusts_everybody_is_refused_too() {
+    // It knows both secrets, and shows a certificate by the one that the member does not trust.
+    let (ours, theirs) = (Secret::generate().unwrap(), Secret::generate().unwrap());
+    let member = load(&with_secrets(&[&ours]), &owner(1));
+    let stranger = load(&with_secrets(&[&theirs, &ours]), &owner(2));
+    let (dialler, acceptor) = meet(&stranger, &member);
+    assert!(acceptor.peer().unwrap_err().contains("another secret"), "{:?}", acceptor.failure);
+    // In TLS 1.3, the dialler is done before the acceptor has judged it. It learns the reason next.
+    assert!(dialler.peer().unwrap_err().contains("does not trust"), "{:?}", dialler.failure);
+}
+
+#[test]
+fn a_secret_is_exchanged_server_by_server() {
+    let (old, new) = (Secret::generate().unwrap(), Secret::generate().unwrap());
+    let steps: [&[&Secret]; 4] = [&[&old], &[&old, &new], &[&new, &old], &[&new]];
+    for pair in steps.windows(2) {
+        for (first, second) in [(pair[0], pair[1]), (pair[1], pair[0])] {
+            let (dialler, acceptor) =
+                meet(&load(&with_secrets(first), &owner(1)), &load(&with_secrets(second), &owner(2)));
+            assert_eq!((dialler.peer(), acceptor.peer()), (Ok(server(2)), Ok(server(1))));
+        }
+    }
+}
+
+#[test]
+fn certificates_of_an_authority_name_their_servers() {
+    let company = Company::new();
+    company.issue("1", &["raft://shop/1"], 2090);
+    company.issue("2", &["raft://shop/2"], 2090);
+    let [one, two] = [1, 2].map(|id| load(&from_files(&company, &id.to_string()), &owner(id)));
+    let (dialler, acceptor) = meet(&one, &two);
+    assert_eq!((dialler.peer(), acceptor.peer()), (Ok(server(2)), Ok(server(1))));
+}
+
+#[test]
+fn a_long_chain_of_certificates_is_never_searched() {
+    use rustls::pki_types::{CertificateDer, UnixTime};
+    let company = Company::new();
+    company.issue_below(3, "1", &["raft://shop/1"], 2090);
+    company.issue_below(4, "2", &["raft://shop/2"], 2090);
+    let member = load(&from_files(&company, "1"), &owner(1));
+    let (dialler, acceptor) = meet(&member, &member);
+    assert_eq!((dialler.peer(), acceptor.peer()), (Ok(server(1)), Ok(server(1))));
+    let refused = Loaded::new(&from_files(&company, "2"), &owner(2)).err().expect("peers would refuse it");
+    assert!(refused.contains("tls_certificate: 4 certificates follow the first one, and at most 3 may"), "{refused}");
+    // A search would find that these are no certificates.
+    let made_up = vec![CertificateDer::from(vec![0]); 300];
+    for side in [super::verify::Side::Dialler, super::verify::Side::Acceptor] {
+        let refused = super::explain::explain(&member.trust.check(&made_up, side, UnixTime::now()).unwrap_err());
+        assert!(refused.contains("299 certificates follow"), "{refused}");
+    }
+}
+
+#[test]
+fn an_operator_is_known_as_one_and_only_as_that() {
+    let secret = Secret::generate().unwrap();
+    let company = Company::new();
+    company.issue("1", &["raft://shop/1"], 2090);
+    company.issue("operator", &["raft://shop/operator"], 2090);
+    for (of_operator, of_server) in [
+        (with_secrets(&[&secret]), with_secrets(&[&secret])),
+        (from_files(&company, "operator"), from_files(&company, "1")),
+    ] {
+        let (dialler, acceptor) = meet(&load(&of_operator, &operator()), &load(&of_server, &owner(1)));
+        assert_eq!((dialler.peer(), acceptor.peer()), (Ok(server(1)), Ok(Subject::Operator)));
+    }
+    // The files of one are of no use to the other.
+    for (name, owner, reason) in [
+        ("1", operator(), "tls_certificate is that of server 1, and this is an operator"),
+        ("operator", owner(1), "tls_certificate is that of an operator, and this is server 1"),
+    ] {
+        let refused = Loaded::new(&from_files(&company, name), &owner).err().expect("it is that of another one");
+        assert!(refused.contains(reason), "{refused}");
+    }
+}
+
+#[test]
+fn a_peer_is_refused_for_its_uri_and_its_age() {
+    let company = Company::new();
+    company.issue("1", &["raft://shop/1"], 2090);
+    let member = load(&from_files(&company, "1"), &owner(1));
+    for (name, uris, year, reason) in [
+        (
+            "cluster",
+            &["raft://bank/2"][..],
+            2090,
+            "names raft://bank/2, and a server of this cluster is raft://shop/ID",
+        ),
+        ("none", &[], 2090, "names no URI"),
+        ("two", &["raft://shop/2", "raft://shop/3"], 2090, "names raft://shop/2 and raft://shop/3"),
+        ("old", &["raft://shop/2"], 2020, "has expired"),
+    ] {
+        company.issue(name, uris, year);
+        // An attacker does not check its own certificate.
+        let sources = from_files(&company, name);
+        let other = Arc::new(Credentials::unchecked(&sources, &sources.read().unwrap(), &owner(2)).unwrap());
+        let (dialler, acceptor) = meet(&other, &member);
+        assert!(acceptor.peer().unwrap_err().contains(reason), "{name}: {:?}", acceptor.failure);
+        assert!(
+            dialler.peer().unwrap_err().contains("says that the certificate that it was shown"),
+            "{:?}",
+            dialler.failure
+        );
+        let (dialler, _) = meet(&member, &other);
+        assert!(dialler.peer().unwrap_err().contains(reason), "{name}: {:?}", dialler.failure);
+    }
+}
+
+#[test]
+fn a_server_does_not_open_with_credentials_of_another() {
+    let company = Company::new();
+    company.issue("1", &["raft://shop/1"], 2090);
+    company.issue("none", &[], 2090);
+    let refused = |sources: &Sources, id| Loaded::new(sources, &owner(id)).err().expect("it is refused");
+    let other = refused(&from_files(&company, "1"), 2);
+    assert!(other.contains("server 1") && other.contains("this is server 2"), "{other}");
+    assert!(refused(&from_files(&company, "none"), 1).contains("no URI"));
+    assert!(refused(&from_files(&company, "missing"), 1).contains("missing.pem cannot be read"));
+    let mut mixed = from_files(&company, "1");
+    mixed.set_key(company.path("none.key"));
+    assert!(refused(&mixed, 1).contains("tls_key is not the key"));
+    mixed.set_key(company.path("ca.pem"));
+    assert!(refused(&mixed, 1).contains("holds no private key"));
+    // A key that was copied without its line ends is not repeated.
+    let joined = std::fs::read_to_string(company.path("1.key")).unwrap().replace('\n', "");
+    std::fs::write(company.path("joined.key"), joined).unwrap();
+    mixed.set_key(company.path("joined.key"));
+    assert!(!refused(&mixed, 1).contains("45, 45, 45"), "{}", refused(&mixed, 1));
+    let mut lone = Sources::default();
+    lone.set_certificate(company.path("1.pem"));
+    assert!(lone.check().unwrap_err().contains("need tls_ca"));
+}
+
+#[test]
+fn an_expiring_certificate_is_noticed_two_weeks_before() {
+    use rustls::pki_types::UnixTime;
+    const DAY: u64 = 24 * 3600;
+    // The last day of 2030 begins this long after 1970.
+    let end = 22_279 * DAY;
+    let company = Company::new();
+    company.issue("1", &["raft://shop/1"], 2030);
+    let credentials = load(&from_files(&company, "1"), &owner(1));
+    let at = |seconds| credentials.expiry(UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds)));
+    assert_eq!(at(end - 15 * DAY), None);
+    assert!(at(end - 10 * DAY).unwrap().contains("expires in 10 days"), "{:?}", at(end - 10 * DAY));
+    assert!(at(end + DAY).unwrap().contains("peers refuse this server"));
+    let secret = Secret::generate().unwrap();
+    let timeless = load(&with_secrets(&[&secret]), &owner(1));
+    assert_eq!(timeless.expiry(UnixTime::since_unix_epoch(std::time::Duration::from_secs(200 * 365 * DAY))), None);
+}
+
+#[test]
+fn a_secret_that_every_user_can_read_gives_a_warning() {
+    use std::os::unix::fs::PermissionsExt;
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("secret");
+    std::fs::write(&path, Secret::generate().unwrap().reveal()).unwrap();
+    let mut sources = Sources::default();
+    sources.set_secret_file(path.clone());
+    for (mode, is_exposed) in [(0o400, false), (0o440, false), (0o444, true)] {
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
+        assert_eq!(sources.exposed().next().is_some(), is_exposed, "{mode:o}");
+    }
+    let loaded = Loaded::new(&sources, &owner(1)).unwrap();
+    let (watch, updates) = watch(sources, loaded);
+    let thread = watch.start().unwrap().expect("there is a file to watch");
+    let Ok(Update::Warning(warning)) = updates.recv_timeout(BOUND) else { panic!("a warning comes first") };
+    assert!(warning.contains("chmod o="), "{warning}");
+    watch.stop();
+    thread.join().unwrap();
+}
+
+/// The updates of server 1.
+fn watch(sources: Sources, loaded: Loaded) -> (Watch, Receiver<Update>) {
+    let (sender, updates) = channel();
+    let sender = Mutex::new(sender);
+    let report: ReportUpdate = Box::new(move |update| drop(sender.lock().unwrap().send(update)));
+    (Watch::new(sources, owner(1), loaded, report), updates)
+}
+
+#[test]
+fn changed_files_give_new_credentials() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("secret");
+    let (old, new) = (Secret::generate().unwrap(), Secret::generate().unwrap());
+    std::fs::write(&path, format!("# of the shop\n\n  {}  # since May\n", old.reveal())).unwrap();
+    std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    let mut sources = Sources::default();
+    sources.set_secret_file(path.clone());
+    let loaded = Loaded::new(&sources, &owner(1)).unwrap();
+    let before = loaded.credentials();
+    let (watch, updates) = watch(sources, loaded);
+    let thread = watch.start().unwrap().expect("there is a file to watch");
+
+    std::fs::write(&path, new.reveal()).unwrap();
+    let Ok(Update::Credentials(after)) = updates.recv_timeout(BOUND) else { panic!("new credentials come first") };
+    let peer = load(&with_secrets(&[&new]), &owner(2));
+    assert_eq!(meet(&after, &peer).0.peer(), Ok(server(2)));
+    assert!(meet(&before, &peer).0.peer().is_err());
+
+    std::fs::write(&path, "raft-secret-1-mistyped").unwrap();
+    let failed = watch.reload().unwrap_err();
+    assert!(failed.contains("line 1") && failed.contains("copy it again"), "{failed}");
+    let Ok(Update::Warning(warning)) = updates.recv_timeout(BOUND) else { panic!("then a warning") };
+    assert!(warning.contains("the earlier ones stay"), "{warning}");
+    watch.stop();
+    thread.join().unwrap();
+}
+
+#[test]
+fn garbage_instead_of_tls_is_refused() {
+    let secret = Secret::generate().unwrap();
+    let credentials = load(&with_secrets(&[&secret]), &owner(1));
+    let mut acceptor = Session::accept(&credentials).unwrap();
+    let refused = acceptor.receive(b"rft\x01\x01 hello", &mut BytesMut::new()).unwrap_err();
+    assert!(refused.contains("does not speak TLS"), "{refused}");
+}

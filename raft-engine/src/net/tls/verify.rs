@@ -1,0 +1,243 @@
+//! Which peers are trusted, and as which server or operator. rustls checks the chain of certificates and the signature of the
+//! handshake, but no URI. So these checks compare the URI, for connections in both directions.
+
+use std::fmt;
+use std::sync::Arc;
+
+use raft_proto::types::Subject;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, PeerIncompatible, RootCertStore,
+    SignatureScheme,
+};
+
+use super::identity::Uris;
+
+/// The most certificates that a peer may show besides its own. rustls tries every path through them to an authority,
+/// before the peer proves that it has a key. With hundreds of made-up certificates, that takes seconds.
+const MAX_OTHERS: usize = 3;
+
+/// Which side of a connection shows a certificate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Side {
+    Dialler,
+    Acceptor,
+}
+
+/// Some certification authorities, and the URIs that they give to the servers of this cluster.
+#[derive(Debug)]
+struct Anchor {
+    roots: Arc<RootCertStore>,
+    /// Checks the certificates of diallers against the same roots.
+    of_diallers: Arc<dyn ClientCertVerifier>,
+    uris: Uris,
+}
+
+/// Everything that this server trusts.
+#[derive(Debug)]
+pub(super) struct Trust {
+    anchors: Vec<Anchor>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+/// The certificate is good, and names no server of this cluster.
+#[derive(Debug)]
+struct OtherName {
+    named: Vec<String>,
+    expected: String,
+}
+
+impl fmt::Display for OtherName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { named, expected } = self;
+        let named = if named.is_empty() { "no URI".to_owned() } else { named.join(" and ") };
+        write!(formatter, "the certificate names {named}, and a server of this cluster is {expected}")
+    }
+}
+
+impl std::error::Error for OtherName {}
+
+/// The peer shows too many certificates.
+#[derive(Debug)]
+struct TooMany {
+    others: usize,
+}
+
+impl fmt::Display for TooMany {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { others } = self;
+        write!(
+            formatter,
+            "{others} certificates follow the first one, and at most {MAX_OTHERS} may: those between it and an authority in \
+             tls_ca"
+        )
+    }
+}
+
+impl std::error::Error for TooMany {}
+
+impl Trust {
+    pub(super) fn new(provider: &CryptoProvider) -> Self {
+        Self { anchors: Vec::new(), algorithms: provider.signature_verification_algorithms }
+    }
+
+    /// Also trusts certificates of these authorities, if they name a server by one of these URIs.
+    pub(super) fn add(
+        &mut self,
+        roots: RootCertStore,
+        uris: Uris,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<(), VerifierBuilderError> {
+        let roots = Arc::new(roots);
+        let of_diallers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
+        self.anchors.push(Anchor { roots, of_diallers, uris });
+        Ok(())
+    }
+
+    /// Checks the certificates that a side showed at `now`, its own one first. Returns the server or operator that they name.
+    pub(super) fn check(
+        &self,
+        certificates: &[CertificateDer<'_>],
+        side: Side,
+        now: UnixTime,
+    ) -> Result<Subject, Error> {
+        let (certificate, others) = certificates.split_first().ok_or(Error::NoCertificatesPresented)?;
+        self.check_one(certificate, others, side, now)
+    }
+
+    /// Checks a certificate, with those that may lead from it to an authority.
+    fn check_one(
+        &self,
+        certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        side: Side,
+        now: UnixTime,
+    ) -> Result<Subject, Error> {
+        if others.len() > MAX_OTHERS {
+            return Err(refusal(TooMany { others: others.len() }));
+        }
+        let mut reason = Error::InvalidCertificate(CertificateError::UnknownIssuer);
+        for anchor in &self.anchors {
+            match self.check_by(anchor, certificate, others, side, now) {
+                Ok(subject) => return Ok(subject),
+                // The authority that issued the certificate knows best what is wrong with it.
+                Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => (),
+                Err(error) => reason = error,
+            }
+        }
+        Err(reason)
+    }
+
+    fn check_by(
+        &self,
+        anchor: &Anchor,
+        certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        side: Side,
+        now: UnixTime,
+    ) -> Result<Subject, Error> {
+        match side {
+            Side::Dialler => anchor.of_diallers.verify_client_cert(certificate, others, now).map(drop)?,
+            Side::Acceptor => {
+                let parsed = ParsedCertificate::try_from(certificate)?;
+                verify_server_cert_signed_by_trust_anchor(&parsed, &anchor.roots, others, now, self.algorithms.all)?;
+            }
+        }
+        let bad = |_| Error::InvalidCertificate(CertificateError::BadEncoding);
+        let parsed = webpki::EndEntityCert::try_from(certificate).map_err(bad)?;
+        let named: Vec<&str> = parsed.valid_uri_names().collect();
+        // With two URIs, a certificate could be that of two servers.
+        match named[..] {
+            [uri] if let Some(subject) = anchor.uris.subject(uri) => Ok(subject),
+            _ => {
+                let named = named.iter().map(|uri| uri.escape_debug().take(200).collect()).collect();
+                let reason = OtherName { named, expected: anchor.uris.describe() };
+                Err(refusal(reason))
+            }
+        }
+    }
+}
+
+fn refusal(reason: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
+}
+
+/// The check of an acceptor, by its dialler.
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.check_one(end_entity, intermediates, Side::Acceptor, now).map(|_| ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _message: &[u8],
+        _certificate: &CertificateDer<'_>,
+        _signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Err(PeerIncompatible::Tls12NotOffered.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// The check of a dialler, by its acceptor.
+impl ClientCertVerifier for Trust {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        // A server has one certificate, and needs no hint. A stranger need not learn which authorities count here.
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.check_one(end_entity, intermediates, Side::Dialler, now).map(|_| ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ServerCertVerifier::verify_tls12_signature(self, message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,33 @@
+//! The clock of the I/O layer. The layers below get the time as an argument.
+
+use std::time::Instant;
+
+use raft_proto::types::{Time, WallTime};
+
+/// A monotonic clock that begins at 0.
+#[derive(Clone, Copy)]
+pub(crate) struct Clock {
+    origin: Instant,
+}
+
+impl Clock {
+    #[allow(clippy::disallowed_methods, reason = "the real clock is made here, and nowhere else")]
+    pub(crate) fn new() -> Self {
+        Self { origin: Instant::now() }
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        Time::default() + self.origin.elapsed()
+    }
+
+    /// A moment, and what the wall clock showed then. It is read first: if the thread is held up in between, the clock seems
+    /// behind, which expires nothing.
+    #[allow(
+        clippy::disallowed_types,
+        reason = "the wall clock is read here, for the wall time of commands, new ids and first revisions only"
+    )]
+    pub(crate) fn wall(&self) -> (Time, WallTime) {
+        let time = WallTime(0) + std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        (self.now(), time)
+    }
+}

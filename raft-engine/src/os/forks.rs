@@ -1,0 +1,190 @@
+//! Descriptors that a forked child must not keep: the lock of a data directory, the listener, the connections and the
+//! files of the log.
+//!
+//! A fork copies every descriptor, and a file or socket stays open until its last copy is closed. So a child that
+//! outlives its parent would keep the directory locked and the port in use. To prevent this, each of these descriptors
+//! is replaced by /dev/null in the child before fork(2) returns there. Nothing is unlocked, shut down or deregistered,
+//! because the child shares all of that with its parent, which continues.
+//!
+//! At the fork, other threads of the parent may hold any lock. So the handler in the child takes no lock, allocates no
+//! memory, and makes only calls that signal-safety(7) allows. What it needs is in a table of atomic words, one for each
+//! descriptor. If the table is full, the child keeps further descriptors.
+
+#![allow(unsafe_code)]
+
+use std::ops::{Deref, DerefMut};
+use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+
+/// The most descriptors in the table, for all servers of a process together.
+const TABLE_LENGTH: usize = 4096;
+
+/// Upper half of a word: the descriptor plus one. Lower half: the result of [`file_of`] for it. 0 is a free entry.
+static TABLE: [AtomicU64; TABLE_LENGTH] = [const { AtomicU64::new(0) }; TABLE_LENGTH];
+
+/// How many forks led to this process since the library was first used.
+static FORKS: AtomicU32 = AtomicU32::new(0);
+
+/// A number that differs between a process and its forked children. Cheaper than a system call. A child that was made
+/// by a bare clone(2) is not noticed.
+pub(crate) fn count() -> u32 {
+    FORKS.load(Ordering::Relaxed)
+}
+
+/// A descriptor that forked children do not keep.
+pub(crate) struct Unshared<T> {
+    descriptor: T,
+    /// Dropped after the descriptor. In between, the host may open a file and get the same number. If it forks then,
+    /// the handler sees that the number refers to another file, and does not touch it.
+    _entry: Entry,
+}
+
+impl<T: AsFd> Unshared<T> {
+    pub(crate) fn new(descriptor: T) -> Self {
+        let entry = Entry::new(descriptor.as_fd().as_raw_fd());
+        Self { descriptor, _entry: entry }
+    }
+}
+
+impl<T> Deref for Unshared<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.descriptor
+    }
+}
+
+impl<T> DerefMut for Unshared<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.descriptor
+    }
+}
+
+/// An entry in the table; `None` if the table was full.
+struct Entry(Option<&'static AtomicU64>);
+
+impl Entry {
+    fn new(descriptor: RawFd) -> Self {
+        static IS_WATCHING: AtomicBool = AtomicBool::new(false);
+        if !IS_WATCHING.swap(true, Ordering::Relaxed) {
+            // SAFETY: the handler does only what is allowed in a forked child. The system removes it when the library
+            // is unloaded. If the system lacks memory for the handler, children keep the descriptors.
+            unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
+        }
+        let Some(file) = file_of(descriptor) else { return Self(None) };
+        let word = (descriptor.cast_unsigned() as u64 + 1) << 32 | u64::from(file);
+        let is_taken = |place: &&AtomicU64| {
+            place.load(Ordering::Relaxed) == 0
+                && place.compare_exchange(0, word, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+        };
+        Self(TABLE.iter().find(is_taken))
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if let Some(place) = self.0 {
+            place.store(0, Ordering::Relaxed);
+        }
+    }
+}
+
+/// A number that identifies the open file or socket of a descriptor. It is a hash of the device and the inode.
+fn file_of(descriptor: RawFd) -> Option<u32> {
+    let mut status = std::mem::MaybeUninit::<libc::stat>::uninit();
+    // SAFETY: fstat fills the structure if it returns 0. The structure is read only then.
+    let status = unsafe {
+        if libc::fstat(descriptor, status.as_mut_ptr()) != 0 {
+            return None;
+        }
+        status.assume_init()
+    };
+    Some((status.st_ino ^ status.st_ino >> 32 ^ status.st_dev.rotate_left(16)) as u32)
+}
+
+/// Opens a descriptor that does nothing. Negative if this fails.
+fn open_nothing() -> RawFd {
+    // SAFETY: the path ends with a zero byte. Both calls only make descriptors.
+    unsafe {
+        match libc::open(c"/dev/null".as_ptr(), libc::O_RDWR | libc::O_CLOEXEC) {
+            -1 => libc::eventfd(0, libc::EFD_CLOEXEC),
+            null => null,
+        }
+    }
+}
+
+/// Replaces the descriptors. fork(2) calls this in the child.
+extern "C" fn in_child() {
+    FORKS.fetch_add(1, Ordering::Relaxed);
+    let mut nothing = -1;
+    let mut is_kept = false;
+    for place in &TABLE {
+        let word = place.load(Ordering::Relaxed);
+        if word == 0 {
+            continue;
+        }
+        place.store(0, Ordering::Relaxed);
+        let descriptor = ((word >> 32) as u32 - 1).cast_signed();
+        if file_of(descriptor) != Some(word as u32) {
+            continue;
+        }
+        if nothing < 0 {
+            nothing = open_nothing();
+        }
+        if nothing < 0 {
+            // No descriptor number was free. After this close, `open_nothing` gets this one.
+            // SAFETY: the descriptor belongs to the server, which uses it only in the parent.
+            unsafe { libc::close(descriptor) };
+            nothing = open_nothing();
+            is_kept = nothing == descriptor;
+        }
+        if nothing >= 0 && nothing != descriptor {
+            // SAFETY: as above.
+            unsafe { libc::dup3(nothing, descriptor, libc::O_CLOEXEC) };
+        }
+    }
+    if nothing >= 0 && !is_kept {
+        // SAFETY: it was opened above, and no other code knows it.
+        unsafe { libc::close(nothing) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::os::fd::OwnedFd;
+
+    use super::*;
+
+    /// Which of these descriptors refer to the same file in a forked child, as a bit mask.
+    fn kept_by_a_child(descriptors: [RawFd; 3]) -> i32 {
+        let files = descriptors.map(file_of);
+        // SAFETY: the child makes no call but fstat and _exit.
+        unsafe {
+            let child = libc::fork();
+            assert!(child >= 0, "{}", std::io::Error::last_os_error());
+            if child == 0 {
+                let kept = |at: usize| i32::from(file_of(descriptors[at]) == files[at]) << at;
+                libc::_exit(kept(0) | kept(1) | kept(2));
+            }
+            let mut status = 0;
+            assert_eq!(libc::waitpid(child, &raw mut status, 0), child);
+            assert!(libc::WIFEXITED(status));
+            libc::WEXITSTATUS(status)
+        }
+    }
+
+    #[test]
+    fn a_forked_child_keeps_only_the_files_of_the_host() {
+        let file = File::open("/proc/self/exe").unwrap();
+        let socket = || OwnedFd::from(std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+        let (of_host, of_server, closed) = (socket(), Unshared::new(socket()), Unshared::new(socket()));
+        // The library has closed a descriptor, and the host has opened a file and got the same number.
+        // SAFETY: both are open, and the second is not used.
+        assert!(unsafe { libc::dup2(file.as_raw_fd(), closed.as_raw_fd()) } >= 0);
+        let descriptors = [of_host.as_raw_fd(), of_server.as_raw_fd(), closed.as_raw_fd()];
+        assert_eq!(kept_by_a_child(descriptors), 0b101);
+        assert_eq!(kept_by_a_child(descriptors), 0b101, "the parent has kept its descriptors");
+        drop(of_server);
+    }
+}

@@ -1,0 +1,207 @@
+//! Proposals on their way to the loop: commands gather in entries, each with the responders that get the answers.
+
+use std::ops::Range;
+
+use raft_proto::apply::Completion;
+use raft_proto::types::{CommandsBuilder, Entry, SessionKey};
+
+use super::responder::{Responder, SessionAnswer};
+
+/// A command to append to a group's log, for [`crate::Group::propose_submit`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Proposal<'a> {
+    /// Comes back with the completion. It need not be unique.
+    pub tag: u64,
+    /// The bytes of the command. They are copied.
+    pub data: &'a [u8],
+    /// The command's place in its session, if it has one: then it is applied once, however often it is proposed.
+    pub session: Option<SessionKey>,
+}
+
+impl Proposal<'_> {
+    /// What a call costs the queue's budget in addition to its proposals, in bytes.
+    pub(crate) const CALL_BYTES: usize = Entry::OVERHEAD_BYTES;
+
+    /// What the command adds to an entry, in bytes.
+    pub(crate) fn packed_bytes(&self) -> usize {
+        CommandsBuilder::cost_bytes(self.session.as_ref(), self.data)
+    }
+
+    /// What the proposal costs the queue's budget, in bytes.
+    pub(crate) fn cost_bytes(&self) -> usize {
+        self.packed_bytes() + size_of_val(&self.tag)
+    }
+}
+
+/// Which responders get the answers to the requests in one entry.
+#[derive(Default)]
+pub(crate) struct Responders {
+    /// The tag of each request; 0 if its answer does not go to the completion stream.
+    tags: Vec<u64>,
+    /// Where the other answers go, by the position of their request, ascending.
+    others: Vec<(u32, Responder)>,
+}
+
+impl Responders {
+    /// The responder of an entry with one request.
+    pub(crate) fn one(responder: Responder) -> Self {
+        let mut responders = Self::default();
+        match responder {
+            Responder::Stream(tag) => responders.tags.push(tag),
+            other => responders.push_other(other),
+        }
+        responders
+    }
+
+    fn push_other(&mut self, responder: Responder) {
+        self.others.push((u32::try_from(self.tags.len()).expect("an entry has room for less"), responder));
+        self.tags.push(0);
+    }
+
+    /// Their entry is tried again, although it may have been applied. Session objects learn this with the answer.
+    pub(crate) fn note_repeated(&mut self) {
+        for (_, responder) in &mut self.others {
+            if let Responder::Session(_, SessionAnswer::Command { is_repeated, .. }) = responder {
+                *is_repeated = true;
+            }
+        }
+    }
+
+    /// How many requests there are.
+    pub(crate) fn len(&self) -> usize {
+        self.tags.len()
+    }
+
+    /// The requests within `range` whose answers go to the host's completion stream: their positions and their tags.
+    pub(crate) fn stream_tags(&self, range: Range<usize>) -> impl Iterator<Item = (usize, u64)> {
+        // They are the runs between the other requests, and mostly there is one run.
+        let others = || self.others.iter().map(|(position, _)| *position as usize);
+        let runs = std::iter::once(0).chain(others().map(|other| other + 1)).zip(others().chain([self.tags.len()]));
+        runs.flat_map(move |(start, end)| {
+            let run = start.max(range.start)..end.min(range.end);
+            run.clone().zip(self.tags.get(run).unwrap_or_default().iter().copied())
+        })
+    }
+
+    /// Answers every request. `end` gives the end of each, by position and tag. Those for the host's completion stream
+    /// are appended to `stream`.
+    pub(crate) fn answer(self, stream: &mut Vec<Completion>, mut end: impl FnMut(usize, u64) -> Completion) {
+        let mut answered = 0;
+        let mut tags = self.tags.into_iter();
+        for (position, responder) in self.others {
+            let before = tags.by_ref().take(position as usize - answered);
+            stream.extend(before.zip(answered..).map(|(tag, position)| end(position, tag)));
+            answered = position as usize + 1;
+            let tag = tags.next().expect("there is a tag for each request");
+            responder.answer(end(position as usize, tag), stream);
+        }
+        stream.extend(tags.zip(answered..).map(|(tag, position)| end(position, tag)));
+    }
+
+    /// Ends every request in this way.
+    pub(crate) fn end(self, stream: &mut Vec<Completion>, end: &Completion) {
+        self.answer(stream, |_, tag| Completion { tag, ..end.clone() });
+    }
+}
+
+/// Commands that will be one entry. Until the loop takes it, further calls add their commands to it.
+#[derive(Default)]
+pub(crate) struct OpenEntry {
+    pub(crate) commands: CommandsBuilder,
+    pub(crate) responders: Responders,
+}
+
+impl OpenEntry {
+    /// Adds `more` proposals to the last of these entries as long as they fit, and then to new ones. `more_bytes` is what
+    /// they add together. Commands with and without a session are kept apart, because only the former may be tried again at any time. The answers go to the host's completion stream, or to `responder`.
+    pub(crate) fn add<'a>(
+        entries: &mut Vec<Self>,
+        (mut more, mut more_bytes): (usize, usize),
+        proposals: impl Iterator<Item = Proposal<'a>>,
+        responder: Option<&Responder>,
+    ) {
+        for proposal in proposals {
+            let bytes = proposal.packed_bytes();
+            let has_room = entries.last().is_some_and(|last| last.commands.has_room(bytes));
+            let is_mixed = entries.last().is_some_and(|last| !last.commands.accepts(proposal.session.as_ref()));
+            if !has_room || is_mixed {
+                let mut entry = Self::default();
+                // In a mixed call, the next command may need another entry.
+                let (more, more_bytes) = if is_mixed { (1, bytes) } else { (more, more_bytes) };
+                let room = more_bytes.min(CommandsBuilder::MOST_BYTES).max(bytes);
+                // As many as fit if all of them are equally long.
+                let share = (more as u64 * room as u64).div_ceil(more_bytes as u64) as usize;
+                entry.commands.reserve(share, room);
+                entry.responders.tags.reserve(share);
+                entries.push(entry);
+            }
+            let last = entries.last_mut().expect("there is one now");
+            last.commands.push(proposal.session.as_ref(), proposal.data);
+            match responder {
+                None => last.responders.tags.push(proposal.tag),
+                Some(responder) => last.responders.push_other(responder.clone()),
+            }
+            more -= 1;
+            more_bytes -= bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::responder::Waiter;
+    use super::*;
+    use raft_proto::types::{Commands, NewEntry};
+
+    fn add(entries: &mut Vec<OpenEntry>, tag: u64, lengths: &[usize]) {
+        let data = vec![7; lengths.iter().copied().max().unwrap_or(0)];
+        let proposals =
+            (tag..).zip(lengths).map(|(tag, &length)| Proposal { tag, data: &data[..length], session: None });
+        let more_bytes = proposals.clone().map(|proposal| proposal.packed_bytes()).sum();
+        OpenEntry::add(entries, (lengths.len(), more_bytes), proposals, None);
+    }
+
+    #[test]
+    fn commands_share_an_entry_until_it_is_full() {
+        const MOST: usize = CommandsBuilder::MOST_BYTES;
+        let mut entries = Vec::new();
+        add(&mut entries, 1, &[0, 100, MOST / 2]);
+        add(&mut entries, 4, &[MOST / 4]);
+        add(&mut entries, 5, &[MOST / 2, 5, 10 * MOST, 1]);
+        let mut tag = 0;
+        let counts = entries.into_iter().map(|OpenEntry { commands, responders }| {
+            let mut stream = Vec::new();
+            responders.end(&mut stream, &Completion::not_applied(raft_proto::endpoint::NotApplied::Closed));
+            assert!(stream.iter().all(|completion| {
+                tag += 1;
+                completion.tag == tag
+            }));
+            let entry = NewEntry::commands(commands);
+            assert_eq!(Commands::read(&entry.payload).unwrap().count() as usize, stream.len());
+            assert!(entry.payload.len() <= MOST || stream.len() == 1);
+            stream.len()
+        });
+        assert_eq!(counts.collect::<Vec<_>>(), [4, 2, 1, 1]);
+    }
+
+    #[test]
+    fn a_waiting_thread_gets_the_answer_to_its_own_request() {
+        let waiter = Arc::new(Waiter::default());
+        let mut responders = Responders::one(Responder::Stream(5));
+        responders.push_other(Responder::Waiter(waiter.clone()));
+        responders.tags.push(6);
+        assert_eq!(responders.stream_tags(0..9).collect::<Vec<_>>(), [(0, 5), (2, 6)]);
+        assert_eq!(responders.stream_tags(1..3).collect::<Vec<_>>(), [(2, 6)]);
+        assert_eq!(responders.stream_tags(0..2).collect::<Vec<_>>(), [(0, 5)]);
+        let mut stream = Vec::new();
+        let end = |position, tag| Completion {
+            tag,
+            ..Completion::new(raft_proto::apply::Outcome::Applied, 10 + position as u64)
+        };
+        responders.answer(&mut stream, end);
+        assert_eq!(stream.iter().map(|it| (it.tag, it.revision)).collect::<Vec<_>>(), [(5, 10), (6, 12)]);
+        assert_eq!(waiter.wait(std::time::Duration::ZERO).unwrap().revision, 11);
+    }
+}

@@ -1,0 +1,106 @@
+//! One group, as every thread of the server sees it.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use raft_proto::endpoint::GroupStatus;
+use raft_proto::types::{GroupId, ServerId, Term, Time};
+
+use crate::monitoring::history::History;
+use crate::monitoring::metrics::{GroupCounters, GroupMetrics};
+use crate::os::sync::{Condvar, Mutex, lock, wait};
+
+/// A group: its status, its history and its numbers.
+pub(crate) struct GroupCell {
+    pub(crate) id: GroupId,
+    status: Mutex<Option<Arc<GroupStatus>>>,
+    /// Notified when the group is formed, and when the term or the leader changes.
+    leadership_changed: Condvar,
+    /// The last entry that the state machine has applied.
+    pub(crate) applied: AtomicU64,
+    /// The last command that it has applied.
+    pub(crate) applied_revision: AtomicU64,
+    /// Why the state machine stopped. The loop learns of it at its next turn.
+    pub(crate) failure: OnceLock<String>,
+    /// The latest events.
+    pub(crate) history: History,
+    /// What is counted for monitoring.
+    pub(crate) counters: GroupCounters,
+}
+
+impl GroupCell {
+    pub(crate) fn new(id: GroupId) -> Self {
+        Self {
+            id,
+            status: Mutex::new(None),
+            leadership_changed: Condvar::new(),
+            applied: AtomicU64::new(0),
+            applied_revision: AtomicU64::new(0),
+            failure: OnceLock::new(),
+            history: History::default(),
+            counters: GroupCounters::default(),
+        }
+    }
+    /// The latest status.
+    pub(crate) fn status(&self) -> Option<Arc<GroupStatus>> {
+        lock(&self.status).clone()
+    }
+
+    /// The published status, with what has changed since without a turn of the loop.
+    pub(crate) fn status_at(&self, now: Time) -> Option<GroupStatus> {
+        let published = self.status()?;
+        let mut status = GroupStatus::clone(&published);
+        // The loop learns at its next turn of applied entries and of a failure; the caller sees them at once.
+        status.applied = status.applied.max(self.applied.load(Ordering::Acquire));
+        status.applied_revision = status.applied_revision.max(self.applied_revision.load(Ordering::Acquire));
+        status.stopped = status.stopped.or_else(|| self.failure.get().cloned());
+        status.leader_silence_ms = status.contact.silence_ms(now);
+        Some(status)
+    }
+
+    pub(crate) fn metrics(&self, now: Time) -> Option<GroupMetrics> {
+        Some(self.counters.read(self.id, now, &self.status_at(now)?))
+    }
+
+    /// Publishes the status of the group. `update` brings the last one up to date. It returns false if the group is not
+    /// started any more, and then the group has no status.
+    pub(crate) fn publish(&self, update: impl FnOnce(&mut GroupStatus) -> bool) {
+        let mut published = lock(&self.status);
+        let before = Leadership::of(published.as_deref());
+        // This copies only if a reader still holds the last one.
+        let is_there = update(Arc::make_mut(published.get_or_insert_default()));
+        published.take_if(|_| !is_there);
+        if before != Leadership::of(published.as_deref()) {
+            self.leadership_changed.notify_all();
+        }
+    }
+
+    /// Waits until the group is formed, or its term or its leader changes; at most for `timeout`. May also return
+    /// without a reason. Returns whether there was a change.
+    pub(crate) fn wait_for_leadership(&self, seen: Leadership, timeout: Duration) -> bool {
+        let mut published = lock(&self.status);
+        if Leadership::of(published.as_deref()) == seen {
+            published = wait(&self.leadership_changed, published, Some(timeout));
+        }
+        Leadership::of(published.as_deref()) != seen
+    }
+}
+
+/// What must change before a refused request can succeed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Leadership {
+    term: Term,
+    leader: Option<ServerId>,
+    is_formed: bool,
+}
+
+impl Leadership {
+    pub(crate) fn of(status: Option<&GroupStatus>) -> Self {
+        status.map_or_else(Self::default, |status| Self {
+            term: status.term,
+            leader: status.leader,
+            is_formed: status.configuration.is_some(),
+        })
+    }
+}

@@ -1,0 +1,716 @@
+//! The event loop. One turn of it: sleep until something happens, take everything that happened, give it to the driver, and
+//! carry out the driver's effects. Any thread can run it; `ownership.rs` says which one does.
+//!
+//! Frames go to the system before the log write begins, so that the followers work while this server's disk does
+//! (dissertation §10.2.1). Both come before the state machines, which the same thread calls between two turns.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use mio::{Events, Poll, Token};
+use raft_proto::apply::{Completion, Unknown};
+use raft_proto::endpoint::{self, Driver, Effect, Event, NotApplied, Notice, Request, Ticket};
+use raft_proto::types::{GroupId, GroupMap, NewEntry, Time};
+
+use super::cell::GroupCell;
+use super::dispatch::{Queue, carry_out, dispatch, hand_over};
+use super::input::{Input, Start, StartAnswer};
+use super::ownership::{Blocking, Ownership};
+use super::shared::{Shared, Stream};
+use super::submission::Rejection;
+use super::work::{Restore, Share, Work};
+use super::work_queue::Taken;
+use crate::callback::caught;
+use crate::config::Dispatch;
+use crate::disk::{Completed, Disk, LogWrite};
+use crate::error::{Refused, StartError};
+use crate::monitoring::status::ServerStatus;
+use crate::net::sockets::Sockets;
+use crate::net::tls::Update;
+use crate::os::clock::Clock;
+use crate::os::sync::lock;
+use crate::requests::proposal::{OpenEntry, Responders};
+use crate::requests::responder::{Recipient, Waiter};
+use crate::requests::table::{Open, OpenRequest, RequestKind, Requests};
+
+/// Wakes the poll.
+pub(crate) const WAKER: Token = Token(0);
+/// The listener.
+pub(crate) const LISTENER: Token = Token(1);
+/// Streams from here on.
+pub(crate) const FIRST_CONNECTION: usize = 8;
+
+/// Carrying out effects can cause new events at once (bytes were sent, a dial failed). They go to the driver in the same turn, at most
+/// this many times.
+const ROUNDS: usize = 8;
+/// The bytes of host requests that one turn gives to the driver. Under overload most are refused, and the disk and the peers must not
+/// wait for the refusals.
+const REQUEST_BYTES: usize = 2 << 20;
+/// If the dispatch could not do work for lack of a descriptor, it gets the work again after this time.
+const POSTPONED_FOR: Duration = Duration::from_millis(100);
+/// A loop that has not looked at its sockets for this time was held up. It looks again before the driver acts on timeouts:
+/// heartbeats may have come meanwhile.
+const HELD_UP_AFTER: Duration = Duration::from_millis(20);
+/// A log write of this many bytes takes longer than a change of threads. So another thread runs the loop meanwhile.
+const LONG_WRITE_BYTES: usize = 192 << 10;
+/// The longest sleep: the system counts milliseconds in 32 bits.
+const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
+
+/// The driver, and everything that carries out its effects.
+pub(crate) struct EventLoop {
+    driver: Driver,
+    clock: Clock,
+    poll: Poll,
+    polled: Events,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) queue: Arc<Queue>,
+    sockets: Sockets,
+    disk: Disk,
+    requests: Requests,
+    /// Taken from the inbox, and not given to the driver yet.
+    inputs: VecDeque<(Input, usize)>,
+    /// Empty: exchanged with the vector of the inbox.
+    spare_inputs: Vec<(Input, usize)>,
+    /// Bytes that were given to the driver since the inbox was last told.
+    processed_bytes: usize,
+    events: Vec<Event>,
+    completed: Vec<Completed>,
+    /// Work that gathers for the dispatch.
+    work: Vec<Work>,
+    /// Work that the dispatch gets again, and when.
+    postponed: Vec<(Time, Work)>,
+    /// Session objects to wake, and when.
+    sleeping: Vec<(Time, Arc<dyn Recipient>)>,
+    /// When reads are late that wait for their state, by group.
+    late_reads: BTreeMap<GroupId, Time>,
+    /// Threads whose deadline is over. The driver ends what it has at the end of the turn.
+    timed_out: Vec<Arc<Waiter>>,
+    stream: Stream,
+    cells: GroupMap<Arc<GroupCell>>,
+    /// Groups that the driver is starting, and the threads that wait for that.
+    starting: Vec<(GroupId, StartAnswer)>,
+    /// Groups whose status is to be published.
+    changed: Vec<GroupId>,
+    /// Groups that refused proposals because too much is in progress.
+    crowded: BTreeSet<GroupId>,
+    /// The queue refused a request, and the host waits for room.
+    is_full: bool,
+    /// The last turn looked at the sockets.
+    has_looked: bool,
+    /// When the loop last looked at them.
+    looked_at: Time,
+    has_begun: bool,
+    is_closing: bool,
+}
+
+/// What the threads of a server do: they run the event loop, and call the hosts in between, until the server closes or fails.
+pub(crate) fn run(ownership: &Ownership<Box<EventLoop>>, shared: &Arc<Shared>, queue: &Arc<Queue>) {
+    while let Some(event_loop) = ownership.acquire() {
+        // The thread that owned the loop may have left work for the hosts.
+        let mut owned = call_hosts(event_loop, ownership, shared, queue);
+        // Work for the hosts waits while this thread writes to the log and tells the peers, but not longer.
+        let mut has_work_waited = false;
+        while let Some(mut event_loop) = owned {
+            let is_over = match caught(|| event_loop.run()) {
+                Ok(Ok(())) if !event_loop.is_closing => None,
+                Ok(result) => Some(result.err().map(|error| format!("polling failed: {error}"))),
+                Err(panic) => Some(Some(defect(&panic))),
+            };
+            if let Some(failure) = is_over {
+                end(event_loop, failure, shared);
+                ownership.end();
+                break;
+            }
+            if std::mem::take(&mut has_work_waited) {
+                let Some(acquired) = call_hosts(event_loop, ownership, shared, queue) else { break };
+                event_loop = acquired;
+            }
+            owned = match event_loop.disk.take_write() {
+                Some(write) => {
+                    has_work_waited = queue.has_work();
+                    write_log(event_loop, write, ownership, shared, queue)
+                }
+                None => call_hosts(event_loop, ownership, shared, queue),
+            };
+        }
+    }
+    // A server that failed still answers its host, until it is closed.
+    if shared.dispatch == Dispatch::Threaded {
+        while dispatch(shared, queue, Share::ALL, None).is_ok() {}
+    }
+}
+
+/// Writes to the log. Releases the loop meanwhile. Returns `None` if the other thread has acquired it.
+fn write_log(
+    event_loop: Box<EventLoop>,
+    write: LogWrite,
+    ownership: &Ownership<Box<EventLoop>>,
+    shared: &Arc<Shared>,
+    queue: &Arc<Queue>,
+) -> Option<Box<EventLoop>> {
+    let clock = event_loop.clock;
+    let blocking = if write.length() < LONG_WRITE_BYTES { Blocking::Write } else { Blocking::Wait };
+    ownership.release(event_loop, blocking);
+    if shared.has_work_takers.load(Ordering::Relaxed) {
+        // A host that does not take the batch is called here.
+        hand_over(shared, queue);
+    }
+    let began = clock.now();
+    let written = write.carry_out();
+    let took = clock.now().since(began);
+    shared.sync.add(took, 1);
+    match ownership.acquire_again(Blocking::Write, took) {
+        Some(mut event_loop) => {
+            let (id, result) = event_loop.disk.written(written);
+            event_loop.events.push(Event::Disk { id, result });
+            Some(event_loop)
+        }
+        None => {
+            shared.inbox.report(Input::Written(written));
+            None
+        }
+    }
+}
+
+/// Does the work for the state machines, if no other thread does it. Releases the loop meanwhile. Returns `None` if
+/// another thread has acquired it.
+fn call_hosts(
+    event_loop: Box<EventLoop>,
+    ownership: &Ownership<Box<EventLoop>>,
+    shared: &Arc<Shared>,
+    queue: &Arc<Queue>,
+) -> Option<Box<EventLoop>> {
+    if shared.dispatch == Dispatch::Host {
+        return Some(event_loop);
+    }
+    let mut work = VecDeque::new();
+    let Taken::Work(dispatcher) = queue.take(usize::MAX, Some(Duration::ZERO), &mut work) else {
+        return Some(event_loop);
+    };
+    let clock = event_loop.clock;
+    let began = clock.now();
+    let blocking = if work.iter().any(|work| dispatcher.waits_in(work)) { Blocking::Wait } else { Blocking::Call };
+    ownership.release(event_loop, blocking);
+    carry_out(dispatcher, work, shared, queue);
+    // Another thread may have queued more meanwhile.
+    while let Ok(1..) = dispatch(shared, queue, Share::ALL, Some(Duration::ZERO)) {}
+    ownership.acquire_again(blocking, clock.now().since(began))
+}
+
+fn defect(panic: &str) -> String {
+    format!("the engine {panic}; this is a defect: please report it")
+}
+
+/// Closes the log, and ends all open requests.
+fn end(mut event_loop: Box<EventLoop>, failure: Option<String>, shared: &Shared) {
+    let closed =
+        failure.map_or_else(|| caught(|| event_loop.close_log()), |failure| Ok(Err(io::Error::other(failure))));
+    let reason = match closed {
+        Ok(Ok(())) => None,
+        Ok(Err(error)) => Some(error.to_string()),
+        Err(panic) => Some(defect(&panic)),
+    };
+    let is_ended = caught(|| event_loop.finish(reason.as_deref()));
+    // Dropping it waits for the disk, and may run into the same defect.
+    let _ = caught(|| drop(event_loop));
+    if let Err(panic) = is_ended {
+        shared.inbox.end(Rejection::Stopped);
+        publish_stop(shared, &format!("ending the loop {panic}"));
+    }
+}
+
+impl EventLoop {
+    /// The loop of an open driver, whose first effects are not carried out yet.
+    pub(crate) fn new(
+        driver: Driver,
+        clock: Clock,
+        poll: Poll,
+        shared: Arc<Shared>,
+        queue: Arc<Queue>,
+        sockets: Sockets,
+        disk: Disk,
+    ) -> Self {
+        Self {
+            driver,
+            clock,
+            poll,
+            polled: Events::with_capacity(256),
+            shared,
+            queue,
+            sockets,
+            disk,
+            requests: Requests::default(),
+            inputs: VecDeque::new(),
+            spare_inputs: Vec::new(),
+            processed_bytes: 0,
+            events: Vec::new(),
+            completed: Vec::new(),
+            work: Vec::new(),
+            postponed: Vec::new(),
+            sleeping: Vec::new(),
+            late_reads: BTreeMap::new(),
+            timed_out: Vec::new(),
+            stream: Stream::default(),
+            cells: GroupMap::default(),
+            starting: Vec::new(),
+            changed: Vec::new(),
+            crowded: BTreeSet::new(),
+            is_full: false,
+            has_looked: false,
+            looked_at: Time::NEVER,
+            has_begun: false,
+            is_closing: false,
+        }
+    }
+
+    /// One turn.
+    fn run(&mut self) -> io::Result<()> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            // Opening the driver queued disk work.
+            self.drive();
+            self.publish();
+        }
+        self.sleep()?;
+        self.take_polled();
+        self.take_inputs();
+        self.drive();
+        // Sessions know better than a waiting thread how a late command ended.
+        self.wake_sessions();
+        self.timed_out.drain(..).for_each(|waiter| waiter.give_up());
+        self.announce_room();
+        self.publish();
+        lock(&self.shared.peers).update(&self.driver, &self.clock);
+        Ok(())
+    }
+
+    fn wake_sessions(&mut self) {
+        if self.sleeping.is_empty() {
+            return;
+        }
+        let now = self.clock.now();
+        for (_, session) in self.sleeping.extract_if(.., |(at, _)| *at <= now) {
+            let group = session.group_id();
+            session.wake(self.stream.of(group));
+        }
+    }
+
+    /// Lets the driver close its log. Only events of the disk count; requests that still come are refused at the end.
+    fn close_log(&mut self) -> io::Result<()> {
+        self.events.clear();
+        self.sockets.stop_listening();
+        self.disk.stop_filling();
+        while !self.driver.is_log_closed() {
+            if let Some(write) = self.disk.take_write() {
+                let (id, result) = self.disk.written(write.carry_out());
+                self.events.push(Event::Disk { id, result });
+                self.drive();
+                continue;
+            }
+            let timeout = if self.shared.inbox.may_sleep() { None } else { Some(Duration::ZERO) };
+            let result = self.poll.poll(&mut self.polled, timeout);
+            self.shared.inbox.awake();
+            result.or_else(|error| if error.kind() == io::ErrorKind::Interrupted { Ok(()) } else { Err(error) })?;
+            self.shared.inbox.take(&mut self.spare_inputs, std::mem::take(&mut self.processed_bytes));
+            for (input, cost_bytes) in self.spare_inputs.drain(..) {
+                match input {
+                    Input::Disk(completed) => self.completed.push(completed),
+                    Input::Written(written) => self.completed.push(self.disk.written(written)),
+                    other => self.inputs.push_back((other, cost_bytes)),
+                }
+            }
+            self.events.extend(self.completed.drain(..).map(|(id, result)| Event::Disk { id, result }));
+            self.drive();
+        }
+        Ok(())
+    }
+
+    fn sleep(&mut self) -> io::Result<()> {
+        let now = self.clock.now();
+        let postponed = self.postponed.iter().map(|(at, _)| *at).min().unwrap_or(Time::NEVER);
+        let sleeping = self.sleeping.iter().map(|(at, _)| *at).min().unwrap_or(Time::NEVER);
+        let late_reads = self.late_reads.values().min().copied().unwrap_or(Time::NEVER);
+        let deadline = self.driver.deadline().min(self.sockets.deadline()).min(postponed).min(sleeping).min(late_reads);
+        let is_busy = deadline <= now || self.sockets.is_busy() || !self.events.is_empty() || !self.inputs.is_empty();
+        let has_requests = !self.shared.inbox.may_sleep();
+        let timeout = match is_busy || has_requests {
+            true => Duration::ZERO,
+            false => deadline.since(now).min(LONGEST_SLEEP),
+        };
+        // Requests go out at once. The turn after that looks at the sockets.
+        if has_requests && std::mem::replace(&mut self.has_looked, false) {
+            self.polled.clear();
+            return Ok(());
+        }
+        self.has_looked = true;
+        let result = self.look(timeout);
+        self.shared.inbox.awake();
+        result
+    }
+
+    /// Finds the sockets that are ready. Waits for one at most for `timeout`.
+    fn look(&mut self, timeout: Duration) -> io::Result<()> {
+        let latest = self.clock.now() + timeout;
+        match self.poll.poll(&mut self.polled, Some(timeout)) {
+            Ok(()) => self.looked_at = self.clock.now().min(latest),
+            // This also happens when a stopped process continues.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn take_polled(&mut self) {
+        let now = self.clock.now();
+        for polled in &self.polled {
+            match polled.token() {
+                WAKER => (),
+                LISTENER => self.sockets.accept(now, &mut self.events),
+                _ => self.sockets.ready(polled, &mut self.events),
+            }
+        }
+        self.work.extend(self.postponed.extract_if(.., |(at, _)| *at <= now).map(|(_, work)| work));
+        let late = self.late_reads.extract_if(.., |_, until| *until <= now);
+        self.work.extend(late.map(|(group, _)| Work::EndLateReads { group }));
+        self.sockets.tick(now, &mut self.events);
+        self.sockets.read(now, |id| self.driver.can_wait(id), &mut self.events);
+    }
+
+    fn take_inputs(&mut self) {
+        self.shared.inbox.take(&mut self.spare_inputs, std::mem::take(&mut self.processed_bytes));
+        // Reports of the server's own threads come before requests of the host, because they free what the requests wait for.
+        let mut reports = std::mem::take(&mut self.spare_inputs);
+        self.inputs.extend(reports.extract_if(.., |(_, cost_bytes)| *cost_bytes > 0));
+        for (report, _) in reports.drain(..) {
+            self.take_input(report);
+        }
+        self.spare_inputs = reports;
+        while self.processed_bytes < REQUEST_BYTES
+            && let Some((request, cost_bytes)) = self.inputs.pop_front()
+        {
+            self.processed_bytes += cost_bytes;
+            self.take_input(request);
+        }
+    }
+
+    fn take_input(&mut self, input: Input) {
+        match input {
+            Input::Propose { group, entries, deadline, is_persistent } => {
+                let (requests, at) = (&mut self.requests, self.clock.now());
+                if let Some(cell) = self.cells.get(&group) {
+                    cell.counters.proposed(entries.iter().map(|entry| entry.responders.len()).sum());
+                }
+                let entries = entries.into_iter().map(|OpenEntry { commands, responders }| {
+                    (requests.insert(Open::Entry { group, responders, at }), NewEntry::commands(commands))
+                });
+                let entries = entries.collect();
+                self.events.push(match deadline {
+                    Some(deadline) if is_persistent => Event::ProposePersistently { group, entries, deadline },
+                    _ => Event::Propose { group, entries, deadline },
+                });
+            }
+            Input::Session { group, entry, responder, deadline } => {
+                let responders = Responders::one(responder);
+                let ticket = self.requests.insert(Open::Entry { group, responders, at: self.clock.now() });
+                self.events.push(Event::Propose { group, entries: vec![(ticket, entry)], deadline });
+            }
+            Input::Request { open, request } => self.request(open, request),
+            Input::Requests(requests) => requests.into_iter().for_each(|(open, request)| self.request(open, request)),
+            Input::TimedOut(waiter) => self.timed_out.push(waiter),
+            Input::ReadWaits(group, until) => {
+                let first = self.late_reads.entry(group).or_insert(until);
+                *first = until.min(*first);
+            }
+            Input::Start(start) => self.start(*start),
+            Input::Event(event) => self.events.push(event),
+            Input::Written(written) => {
+                let (id, result) = self.disk.written(written);
+                self.events.push(Event::Disk { id, result });
+            }
+            Input::Disk((id, result)) => self.events.push(Event::Disk { id, result }),
+            Input::Postponed(work) => self.postponed.push((self.clock.now() + POSTPONED_FOR, work)),
+            Input::Wake(session, at) => self.sleeping.push((at, session)),
+            Input::Resolved(resolved) => self.sockets.resolved(resolved, &mut self.events),
+            Input::Credentials(Update::Credentials(new)) => self.sockets.use_credentials(new, &mut self.events),
+            Input::Credentials(Update::Warning(message)) => self.sockets.warn(message),
+            Input::Defect(message) => panic!("{message}"),
+            Input::Full => self.is_full = true,
+            Input::Close => {
+                self.events.push(Event::Close);
+                self.is_closing = true;
+            }
+        }
+    }
+
+    fn request(&mut self, open: OpenRequest, request: Request) {
+        let group = open.group;
+        let ticket = self.requests.insert(Open::Request(open));
+        self.events.push(Event::Request { group, ticket, request });
+    }
+
+    /// Takes the responders of an entry that was proposed here, and is committed now.
+    fn take_responders(&mut self, ticket: Ticket, now: Time) -> Responders {
+        match self.requests.take(ticket) {
+            Open::Entry { group, responders, at } => {
+                if let Some(cell) = self.cells.get(&group) {
+                    cell.counters.commit.add(now.since(at), responders.len());
+                }
+                responders
+            }
+            Open::Request(_) => panic!("{ticket:?} is not that of an entry"),
+        }
+    }
+
+    fn start(&mut self, start: Start) {
+        let Start { group, machine, applied, takes_work, how, answer } = start;
+        if self.cells.get(&group).is_some() {
+            let _ = crate::callback::call(|| drop(machine));
+            return answer.complete(Err(StartError::AlreadyStarted(group)));
+        }
+        let cell = Arc::new(GroupCell::new(group));
+        self.cells.insert(group, cell.clone());
+        lock(&self.shared.groups).insert(group, cell.clone());
+        self.work.push(Work::Start { cell, machine, included: applied, takes_work });
+        self.events.push(Event::StartGroup { group, how, applied });
+        self.starting.push((group, answer));
+    }
+
+    /// Gives the driver all events, and carries out its effects.
+    fn drive(&mut self) {
+        let (at, time) = self.clock.wall();
+        self.driver.set_wall_clock(at, time);
+        for round in 0..ROUNDS {
+            let mut now = self.clock.now();
+            // If polling fails, the next turn finds that, too.
+            let was_held_up = now.since(self.looked_at) > HELD_UP_AFTER && !self.is_closing;
+            if was_held_up && self.look(Duration::ZERO).is_ok() {
+                self.take_polled();
+                now = self.clock.now();
+            }
+            for event in self.events.drain(..) {
+                self.driver.handle(now, event);
+            }
+            self.driver.flush(now);
+            let effects = self.driver.take_effects();
+            if round > 0 && effects.is_empty() && !was_held_up {
+                break;
+            }
+            self.carry_out(effects);
+            if self.events.is_empty() {
+                break;
+            }
+        }
+    }
+
+    fn carry_out(&mut self, effects: Vec<Effect>) {
+        // Publish the status before notifying.
+        if effects.iter().any(|effect| matches!(effect, Effect::Complete { .. } | Effect::Notice(_))) {
+            self.publish();
+        }
+        let mut disk_work = Vec::new();
+        for effect in effects {
+            match effect {
+                Effect::Disk { id, work } => disk_work.push((id, work)),
+                Effect::Dial { connection, address, is_of_stranger } => {
+                    self.sockets.dial(connection, address, is_of_stranger, &mut self.events);
+                }
+                Effect::Send { connection, frame } => self.sockets.send(connection, frame),
+                Effect::Close { connection } => self.sockets.close(connection),
+                Effect::Apply { group, entries, tickets } => {
+                    let now = self.clock.now();
+                    let proposed = tickets.into_iter().map(|(at, ticket)| (at, self.take_responders(ticket, now)));
+                    let proposed = proposed.collect();
+                    self.work.push(Work::Apply { group, entries, proposed });
+                }
+                Effect::Complete { group, tickets, outcome } => {
+                    if outcome == endpoint::Outcome::NotApplied(NotApplied::Overloaded) {
+                        self.crowded.insert(group);
+                    }
+                    let completion = Completion::from(outcome);
+                    for ticket in tickets {
+                        self.requests.take(ticket).answer(&completion, self.stream.of(group));
+                    }
+                }
+                Effect::Repeating { tickets } => tickets.into_iter().for_each(|it| self.requests.note_repeated(it)),
+                Effect::ReadReady { ticket, after, .. } => match self.requests.take(ticket) {
+                    Open::Request(request) => self.work.push(Work::Read { request, after }),
+                    Open::Entry { .. } => panic!("{ticket:?} is not that of a read"),
+                },
+                Effect::EndReads { group, reason } => self.work.push(Work::EndReads { group, reason }),
+                Effect::BeginSnapshot { group, .. } => self.work.push(Work::BeginSnapshot { group }),
+                Effect::SnapshotMore { group } => self.work.push(Work::SnapshotStep { group }),
+                Effect::ReleaseSnapshot { group } => self.work.push(Work::ReleaseSnapshot { group }),
+                Effect::Restore { group, file, meta } => {
+                    let restore = Restore { group, file, meta, with_host: true, is_waiting: false };
+                    self.work.push(Work::Restore(restore));
+                }
+                Effect::RestoreSessions { group, file, meta } => {
+                    let restore = Restore { group, file, meta, with_host: false, is_waiting: false };
+                    self.work.push(Work::Restore(restore));
+                }
+                Effect::Started { group, result } => self.started(group, result),
+                Effect::Ask { connection, group, question } => {
+                    let answer = Box::new(super::questions::answer(&self.shared, group, question));
+                    self.events.push(Event::Answered { connection, group, answer });
+                }
+                Effect::Notice(notice) => self.notify(notice),
+            }
+        }
+        if !self.cells.is_empty() {
+            // Before that, there is no state machine that could receive them.
+            self.sockets.take_notices().into_iter().for_each(|notice| self.notify(notice));
+        }
+        self.sockets.write(self.clock.now(), &mut self.events);
+        for (id, work) in disk_work {
+            self.disk.submit(id, work);
+        }
+        self.hand_out();
+    }
+
+    /// Tells the host what happened.
+    fn notify(&mut self, notice: Notice) {
+        self.shared.record(&notice);
+        self.work.push(Work::Notice(notice));
+    }
+
+    /// Tells the host when there is room again, after requests were refused for lack of it.
+    fn announce_room(&mut self) {
+        if !self.is_full && self.crowded.is_empty() {
+            return;
+        }
+        let was_crowded = !self.crowded.is_empty();
+        self.crowded.retain(|&group| !self.driver.has_room(group));
+        if !self.crowded.is_empty() {
+            return;
+        }
+        let is_relieved = self.shared.end_shortages();
+        self.is_full = self.shared.is_short();
+        if is_relieved || was_crowded {
+            self.notify(Notice::Room);
+            self.hand_out();
+        }
+    }
+
+    /// Gives the dispatch its work.
+    fn hand_out(&mut self) {
+        for (group, completions) in self.stream.take() {
+            self.shared.will_deliver(completions.len());
+            self.work.push(Work::Complete { group, completions });
+        }
+        if !self.work.is_empty() {
+            self.queue.push(self.work.drain(..));
+        }
+    }
+
+    /// The driver started a group, or refused to.
+    fn started(&mut self, group: GroupId, result: Result<(), String>) {
+        let Some(place) = self.starting.iter().position(|(of, _)| *of == group) else { return };
+        let (_, answer) = self.starting.swap_remove(place);
+        match result {
+            Ok(()) => {
+                // The caller gets a handle next, and may ask it for the status.
+                self.publish();
+                answer.complete(Ok(()));
+            }
+            Err(reason) => {
+                self.cells.remove(&group);
+                lock(&self.shared.groups).remove(&group);
+                self.work.push(Work::Forget { group });
+                answer.complete(Err(StartError::Stopped { group, reason }));
+            }
+        }
+    }
+
+    /// Publishes the statuses that have changed.
+    fn publish(&mut self) {
+        self.driver.take_changed(&mut self.changed);
+        for &id in &self.changed {
+            let Some(cell) = self.cells.get(&id) else { continue };
+            cell.publish(|status| {
+                let is_started = self.driver.update_group_status(id, status);
+                if !status.followers.is_empty() {
+                    cell.counters.grown(self.clock.now(), status.last);
+                }
+                is_started
+            });
+        }
+        let mut published = lock(&self.shared.status);
+        // This copies only if a reader still holds the last one.
+        let published = Arc::make_mut(&mut published);
+        self.driver.update_server_status(&mut published.engine);
+        published.accept_error = self.sockets.accept_error().map(str::to_owned);
+    }
+
+    /// Ends all open requests: the server is closed, or stopped for a reason. Every request ends once, even if the driver failed.
+    fn finish(&mut self, stopped: Option<&str>) {
+        let (rejection, refused, reason, not_applied) = match stopped {
+            None => (Rejection::Closed, Refused::Closed, Unknown::Closed, NotApplied::Closed),
+            Some(_) => (Rejection::Stopped, Refused::Stopped, Unknown::Stopped, NotApplied::Stopped),
+        };
+        let not_applied = Completion::not_applied(not_applied);
+        if let Some(reason) = stopped {
+            publish_stop(&self.shared, reason);
+        }
+        let left = self.shared.inbox.end(rejection);
+        let inputs: Vec<Input> = self.inputs.drain(..).map(|(input, _)| input).chain(left).collect();
+        for (_, answer) in std::mem::take(&mut self.starting) {
+            answer.complete(Err(refused.clone().into()));
+        }
+        for input in inputs {
+            self.refuse(input, &refused, &not_applied);
+        }
+        for open in self.requests.drain() {
+            let (group, completion) = match &open {
+                Open::Entry { group, .. } => (*group, Completion::unknown(reason)),
+                Open::Request(OpenRequest { group, kind: RequestKind::Operation, .. }) => {
+                    (*group, Completion::unknown(reason))
+                }
+                Open::Request(request) => (request.group, not_applied.clone()),
+            };
+            open.answer(&completion, self.stream.of(group));
+        }
+        self.timed_out.drain(..).for_each(|waiter| waiter.give_up());
+        for (_, session) in std::mem::take(&mut self.sleeping) {
+            session.end(self.stream.of(session.group_id()));
+        }
+        if let Some(reason) = stopped {
+            self.notify(Notice::ServerStopped { reason: reason.to_owned() });
+        }
+        self.hand_out();
+    }
+
+    /// Ends a request that never reached the driver: it is certainly not applied.
+    fn refuse(&mut self, input: Input, refused: &Refused, not_applied: &Completion) {
+        match input {
+            Input::Propose { group, entries, .. } => {
+                for OpenEntry { responders, .. } in entries {
+                    responders.end(self.stream.of(group), not_applied);
+                }
+            }
+            Input::Session { group, responder, .. } => responder.answer(not_applied.clone(), self.stream.of(group)),
+            Input::Request { open, .. } => open.responder.answer(not_applied.clone(), self.stream.of(open.group)),
+            Input::Requests(requests) => {
+                for (open, _) in requests {
+                    open.responder.answer(not_applied.clone(), self.stream.of(open.group));
+                }
+            }
+            Input::TimedOut(waiter) => waiter.give_up(),
+            Input::Wake(session, _) => session.end(self.stream.of(session.group_id())),
+            Input::Start(start) => {
+                let Start { machine, answer, .. } = *start;
+                let _ = crate::callback::call(|| drop(machine));
+                answer.complete(Err(refused.clone().into()));
+            }
+            _ => (),
+        }
+    }
+}
+
+fn publish_stop(shared: &Shared, reason: &str) {
+    let mut published = lock(&shared.status);
+    let mut status = ServerStatus::clone(&published);
+    status.engine.stopped.get_or_insert_with(|| reason.to_owned());
+    *published = Arc::new(status);
+}

@@ -1,0 +1,405 @@
+//! Model checks of what the threads of a server share: the two queues between them, and the event loop. Nothing is lost,
+//! nothing comes twice, and no wake-up is missed. Loom runs a small program in every interleaving of its threads.
+//!
+//! `submission.rs`, `work_queue.rs` and `ownership.rs` are compiled a second time here, with the locks of loom.
+
+/// Replaces `crate::os::sync` for the queues, with the locks of loom. In a model, no timeout ever ends.
+mod sync {
+    pub(super) use loom::sync::{Condvar, Mutex, MutexGuard};
+    use std::time::Duration;
+
+    pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+        mutex.lock().expect("no panic in a model")
+    }
+
+    pub(super) fn wait<'a, T>(
+        condition: &Condvar,
+        guard: MutexGuard<'a, T>,
+        _timeout: Option<Duration>,
+    ) -> MutexGuard<'a, T> {
+        condition.wait(guard).expect("no panic in a model")
+    }
+
+    pub(super) fn wait_briefly<'a, T>(
+        mutex: &'a Mutex<T>,
+        _condition: &Condvar,
+        guard: MutexGuard<'a, T>,
+        _timeout: Duration,
+    ) -> MutexGuard<'a, T> {
+        drop(guard);
+        loom::thread::yield_now();
+        lock(mutex)
+    }
+}
+
+#[allow(dead_code, clippy::duplicate_mod, reason = "the models use a part of it")]
+#[path = "ownership.rs"]
+mod ownership;
+#[allow(dead_code, clippy::duplicate_mod, reason = "the models use a part of it")]
+#[path = "submission.rs"]
+mod submission;
+#[allow(dead_code, clippy::duplicate_mod, reason = "the models use a part of it")]
+#[path = "work_queue.rs"]
+mod work_queue;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use loom::sync::{Arc, Condvar, Mutex};
+use loom::thread;
+
+use self::ownership::{Blocking, Ownership};
+use self::submission::{Inbox, Rejection, Wake};
+use self::work_queue::{Announce, Taken, WorkQueue};
+
+/// Runs every interleaving with up to two preemptions. Nearly all errors show there, and it takes only seconds.
+fn model(program: impl Fn() + Sync + Send + 'static) {
+    let mut builder = loom::model::Builder::new();
+    builder.preemption_bound = Some(2);
+    builder.check(program);
+}
+
+/// Stands for the loop's poll. A wake before the sleep is not lost.
+#[derive(Clone, Default)]
+struct Poll(Arc<(Mutex<usize>, Condvar)>);
+
+impl Poll {
+    fn sleep(&self) {
+        let mut wakes = self.0.0.lock().unwrap();
+        while *wakes == 0 {
+            wakes = self.0.1.wait(wakes).unwrap();
+        }
+        *wakes = 0;
+    }
+}
+
+impl Wake for Poll {
+    fn wake(&self) {
+        *self.0.0.lock().unwrap() += 1;
+        self.0.1.notify_one();
+    }
+}
+
+/// The loop: takes until it has `count` items. If a wake is lost, it hangs, and loom reports a deadlock.
+fn take_all(inbox: &Inbox<u32, Poll>, poll: &Poll, count: usize) -> Vec<u32> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        if inbox.may_sleep() {
+            poll.sleep();
+        }
+        inbox.awake();
+        let mut taken = Vec::new();
+        inbox.take(&mut taken, 0);
+        all.extend(taken.into_iter().map(|(item, _)| item));
+    }
+    all
+}
+
+#[test]
+fn a_submission_is_taken_once_and_wakes_the_loop() {
+    model(|| {
+        let poll = Poll::default();
+        let inbox = Arc::new(Inbox::new(poll.clone(), 100));
+        let host = {
+            let inbox = inbox.clone();
+            thread::spawn(move || {
+                inbox.submit(1, 10).unwrap();
+                inbox.submit(2, 10).unwrap();
+            })
+        };
+        let disk = {
+            let inbox = inbox.clone();
+            thread::spawn(move || inbox.report(10))
+        };
+        let mut taken = take_all(&inbox, &poll, 3);
+        let place = |item| taken.iter().position(|taken| *taken == item).unwrap();
+        assert!(place(1) < place(2), "one thread's submissions stay in order");
+        taken.sort_unstable();
+        assert_eq!(taken, [1, 2, 10]);
+        host.join().unwrap();
+        disk.join().unwrap();
+    });
+}
+
+#[test]
+fn requests_that_join_another_are_taken_once() {
+    model(|| {
+        let poll = Poll::default();
+        let inbox = Arc::new(Inbox::new(poll.clone(), 100));
+        let join = |more: u32| {
+            move |last: Option<&mut u32>| match last {
+                Some(last) => {
+                    *last += more;
+                    None
+                }
+                None => Some(more),
+            }
+        };
+        let host = {
+            let inbox = inbox.clone();
+            thread::spawn(move || {
+                inbox.submit_to(7, 10, join(1)).unwrap();
+                inbox.submit_to(7, 10, join(2)).unwrap();
+            })
+        };
+        let other = {
+            let inbox = inbox.clone();
+            thread::spawn(move || inbox.submit_to(7, 10, join(4)).unwrap())
+        };
+        let (mut sum, mut cost) = (0, 0);
+        while sum < 7 {
+            if inbox.may_sleep() {
+                poll.sleep();
+            }
+            inbox.awake();
+            let mut taken = Vec::new();
+            inbox.take(&mut taken, cost);
+            cost = taken.iter().map(|(_, cost)| cost).sum();
+            sum += taken.iter().map(|(item, _)| item).sum::<u32>();
+        }
+        inbox.take(&mut Vec::new(), cost);
+        assert_eq!((sum, inbox.queued_bytes()), (7, 0), "the budget is returned in full");
+        host.join().unwrap();
+        other.join().unwrap();
+    });
+}
+
+#[test]
+fn a_nudge_wakes_the_loop_for_a_quiet_report() {
+    model(|| {
+        let poll = Poll::default();
+        let inbox = Arc::new(Inbox::new(poll.clone(), 100));
+        let dispatch = {
+            let inbox = inbox.clone();
+            thread::spawn(move || {
+                inbox.report_quietly(1);
+                inbox.nudge();
+            })
+        };
+        assert_eq!(take_all(&inbox, &poll, 1), [1]);
+        dispatch.join().unwrap();
+    });
+}
+
+#[test]
+fn the_loop_takes_all_requests_accepted_before_a_close() {
+    model(|| {
+        let poll = Poll::default();
+        let inbox = Arc::new(Inbox::new(poll.clone(), 100));
+        let host = {
+            let inbox = inbox.clone();
+            thread::spawn(move || inbox.submit(1, 10))
+        };
+        let closer = {
+            let inbox = inbox.clone();
+            thread::spawn(move || inbox.close(99))
+        };
+        let mut taken = Vec::new();
+        while taken.last() != Some(&99) {
+            taken.append(&mut take_all(&inbox, &poll, 1));
+        }
+        taken.append(&mut inbox.end(Rejection::Closed));
+        match host.join().unwrap() {
+            Ok(()) => assert_eq!(taken, [1, 99]),
+            Err(rejection) => assert_eq!((rejection, taken), (Rejection::Closed, vec![99])),
+        }
+        closer.join().unwrap();
+        inbox.report(5);
+        assert!(inbox.end(Rejection::Closed).is_empty(), "a report after the end is dropped");
+    });
+}
+
+#[test]
+fn a_full_queue_refuses_until_requests_are_processed() {
+    model(|| {
+        let inbox = Inbox::new(Poll::default(), 100);
+        inbox.submit(1, 60).unwrap();
+        assert_eq!(inbox.submit(2, 41), Err(Rejection::Full));
+        inbox.submit(3, 40).unwrap();
+        inbox.report(4);
+        let mut taken = Vec::new();
+        inbox.take(&mut taken, 0);
+        assert_eq!(taken, [(1, 60), (3, 40), (4, 0)]);
+        assert_eq!(inbox.submit(5, 1), Err(Rejection::Full), "requests that are taken but not processed still count");
+        inbox.take(&mut Vec::new(), 60);
+        inbox.submit(5, 60).unwrap();
+    });
+}
+
+/// Stands for the descriptor that a host polls: true while it is readable.
+#[derive(Clone, Default)]
+struct Descriptor(Arc<Mutex<bool>>);
+
+impl Announce for Descriptor {
+    fn announce(&self, has_work: bool) {
+        *self.0.lock().unwrap() = has_work;
+    }
+}
+
+type Queue = WorkQueue<u32, Vec<u32>, Descriptor>;
+
+/// Works until the queue closes. The dispatcher is the list of the work that was done.
+fn work(queue: &Queue) {
+    let mut taken = VecDeque::new();
+    while let Taken::Work(mut done) = queue.take(usize::MAX, None, &mut taken) {
+        done.extend(taken.drain(..));
+        queue.give_back(done);
+    }
+}
+
+#[test]
+fn two_workers_do_all_work_once_and_in_order() {
+    model(|| {
+        let queue = Arc::new(Queue::new(Vec::new(), Descriptor::default()));
+        let workers: Vec<_> = (0..2)
+            .map(|_| {
+                let queue = queue.clone();
+                thread::spawn(move || work(&queue))
+            })
+            .collect();
+        queue.push([1]);
+        queue.push([2, 3]);
+        queue.close();
+        let (mut done, left) = queue.take_last();
+        done.extend(left);
+        assert_eq!(done, [1, 2, 3]);
+        workers.into_iter().for_each(|worker| worker.join().unwrap());
+    });
+}
+
+#[test]
+fn new_work_wakes_a_sleeping_worker() {
+    model(|| {
+        let queue = Arc::new(Queue::new(Vec::new(), Descriptor::default()));
+        let worker = {
+            let queue = queue.clone();
+            thread::spawn(move || {
+                let mut all = Vec::new();
+                while all.len() < 2 {
+                    let mut taken = VecDeque::new();
+                    let Taken::Work(done) = queue.take(1, None, &mut taken) else {
+                        panic!("an open queue ended the wait")
+                    };
+                    all.extend(taken);
+                    queue.give_back(done);
+                }
+                all
+            })
+        };
+        queue.push([1]);
+        queue.push([2]);
+        assert_eq!(worker.join().unwrap(), [1, 2]);
+    });
+}
+
+#[test]
+fn the_descriptor_shows_work_that_no_thread_does() {
+    model(|| {
+        let descriptor = Descriptor::default();
+        let queue = Arc::new(Queue::new(Vec::new(), descriptor.clone()));
+        let pusher = {
+            let queue = queue.clone();
+            thread::spawn(move || queue.push([1, 2]))
+        };
+        // A host that takes one piece at a time, without waiting.
+        let mut taken = VecDeque::new();
+        if let Taken::Work(done) = queue.take(1, Some(std::time::Duration::ZERO), &mut taken) {
+            queue.give_back(done);
+        }
+        pusher.join().unwrap();
+        assert!(*descriptor.0.lock().unwrap(), "one or two pieces are left");
+        while taken.len() < 2 {
+            let Taken::Work(done) = queue.take(1, Some(std::time::Duration::ZERO), &mut taken) else {
+                panic!("the work that is left was not given out")
+            };
+            queue.give_back(done);
+        }
+        assert_eq!(taken, [1, 2]);
+        assert!(!*descriptor.0.lock().unwrap());
+    });
+}
+
+#[test]
+fn one_thread_owns_the_loop_and_none_loses_it() {
+    model(|| {
+        // The event loop counts how often it was run.
+        let ownership = Arc::new(Ownership::new(0));
+        let run = |ownership: &Ownership<u32>| {
+            let mut runs = 0;
+            while let Some(turn) = ownership.acquire() {
+                let mut held = Some(turn);
+                while let Some(turn) = held {
+                    runs += 1;
+                    if turn == 2 {
+                        ownership.end();
+                        return runs;
+                    }
+                    ownership.release(turn + 1, Blocking::Write);
+                    held = ownership.acquire_again(Blocking::Write, Duration::ZERO);
+                }
+            }
+            runs
+        };
+        let other = {
+            let ownership = ownership.clone();
+            thread::spawn(move || run(&ownership))
+        };
+        assert_eq!(run(&ownership) + other.join().unwrap(), 3);
+    });
+}
+
+#[test]
+fn the_watching_thread_acquires_a_free_loop() {
+    model(|| {
+        let ownership = Arc::new(Ownership::new(()));
+        let called = Arc::new((Mutex::new(false), Condvar::new()));
+        let host = {
+            let (ownership, called) = (ownership.clone(), called.clone());
+            thread::spawn(move || {
+                let Some(turn) = ownership.acquire() else { return };
+                ownership.release(turn, Blocking::Call);
+                // A callback that returns only when another thread has run a turn.
+                let mut is_over = called.0.lock().unwrap();
+                while !*is_over {
+                    is_over = called.1.wait(is_over).unwrap();
+                }
+                assert!(ownership.acquire_again(Blocking::Call, Duration::ZERO).is_none());
+                assert!(ownership.acquire().is_none());
+            })
+        };
+        if ownership.acquire().is_some() {
+            *called.0.lock().unwrap() = true;
+            called.1.notify_one();
+            ownership.end();
+        }
+        host.join().unwrap();
+    });
+}
+
+/// The disk and the host are slow at the same time.
+#[test]
+fn the_third_thread_takes_a_turn_when_two_wait() {
+    model(|| {
+        let ownership = Arc::new(Ownership::new(()));
+        let run = Arc::new((Mutex::new(false), Condvar::new()));
+        let waiting = |rest| {
+            let (ownership, run) = (ownership.clone(), run.clone());
+            thread::spawn(move || {
+                let Some(turn) = ownership.acquire() else { return };
+                ownership.release(turn, rest);
+                // This ends only when the third thread has run a turn.
+                let mut is_over = run.0.lock().unwrap();
+                while !*is_over {
+                    is_over = run.1.wait(is_over).unwrap();
+                }
+            })
+        };
+        let others = [waiting(Blocking::Write), waiting(Blocking::Call)];
+        if ownership.acquire().is_some() {
+            *run.0.lock().unwrap() = true;
+            run.1.notify_all();
+            ownership.end();
+        }
+        others.into_iter().for_each(|other| other.join().unwrap());
+    });
+}

@@ -1,0 +1,264 @@
+//! What the threads of a server share: the queue into the loop, the groups, and the published statuses.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+
+use raft_proto::apply::Completion;
+use raft_proto::endpoint::Notice;
+use raft_proto::types::GroupId;
+
+use super::cell::GroupCell;
+use super::input::Input;
+use super::signal::{Reason, Signal};
+use super::submission::{Inbox, Rejection, Wake};
+use crate::config::Dispatch;
+use crate::error::Refused;
+use crate::monitoring::history::{History, Log, PastEvent};
+use crate::monitoring::metrics::Histogram;
+use crate::monitoring::peers::PeerWatch;
+use crate::monitoring::status::ServerStatus;
+use crate::os::clock::Clock;
+use crate::os::forks;
+use crate::os::sync::{Mutex, lock};
+use crate::requests::budget::{Budget, Charge};
+
+/// Wakes the loop's poll.
+pub(crate) struct LoopWaker(pub(crate) mio::Waker);
+
+impl Wake for LoopWaker {
+    fn wake(&self) {
+        // The counter behind it can be full only for a moment: mio empties it and tries again.
+        let _ = self.0.wake();
+    }
+}
+
+/// Everything that the threads of one server share.
+pub(crate) struct Shared {
+    pub(crate) inbox: Arc<Inbox<Input, LoopWaker>>,
+    pub(crate) signal: Arc<Signal>,
+    pub(crate) dispatch: Dispatch,
+    pub(crate) max_entry_bytes: usize,
+    pub(crate) groups: Mutex<BTreeMap<GroupId, Arc<GroupCell>>>,
+    pub(crate) status: Mutex<Arc<ServerStatus>>,
+    pub(crate) cluster: String,
+    pub(crate) name: Option<raft_proto::types::ServerName>,
+    pub(crate) peers: Mutex<PeerWatch>,
+    /// What reads, queries and operations hold until they are answered.
+    open_requests: Arc<Budget>,
+    /// Completions that the loop made, and that wait for a busy host to be called.
+    undelivered: AtomicUsize,
+    /// How many forks led to the process that opened the server.
+    forks: u32,
+    pub(crate) is_closed: AtomicBool,
+    /// Some host takes its commands out: see [`StateMachine::takes_work`](crate::StateMachine::takes_work).
+    pub(crate) has_work_takers: AtomicBool,
+    pub(crate) clock: Clock,
+    /// How long log writes took.
+    pub(crate) sync: Histogram,
+    /// The events that are about no group.
+    pub(crate) history: History,
+    /// The configuration, as operators get it.
+    pub(crate) settings: Vec<(String, String)>,
+    /// The host's log.
+    log: Option<Log>,
+    /// The [shortages](Shortage) for which requests were refused, and of whose end the host was not told yet.
+    shortages: AtomicU8,
+}
+
+/// What a request was refused for.
+#[derive(Clone, Copy)]
+enum Shortage {
+    /// The queue into the loop is full.
+    Queue = 1,
+    /// Too much waits for an answer.
+    OpenRequests = 2,
+    /// The host has not taken its completions.
+    Completions = 4,
+}
+
+/// While more completions than this wait for the host, requests are refused.
+const MAX_UNTAKEN: usize = 1 << 17;
+
+impl Shared {
+    pub(crate) fn new(
+        inbox: Arc<Inbox<Input, LoopWaker>>,
+        signal: Arc<Signal>,
+        config: &crate::config::Config,
+        status: ServerStatus,
+        clock: Clock,
+    ) -> Self {
+        Self {
+            inbox,
+            signal,
+            dispatch: config.dispatch,
+            max_entry_bytes: config.settings.max_entry_bytes,
+            groups: Mutex::default(),
+            status: Mutex::new(Arc::new(status)),
+            cluster: config.cluster.clone(),
+            name: config.settings.name,
+            peers: Mutex::default(),
+            open_requests: Budget::new(config.settings.queue_bytes),
+            undelivered: AtomicUsize::new(0),
+            forks: forks::count(),
+            is_closed: AtomicBool::new(false),
+            has_work_takers: AtomicBool::new(false),
+            clock,
+            sync: Histogram::default(),
+            history: History::default(),
+            settings: crate::config::listed::settings(config),
+            log: config.log.clone(),
+            shortages: AtomicU8::new(0),
+        }
+    }
+
+    /// The server's status at the end of the loop's last turn.
+    pub(crate) fn server_status(&self) -> ServerStatus {
+        let mut status = ServerStatus::clone(&lock(&self.status));
+        status.is_closed = self.is_closed.load(Ordering::Acquire);
+        status.queued_bytes = self.queued_bytes();
+        status
+    }
+
+    /// A forked child has none of the threads, and their locks may be held for ever: refuses its calls.
+    pub(crate) fn check_process(&self) -> Result<(), Refused> {
+        if self.forks == forks::count() { Ok(()) } else { Err(Refused::Forked) }
+    }
+
+    /// Puts a request into the queue.
+    pub(crate) fn submit(&self, input: Input, cost_bytes: usize) -> Result<(), Refused> {
+        self.submit_by(cost_bytes, |inbox| inbox.submit(input, cost_bytes))
+    }
+
+    /// Puts proposals of a group into the queue, or adds them to those that wait there. `add` gets the last ones, and
+    /// returns what to queue.
+    pub(crate) fn submit_to(
+        &self,
+        group: GroupId,
+        cost_bytes: usize,
+        add: impl FnOnce(Option<&mut Input>) -> Option<Input>,
+    ) -> Result<(), Refused> {
+        self.submit_by(cost_bytes, |inbox| inbox.submit_to(group.0, cost_bytes, add))
+    }
+
+    /// Takes what a read, a query or an operation costs until it is answered.
+    pub(crate) fn charge(&self, cost_bytes: usize) -> Result<Arc<Charge>, Refused> {
+        self.check_process()?;
+        self.check_length(cost_bytes)?;
+        self.open_requests.charge(cost_bytes).ok_or_else(|| self.full(Shortage::OpenRequests))
+    }
+
+    /// Refuses what never finds room: waiting and trying again would not help.
+    fn check_length(&self, cost_bytes: usize) -> Result<(), Refused> {
+        let limit_bytes = self.inbox.limit_bytes();
+        match cost_bytes > limit_bytes {
+            true => Err(Refused::TooLarge { position: 0, bytes: cost_bytes, limit_bytes }),
+            false => Ok(()),
+        }
+    }
+
+    /// A refusal for lack of room. The host is told when there is room again.
+    fn full(&self, shortage: Shortage) -> Refused {
+        let bit = shortage as u8;
+        if self.shortages.fetch_or(bit, Ordering::SeqCst) & bit == 0 {
+            self.inbox.report(Input::Full);
+        }
+        Refused::Full { limit_bytes: self.inbox.limit_bytes() }
+    }
+
+    fn submit_by(
+        &self,
+        cost_bytes: usize,
+        submit: impl FnOnce(&Inbox<Input, LoopWaker>) -> Result<(), Rejection>,
+    ) -> Result<(), Refused> {
+        self.check_process()?;
+        self.check_length(cost_bytes)?;
+        if self.undelivered.load(Ordering::SeqCst) > MAX_UNTAKEN {
+            return Err(self.full(Shortage::Completions));
+        }
+        submit(&self.inbox).map_err(|rejection| match rejection {
+            Rejection::Full => self.full(Shortage::Queue),
+            Rejection::Closed => Refused::Closed,
+            Rejection::Stopped => Refused::Stopped,
+        })
+    }
+
+    /// The server is closed.
+    pub(crate) fn end(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.signal.set(Reason::Closed, true);
+    }
+
+    /// The loop made completions that wait until the host can be called.
+    pub(crate) fn will_deliver(&self, completions: usize) {
+        self.undelivered.fetch_add(completions, Ordering::SeqCst);
+    }
+
+    /// The host was called with such completions.
+    pub(crate) fn has_delivered(&self, completions: usize) {
+        self.undelivered.fetch_sub(completions, Ordering::SeqCst);
+    }
+
+    /// What the requests hold that are not answered, or for proposals not begun: the larger of the two.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.inbox.queued_bytes().max(self.open_requests.held_bytes())
+    }
+
+    /// Whether a request was refused for lack of room, and the host waits to be told that there is room again.
+    pub(crate) fn is_short(&self) -> bool {
+        self.shortages.load(Ordering::SeqCst) != 0
+    }
+
+    /// Ends the shortages of which so much is free that a host may try again. Returns whether there were any. A request that
+    /// is refused from now on leads to another [`Input::Full`].
+    pub(crate) fn end_shortages(&self) -> bool {
+        let half_bytes = self.inbox.limit_bytes() / 2;
+        let has_room = |shortage| match shortage {
+            Shortage::Queue => self.inbox.queued_bytes() <= half_bytes,
+            Shortage::OpenRequests => self.open_requests.has_room(),
+            Shortage::Completions => self.undelivered.load(Ordering::SeqCst) <= MAX_UNTAKEN / 2,
+        };
+        let all = [Shortage::Queue, Shortage::OpenRequests, Shortage::Completions];
+        let over = all.into_iter().filter(|&shortage| has_room(shortage)).fold(0, |over, it| over | it as u8);
+        self.shortages.fetch_and(!over, Ordering::SeqCst) & over != 0
+    }
+
+    /// Keeps an event in the history of its group, or else of the server, and writes it to the host's log.
+    pub(crate) fn record(&self, notice: &Notice) {
+        let event = PastEvent::now(notice.clone());
+        match notice.group() {
+            Some(group) => {
+                if let Some(cell) = self.cell(group) {
+                    cell.counters.noticed(notice);
+                    cell.history.add(event);
+                }
+            }
+            None => self.history.add(event),
+        }
+        if let Some(log) = &self.log {
+            log.record(notice);
+        }
+    }
+
+    /// A group that was started.
+    pub(crate) fn cell(&self, group: GroupId) -> Option<Arc<GroupCell>> {
+        lock(&self.groups).get(&group).cloned()
+    }
+}
+
+/// Completions for the host, gathered so that each group gets one batch.
+#[derive(Default)]
+pub(crate) struct Stream {
+    batches: BTreeMap<GroupId, Vec<Completion>>,
+}
+
+impl Stream {
+    /// The completions of a group.
+    pub(crate) fn of(&mut self, group: GroupId) -> &mut Vec<Completion> {
+        self.batches.entry(group).or_default()
+    }
+
+    pub(crate) fn take(&mut self) -> BTreeMap<GroupId, Vec<Completion>> {
+        std::mem::take(&mut self.batches)
+    }
+}

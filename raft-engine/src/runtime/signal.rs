@@ -1,0 +1,119 @@
+//! The descriptor that a host polls. It is readable while there is a reason. A system call is made only when this
+//! changes, and only if the host has asked for the descriptor.
+
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
+
+use rustix::event::{EventfdFlags, eventfd};
+
+use super::work_queue::Announce;
+use crate::os::sync::{Mutex, lock};
+
+/// Why the descriptor is readable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub(crate) enum Reason {
+    /// There is something to dispatch.
+    Work = 1,
+    /// The host keeps work in a queue of its own.
+    HostWork = 2,
+    /// The server is closed.
+    Closed = 4,
+}
+
+/// The descriptor and its reasons.
+pub(crate) struct Signal {
+    descriptor: OwnedFd,
+    state: Mutex<State>,
+}
+
+struct State {
+    reasons: u8,
+    /// The host has asked for the descriptor.
+    is_wanted: bool,
+    is_readable: bool,
+}
+
+impl Signal {
+    pub(crate) fn new() -> rustix::io::Result<Self> {
+        let descriptor = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        Ok(Self { descriptor, state: Mutex::new(State { reasons: 0, is_wanted: false, is_readable: false }) })
+    }
+
+    /// Sets or clears a reason.
+    pub(crate) fn set(&self, reason: Reason, holds: bool) {
+        let mut state = lock(&self.state);
+        if holds {
+            state.reasons |= reason as u8;
+        } else {
+            state.reasons &= !(reason as u8);
+        }
+        self.settle(&mut state);
+    }
+
+    fn settle(&self, state: &mut State) {
+        let should_be_readable = state.is_wanted && state.reasons != 0;
+        if should_be_readable && !state.is_readable {
+            // A write to an eventfd fails only if its counter is full. Here the counter is 0.
+            let _ = rustix::io::write(&self.descriptor, &1u64.to_ne_bytes());
+        } else if !should_be_readable && state.is_readable {
+            let _ = rustix::io::read(&self.descriptor, &mut [0u8; 8]);
+        }
+        state.is_readable = should_be_readable;
+    }
+
+    /// The descriptor. From now on it is kept up to date.
+    pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
+        let mut state = lock(&self.state);
+        state.is_wanted = true;
+        self.settle(&mut state);
+        self.descriptor.as_fd()
+    }
+}
+
+/// Makes the descriptor of a server readable for a host that keeps its work in a queue of its own.
+#[derive(Clone)]
+pub struct WorkSignal(pub(crate) Arc<Signal>);
+
+impl WorkSignal {
+    /// Says whether there is work. Repeated calls are cheap.
+    pub fn set(&self, has_work: bool) {
+        self.0.set(Reason::HostWork, has_work);
+    }
+}
+
+/// `None` if the server's own threads do the work.
+impl Announce for Option<Arc<Signal>> {
+    fn announce(&self, has_work: bool) {
+        if let Some(signal) = self {
+            signal.set(Reason::Work, has_work);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::event::{PollFd, PollFlags, poll};
+
+    use super::*;
+
+    fn is_readable(descriptor: BorrowedFd<'_>) -> bool {
+        let mut descriptors = [PollFd::new(&descriptor, PollFlags::IN)];
+        poll(&mut descriptors, Some(&rustix::event::Timespec { tv_sec: 0, tv_nsec: 0 })).unwrap() == 1
+    }
+
+    #[test]
+    fn the_descriptor_is_readable_while_there_is_a_reason() {
+        let signal = Signal::new().unwrap();
+        signal.set(Reason::Work, true);
+        let descriptor = signal.descriptor();
+        assert!(is_readable(descriptor), "an earlier reason counts, too");
+        signal.set(Reason::HostWork, true);
+        signal.set(Reason::Work, false);
+        assert!(is_readable(descriptor));
+        signal.set(Reason::HostWork, false);
+        assert!(!is_readable(descriptor));
+        signal.set(Reason::Closed, true);
+        assert!(is_readable(descriptor));
+    }
+}

@@ -1,0 +1,245 @@
+//! The queue into the loop. Threads of the host, of the disk and of the dispatch put items into it, and the loop takes
+//! all of them at once. Only a sleeping loop is woken.
+//!
+//! A request can be added to one that waits already, if both have the same key. So many small calls become one large
+//! item.
+//!
+//! Requests of the host have a budget in bytes. Reports of the library's own threads have none, because the work that
+//! they report on is limited already. Nothing here knows what the items are.
+
+use std::collections::BTreeMap;
+
+use super::sync::{Mutex, lock};
+
+/// Wakes the loop. Called at most once for each sleep.
+pub(crate) trait Wake {
+    /// Makes the loop's poll return.
+    fn wake(&self);
+}
+
+/// Why a request was refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Rejection {
+    /// The byte budget is used up.
+    Full,
+    /// The server is closed.
+    Closed,
+    /// The server has stopped because of an error.
+    Stopped,
+}
+
+/// The queue.
+pub(crate) struct Inbox<T, W> {
+    state: Mutex<State<T>>,
+    waker: W,
+    limit_bytes: usize,
+}
+
+struct State<T> {
+    /// The queued items, each with its cost in bytes. A report costs nothing.
+    items: Vec<(T, usize)>,
+    /// Where in `items` the last request with each key is.
+    last_of: BTreeMap<u64, usize>,
+    /// The cost of all requests that the loop has not processed.
+    bytes: usize,
+    /// An item waits for which the loop must not sleep. Quiet reports can wait for the next turn.
+    is_urgent: bool,
+    /// The loop found nothing urgent, and sleeps in its poll or is about to.
+    is_asleep: bool,
+    /// If set, every request is refused for this reason.
+    rejection: Option<Rejection>,
+    /// The loop has ended. Further reports are dropped.
+    is_ended: bool,
+}
+
+impl<T> State<T> {
+    /// Notes that something urgent was queued. Returns whether the loop must be woken for it.
+    fn must_wake(&mut self) -> bool {
+        self.is_urgent = true;
+        std::mem::take(&mut self.is_asleep)
+    }
+
+    fn check_room(&self, cost_bytes: usize, limit_bytes: usize) -> Result<(), Rejection> {
+        match self.rejection {
+            Some(rejection) => Err(rejection),
+            None if self.bytes + cost_bytes > limit_bytes => Err(Rejection::Full),
+            None => Ok(()),
+        }
+    }
+}
+
+impl<T, W: Wake> Inbox<T, W> {
+    pub(crate) fn new(waker: W, limit_bytes: usize) -> Self {
+        let state = State {
+            items: Vec::new(),
+            last_of: BTreeMap::new(),
+            bytes: 0,
+            is_urgent: false,
+            is_asleep: false,
+            rejection: None,
+            is_ended: false,
+        };
+        Self { state: Mutex::new(state), waker, limit_bytes }
+    }
+
+    /// Queues a request of the host. After an error, nothing is queued.
+    pub(crate) fn submit(&self, item: T, cost_bytes: usize) -> Result<(), Rejection> {
+        let must_wake = {
+            let mut state = lock(&self.state);
+            state.check_room(cost_bytes, self.limit_bytes)?;
+            state.bytes += cost_bytes;
+            state.items.push((item, cost_bytes));
+            state.must_wake()
+        };
+        if must_wake {
+            self.waker.wake();
+        }
+        Ok(())
+    }
+
+    /// Queues a request of the host with a key, or adds it to the last one with the same key if that still waits. `add`
+    /// gets that one, and returns what to queue; `None` if it has added everything. It is called under the lock, and not
+    /// at all after an error.
+    pub(crate) fn submit_to(
+        &self,
+        key: u64,
+        cost_bytes: usize,
+        add: impl FnOnce(Option<&mut T>) -> Option<T>,
+    ) -> Result<(), Rejection> {
+        let must_wake = {
+            let mut guard = lock(&self.state);
+            let state = &mut *guard;
+            state.check_room(cost_bytes, self.limit_bytes)?;
+            let last = state.last_of.get(&key).map(|&at| &mut state.items[at]);
+            let (last, last_cost) = last.map(|(item, cost)| (item, cost)).unzip();
+            match add(last) {
+                Some(item) => {
+                    state.last_of.insert(key, state.items.len());
+                    state.items.push((item, cost_bytes));
+                }
+                None => *last_cost.expect("only to an item can something be added") += cost_bytes,
+            }
+            state.bytes += cost_bytes;
+            state.must_wake()
+        };
+        if must_wake {
+            self.waker.wake();
+        }
+        Ok(())
+    }
+
+    /// Queues a report of one of the library's own threads. After the loop has ended, reports are dropped.
+    pub(crate) fn report(&self, item: T) {
+        self.try_report(item);
+    }
+
+    /// As [`Inbox::report`]. Returns false if the report was dropped.
+    pub(crate) fn try_report(&self, item: T) -> bool {
+        let pushed = self.push(item, true);
+        if pushed == Some(true) {
+            self.waker.wake();
+        }
+        pushed.is_some()
+    }
+
+    /// Like [`Inbox::report`], but does not wake the loop. It gets the report when something else or [`Inbox::nudge`]
+    /// wakes it.
+    pub(crate) fn report_quietly(&self, item: T) {
+        self.push(item, false);
+    }
+
+    /// Wakes the loop if it sleeps while quiet reports are queued.
+    pub(crate) fn nudge(&self) {
+        let must_wake = {
+            let mut state = lock(&self.state);
+            !state.items.is_empty() && state.must_wake()
+        };
+        if must_wake {
+            self.waker.wake();
+        }
+    }
+
+    /// Wakes the loop if it sleeps.
+    pub(crate) fn wake(&self) {
+        let must_wake = lock(&self.state).must_wake();
+        if must_wake {
+            self.waker.wake();
+        }
+    }
+
+    /// Queues a report. Returns whether the loop must be woken, or `None` if the loop has ended.
+    fn push(&self, item: T, may_wake: bool) -> Option<bool> {
+        let mut state = lock(&self.state);
+        if state.is_ended {
+            return None;
+        }
+        state.items.push((item, 0));
+        Some(may_wake && state.must_wake())
+    }
+
+    /// Refuses requests from now on, and queues `last` behind all accepted ones. Only the first call has an effect.
+    pub(crate) fn close(&self, last: T) {
+        let must_wake = {
+            let mut state = lock(&self.state);
+            if state.rejection == Some(Rejection::Closed) {
+                return;
+            }
+            state.rejection = Some(Rejection::Closed);
+            if !state.is_ended {
+                state.items.push((last, 0));
+            }
+            state.must_wake()
+        };
+        if must_wake {
+            self.waker.wake();
+        }
+    }
+
+    /// Whether [`Inbox::close`] was called.
+    pub(crate) fn is_closed(&self) -> bool {
+        lock(&self.state).rejection == Some(Rejection::Closed)
+    }
+
+    /// For the loop: swaps the queued items and their costs with `empty`, an empty vector. Also returns
+    /// `processed_bytes` to the budget: the cost of the earlier requests that the loop has processed since the last
+    /// call.
+    pub(crate) fn take(&self, empty: &mut Vec<(T, usize)>, processed_bytes: usize) {
+        debug_assert!(empty.is_empty());
+        let mut state = lock(&self.state);
+        std::mem::swap(&mut state.items, empty);
+        state.last_of.clear();
+        state.is_urgent = false;
+        state.bytes -= processed_bytes;
+    }
+
+    /// For the loop, before its poll: whether it may sleep. If so, the next item wakes it, unless it is a quiet report.
+    pub(crate) fn may_sleep(&self) -> bool {
+        let mut state = lock(&self.state);
+        state.is_asleep = !state.is_urgent;
+        state.is_asleep
+    }
+
+    /// For the loop, after its poll: it needs no wake-up.
+    pub(crate) fn awake(&self) {
+        lock(&self.state).is_asleep = false;
+    }
+
+    /// For the loop, at its end: takes the items that are left. Further requests are refused, and reports dropped.
+    pub(crate) fn end(&self, rejection: Rejection) -> Vec<T> {
+        let mut state = lock(&self.state);
+        state.rejection.get_or_insert(rejection);
+        state.is_ended = true;
+        state.bytes = 0;
+        std::mem::take(&mut state.items).into_iter().map(|(item, _)| item).collect()
+    }
+
+    /// The cost of all requests that the loop has not processed, in bytes.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        lock(&self.state).bytes
+    }
+
+    /// The budget in bytes.
+    pub(crate) fn limit_bytes(&self) -> usize {
+        self.limit_bytes
+    }
+}

@@ -1,0 +1,169 @@
+//! Entry 1 of a group: the arguments that formed it, the data directory of every initial member, and its first revision.
+//!
+//! Every member has the same bytes. Their hash is the group's *lineage*. If the group is recovered from the loss of its
+//! quorum, it gets a new lineage.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::codec;
+use crate::endpoint::event::MemberArgument;
+use crate::endpoint::peers::validation::{check_configuration, check_received_configuration};
+use crate::endpoint::settings::Founder;
+use crate::types::{
+    Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Identity, Lineage,
+    LogTime, MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Position, Revision, ServerId,
+};
+
+/// The payload of entry 1.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct EntryOne {
+    cluster: ClusterId,
+    group: GroupId,
+    configuration: Configuration,
+    /// The ballot under which named servers formed the group.
+    pub(crate) ballot: Option<Ballot>,
+    /// The first command gets the revision after this one.
+    revision: Revision,
+}
+
+/// The arguments of a bootstrap, in the form that is hashed. Members are sorted by id.
+#[derive(Serialize)]
+struct Arguments<'a> {
+    cluster: &'a ClusterId,
+    group: GroupId,
+    members: Vec<(ServerId, u8, &'a str, &'a [u8])>,
+    settings: &'a GroupSettings,
+}
+
+impl EntryOne {
+    /// The payload for these arguments. `members` is sorted by id, and `identities` holds the directory of each.
+    pub(crate) fn new(
+        cluster: &ClusterId,
+        group: GroupId,
+        members: &[MemberArgument],
+        settings: &GroupSettings,
+        identities: &BTreeMap<ServerId, Identity>,
+        revision: Revision,
+    ) -> Self {
+        let members = members.iter().map(|member| Member {
+            id: member.id,
+            role: MemberRole::Voter,
+            priority: member.priority,
+            identity: identities[&member.id],
+            address: member.address.clone(),
+            context: member.context.clone(),
+            name: None,
+        });
+        Self::of_members(cluster, group, members.collect(), settings, revision)
+    }
+
+    /// The payload of a group with these members, at least one.
+    pub(crate) fn of_members(
+        cluster: &ClusterId,
+        group: GroupId,
+        mut members: Vec<Member>,
+        settings: &GroupSettings,
+        revision: Revision,
+    ) -> Self {
+        members.sort_by_key(|member| member.id);
+        let configuration = Configuration {
+            members,
+            outgoing_voters: Vec::new(),
+            removed: Vec::new(),
+            change: None,
+            settings: settings.clone(),
+        };
+        Self { cluster: cluster.clone(), group, configuration, ballot: None, revision }
+    }
+
+    /// Reads the payload of an entry 1.
+    pub(crate) fn read(entry: &Entry) -> Result<Self, String> {
+        let is_first = entry.index == FIRST_INDEX && entry.term == 0 && entry.log_time == LogTime(0);
+        if !is_first || entry.kind != EntryKind::EntryOne || !entry.is_intact() {
+            return Err("the entry that was sent is not an entry 1".into());
+        }
+        let payload: Self =
+            codec::decode(&entry.payload).map_err(|error| format!("entry 1 cannot be read: {error}"))?;
+        check_configuration(&payload.configuration).map_err(|what| format!("entry 1 has {what}"))?;
+        if payload.revision != entry.last_revision || payload.revision > MAX_REVISION_FLOOR {
+            return Err("entry 1 has a revision at which no group begins".into());
+        }
+        Ok(payload)
+    }
+
+    /// The entry with this payload.
+    pub(crate) fn to_entry(&self) -> Entry {
+        let position = Position { term: 0, index: FIRST_INDEX };
+        let new = NewEntry::of_engine(EntryKind::EntryOne, Bytes::from(codec::encode(self)));
+        Entry::numbered(position, LogTime(0), self.revision, new)
+    }
+
+    /// The hash of the arguments that formed the group.
+    pub(crate) fn digest(&self) -> [u8; 32] {
+        let members = self.configuration.members.iter();
+        let members = members.map(|it| (it.id, it.priority, it.address.as_str(), it.context.as_slice()));
+        digest_of(&self.cluster, self.group, members, &self.configuration.settings)
+    }
+
+    /// The lease that the group was formed with.
+    pub(crate) fn lease(&self) -> Duration {
+        self.configuration.settings.lease
+    }
+
+    /// Whether it is the entry 1 of the group that a server is to join.
+    pub(crate) fn check_join(&self, cluster: &ClusterId, group: GroupId) -> Result<(), String> {
+        if self.cluster == *cluster && self.group == group {
+            return check_received_configuration(&self.configuration).map_err(|what| format!("entry 1 has {what}"));
+        }
+        let (theirs, of) = (self.group, self.cluster.as_str());
+        Err(format!("the peer sent entry 1 of group {theirs} of cluster {of:?}, not of group {group}"))
+    }
+
+    /// The first configuration.
+    pub(crate) fn configuration(&self) -> &Configuration {
+        &self.configuration
+    }
+}
+
+/// The hash of the arguments of a bootstrap, with `members` sorted by id. Servers that were started with the same
+/// arguments have the same hash.
+pub(crate) fn digest_of_arguments(
+    cluster: &ClusterId,
+    group: GroupId,
+    members: &[MemberArgument],
+    settings: &GroupSettings,
+) -> [u8; 32] {
+    let members = members.iter().map(|it| (it.id, it.priority, it.address.as_str(), it.context.as_slice()));
+    digest_of(cluster, group, members, settings)
+}
+
+/// The same for named servers, with `founders` sorted by name.
+pub(crate) fn digest_of_founders(
+    cluster: &ClusterId,
+    group: GroupId,
+    founders: &[Founder],
+    settings: &GroupSettings,
+) -> [u8; 32] {
+    let founders: Vec<_> = founders.iter().map(|it| (it.name, &it.address, &it.context)).collect();
+    Sha256::digest(codec::encode(&("founders", cluster, group, founders, settings))).into()
+}
+
+fn digest_of<'a>(
+    cluster: &ClusterId,
+    group: GroupId,
+    members: impl Iterator<Item = (ServerId, u8, &'a str, &'a [u8])>,
+    settings: &'a GroupSettings,
+) -> [u8; 32] {
+    let arguments = Arguments { cluster, group, members: members.collect(), settings };
+    Sha256::digest(codec::encode(&arguments)).into()
+}
+
+/// The lineage of a group that was formed by this entry 1, or recovered by this entry.
+pub(crate) fn lineage_of(entry: &Entry) -> Lineage {
+    Lineage(Sha256::digest(&entry.payload).into())
+}

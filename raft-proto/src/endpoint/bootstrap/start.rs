@@ -1,0 +1,265 @@
+//! Starting a group at this server: a new one, one that runs elsewhere, or one that the data directory holds.
+
+use super::entry_one::{EntryOne, lineage_of};
+use super::forming::Forming;
+use super::founding::{Founding, check_voters};
+use super::stages::{Bootstrap, Joining};
+use crate::codec;
+use crate::endpoint::Driver;
+use crate::endpoint::context::{Core, Formed, Machine};
+use crate::endpoint::event::{MemberArgument, StartHow};
+use crate::endpoint::group::Group;
+use crate::endpoint::notices::Topic;
+use crate::endpoint::settings::Settings;
+use crate::raft::{Raft, Restored, configuration_in};
+use crate::storage::RecoveredGroup;
+use crate::types::{
+    Configuration, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, GroupSettings, Index, MemberRole, Position,
+    QuorumRecovery, Reached, Revision, SnapshotMeta, Time,
+};
+
+/// The configurations in a group's log, by the index of their entries, ascending. The last one is in force.
+pub(crate) fn configurations_of(
+    snapshot: Option<&(SnapshotMeta, FileName)>,
+    payload: &EntryOne,
+    entries: &[Entry],
+) -> Result<Vec<(Index, Configuration)>, String> {
+    let mut configurations = match snapshot {
+        Some((meta, _)) => vec![(meta.configuration_index, (*meta.configuration).clone())],
+        None => vec![(FIRST_INDEX, payload.configuration().clone())],
+    };
+    for entry in entries {
+        let configuration = configuration_in(entry).map_err(|error| format!("entry {}: {error}", entry.index))?;
+        configurations.extend(configuration.map(|configuration| (entry.index, configuration)));
+    }
+    Ok(configurations)
+}
+
+impl Driver {
+    /// Before any group is started: whether the log has a damaged entry of a group that has no other member.
+    pub fn has_damage_alone(&self) -> bool {
+        let is_alone = |group: &RecoveredGroup| {
+            let payload = EntryOne::read(group.entry_one.as_ref()?).ok()?;
+            let configurations = configurations_of(group.snapshot.as_ref(), &payload, &group.configurations).ok()?;
+            Some(configurations.last()?.1.members.len() == 1)
+        };
+        let is_damaged = |group: &&RecoveredGroup| self.shared.log.storage.damaged(group.group).next().is_some();
+        self.recovered.values().filter(is_damaged).any(|group| is_alone(group) == Some(true))
+    }
+
+    /// Starts a group. `applied` is the last command that the host's own state includes.
+    pub(crate) fn start_group(
+        &mut self,
+        now: Time,
+        id: GroupId,
+        how: StartHow,
+        applied: Revision,
+    ) -> Result<(), String> {
+        if self.groups.get(id).is_some() {
+            return Err(format!("group {id} is started already"));
+        }
+        let server = &self.shared.server;
+        if !server.is_running() {
+            return Err("the server is closed or stopped".into());
+        }
+        if !self.shared.log.storage.admits(id) {
+            return Err(format!(
+                "the data directory is a copy, and may have forgotten votes and entries of group {id}: only groups start on it \
+                 that were recovered there. Run this group on a new server, or see `raftctl inspect` if it has lost its quorum"
+            ));
+        }
+        let me = &server.me;
+        let recovered = self.recovered.get(&id).filter(|recovered| recovered.entry_one.is_some());
+        let forming = match &how {
+            StartHow::Restart | StartHow::Join { .. } => None,
+            StartHow::Bootstrap { members, .. } if self.shared.settings.name.is_some() => {
+                if !members.is_empty() {
+                    return Err(
+                        "a server with `id` = auto takes no list of members by id: set `founders` instead".into()
+                    );
+                }
+                None
+            }
+            StartHow::Bootstrap { members, settings } => {
+                Some(Forming::new(&me.cluster, id, me.id, members.clone(), settings.clone())?)
+            }
+        };
+        match (recovered, forming, how) {
+            (Some(recovered), forming, _) => {
+                check_restart(recovered, forming.as_ref(), applied)?;
+                check_recovered_founder(recovered, &self.shared.settings)?;
+                let recovered = self.recovered.remove(&id).ok_or("the group was recovered")?;
+                self.continue_group(now, recovered, applied)
+            }
+            (None, _, _) if applied > 0 => {
+                let why = self.forms_no_group.as_ref().map(|why| format!(". Remove the host's own state, too: {why}"));
+                let why = why.unwrap_or_default();
+                Err(format!(
+                    "the host has applied command {applied} of group {id}, which is not in the data directory{why}"
+                ))
+            }
+            (None, Some(forming), _) => {
+                forming.check_new(&self.shared.settings)?;
+                self.begin_forming(now, id, forming);
+                Ok(())
+            }
+            (None, None, StartHow::Join { contacts }) => self.begin_joining(now, id, contacts, None),
+            (None, None, StartHow::Bootstrap { settings, .. }) => self.begin_founding(now, id, settings),
+            (None, None, _) if self.shared.settings.name.is_some() => {
+                self.begin_founding(now, id, GroupSettings::default())
+            }
+            (None, None, _) => {
+                Err(format!("group {id} is not in the data directory: give the members that form it, or join it"))
+            }
+        }
+    }
+
+    /// Begins to form a new group.
+    fn begin_forming(&mut self, now: Time, id: GroupId, forming: Forming) {
+        let me = self.shared.server.me.id;
+        let members = forming.members.clone();
+        self.groups.insert(Core::new(id, None), Group::new(now, Bootstrap::Forming(forming)));
+        let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return };
+        members.iter().for_each(|member| cx.know_peer(member.id, &member.address));
+        let others = members.iter().map(|member| member.id).filter(|&other| other != me);
+        others.for_each(|other| group.bootstrap.introduce(&mut cx, other));
+        group.bootstrap.form_if_complete(&mut cx);
+    }
+
+    /// A named server lacks a group: it asks the founders for it, and forms it with them if it does not exist.
+    fn begin_founding(&mut self, now: Time, id: GroupId, group: GroupSettings) -> Result<(), String> {
+        let (cluster, settings) = (&self.shared.server.me.cluster, &self.shared.settings);
+        let Some(name) = settings.name.filter(|_| !settings.founders.is_empty()) else {
+            return Err(format!("group {id} is not in the data directory: set `founders`, or join it"));
+        };
+        settings.check_new_group(&group)?;
+        let founding = Founding::new((cluster, id), name, settings.founders.clone(), group)
+            .filter(|_| self.forms_no_group.is_none());
+        let others = settings.founders.iter().filter(|founder| founder.name != name);
+        self.begin_joining(now, id, others.map(|founder| founder.address.clone()).collect(), founding)
+    }
+
+    /// Begins to join a group that runs elsewhere.
+    fn begin_joining(
+        &mut self,
+        now: Time,
+        id: GroupId,
+        contacts: Vec<String>,
+        founding: Option<Founding>,
+    ) -> Result<(), String> {
+        if contacts.is_empty() && founding.is_none() {
+            return Err("joining needs the address of at least one member".into());
+        }
+        contacts.iter().try_for_each(|address| MemberArgument::check_address(address))?;
+        self.groups.insert(Core::new(id, None), Group::new(now, Bootstrap::Joining(Joining::new(founding))));
+        for address in contacts {
+            let seed = self.shared.random.u64(..);
+            self.shared.peers.know_contact(address, seed);
+        }
+        let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };
+        cx.peers.ids().into_iter().for_each(|peer| group.bootstrap.introduce(&mut cx, peer));
+        if cx.settings.name.is_some() {
+            group.ask_at = now + cx.settings.election_timeout;
+            group.bootstrap.form_if_complete(&mut cx);
+        }
+        Ok(())
+    }
+
+    /// Continues a group that the data directory holds.
+    fn continue_group(&mut self, now: Time, recovered: RecoveredGroup, applied: Revision) -> Result<(), String> {
+        let id = recovered.group;
+        let entry_one = recovered.entry_one.ok_or("entry 1 is missing")?;
+        let payload = EntryOne::read(&entry_one)?;
+        let configurations = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations)?;
+        let restored = Restored {
+            longest_lease: recovered.longest_lease.max(payload.lease()),
+            hard_state: recovered.hard_state,
+            base: recovered.snapshot.as_ref().map_or(Position::default(), |(meta, _)| meta.position),
+            term_runs: recovered.term_runs,
+            last: recovered.last.index,
+            last_log_time: recovered.last_log_time,
+            last_revision: recovered.last_revision,
+            commit: recovered.commit.max(entry_one.index),
+            configurations,
+            tail: recovered.tail,
+        };
+        let me = self.shared.server.me.id;
+        let seed = self.shared.random.u64(..);
+        let raft = Raft::new(me, self.shared.settings.core_options(), restored, seed, now);
+        let lineage = recovered.lineage.unwrap_or_else(|| lineage_of(&entry_one));
+        let recovery = recovered.configurations.iter().rfind(|entry| lineage_of(entry) == lineage);
+        let recovery = recovery.and_then(|entry| codec::decode::<QuorumRecovery>(&entry.payload).ok());
+        let are_holders_gone = recovery.is_some_and(|recovery| recovery.options.are_holders_gone);
+        let may_have_old_holders = lineage != lineage_of(&entry_one) && !are_holders_gone;
+        let mut core =
+            Core::new(id, Some(Formed { raft, entry_one, lineage, digest: payload.digest(), may_have_old_holders }));
+        core.machine =
+            Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..Machine::default() };
+        let mut group = Group::new(now, Bootstrap::Done);
+        self.shared.log.set_recorded_commit(id, recovered.commit);
+        // The host may hold its own state already, but its sessions do not: they begin at the snapshot or at entry 1,
+        // and take every entry from there on.
+        if let Some((meta, file)) = recovered.snapshot {
+            group.snapshots.starts_from(meta.file_bytes);
+            self.shared.effects.push(core.machine.restore(id, file, meta));
+        }
+        self.groups.insert(core, group);
+        let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };
+        cx.know_members();
+        // A member that waits for entry 1 may have asked before the group was started here.
+        let members = cx.core.raft().map(|raft| raft.configuration().members.clone()).unwrap_or_default();
+        let others = members.iter().map(|member| member.id).filter(|&other| other != me);
+        others.for_each(|other| group.bootstrap.introduce(&mut cx, other));
+        let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
+        if let Err(reason) = check_voters(cx.settings, voters.map(|voter| (voter.id, voter.name))) {
+            cx.warn_about(me, Topic::Founders, reason);
+        }
+        Ok(())
+    }
+}
+
+/// A recovery makes this server the only voter, even if it was a learner that the founders do not know. They would form a second
+/// group beside it.
+fn check_recovered_founder(recovered: &RecoveredGroup, settings: &Settings) -> Result<(), String> {
+    let is_alone = recovered.configurations.last().is_some_and(|entry| entry.kind == EntryKind::Recovery);
+    match settings.name.filter(|&name| settings.founders.iter().all(|founder| founder.name != name)) {
+        Some(name) if is_alone && !settings.founders.is_empty() => Err(format!(
+            "a recovery has made {name} the only voter of group {}, and the setting `founders` does not name it. Empty founders \
+             would form a second group: add it to `founders` on every server, before you start any",
+            recovered.group
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a group in the data directory can continue with these arguments.
+fn check_restart(recovered: &RecoveredGroup, forming: Option<&Forming>, applied: Revision) -> Result<(), String> {
+    let id = recovered.group;
+    let entry_one = recovered.entry_one.as_ref().ok_or("entry 1 is missing")?;
+    let payload = EntryOne::read(entry_one)?;
+    if forming.is_some_and(|forming| forming.digest != payload.digest()) {
+        let reason = "the group was formed with other arguments (cluster, group or member list): start it with those, or \
+                      without a member list. To change its members, ask the leader of the running group, and let new \
+                      servers join";
+        return Err(reason.into());
+    }
+    if applied > 0 && !(entry_one.last_revision..=recovered.last_revision).contains(&applied) {
+        return Err(format!(
+            "the host has applied command {applied}, but the log of group {id} begins after command {} and ends at \
+             command {}: its state and this data directory do not belong together",
+            entry_one.last_revision, recovered.last_revision
+        ));
+    }
+    // Other members would never get the commands that only the host's own state has.
+    let has_dropped = |entry: &Entry| {
+        let recovery = codec::decode::<QuorumRecovery>(&entry.payload);
+        recovery.is_ok_and(|recovery| recovery.kept_revision < applied && applied < entry.last_revision)
+    };
+    if recovered.configurations.iter().filter(|entry| entry.kind == EntryKind::Recovery).any(has_dropped) {
+        return Err(format!(
+            "the host has applied command {applied}, which the recovery of group {id} has dropped: move the host's own state \
+             elsewhere, and start without it"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,461 @@
+//! What a part of a group may touch while it handles one event: the time, the settings, the log, the peers, the
+//! effects, and the group's Raft core.
+//!
+//! The driver makes a [`Context`] for one group and one event. The parts of the group (`group/`) know nothing else of
+//! the server, and nothing of each other.
+
+use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use super::counts::Counts;
+use super::event::{ConnectionId, Effect, Notice};
+use super::log::Log;
+use super::multi::campaigns::Campaigns;
+use super::notices::{About, Topic};
+use super::peers::Peers;
+use super::requests::attempts::Attempts;
+use super::requests::outcome::{CoreRefusal, NotApplied, Outcome, Ticket};
+use super::settings::Settings;
+use crate::raft::{self, Raft};
+use crate::storage::Record;
+use crate::transport::{Peer, PeerMessage};
+use crate::types::{
+    ClusterId, Entry, FileName, GroupId, Identity, Incarnation, LeaderContact, Lineage, LogTime, Member, Reached,
+    ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, WallTime, first_revision,
+};
+
+/// A group that waits for other servers for so long is worth a warning: an address may be wrong, or a majority may be down.
+pub(super) const WARN_AFTER: Duration = Duration::from_secs(5);
+
+/// Which server this is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Me {
+    /// The cluster that it belongs to.
+    pub cluster: ClusterId,
+    /// Its id in the cluster.
+    pub id: ServerId,
+}
+
+/// What all groups share: which server this is, and whether it takes part.
+#[derive(Debug)]
+pub(super) struct ServerState {
+    pub(super) me: Me,
+    pub(super) identity: Identity,
+    pub(super) incarnation: Incarnation,
+    /// Everything that recovery kept is durable: the server may send messages.
+    pub(super) is_ready: bool,
+    pub(super) is_closed: bool,
+    /// Why the server stopped, if it did.
+    pub(super) stopped: Option<String>,
+}
+
+impl ServerState {
+    /// Neither closed nor stopped.
+    pub(super) fn is_running(&self) -> bool {
+        !self.is_closed && self.stopped.is_none()
+    }
+
+    /// Whether the server takes part in its groups.
+    pub(super) fn takes_part(&self) -> bool {
+        self.is_ready && self.is_running()
+    }
+}
+
+/// A group that has its entry 1.
+#[derive(Debug)]
+pub(super) struct Formed {
+    pub(super) raft: Raft,
+    pub(super) entry_one: Entry,
+    pub(super) lineage: Lineage,
+    /// The hash of the arguments that formed the group.
+    pub(super) digest: [u8; 32],
+    /// The lineage began with a recovery, and this server has no word that the holders of older leases are gone.
+    pub(super) may_have_old_holders: bool,
+}
+
+/// How far the state machine was given the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Given {
+    /// The log time of the last entry.
+    pub(super) log_time: LogTime,
+    /// The revision of the last command.
+    pub(super) last_revision: Revision,
+}
+
+/// What the state machine of a group has.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Machine {
+    pub(super) applied: Reached,
+    /// The last command that its own state included when the group started.
+    pub(super) included: Revision,
+    pub(super) given: Given,
+    /// A snapshot is replacing its state.
+    pub(super) is_restoring: bool,
+    /// It has so much to apply that the group takes no more entries for now (`budgets/backlog.rs`).
+    pub(super) is_far_behind: bool,
+}
+
+impl Machine {
+    /// Begins to restore a snapshot. A state of the host's own that includes all of it stays: only the sessions are restored.
+    pub(super) fn restore(&mut self, group: GroupId, file: FileName, meta: SnapshotMeta) -> Effect {
+        self.is_restoring = true;
+        self.given = Given { log_time: meta.log_time, last_revision: meta.last_revision };
+        match self.included == 0 || meta.last_revision > self.included {
+            true => Effect::Restore { group, file, meta },
+            false => Effect::RestoreSessions { group, file, meta },
+        }
+    }
+}
+
+/// The Raft core of a group, and what several parts of the group must know.
+#[derive(Debug)]
+pub(super) struct Core {
+    pub(super) id: GroupId,
+    /// `None` until entry 1 is durable. Kept when the group stops, for its status.
+    pub(super) formed: Option<Box<Formed>>,
+    /// Why the group stopped, if it did. Then nothing happens in it any more.
+    pub(super) stopped: Option<String>,
+    /// A member has told this named server that the group does not count it: what it waits for. A leader ends that.
+    pub(super) left_out: Option<String>,
+    pub(super) machine: Machine,
+    pub(super) contact: LeaderContact,
+    pub(super) attempts: Attempts,
+}
+
+impl Core {
+    pub(super) fn new(id: GroupId, formed: Option<Formed>) -> Self {
+        Self {
+            id,
+            formed: formed.map(Box::new),
+            stopped: None,
+            left_out: None,
+            machine: Machine::default(),
+            contact: LeaderContact::default(),
+            attempts: Attempts::default(),
+        }
+    }
+
+    /// The formed group, unless it stopped.
+    pub(super) fn active(&self) -> Option<&Formed> {
+        self.formed.as_deref().filter(|_| self.stopped.is_none())
+    }
+
+    /// The Raft core, unless the group stopped.
+    pub(super) fn raft(&self) -> Option<&Raft> {
+        self.active().map(|formed| &formed.raft)
+    }
+
+    /// The leader that the core knows of.
+    pub(super) fn leader(&self) -> Option<ServerId> {
+        self.raft()?.leader()
+    }
+
+    /// The data directory that the configuration names for a server.
+    pub(super) fn identity_of(&self, id: ServerId) -> Option<Identity> {
+        self.raft()?.identity_of(id)
+    }
+
+    /// What this server is in the group.
+    pub(super) fn role(&self) -> Role {
+        let waits = |raft: &Raft| raft.waits_to_be_added() || self.left_out.is_some() && raft.leader().is_none();
+        let Some(formed) = self.formed.as_ref().filter(|formed| !waits(&formed.raft)) else {
+            return Role::Forming;
+        };
+        match formed.raft.role() {
+            raft::RoleName::Follower => Role::Follower,
+            raft::RoleName::PreCandidate => Role::PreCandidate,
+            raft::RoleName::Candidate => Role::Candidate,
+            raft::RoleName::Leader => Role::Leader,
+        }
+    }
+
+    /// Runs a step of the Raft core: the only way to change it. A panic means that an invariant is broken. The group
+    /// then stops where it is, and nothing more of it reaches the disk or a peer.
+    pub(super) fn run<R>(&mut self, step: impl FnOnce(&mut Raft) -> R) -> Option<R> {
+        if self.stopped.is_some() {
+            return None;
+        }
+        let formed = self.formed.as_mut()?;
+        match catch_unwind(AssertUnwindSafe(|| step(&mut formed.raft))) {
+            Ok(result) => {
+                self.contact.set(formed.raft.leader_contact());
+                Some(result)
+            }
+            Err(panic) => {
+                self.stopped = Some(format!("an invariant of the core is broken: {}", panic_message(&*panic)));
+                None
+            }
+        }
+    }
+}
+
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
+    let text = panic.downcast_ref::<&str>().copied();
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
+}
+
+/// What all groups of a server share.
+pub(super) struct Shared {
+    /// When the last event came.
+    pub(super) now: Time,
+    /// A moment, and what the wall clock showed then.
+    pub(super) wall_clock: (Time, WallTime),
+    pub(super) server: ServerState,
+    pub(super) settings: Settings,
+    pub(super) random: fastrand::Rng,
+    pub(super) log: Log,
+    pub(super) peers: Peers,
+    pub(super) campaigns: Campaigns,
+    pub(super) effects: Vec<Effect>,
+    pub(super) counts: Counts,
+}
+
+impl Shared {
+    /// What a part of the group with this core may touch now.
+    pub(super) fn context<'a>(&'a mut self, now: Time, core: &'a mut Core) -> Context<'a> {
+        let Self { now: _, wall_clock, server, settings, random, log, peers, campaigns, effects, counts } = self;
+        if let Some(formed) = &mut core.formed {
+            formed.raft.set_wall_clock(wall_clock.0, wall_clock.1);
+        }
+        Context {
+            now,
+            wall_clock: wall_clock.1,
+            server,
+            settings,
+            random,
+            core,
+            log,
+            peers,
+            campaigns,
+            effects,
+            counts,
+        }
+    }
+
+    /// Warns the host.
+    pub(super) fn warn(&mut self, message: impl Into<String>) {
+        self.effects.push(Effect::Notice(Notice::Warning { group: None, message: message.into() }));
+    }
+
+    /// Warns the host of a peer, unless it hears of this too often.
+    pub(super) fn warn_about(&mut self, now: Time, about: About, topic: Topic, message: impl Display) {
+        let message = self.peers.notices.tell(now, about, topic, message);
+        message.into_iter().for_each(|message| self.warn(message));
+    }
+
+    /// Notifies the host that it should look after a peer, unless it hears of this too often.
+    pub(super) fn notice_refusal(&mut self, now: Time, peer: &Peer, topic: Topic, reason: impl Display) {
+        let about = self.peers.about(peer.id);
+        if let Some(reason) = self.peers.notices.tell(now, about, topic, reason) {
+            let (peer, identity) = (Some(peer.id), Some(peer.identity));
+            let notice = Notice::Refused { group: topic.group(), peer, identity, reason };
+            self.effects.push(Effect::Notice(notice));
+        }
+    }
+}
+
+/// What a part of a group may touch.
+pub(super) struct Context<'a> {
+    pub(super) now: Time,
+    wall_clock: WallTime,
+    pub(super) server: &'a ServerState,
+    pub(super) settings: &'a Settings,
+    pub(super) random: &'a mut fastrand::Rng,
+    pub(super) core: &'a mut Core,
+    pub(super) log: &'a mut Log,
+    pub(super) peers: &'a mut Peers,
+    pub(super) campaigns: &'a mut Campaigns,
+    pub(super) effects: &'a mut Vec<Effect>,
+    pub(super) counts: &'a mut Counts,
+}
+
+impl Context<'_> {
+    /// The group's id.
+    pub(super) fn id(&self) -> GroupId {
+        self.core.id
+    }
+
+    /// The revision at which a group begins that this server forms now.
+    pub(super) fn first_revision(&self) -> Revision {
+        first_revision(self.wall_clock, self.settings.revision_floor, None)
+    }
+
+    /// This server's id.
+    pub(super) fn me(&self) -> ServerId {
+        self.server.me.id
+    }
+
+    // ---- requests ----
+
+    /// Whether the group takes requests.
+    pub(super) fn check_open(&self) -> Result<(), NotApplied> {
+        if self.server.is_closed {
+            return Err(NotApplied::Closed);
+        }
+        if !self.server.is_running() || self.core.stopped.is_some() {
+            return Err(NotApplied::Stopped);
+        }
+        self.core.formed.as_ref().map(|_| ()).ok_or(NotApplied::Forming)
+    }
+
+    /// Why this server takes no requests that need its disk, if it takes others.
+    pub(super) fn stall_reason(&self) -> Option<NotApplied> {
+        self.check_open().ok().and_then(|()| self.log.stall_reason())
+    }
+
+    /// Why this server has no room for more entries of the group; `None` if it has.
+    pub(super) fn lacks_room(&self) -> Option<NotApplied> {
+        if !self.log.storage.has_room() {
+            return Some(NotApplied::DiskFull);
+        }
+        self.core.machine.is_far_behind.then_some(NotApplied::Overloaded)
+    }
+
+    /// Whether this server was removed from the group before it got the command with this revision.
+    pub(super) fn will_never_apply(&self, revision: Revision) -> bool {
+        let is_removed = self.core.raft().is_some_and(|raft| raft.removed().is_some());
+        is_removed && revision > self.core.machine.given.last_revision
+    }
+
+    /// Asks the core for something that it may refuse.
+    pub(super) fn ask<R, E: CoreRefusal>(
+        &mut self,
+        step: impl FnOnce(&mut Raft) -> Result<R, E>,
+    ) -> Result<R, NotApplied> {
+        let answer = self.core.run(|raft| step(raft).map_err(|refusal| refusal.reason(raft.leader())));
+        answer.unwrap_or(Err(NotApplied::Stopped))
+    }
+
+    /// Ends requests, except those that are tried again.
+    pub(super) fn complete(&mut self, tickets: impl IntoIterator<Item = Ticket>, outcome: Outcome) {
+        let tickets = tickets.into_iter().collect();
+        let ended = self.core.attempts.failed(self.now, self.settings, tickets, outcome);
+        ended.into_iter().for_each(|(tickets, outcome)| self.end(tickets, outcome));
+        let tickets = self.core.attempts.take_repeated();
+        if !tickets.is_empty() {
+            self.effects.push(Effect::Repeating { tickets });
+        }
+    }
+
+    /// Ends requests for good.
+    pub(super) fn end(&mut self, tickets: Vec<Ticket>, outcome: Outcome) {
+        if !tickets.is_empty() {
+            self.effects.push(Effect::Complete { group: self.core.id, tickets, outcome });
+        }
+    }
+
+    /// Ends requests whose deadline has come.
+    pub(super) fn end_late_requests(&mut self) {
+        for (ticket, outcome) in self.core.attempts.take_late(self.now) {
+            self.end(vec![ticket], outcome);
+        }
+    }
+
+    /// The state machine answers a read once it has applied this.
+    pub(super) fn read_ready(&mut self, ticket: Ticket, after: ReadPoint) {
+        if self.core.attempts.succeeded(ticket) {
+            self.effects.push(Effect::ReadReady { group: self.core.id, ticket, after });
+        }
+    }
+
+    /// Ends requests that were certainly not applied.
+    pub(super) fn refuse(&mut self, tickets: impl IntoIterator<Item = Ticket>, reason: NotApplied) {
+        // To try again would never help.
+        let is_removed = self.core.raft().is_some_and(|raft| raft.removed().is_some());
+        let reason = match reason {
+            NotApplied::NotLeader { .. } if is_removed => NotApplied::Removed,
+            // A vote needs room, too. In a group whose disks are all full, this is why it has no leader.
+            NotApplied::NotLeader { leader: None } if !self.log.storage.has_room() => NotApplied::DiskFull,
+            reason => reason,
+        };
+        self.complete(tickets, Outcome::NotApplied(reason));
+    }
+
+    // ---- notices ----
+
+    pub(super) fn notice(&mut self, notice: Notice) {
+        self.effects.push(Effect::Notice(notice));
+    }
+
+    /// Tells the host why this server and another one cannot be in the group together, unless it hears of this too often.
+    pub(super) fn notice_refusal(&mut self, from: ServerId, reason: impl Display) {
+        let about = self.peers.about(from);
+        if let Some(reason) = self.peers.notices.tell(self.now, about, Topic::OtherGroup(self.core.id), reason) {
+            let group = Some(self.core.id);
+            self.notice(Notice::Refused { group, peer: Some(from), identity: None, reason });
+        }
+    }
+
+    /// Warns the host. The message gets the group's id in front.
+    pub(super) fn warn(&mut self, message: impl Display) {
+        let message = format!("group {}: {message}", self.core.id);
+        self.notice(Notice::Warning { group: Some(self.core.id), message });
+    }
+
+    /// Warns the host of a server, as [`Context::warn`], unless it hears of this too often.
+    pub(super) fn warn_about(&mut self, server: ServerId, topic: Topic, message: impl Display) {
+        let (about, group) = (self.peers.about(server), self.core.id);
+        let message = self.peers.notices.tell(self.now, about, topic, format_args!("group {group}: {message}"));
+        message.into_iter().for_each(|message| self.notice(Notice::Warning { group: Some(group), message }));
+    }
+
+    // ---- peers ----
+
+    /// Binds the ids of members to their data directories.
+    pub(super) fn bind(&mut self, members: &[Member]) {
+        for (identity, incarnation) in self.peers.bind(members, self.effects) {
+            self.log.storage.append(Record::PeerIncarnation { identity, incarnation });
+        }
+    }
+
+    /// Sends a message of this group to a peer. Like any message on a network, it may be lost. Returns false if it was
+    /// not sent.
+    pub(super) fn send(&mut self, to: ServerId, message: &PeerMessage) -> bool {
+        let lineage = self.core.active().map(|formed| formed.lineage);
+        let identity = self.core.identity_of(to);
+        self.core.stopped.is_none() && self.peers.send(self.core.id, lineage, (to, identity), message)
+    }
+
+    /// Sends a message of this group on this connection. Returns false if it was not sent.
+    pub(super) fn send_on(&mut self, connection: ConnectionId, message: &PeerMessage) -> bool {
+        let lineage = self.core.active().map(|formed| formed.lineage);
+        self.peers.send_on(connection, self.core.id, lineage, message)
+    }
+
+    /// Closes a connection from this side.
+    pub(super) fn close(&mut self, connection: ConnectionId) {
+        self.peers.close(connection, self.effects);
+    }
+
+    /// Learns the address of a peer.
+    pub(super) fn know_peer(&mut self, id: ServerId, address: &str) {
+        if id != self.me() {
+            let seed = self.random.u64(..);
+            self.peers.know(id, address, seed, self.effects);
+        }
+    }
+
+    /// Learns the addresses of the group's members. Of a server that was removed, the group knows only where it once was,
+    /// and another group may know better.
+    pub(super) fn know_members(&mut self) {
+        let Some(raft) = self.core.raft() else { return };
+        let (configuration, mut addresses) = (raft.configuration().clone(), raft.known_addresses());
+        addresses.retain(|id, _| configuration.member(*id).is_some() || self.peers.address_of(*id).is_none());
+        addresses.iter().for_each(|(&id, address)| self.know_peer(id, address));
+    }
+
+    /// Runs a step of the core that may send entries. The core learns how much room the connections have.
+    pub(super) fn replicate<R>(&mut self, step: impl FnOnce(&mut Raft) -> R) -> Option<R> {
+        let (id, peers) = (self.core.id, &mut *self.peers);
+        self.core.run(|raft| {
+            raft.set_rooms(|to| peers.room(to, id));
+            let done = step(raft);
+            for (to, left, waits) in raft.rooms() {
+                let used_bytes = peers.room(to, id).bytes.saturating_sub(left.bytes);
+                peers.note_room_used(id, to, used_bytes, waits);
+            }
+            done
+        })
+    }
+}

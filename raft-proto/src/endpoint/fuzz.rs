@@ -1,0 +1,124 @@
+//! The payloads of log entries, for fuzzing. `crate::fuzz` says what is checked.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::bootstrap::entry_one::EntryOne;
+use super::peers::validation::{Before, check_entry};
+use crate::apply::Sessions;
+use crate::codec;
+use crate::types::{
+    Commands, CommandsBuilder, Configuration, DigestCheck, Entry, EntryKind, LogTime, NewEntry, Position,
+    QuorumRecovery,
+};
+
+/// An entry that a peer sends: its kind, then its payload. If it passes the validation of messages, the sessions must be
+/// able to take it. Returns whether it passes.
+pub fn entry(input: &[u8]) -> bool {
+    let Some((&kind, payload)) = input.split_first() else { return false };
+    let Some(kind) = EntryKind::from_number(kind) else { return false };
+    match kind {
+        EntryKind::Configuration => check_payload::<Configuration>(payload),
+        EntryKind::Recovery => check_payload::<QuorumRecovery>(payload),
+        EntryKind::DigestVerdict => check_payload::<DigestCheck>(payload),
+        EntryKind::Commands => check_commands(payload),
+        _ => {}
+    }
+    let payload = Bytes::copy_from_slice(payload);
+    let new = NewEntry::proposed(kind, payload.clone()).unwrap_or(NewEntry::of_engine(kind, payload));
+    let entry = Entry::numbered(Position { term: 0, index: 1 }, LogTime(0), 0, new);
+    if let Ok(read) = EntryOne::read(&entry) {
+        assert_eq!(read.to_entry(), entry);
+    }
+    if check_entry(&Before::default(), 0, &entry).is_err() {
+        return false;
+    }
+    let mut sessions = Sessions::default();
+    let (mut admitted, changes) = sessions.admit(vec![entry], 0);
+    let data: Vec<_> = (0..admitted.len()).map(|at| admitted.command(at).data.to_vec()).collect();
+    sessions.keep_replies(&mut admitted, changes, data.len(), |at| Some(data[at][..].into()));
+    true
+}
+
+fn check_payload<T: Serialize + DeserializeOwned>(payload: &[u8]) {
+    if let Ok(value) = codec::decode::<T>(payload) {
+        assert_eq!(codec::encode(&value), payload);
+    }
+}
+
+fn check_commands(payload: &[u8]) {
+    let Some(commands) = Commands::read(payload) else { return };
+    let mut builder = CommandsBuilder::default();
+    for command in commands.iter() {
+        builder.push(command.key.as_ref(), &payload[command.range]);
+    }
+    assert_eq!(builder.into_payload(), payload);
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::endpoint::MemberArgument;
+    use crate::types::{
+        Change, ClusterId, DigestAnswer, GroupId, GroupSettings, HostDigest, Identity, Incarnation, Lineage, ServerId,
+        SessionId, SessionKey, StateDigest,
+    };
+
+    /// An entry of each kind, by its name.
+    pub(crate) fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
+        let (cluster, group, identity) = (ClusterId::new("demo").unwrap(), GroupId(7), Identity([0x11; 16]));
+        let members = [MemberArgument::new(ServerId(1), "a:1"), MemberArgument::new(ServerId(2), "b:2")];
+        let identities = BTreeMap::from([(ServerId(1), identity), (ServerId(2), Identity([0x22; 16]))]);
+        let first = EntryOne::new(&cluster, group, &members, &GroupSettings::default(), &identities, 0);
+        let stable = first.configuration().clone();
+        let change = Change { target: stable.members[..1].to_vec(), added: vec![ServerId(2)], deadline: LogTime(9) };
+        let joint = Configuration { outgoing_voters: vec![ServerId(1)], change: Some(change), ..stable.clone() };
+        let recovery = QuorumRecovery {
+            configuration: stable,
+            cluster,
+            group,
+            identity,
+            incarnation: Incarnation { number: 6, nonce: 7, mac: [8; 16] },
+            options: Default::default(),
+            former_lineage: Lineage([0xaa; 32]),
+            former_configuration: joint.clone(),
+            former_term: 4,
+            kept: Position { term: 4, index: 12 },
+            kept_revision: 0,
+            dropped: 0,
+            committed: 11,
+        };
+        let digest = |byte| StateDigest { host: HostDigest([byte; 32]), sessions: 5 };
+        let verdict = DigestCheck {
+            index: 15,
+            majority: Some(digest(1)),
+            replicas: vec![
+                (ServerId(1), DigestAnswer::Given(digest(1))),
+                (ServerId(2), DigestAnswer::Given(digest(2))),
+                (ServerId(3), DigestAnswer::Missing),
+            ],
+        };
+        let mut commands = CommandsBuilder::default();
+        commands.push(None, b"hello");
+        commands.push(Some(&SessionKey { session: SessionId(9), sequence: 7, lowest_outstanding: 5 }), b"again");
+        commands.push(None, b"");
+        let session = || SessionId(9).payload();
+        [
+            (EntryKind::EntryOne, first.to_entry().payload),
+            (EntryKind::NoOp, Bytes::new()),
+            (EntryKind::Configuration, codec::encode(&joint).into()),
+            (EntryKind::Commands, commands.into_payload()),
+            (EntryKind::SessionOpen, Bytes::new()),
+            (EntryKind::SessionRenewal, session()),
+            (EntryKind::SessionClose, session()),
+            (EntryKind::Recovery, codec::encode(&recovery).into()),
+            (EntryKind::DigestRequest, Bytes::new()),
+            (EntryKind::DigestVerdict, codec::encode(&verdict).into()),
+        ]
+        .map(|(kind, payload)| ("entry", format!("{kind:?}"), [&[kind as u8][..], &payload].concat()))
+        .into()
+    }
+}

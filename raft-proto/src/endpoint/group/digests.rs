@@ -1,0 +1,300 @@
+//! Comparing replicas ([`crate::types::DigestCheck`]): a request in the log, the answer of every replica, and a
+//! verdict.
+//!
+//! 1. The leader appends a digest request. Each replica hashes its state when it applies that entry, and reports the
+//!    digest to the leader. The leader asks silent replicas again.
+//! 2. When all have answered, or when the operator's time is over, the leader compares the digests.
+//! 3. If they differ, the leader appends a verdict with all answers. Each replica judges itself when it comes to the
+//!    verdict: if its digest is not the majority's, it stops there. The operator is answered when the verdict is
+//!    committed.
+//!
+//! Reports that come later, for example from a server that was down, are compared too, for as long as the leader leads.
+//!
+//! A lost or wrong report can hide a difference between replicas. It cannot stop any replica but its sender.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::apply::digest_check;
+use crate::codec;
+use crate::endpoint::context::Context;
+use crate::endpoint::event::Notice;
+use crate::endpoint::notices::Topic;
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, Ticket, Unknown};
+use crate::transport::PeerMessage;
+use crate::types::{
+    DigestAnswer, DigestCheck, Divergence, Entry, EntryKind, Index, NewEntry, ServerId, StateDigest, Term, Time,
+};
+
+/// How often silent replicas are asked again once the operator is answered.
+const LATE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How many of its latest digests a replica remembers.
+const MAX_OWN: usize = 8;
+
+/// What one replica answered, and the incarnation in which it answered. `None` as long as it is silent.
+type Answer = Option<(u64, Option<StateDigest>)>;
+
+/// The digests of a group.
+#[derive(Debug, Default)]
+pub(crate) struct Digests {
+    /// This replica's digest at each request; `None` while its state machine computes it.
+    own: BTreeMap<Index, Option<Option<StateDigest>>>,
+    /// The latest check of this server as the leader.
+    check: Option<Check>,
+    /// The latest result that this server knows of: its own, or a verdict in the log.
+    pub(crate) latest: Option<Arc<DigestCheck>>,
+    /// Why the group stopped, if this replica differs from the majority.
+    pub(crate) divergence: Option<Arc<Divergence>>,
+}
+
+/// A check that this leader began.
+#[derive(Debug)]
+struct Check {
+    /// The digest request.
+    index: Index,
+    term: Term,
+    /// The operator's request, until it is answered.
+    ticket: Option<Ticket>,
+    deadline: Time,
+    /// When silent replicas are asked again: never before this server has its own digest.
+    ask_at: Time,
+    /// The members when the check began.
+    replicas: BTreeMap<ServerId, Answer>,
+    /// An answer has come that is not compared yet.
+    has_news: bool,
+    /// The last difference that was found, and the entry of its verdict.
+    logged: Option<(Index, DigestCheck)>,
+}
+
+impl Check {
+    fn silent(&self) -> impl Iterator<Item = ServerId> + '_ {
+        self.replicas.iter().filter(|(_, answer)| answer.is_none()).map(|(&id, _)| id)
+    }
+
+    /// The operator still waits, and no verdict is on its way.
+    fn is_waiting(&self) -> bool {
+        self.ticket.is_some() && self.logged.is_none()
+    }
+
+    /// Takes an answer. A server that restarted may have lost its digest; that does not undo what it said before.
+    fn answer(&mut self, id: ServerId, incarnation: u64, digest: Option<StateDigest>) {
+        let Some(answer) = self.replicas.get_mut(&id) else { return };
+        let is_better = match *answer {
+            None => true,
+            Some((of, None)) => incarnation >= of,
+            Some((of, Some(before))) => digest.is_some_and(|digest| incarnation > of && digest != before),
+        };
+        if is_better && *answer != Some((incarnation, digest)) {
+            *answer = Some((incarnation, digest));
+            self.has_news = true;
+        }
+    }
+
+    /// Compares all answers. `is_quorum` tells whether the servers for which a condition holds are a majority.
+    fn compare(&self, is_quorum: impl Fn(&dyn Fn(ServerId) -> bool) -> bool) -> DigestCheck {
+        let given = |id: ServerId| self.replicas.get(&id).copied().flatten().and_then(|(_, digest)| digest);
+        let different: BTreeSet<_> = self.replicas.keys().filter_map(|&id| given(id)).collect();
+        let majority = different.into_iter().find(|digest| is_quorum(&|id| given(id) == Some(*digest)));
+        let answer = |answer: &Answer| match answer {
+            None => DigestAnswer::Missing,
+            Some((_, None)) => DigestAnswer::Unable,
+            Some((_, Some(digest))) => DigestAnswer::Given(*digest),
+        };
+        let replicas = self.replicas.iter().map(|(&id, said)| (id, answer(said))).collect();
+        DigestCheck { index: self.index, majority, replicas }
+    }
+}
+
+impl Digests {
+    /// When a leader's check must be looked at again.
+    pub(crate) fn deadline(&self) -> Time {
+        let Some(check) = &self.check else { return Time::NEVER };
+        check.ask_at.min(if check.is_waiting() { check.deadline } else { Time::NEVER })
+    }
+
+    /// An operator asks for a comparison.
+    pub(crate) fn check(&mut self, cx: &mut Context<'_>, ticket: Ticket, give_up_after: Duration) {
+        if let Err(refusal) = cx.check_open().and_then(|()| self.begin(cx, ticket, give_up_after)) {
+            cx.refuse([ticket], refusal);
+        }
+    }
+
+    fn begin(&mut self, cx: &mut Context<'_>, ticket: Ticket, give_up_after: Duration) -> Result<(), NotApplied> {
+        let raft = cx.core.raft().ok_or(NotApplied::Stopped)?;
+        if !raft.is_leader() {
+            return Err(NotApplied::NotLeader { leader: raft.leader() });
+        }
+        if self.check.as_ref().is_some_and(|check| check.ticket.is_some()) {
+            return Err(NotApplied::Busy);
+        }
+        if let Some(refusal) = cx.lacks_room() {
+            return Err(refusal);
+        }
+        let members = raft.configuration().members.iter().map(|member| member.id);
+        let replicas = members.chain([cx.me()]).map(|id| (id, None)).collect();
+        let term = raft.hard_state().term;
+        let index = append(cx, EntryKind::DigestRequest, Vec::new())?;
+        self.check = Some(Check {
+            index,
+            term,
+            ticket: Some(ticket),
+            deadline: cx.now + give_up_after,
+            ask_at: Time::NEVER,
+            replicas,
+            has_news: false,
+            logged: None,
+        });
+        Ok(())
+    }
+
+    /// A digest request or a verdict goes to the state machine, as the last entry of its batch.
+    pub(crate) fn delivered(&mut self, cx: &mut Context<'_>, entry: &Entry) {
+        if entry.kind == EntryKind::DigestRequest {
+            self.own.insert(entry.index, None);
+            while self.own.len() > MAX_OWN {
+                self.own.pop_first();
+            }
+            return;
+        }
+        let Some(verdict) = digest_check(entry).map(Arc::new) else { return };
+        self.latest = Some(verdict.clone());
+        cx.notice(Notice::Diverged { group: cx.id(), check: verdict.clone() });
+        let is_own = |check: &&mut Check| check.logged.as_ref().is_some_and(|(at, _)| *at == entry.index);
+        let ticket = self.check.as_mut().filter(is_own).and_then(|check| check.ticket.take());
+        cx.complete(ticket, Outcome::DigestsChecked(verdict));
+    }
+
+    /// The state machine gave its digest at a request.
+    pub(crate) fn digested(&mut self, cx: &mut Context<'_>, index: Index, digest: Result<Option<StateDigest>, String>) {
+        let digest = digest.unwrap_or_else(|message| {
+            // Any operator can ask again and again.
+            let text = format_args!("the state machine gave no digest at entry {index}: {message}");
+            cx.warn_about(cx.me(), Topic::Digest(cx.id()), text);
+            None
+        });
+        let Some(leader) = cx.core.raft().map(crate::raft::Raft::leader) else { return };
+        if let Some(own) = self.own.get_mut(&index) {
+            *own = Some(digest);
+        }
+        let (me, incarnation) = (cx.me(), cx.server.incarnation.number);
+        if let Some(check) = self.check.as_mut().filter(|check| check.index == index) {
+            check.answer(me, incarnation, digest);
+            // The others have applied the request by now, or soon. Those that are silent then are asked.
+            check.ask_at = cx.now + cx.settings.heartbeat_interval;
+        }
+        if let Some(leader) = leader.filter(|&leader| leader != me) {
+            cx.send(leader, &PeerMessage::DigestReport { index, incarnation, digest });
+        }
+    }
+
+    /// A leader asks for this replica's digest.
+    pub(crate) fn on_query(&self, cx: &mut Context<'_>, from: ServerId, index: Index) {
+        let digest = match self.own.get(&index) {
+            Some(Some(digest)) => *digest,
+            // The state has passed the entry, and no digest was computed there.
+            None if index <= cx.core.machine.applied.index => None,
+            // The report follows once the digest is known.
+            _ => return,
+        };
+        let incarnation = cx.server.incarnation.number;
+        cx.send(from, &PeerMessage::DigestReport { index, incarnation, digest });
+    }
+
+    /// A replica reports its digest.
+    pub(crate) fn on_report(&mut self, from: ServerId, index: Index, incarnation: u64, digest: Option<StateDigest>) {
+        if let Some(check) = self.check.as_mut().filter(|check| check.index == index) {
+            check.answer(from, incarnation, digest);
+        }
+    }
+
+    /// Continues the check of this leader, if it is time.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+        let Some(check) = &mut self.check else { return };
+        let leads = cx.core.raft().is_some_and(|raft| raft.is_leader() && raft.hard_state().term == check.term);
+        if !leads {
+            return self.end(cx, Unknown::LeadershipLost);
+        }
+        let is_over = check.ticket.is_some() && cx.now >= check.deadline;
+        if check.replicas.get(&cx.me()).copied().flatten().is_none() {
+            if is_over {
+                let reason = format!("entry {} was not applied here in time: nothing was compared", check.index);
+                let ticket = check.ticket.take();
+                self.check = None;
+                cx.refuse(ticket, NotApplied::GivenUp(reason));
+            }
+            return;
+        }
+        let (has_all, is_waiting) = (check.silent().next().is_none(), check.is_waiting());
+        if (is_waiting && (has_all || is_over)) || (!is_waiting && check.has_news) {
+            self.conclude(cx);
+        }
+        let Some(check) = self.check.as_mut().filter(|check| cx.now >= check.ask_at) else { return };
+        let interval = if check.ticket.is_some() { cx.settings.heartbeat_interval } else { LATE_INTERVAL };
+        check.ask_at = cx.now + interval;
+        let (index, silent) = (check.index, check.silent().collect::<Vec<_>>());
+        if silent.is_empty() && check.ticket.is_none() && !check.has_news {
+            // Nothing more will come, unless a replica changes its answer.
+            check.ask_at = Time::NEVER;
+        }
+        for to in silent {
+            cx.send(to, &PeerMessage::DigestQuery { index });
+        }
+    }
+
+    /// Compares the answers. If replicas differ, a verdict goes into the log; otherwise the operator is answered.
+    fn conclude(&mut self, cx: &mut Context<'_>) {
+        let (Some(check), Some(raft)) = (&mut self.check, cx.core.raft()) else { return };
+        let result = check.compare(|agrees| raft.is_quorum(agrees));
+        let is_logged = check.logged.as_ref().is_some_and(|(_, logged)| *logged == result);
+        if result.is_difference() && !is_logged {
+            match append(cx, EntryKind::DigestVerdict, codec::encode(&result)) {
+                Ok(index) => (check.logged, check.has_news) = (Some((index, result)), false),
+                // Try again soon.
+                Err(_) => check.deadline = cx.now + cx.settings.heartbeat_interval,
+            }
+            return;
+        }
+        check.has_news = false;
+        if check.logged.is_none() {
+            let result = Arc::new(result);
+            self.latest = Some(result.clone());
+            cx.complete(check.ticket.take(), Outcome::DigestsChecked(result));
+        }
+    }
+
+    /// The verdict at `index` says that this replica differs from the majority. Returns the reason for which the group
+    /// stops. A leader first tells a voter whose state is the majority's to campaign.
+    pub(crate) fn diverged(&mut self, cx: &mut Context<'_>, divergence: Divergence) {
+        let agrees = |id: ServerId| {
+            let given = divergence.check.answer_of(id).and_then(|answer| answer.given());
+            given.is_some() && given == divergence.check.majority
+        };
+        let now = cx.now;
+        cx.core.run(|raft| raft.resign(now, agrees));
+        self.divergence = Some(Arc::new(divergence));
+    }
+
+    /// A snapshot at `index` replaced the state machine: earlier digests were of another state.
+    pub(crate) fn restored(&mut self, index: Index) {
+        self.own.retain(|&at, _| at > index);
+    }
+
+    /// The check ends here.
+    pub(crate) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown) {
+        let ticket = self.check.take().and_then(|check| check.ticket);
+        cx.complete(ticket, Outcome::Unknown(unknown));
+    }
+}
+
+/// Appends an entry of the engine at the leader. All members learn at once when it is committed.
+fn append(cx: &mut Context<'_>, kind: EntryKind, payload: Vec<u8>) -> Result<Index, NotApplied> {
+    let now = cx.now;
+    cx.ask(|raft| {
+        let index = raft.propose(now, vec![NewEntry::of_engine(kind, payload.into())])?.start;
+        let members: Vec<_> = raft.configuration().members.iter().map(|member| member.id).collect();
+        members.into_iter().for_each(|id| raft.peer_awaits_commit(id, index));
+        Ok::<_, crate::raft::Refusal>(index)
+    })
+}

@@ -1,0 +1,410 @@
+//! Requests of this server's host that go to the leader: proposals, and what a linearizable read must cover.
+//!
+//! Each request is sent once and never again, because this server cannot tell a lost request from a lost answer.
+//! Requests take one *route*: the two connections between the two servers, in one term of the leader. When any part of
+//! the route changes, every request without an answer ends: proposals as unknown, and reads as not applied, since a
+//! read changes nothing.
+//!
+//! Proposals keep their order, as in go-back-N. A forward names the one before it while that has no answer, and the leader
+//! takes it only if it took that one. So a refusal also stands for all later proposals, and the follower begins again with the
+//! first of them. A forward that is lost with its route cannot come late: a leader takes it only in its term, and closes a
+//! server's older connection before it accepts a new one.
+//!
+//! When the leader has appended a proposal, its answer names the place in the log. From then on the proposal waits for
+//! its entry like any other (`proposals.rs`).
+
+use std::collections::BTreeMap;
+
+use crate::endpoint::context::Context;
+use crate::endpoint::event::ConnectionId;
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, Ticket, Unknown};
+use crate::raft::Raft;
+use crate::transport::{ForwardAnswer, ForwardRefusal, PeerMessage, RequestId};
+use crate::types::{Index, NewEntry, Position, ReadPoint, ServerId, Term};
+
+/// Proposals of one message, in bytes, so that it fits a frame. A longer proposal goes alone.
+const MESSAGE_BYTES: usize = 96 << 10;
+
+/// The way to a leader and back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Route {
+    leader: ServerId,
+    /// The term in which it leads.
+    term: Term,
+    /// This server's connection to the leader.
+    there: ConnectionId,
+    /// The leader's connection to this server, on which the answers come.
+    back: ConnectionId,
+}
+
+/// Proposals that the leader was asked to append in one message.
+#[derive(Debug)]
+struct Forward {
+    /// Empty if they have ended, because an earlier forward was refused.
+    tickets: Vec<Ticket>,
+    bytes: usize,
+}
+
+/// The requests of one group that go to its leader.
+#[derive(Debug, Default)]
+pub(crate) struct Forwarding {
+    /// Proposals that are not sent yet: they go at the end of the turn, together.
+    fresh: Vec<(Ticket, NewEntry)>,
+    /// Reads that are not sent yet. The leader is asked once for all reads of a turn.
+    fresh_reads: Vec<Ticket>,
+    /// The route of everything below.
+    route: Option<Route>,
+    /// Sent and not answered, by number.
+    proposals: BTreeMap<u64, Forward>,
+    reads: BTreeMap<u64, Vec<Ticket>>,
+    /// Of all proposals that are not answered, in bytes.
+    bytes: usize,
+    /// No number is used twice.
+    last_number: u64,
+    /// At a leader: the last forward that it took from each server. A new server removes those that are not connected.
+    taken: BTreeMap<ServerId, RequestId>,
+}
+
+/// Proposals that the leader appended.
+#[derive(Debug)]
+pub(crate) struct Taken {
+    /// The place of the first one in the log.
+    pub(crate) first: Position,
+    pub(crate) tickets: Vec<Ticket>,
+}
+
+/// Whether requests that only a leader can serve go to another server.
+pub(crate) fn forwards(cx: &Context<'_>) -> bool {
+    let is_follower = cx.core.raft().is_some_and(|raft| !raft.is_leader());
+    cx.settings.forwarding && cx.server.is_running() && is_follower
+}
+
+/// Whether the leader is this server, or can be reached.
+pub(crate) fn reaches_leader(cx: &Context<'_>) -> bool {
+    cx.core.raft().is_some_and(Raft::is_leader) || route(cx).is_some()
+}
+
+/// The route to the leader that this server follows, if both connections are open. A removed server has none: its former
+/// leader does not answer it any more.
+fn route(cx: &Context<'_>) -> Option<Route> {
+    let formed = cx.core.active().filter(|formed| formed.raft.removed().is_none())?;
+    let leader = formed.raft.leader().filter(|&leader| leader != cx.me())?;
+    let identity = cx.core.identity_of(leader)?;
+    let (there, back) = cx.peers.route(cx.core.id, formed.lineage, leader, identity)?;
+    Some(Route { leader, term: formed.raft.hard_state().term, there, back })
+}
+
+impl Forwarding {
+    // ---- at a follower ----
+
+    /// Takes proposals for the leader.
+    pub(crate) fn propose(&mut self, cx: &mut Context<'_>, entries: Vec<(Ticket, NewEntry)>) {
+        let bytes: usize = entries.iter().map(|(_, entry)| entry.cost_bytes()).sum();
+        let refusal = if self.follow_route(cx).is_none() {
+            NotApplied::NotLeader { leader: cx.core.leader() }
+        } else if self.bytes > 0 && self.bytes + bytes > cx.settings.forward_bytes {
+            NotApplied::Overloaded
+        } else {
+            self.bytes += bytes;
+            return self.fresh.extend(entries);
+        };
+        cx.refuse(entries.into_iter().map(|(ticket, _)| ticket), refusal);
+    }
+
+    /// Takes a linearizable read, about which the leader must be asked.
+    pub(crate) fn read(&mut self, cx: &mut Context<'_>, ticket: Ticket) {
+        if route(cx).is_some() {
+            return self.fresh_reads.push(ticket);
+        }
+        let leader = cx.core.leader();
+        cx.refuse([ticket], NotApplied::NotLeader { leader });
+    }
+
+    /// The length of all proposals that the leader has not answered.
+    pub(crate) fn unanswered_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether no request waits.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.fresh.is_empty() && self.fresh_reads.is_empty() && self.proposals.is_empty() && self.reads.is_empty()
+    }
+
+    /// Ends the requests whose route is lost, and returns the present one.
+    fn follow_route(&mut self, cx: &mut Context<'_>) -> Option<Route> {
+        let present = route(cx);
+        if self.route != present {
+            let lost = NotApplied::NotLeader { leader: cx.core.leader() };
+            let (proposals, reads) = self.take_unanswered(cx);
+            cx.counts.forwards.broken += proposals.len() as u64;
+            cx.complete(proposals, Outcome::Unknown(Unknown::LeadershipLost));
+            // On the next route, they would overtake the retries of those.
+            self.refuse_fresh(cx, lost.clone());
+            cx.refuse(reads, lost);
+            self.route = present;
+        }
+        present
+    }
+
+    /// Ends the requests whose route is lost.
+    pub(crate) fn end_lost(&mut self, cx: &mut Context<'_>) {
+        if !self.is_idle() {
+            self.follow_route(cx);
+        }
+    }
+
+    /// Ends the requests whose route is lost, and sends those of this turn.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+        let reads = std::mem::take(&mut self.fresh_reads);
+        let Some(route) = self.follow_route(cx) else {
+            return cx.refuse(reads, NotApplied::NotLeader { leader: cx.core.leader() });
+        };
+        let fresh = std::mem::take(&mut self.fresh);
+        self.send_proposals(cx, route, fresh);
+        self.send_reads(cx, route, reads);
+    }
+
+    fn send_proposals(&mut self, cx: &mut Context<'_>, route: Route, entries: Vec<(Ticket, NewEntry)>) {
+        // A leader takes or refuses a message as a whole. So none may exceed what the leader lets be uncommitted.
+        let most_bytes = MESSAGE_BYTES.min(cx.settings.uncommitted_bytes);
+        let mut rest = entries.into_iter();
+        while !rest.as_slice().is_empty() {
+            let mut total_bytes = 0;
+            let fitting = rest.as_slice().iter().take_while(|(_, entry)| {
+                total_bytes += entry.cost_bytes();
+                total_bytes <= most_bytes
+            });
+            let count = fitting.count().max(1);
+            let bytes = rest.as_slice()[..count].iter().map(|(_, entry)| entry.cost_bytes()).sum();
+            let (tickets, proposals): (Vec<_>, Vec<_>) = rest.by_ref().take(count).unzip();
+            let request = self.next_request(cx);
+            let previous = self.proposals.last_key_value().filter(|(_, last)| !last.tickets.is_empty());
+            let previous = previous.map(|(&number, _)| RequestId { number, ..request });
+            let message = PeerMessage::Forward { request, previous, term: route.term, proposals };
+            let may_forward = cx.peers.may_forward(route.there, cx.core.id, bytes);
+            if may_forward && cx.send_on(route.there, &message) {
+                cx.peers.forwarded(route.there, bytes);
+                self.proposals.insert(request.number, Forward { tickets, bytes });
+            } else if !may_forward || cx.peers.pending_on(route.there) > 0 {
+                // These and all that follow wait until the connection has room.
+                let PeerMessage::Forward { proposals, .. } = message else { return };
+                self.fresh = tickets.into_iter().zip(proposals).chain(rest).collect();
+                return cx.peers.wait_for_room();
+            } else {
+                // The connection has room, and refuses the message all the same: nothing would tell when to try again.
+                self.bytes -= bytes;
+                cx.refuse(tickets, NotApplied::Overloaded);
+                self.fresh = rest.collect();
+                return self.refuse_fresh(cx, NotApplied::Overloaded);
+            }
+        }
+    }
+
+    fn send_reads(&mut self, cx: &mut Context<'_>, route: Route, tickets: Vec<Ticket>) {
+        if tickets.is_empty() {
+            return;
+        }
+        let request = self.next_request(cx);
+        if cx.send_on(route.there, &PeerMessage::ReadIndex { request, term: route.term }) {
+            self.reads.insert(request.number, tickets);
+        } else {
+            cx.refuse(tickets, NotApplied::Overloaded);
+        }
+    }
+
+    fn next_request(&mut self, cx: &Context<'_>) -> RequestId {
+        self.last_number += 1;
+        RequestId { incarnation: cx.server.incarnation.number, number: self.last_number }
+    }
+
+    /// The leader answered proposals; it does so before it sends the entries. Returns those that it appended.
+    pub(crate) fn on_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        connection: ConnectionId,
+        request: RequestId,
+        answer: ForwardAnswer,
+    ) -> Option<Taken> {
+        let route = self.route_of(cx, connection, request)?;
+        let Forward { tickets, bytes } = self.proposals.remove(&request.number)?;
+        self.bytes -= bytes;
+        cx.peers.answered(route.there, bytes);
+        let count = tickets.len() as u64;
+        match answer {
+            _ if tickets.is_empty() => None,
+            ForwardAnswer::Refused(refusal) => {
+                cx.counts.forwards.refused += count;
+                cx.refuse(tickets, refusal.into());
+                let reason = if refusal == ForwardRefusal::TooLarge { NotApplied::Overloaded } else { refusal.into() };
+                self.refuse_behind(cx, request, reason);
+                None
+            }
+            ForwardAnswer::Taken(first) if first.term == route.term && first.index.checked_add(count).is_some() => {
+                Some(Taken { first, tickets })
+            }
+            ForwardAnswer::Taken(_) => {
+                cx.counts.forwards.late += count;
+                cx.complete(tickets, Outcome::Unknown(Unknown::LeadershipLost));
+                None
+            }
+        }
+    }
+
+    /// The leader refused a forward, so it refuses all that follow. Their bytes count until its answers come.
+    fn refuse_behind(&mut self, cx: &mut Context<'_>, refused: RequestId, reason: NotApplied) {
+        let behind = self.proposals.range_mut(refused.number..).flat_map(|(_, it)| std::mem::take(&mut it.tickets));
+        let behind: Vec<_> = behind.collect();
+        cx.counts.forwards.refused += behind.len() as u64;
+        cx.refuse(behind, reason.clone());
+        self.refuse_fresh(cx, reason);
+    }
+
+    /// Refuses the proposals that are not sent yet.
+    fn refuse_fresh(&mut self, cx: &mut Context<'_>, reason: NotApplied) {
+        if let Some(route) = self.route {
+            cx.peers.stop_forwarding(route.there, cx.core.id);
+        }
+        self.bytes -= self.fresh.iter().map(|(_, entry)| entry.cost_bytes()).sum::<usize>();
+        cx.refuse(self.fresh.drain(..).map(|(ticket, _)| ticket), reason);
+    }
+
+    /// The leader said what reads must cover: they may be answered once that is applied here.
+    pub(crate) fn on_read_index_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        connection: ConnectionId,
+        request: RequestId,
+        index: Option<Index>,
+    ) {
+        if self.route_of(cx, connection, request).is_none() {
+            return;
+        }
+        let Some(tickets) = self.reads.remove(&request.number) else { return };
+        let Some(index) = index else {
+            let is_placed = cx.core.raft().is_some_and(|raft| raft.is_placed(cx.me()) || raft.removed().is_some());
+            let leader = cx.core.leader();
+            return cx.refuse(tickets, if is_placed { NotApplied::NotLeader { leader } } else { NotApplied::Forming });
+        };
+        cx.counts.forwards.reads += tickets.len() as u64;
+        tickets.into_iter().for_each(|ticket| cx.read_ready(ticket, ReadPoint::Index(index)));
+    }
+
+    /// The route of a request, if this server sent the request since it last started, and the answer comes on the right
+    /// connection.
+    fn route_of(&self, cx: &Context<'_>, connection: ConnectionId, request: RequestId) -> Option<Route> {
+        let is_own = request.incarnation == cx.server.incarnation.number;
+        self.route.filter(|route| is_own && route.back == connection)
+    }
+
+    /// Takes the tickets of all requests without an answer: of proposals, and of reads.
+    fn take_unanswered(&mut self, cx: &mut Context<'_>) -> (Vec<Ticket>, Vec<Ticket>) {
+        let forwards = std::mem::take(&mut self.proposals);
+        let bytes: usize = forwards.values().map(|forward| forward.bytes).sum();
+        self.bytes -= bytes;
+        if let Some(route) = self.route {
+            cx.peers.answered(route.there, bytes);
+        }
+        let proposals = forwards.into_values().flat_map(|forward| forward.tickets);
+        (proposals.collect(), std::mem::take(&mut self.reads).into_values().flatten().collect())
+    }
+
+    /// Ends all requests, as [`super::proposals::Proposals::end`]. Proposals that were not sent are certainly in no log.
+    pub(crate) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown, not_applied: &NotApplied) {
+        let (proposals, mut rest) = self.take_unanswered(cx);
+        cx.complete(proposals, Outcome::Unknown(unknown));
+        self.refuse_fresh(cx, not_applied.clone());
+        rest.append(&mut self.fresh_reads);
+        cx.refuse(rest, not_applied.clone());
+    }
+
+    /// Of all proposals that are not answered, in bytes.
+    #[cfg(test)]
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The last number given to a request.
+    #[cfg(test)]
+    pub(crate) fn last_number(&self) -> u64 {
+        self.last_number
+    }
+}
+
+// ---- at a leader ----
+
+impl Forwarding {
+    /// A follower forwards proposals, behind its `previous` ones. It is answered before the entries are sent.
+    pub(crate) fn on_forward(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: ServerId,
+        (request, previous): (RequestId, Option<RequestId>),
+        term: Term,
+        proposals: Vec<NewEntry>,
+    ) {
+        let is_next = previous.is_none_or(|previous| self.taken.get(&from) == Some(&previous));
+        let Some(answer) = append(cx, from, term, is_next, proposals) else { return };
+        if matches!(answer, ForwardAnswer::Taken(_)) && self.taken.insert(from, request).is_none() {
+            self.taken.retain(|id, _| *id == from || cx.peers.peer(*id).is_some());
+        }
+        answer_follower(cx, from, &PeerMessage::ForwardReply { request, answer });
+    }
+}
+
+fn append(
+    cx: &mut Context<'_>,
+    from: ServerId,
+    term: Term,
+    is_next: bool,
+    proposals: Vec<NewEntry>,
+) -> Option<ForwardAnswer> {
+    let (now, most_bytes) = (cx.now, cx.settings.max_entry_bytes);
+    let raft = cx.core.raft()?;
+    let refusal = if !raft.is_leader() || raft.hard_state().term != term {
+        ForwardRefusal::NotLeader(raft.leader())
+    } else if raft.has_lost_data(from) {
+        // It gets no entries, so it would wait for the end of its proposals for ever.
+        ForwardRefusal::NotLeader(None)
+    } else if proposals.iter().any(|entry| entry.has_longer_command(most_bytes)) {
+        ForwardRefusal::TooLarge
+    } else if let Some(refusal) = cx.lacks_room() {
+        if refusal == NotApplied::DiskFull { ForwardRefusal::DiskFull } else { ForwardRefusal::Overloaded }
+    } else if !is_next {
+        ForwardRefusal::Overloaded
+    } else {
+        let appended = cx.core.run(|raft| {
+            let indexes = raft.propose(now, proposals)?;
+            raft.peer_awaits_commit(from, indexes.end - 1);
+            Ok(indexes.start)
+        });
+        match appended? {
+            Ok(index) => return Some(ForwardAnswer::Taken(Position { term, index })),
+            Err(refusal) => crate::raft::Refusal::into(refusal),
+        }
+    };
+    Some(ForwardAnswer::Refused(refusal))
+}
+
+/// Tells a follower what its reads must cover, unless the connection on which it asked is closed: then it has given up.
+pub(crate) fn answer_read(
+    cx: &mut Context<'_>,
+    (from, connection): (ServerId, ConnectionId),
+    request: RequestId,
+    index: Option<Index>,
+) {
+    if cx.peers.is_open(connection) {
+        if let Some(index) = index {
+            cx.core.run(|raft| raft.peer_awaits_commit(from, index));
+        }
+        answer_follower(cx, from, &PeerMessage::ReadIndexReply { request, index });
+    }
+}
+
+/// Answers a follower. If there is no room for the answer, the connection closes, so that the follower does not wait
+/// for it.
+pub(crate) fn answer_follower(cx: &mut Context<'_>, to: ServerId, message: &PeerMessage) {
+    let is_connected = cx.peers.peer(to).is_some();
+    if !cx.send(to, message) && is_connected {
+        cx.peers.hang_up(to, cx.effects);
+    }
+}

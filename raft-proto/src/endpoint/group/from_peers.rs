@@ -1,0 +1,165 @@
+//! What peers send to a group, and the part that takes each message.
+
+use super::forwarding::Taken;
+use super::reads::PeerRead;
+use super::{Group, forwarding, snapshots};
+use crate::endpoint::bootstrap::forming::Introduction;
+use crate::endpoint::bootstrap::replacement;
+use crate::endpoint::bootstrap::stages::Bootstrap;
+use crate::endpoint::context::Context;
+use crate::endpoint::event::ConnectionId;
+use crate::endpoint::notices::Topic;
+use crate::endpoint::peers::validation::Follows;
+use crate::endpoint::requests::outcome::{Outcome, Unknown};
+use crate::transport::PeerMessage;
+use crate::types::{ServerId, Term};
+
+impl Group {
+    /// Messages can go to this peer now.
+    pub(crate) fn peer_connected(&mut self, cx: &mut Context<'_>, peer: ServerId) {
+        self.bootstrap.introduce(cx, peer);
+        // The other members may have introduced themselves before this connection was open.
+        self.bootstrap.form_if_complete(cx);
+        self.snapshots.on_peer_connected(cx.now, peer);
+        let now = cx.now;
+        cx.core.run(|raft| raft.peer_reconnected(now, peer));
+    }
+
+    /// A message about the forming of the group.
+    pub(crate) fn bootstrap_message(
+        &mut self,
+        cx: &mut Context<'_>,
+        connection: ConnectionId,
+        from: ServerId,
+        message: PeerMessage,
+    ) {
+        let Some(peer) = cx.peers.peer_at(connection).cloned() else { return };
+        match message {
+            PeerMessage::Introduce { digest, formed } => {
+                let said = Introduction { identity: peer.identity, is_formed: formed.is_some(), connection };
+                match cx.settings.name {
+                    Some(_) => self.bootstrap.ask_to_join(cx, from),
+                    None => self.bootstrap.on_introduce(cx, from, digest, said),
+                }
+                // From now on, the peer can answer. Before, its vote had no connection on which to leave.
+                cx.core.run(|raft| raft.ask_again(from));
+            }
+            PeerMessage::Founding { digest, ballot } => {
+                self.bootstrap.on_founding(cx, (&peer, connection), digest, ballot)
+            }
+            PeerMessage::EntryOneRequest { digest } => Bootstrap::on_entry_one_request(cx, from, digest),
+            PeerMessage::PlaceRequest { lineage } => {
+                let is_counted = replacement::on_request(cx, &peer);
+                if is_counted && lineage.is_none() {
+                    Bootstrap::on_entry_one_request(cx, from, None);
+                }
+            }
+            PeerMessage::NotMember { index, leader, reason } => {
+                self.bootstrap.end_founding();
+                replacement::on_not_member(cx, index, leader, reason);
+            }
+            PeerMessage::EntryOne { lineage, is_chosen, entry } => {
+                self.bootstrap.on_entry_one(cx, from, entry, lineage, is_chosen)
+            }
+            PeerMessage::FormationRefused { reason } => self.bootstrap.on_refused(cx, from, reason),
+            // A server that names a lineage is a member, and may not have heard yet that this one is to join.
+            PeerMessage::Lineage(_) => self.bootstrap.ask_to_join(cx, from),
+            _ => {}
+        }
+    }
+
+    /// Whether this server follows a peer to a term. If not, warns the host once.
+    pub(crate) fn follows(&mut self, cx: &mut Context<'_>, from: ServerId, term: Term) -> bool {
+        let Some(raft) = cx.core.raft() else { return false };
+        let own = raft.hard_state().term;
+        let follows = self.claims.follows(cx.now, raft, from, term);
+        if follows == (Follows::NotYet { is_news: true }) {
+            let text = format_args!(
+                "server {from} names term {term}, far beyond term {own} here: it is ignored until a majority does the same. \
+                 If it stays alone, its memory or its disk is damaged: remove it, and add a new server with an empty \
+                 directory under a new id"
+            );
+            cx.warn_about(from, Topic::FarTerm(cx.id()), text);
+        }
+        if let Follows::Toward(earlier) = follows {
+            let now = cx.now;
+            cx.core.run(|raft| raft.skip_terms(now, earlier));
+        }
+        follows == Follows::Yes
+    }
+
+    /// A message of a member, or a request of a server that a newer configuration may name.
+    pub(crate) fn member_message(
+        &mut self,
+        cx: &mut Context<'_>,
+        connection: ConnectionId,
+        from: ServerId,
+        message: PeerMessage,
+    ) {
+        match message {
+            PeerMessage::Raft(message) => {
+                let (now, has_room) = (cx.now, cx.lacks_room().is_none());
+                cx.core.run(|raft| {
+                    raft.note_room(has_room);
+                    raft.receive(now, from, message);
+                });
+            }
+            PeerMessage::SnapshotStart { term, number, meta, entry_one: _ } => {
+                self.snapshots.on_start(cx, from, connection, snapshots::Start { term, number, meta });
+            }
+            PeerMessage::SnapshotChunk { position, offset, crc, bytes } => {
+                self.snapshots.on_piece(cx, connection, (position, offset, crc), bytes);
+            }
+            PeerMessage::SnapshotProgress { number, written_bytes, is_installed, .. } => {
+                self.snapshots.on_receiver_progress(cx, from, number, written_bytes, is_installed);
+            }
+            PeerMessage::SnapshotWanted { number, ranges } => self.snapshots.on_wanted(cx, from, number, ranges),
+            PeerMessage::SnapshotRefused { number, reason, .. } => {
+                self.snapshots.on_receiver_refusal(cx, from, number, reason);
+            }
+            PeerMessage::Forward { request, previous, term, proposals } => {
+                self.forwarding.on_forward(cx, from, (request, previous), term, proposals);
+            }
+            PeerMessage::ForwardReply { request, answer } => {
+                if let Some(taken) = self.forwarding.on_reply(cx, connection, request, answer) {
+                    self.forwarded(cx, taken);
+                }
+            }
+            PeerMessage::ReadIndex { request, term } => {
+                let read = PeerRead { from, connection, request };
+                if !self.reads.read_for_peer(cx, term, read) {
+                    forwarding::answer_follower(cx, from, &PeerMessage::ReadIndexReply { request, index: None });
+                }
+            }
+            PeerMessage::ReadIndexReply { request, index } => {
+                self.forwarding.on_read_index_reply(cx, connection, request, index);
+            }
+            PeerMessage::RepairRequest { from: first, through, wants_snapshot } => {
+                let is_compacted = self.repair.on_request(cx, from, first, through);
+                if is_compacted && wants_snapshot {
+                    self.snapshots.send_for_repair(cx, from);
+                }
+            }
+            PeerMessage::RepairReply { from: first, entries } => self.repair.on_reply(cx, from, first, entries),
+            PeerMessage::DigestQuery { index } => self.digests.on_query(cx, from, index),
+            PeerMessage::DigestReport { index, incarnation, digest } => {
+                self.digests.on_report(from, index, incarnation, digest);
+            }
+            _ => {}
+        }
+    }
+
+    /// The leader appended proposals of this server.
+    pub(crate) fn forwarded(&mut self, cx: &mut Context<'_>, Taken { first, tickets }: Taken) {
+        let count = tickets.len() as u64;
+        let delivered = cx.core.raft().map(|raft| raft.delivered_index().max(raft.base().index));
+        if delivered.is_some_and(|delivered| first.index > delivered.max(self.proposals.last_index())) {
+            cx.counts.forwards.taken += count;
+            self.proposals.wait_for(cx, first, tickets);
+        } else {
+            // The entries came before this answer, and the results of the state machine are lost.
+            cx.counts.forwards.late += count;
+            cx.complete(tickets, Outcome::Unknown(Unknown::LeadershipLost));
+        }
+    }
+}

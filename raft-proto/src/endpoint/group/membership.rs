@@ -1,0 +1,319 @@
+//! Membership changes and leadership transfers, from the host's request to its end.
+//!
+//! The core decides what a configuration may become. This module adds what the core cannot know: a leader appends
+//! nothing about a new server before a handshake with it told which data directory answers at the address. The entry
+//! then binds the id to that directory for ever.
+
+use std::time::Duration;
+
+use crate::endpoint::bootstrap::founding::check_voters;
+use crate::endpoint::context::Context;
+use crate::endpoint::event::MemberArgument;
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, Ticket, Unknown};
+use crate::raft::{ChangeEnd, ChangeRefusal, Identities, TransferEnd};
+use crate::types::{Configuration, Index, MemberChange, MemberRole, ServerId, ServerName, Term, Time};
+
+/// The requests of operators that are in progress.
+#[derive(Debug, Default)]
+pub(crate) struct Membership {
+    /// A change that waits for connections to the servers that it adds, or for the first commit of a new leader.
+    waiting: Option<Waiting>,
+    /// A change in the log, which this leader appended.
+    in_log: Option<Appended>,
+    /// Requests to cancel the change in the log.
+    cancelling: Vec<Ticket>,
+    transfer: Option<Transfer>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    ticket: Ticket,
+    changes: Vec<MemberChange>,
+    deadline: Time,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Appended {
+    ticket: Ticket,
+    term: Term,
+    /// The index of its first configuration.
+    index: Index,
+}
+
+/// A leadership transfer that this server began.
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    ticket: Ticket,
+    term: Term,
+    to: ServerId,
+    deadline: Time,
+}
+
+/// The servers that changes add, and their addresses.
+fn added(changes: &[MemberChange]) -> impl Iterator<Item = (ServerId, &str)> {
+    changes.iter().filter_map(|change| match change {
+        MemberChange::Add { id, address, .. } => Some((*id, address.as_str())),
+        _ => None,
+    })
+}
+
+/// The servers to which changes give a vote, and their names.
+fn new_voters<'a>(
+    configuration: &'a Configuration,
+    changes: &'a [MemberChange],
+    identities: &'a Identities,
+) -> impl Iterator<Item = (ServerId, Option<ServerName>)> + 'a {
+    changes.iter().filter_map(|change| match *change {
+        MemberChange::Add { id, role: MemberRole::Voter, .. } => Some((id, identities.get(&id)?.1)),
+        MemberChange::SetRole { id, role: MemberRole::Voter } => {
+            Some((id, configuration.member(id).map(|member| member.name).or_else(|| Some(identities.get(&id)?.1))?))
+        }
+        _ => None,
+    })
+}
+
+/// None if the change is possible, but must wait until this leader has committed an entry in its term.
+fn unless_not_ready(begun: Result<(), ChangeRefusal>) -> Result<Option<()>, ChangeRefusal> {
+    match begun {
+        Err(ChangeRefusal::NotReady) => Ok(None),
+        begun => begun.map(Some),
+    }
+}
+
+/// Checks the parts of a change that the core never reads.
+fn check(changes: &[MemberChange]) -> Result<(), NotApplied> {
+    const MAX_CONTEXT_BYTES: usize = MemberArgument::MAX_CONTEXT_BYTES;
+    for change in changes {
+        let (address, context) = match change {
+            MemberChange::Add { id, .. } if id.0 == 0 => {
+                return Err(NotApplied::Invalid("server id 0 is not valid: ids begin at 1".into()));
+            }
+            MemberChange::Add { address, context, .. } => (Some(address), Some(context)),
+            MemberChange::SetAddress { address, .. } => (Some(address), None),
+            MemberChange::SetContext { context, .. } => (None, Some(context)),
+            _ => (None, None),
+        };
+        address.map_or(Ok(()), |address| MemberArgument::check_address(address)).map_err(NotApplied::Invalid)?;
+        if context.is_some_and(|context| context.len() > MAX_CONTEXT_BYTES) {
+            return Err(NotApplied::Invalid(format!("a context is longer than {MAX_CONTEXT_BYTES} bytes")));
+        }
+    }
+    Ok(())
+}
+
+impl Membership {
+    /// When a request's time is over.
+    pub(crate) fn deadline(&self) -> Time {
+        let waiting = self.waiting.as_ref().map_or(Time::NEVER, |change| change.deadline);
+        waiting.min(self.transfer.map_or(Time::NEVER, |transfer| transfer.deadline))
+    }
+
+    /// Servers to which a change needs a connection.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = ServerId> + '_ {
+        self.waiting.iter().flat_map(|change| added(&change.changes)).map(|(id, _)| id)
+    }
+
+    // ---- changes ----
+
+    /// An operator asks for other members.
+    pub(crate) fn change(
+        &mut self,
+        cx: &mut Context<'_>,
+        ticket: Ticket,
+        changes: Vec<MemberChange>,
+        give_up_after: Duration,
+    ) {
+        let now = cx.now;
+        // A change that the core would refuse in any case is refused before a server is dialled for it.
+        let checked = cx
+            .check_open()
+            .and_then(|()| check(&changes))
+            .and_then(|()| cx.ask(|raft| unless_not_ready(raft.check_change(now, &changes))).map(drop))
+            .and_then(|()| if self.is_busy() { Err(NotApplied::Busy) } else { Ok(()) });
+        if let Err(refusal) = checked {
+            return cx.refuse([ticket], refusal);
+        }
+        for (id, address) in added(&changes) {
+            cx.know_peer(id, address);
+            cx.peers.dial_soon(id);
+        }
+        self.waiting = Some(Waiting { ticket, changes, deadline: now + give_up_after });
+        self.begin_if_ready(cx);
+    }
+
+    fn is_busy(&self) -> bool {
+        self.waiting.is_some() || self.in_log.is_some()
+    }
+
+    /// Gives the change to the core, if every server that it adds is connected, and this leader has committed an entry in
+    /// its term.
+    pub(crate) fn begin_if_ready(&mut self, cx: &mut Context<'_>) {
+        let Some(change) = &self.waiting else { return };
+        let identity = |id| cx.peers.peer(id).map(|peer| (id, (peer.identity, peer.name)));
+        let identities: Option<Identities> = added(&change.changes).map(|(id, _)| identity(id)).collect();
+        let Some(identities) = identities else { return };
+        let (now, give_up_after) = (cx.now, change.deadline.since(cx.now));
+        let settings = cx.settings;
+        let begun = cx.ask(|raft| {
+            let voters = new_voters(raft.configuration(), &change.changes, &identities);
+            check_voters(settings, voters).map_err(ChangeRefusal::Invalid)?;
+            let begun = unless_not_ready(raft.change_members(now, &change.changes, &identities, give_up_after))?;
+            Ok::<_, ChangeRefusal>(begun.map(|()| (raft.hard_state().term, raft.configuration_at(Index::MAX).0)))
+        });
+        if matches!(begun, Ok(None)) {
+            return;
+        }
+        let Some(Waiting { ticket, .. }) = self.waiting.take() else { return };
+        match begun {
+            Ok(begun) => self.in_log = begun.map(|(term, index)| Appended { ticket, term, index }),
+            Err(refusal) => cx.refuse([ticket], refusal),
+        }
+    }
+
+    /// A server that the change adds refused the handshake, or was refused: the change cannot succeed.
+    pub(crate) fn peer_refused(&mut self, cx: &mut Context<'_>, peer: ServerId, reason: &str) {
+        if let Some(change) = self.waiting.take() {
+            cx.peers.choose_again();
+            cx.refuse([change.ticket], NotApplied::Invalid(format!("server {peer} cannot be added: {reason}")));
+        }
+    }
+
+    /// An operator cancels the change in progress.
+    pub(crate) fn cancel_change(&mut self, cx: &mut Context<'_>, ticket: Ticket) {
+        if let Err(refusal) = cx.check_open() {
+            return cx.refuse([ticket], refusal);
+        }
+        if let Some(change) = self.waiting.take() {
+            cx.peers.choose_again();
+            let index = cx.core.raft().map_or(0, |raft| raft.configuration_at(Index::MAX).0);
+            cx.refuse([change.ticket], NotApplied::Cancelled);
+            return cx.complete([ticket], Outcome::ChangeCancelled { index });
+        }
+        let now = cx.now;
+        match cx.ask(|raft| raft.cancel_change(now)) {
+            Ok(()) => self.cancelling.push(ticket),
+            Err(refusal) => cx.refuse([ticket], refusal),
+        }
+    }
+
+    /// The change in the log has ended, by the entry at `index`.
+    pub(crate) fn change_ended(&mut self, cx: &mut Context<'_>, index: Index, end: ChangeEnd) {
+        let (change, cancel) = match end {
+            ChangeEnd::Done => {
+                let reason = "the change was done before it could be cancelled";
+                (Outcome::MembersChanged { index }, Outcome::NotApplied(NotApplied::Invalid(reason.into())))
+            }
+            ChangeEnd::GivenUp => {
+                let reason =
+                    "the new voters did not catch up in time: the servers that the change added are removed again";
+                (Outcome::NotApplied(NotApplied::GivenUp(reason.into())), Outcome::ChangeCancelled { index })
+            }
+            ChangeEnd::Cancelled => (Outcome::NotApplied(NotApplied::Cancelled), Outcome::ChangeCancelled { index }),
+        };
+        // It may be the end of a change that an earlier leader began, and a new one may have begun since.
+        let own = self.in_log.take_if(|own| own.index <= index);
+        cx.complete(own.map(|own| own.ticket), change);
+        cx.complete(std::mem::take(&mut self.cancelling), cancel);
+    }
+
+    // ---- leadership transfers ----
+
+    /// An operator asks for another leader.
+    pub(crate) fn transfer(
+        &mut self,
+        cx: &mut Context<'_>,
+        ticket: Ticket,
+        to: Option<ServerId>,
+        give_up_after: Duration,
+    ) {
+        let now = cx.now;
+        let begun = match cx.check_open() {
+            // The core may have ended the last transfer, and its end is not reported yet.
+            Ok(()) if self.transfer.is_some() => Err(NotApplied::Busy),
+            Ok(()) => cx.ask(|raft| {
+                let to = raft.transfer(now, to, give_up_after)?;
+                Ok::<_, crate::raft::TransferRefusal>((to, raft.hard_state().term))
+            }),
+            Err(refusal) => Err(refusal),
+        };
+        match begun {
+            Ok((to, term)) => {
+                // While this server leads, the core gives up first.
+                let deadline = now + give_up_after + cx.settings.election_timeout;
+                self.transfer = Some(Transfer { ticket, term, to, deadline });
+            }
+            Err(refusal) => cx.refuse([ticket], refusal),
+        }
+    }
+
+    /// An operator cancels the transfer in progress.
+    pub(crate) fn cancel_transfer(&mut self, cx: &mut Context<'_>, ticket: Ticket) {
+        let now = cx.now;
+        match cx.check_open().and_then(|()| cx.ask(|raft| raft.cancel_transfer(now))) {
+            Ok(to) => cx.complete([ticket], Outcome::TransferCancelled { to }),
+            Err(refusal) => cx.refuse([ticket], refusal),
+        }
+    }
+
+    /// The core gave up the transfer to `to`.
+    pub(crate) fn transfer_ended(&mut self, cx: &mut Context<'_>, to: ServerId, end: TransferEnd) {
+        let Some(transfer) = self.transfer.take_if(|transfer| transfer.to == to) else { return };
+        let reason = match end {
+            TransferEnd::TimedOut => NotApplied::GivenUp(format!("server {to} did not become the leader in time")),
+            TransferEnd::Silent => NotApplied::GivenUp(format!("server {to} stopped answering")),
+            TransferEnd::NotVoter => NotApplied::GivenUp(format!("server {to} is no longer a voter of the group")),
+            TransferEnd::Cancelled => NotApplied::Cancelled,
+        };
+        cx.refuse([transfer.ticket], reason);
+    }
+
+    // ---- ends ----
+
+    /// Ends the requests whose time is over, and those that depended on a leadership that was lost.
+    pub(crate) fn resolve(&mut self, cx: &mut Context<'_>) {
+        let Some(raft) = cx.core.raft() else { return };
+        let (now, leader, term, is_leader) = (cx.now, raft.leader(), raft.hard_state().term, raft.is_leader());
+        if let Some(change) = self.waiting.take_if(|change| !is_leader || now >= change.deadline) {
+            cx.peers.choose_again();
+            let absent: Vec<_> = added(&change.changes)
+                .filter(|(peer, _)| cx.peers.peer(*peer).is_none())
+                .map(|(peer, address)| format!("server {peer} could not be reached at {address}"))
+                .collect();
+            let reason = match is_leader {
+                true if absent.is_empty() => {
+                    NotApplied::GivenUp("the leader could not commit an entry in its term".into())
+                }
+                true => NotApplied::GivenUp(absent.join("; ")),
+                false => NotApplied::NotLeader { leader },
+            };
+            cx.refuse([change.ticket], reason);
+        }
+        if let Some(Appended { ticket, .. }) = self.in_log.take_if(|own| !is_leader || own.term != term) {
+            cx.complete([ticket], Outcome::Unknown(Unknown::LeadershipLost));
+        }
+        if !is_leader {
+            cx.complete(std::mem::take(&mut self.cancelling), Outcome::Unknown(Unknown::LeadershipLost));
+        }
+        let is_over = |transfer: &mut Transfer| (term > transfer.term && leader.is_some()) || now >= transfer.deadline;
+        if let Some(Transfer { ticket, to, .. }) = self.transfer.take_if(is_over) {
+            let outcome = match leader {
+                Some(leader) if leader == to => Outcome::LeadershipTransferred { to },
+                Some(other) => {
+                    let reason = format!("server {other} was elected instead of server {to}");
+                    Outcome::NotApplied(NotApplied::GivenUp(reason))
+                }
+                None => Outcome::Unknown(Unknown::LeadershipLost),
+            };
+            cx.complete([ticket], outcome);
+        }
+    }
+
+    /// The group ends here.
+    pub(crate) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown, not_applied: &NotApplied) {
+        cx.refuse(self.waiting.take().map(|change| change.ticket), not_applied.clone());
+        let mut begun = std::mem::take(&mut self.cancelling);
+        begun.extend(self.in_log.take().map(|own| own.ticket));
+        begun.extend(self.transfer.take().map(|transfer| transfer.ticket));
+        cx.complete(begun, Outcome::Unknown(unknown));
+    }
+}

@@ -1,0 +1,535 @@
+//! One group at this server: the parts that serve it, and what passes between them.
+//!
+//! Each part does one thing, and touches only its own state and a [`Context`]. What one part has for another is a
+//! return value, which this module hands on. So each part can be read alone. This file tells how they work
+//! together in a turn; `from_host` and `from_peers` tell which part takes a request or a message.
+//!
+//! | part | does |
+//! |---|---|
+//! | `../bootstrap/` | gets entry 1: the server forms the group, joins it, or takes the place of a member |
+//! | `proposals` | completes proposals whose entries are in the log |
+//! | `reads` | says when a read may be answered |
+//! | `forwarding` | takes proposals and reads to the leader |
+//! | `apply` | hands committed entries to the state machine |
+//! | `membership` | changes members, transfers leadership |
+//! | `digests` | compares replicas |
+//! | `elections` | remembers why this server campaigns |
+//! | `repair` | gets copies of entries that the disk has damaged, and gives such copies |
+//! | `rest` | stops the timers of an idle group |
+//! | `snapshots` | takes, sends and receives snapshots, and truncates the log |
+//! | `wall_time` | warns when the wall time jumps, or is far from the clocks |
+//!
+//! *Entry 1* is the first entry of a group's log. It holds the arguments with which the group was formed. Its hash is
+//! the group's *lineage*, unless the group was recovered from the loss of its quorum. A *turn* is any number of events
+//! and the one [`Driver::flush`](super::Driver::flush) that ends it.
+
+mod apply;
+mod digests;
+mod elections;
+mod forwarding;
+mod from_host;
+mod from_peers;
+mod membership;
+mod proposals;
+mod reads;
+mod repair;
+mod rest;
+mod snapshots;
+mod wall_time;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::apply::Apply;
+use self::digests::Digests;
+use self::elections::Elections;
+use self::forwarding::Forwarding;
+use self::membership::Membership;
+use self::proposals::Proposals;
+use self::reads::{PeerRead, Reads};
+use self::repair::Repair;
+use self::rest::Rest;
+use self::snapshots::Snapshots;
+use self::wall_time::WallTimeWarnings;
+use super::bootstrap::stages::Bootstrap;
+use super::context::{Context, WARN_AFTER};
+use super::event::Notice;
+use super::log::ReadPurpose;
+use super::multi::campaigns::Campaign;
+use super::notices::Topic;
+use super::peers::Served;
+use super::peers::validation::Claims;
+use super::requests::attempts::Prospect;
+use super::requests::outcome::{NotApplied, Outcome, Unknown};
+use crate::raft::{self, Persist, Raft, Room};
+use crate::storage::{ReadError, Record, SnapshotOrigin, StorageError};
+use crate::transport::PeerMessage;
+use crate::types::{
+    Configuration, Entry, FileName, Index, Lineage, Revision, Role, ServerId, SnapshotMeta, Term, Time,
+};
+
+/// Entries read from the log for one peer at a time, in bytes.
+const FETCH_BYTES: usize = 512 << 10;
+
+/// While a group is not formed, its server introduces itself anew after this time. An answer can be lost on a connection
+/// without room.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+
+/// What the host was last notified of.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Notified {
+    role: Role,
+    term: Term,
+    leader: Option<ServerId>,
+    configuration_index: Index,
+    removed: Option<Index>,
+    /// The last command that the latest snapshot covers.
+    snapshot: Revision,
+}
+
+/// The parts of one group.
+#[derive(Debug)]
+pub(super) struct Group {
+    pub(super) bootstrap: Bootstrap,
+    /// When to warn the host that the group is still not formed, or still has no leader.
+    pub(super) warn_at: Time,
+    /// When to ask the other members again for what forms the group, or for a place in it.
+    pub(super) ask_at: Time,
+    /// This named server has the group, and has asked for its place since it last had a leader.
+    pub(super) asks_for_place: bool,
+    proposals: Proposals,
+    reads: Reads,
+    pub(super) forwarding: Forwarding,
+    apply: Apply,
+    pub(super) membership: Membership,
+    pub(super) digests: Digests,
+    pub(super) snapshots: Snapshots,
+    pub(super) repair: Repair,
+    pub(super) rest: Rest,
+    pub(super) wall_time: WallTimeWarnings,
+    pub(super) campaign: Campaign,
+    elections: Elections,
+    notified: Notified,
+    /// The configuration at that index. Another leader may have put another one there.
+    configuration: Option<Arc<Configuration>>,
+    /// The last configuration that the host was told.
+    told_configuration: Option<Arc<Configuration>>,
+    /// The host was notified that the group stopped.
+    is_stop_notified: bool,
+    /// The last committed configuration whose members' ids are bound to their directories.
+    bound_index: Index,
+    claims: Claims,
+}
+
+impl Group {
+    pub(super) fn new(now: Time, bootstrap: Bootstrap) -> Self {
+        let is_formed = matches!(bootstrap, Bootstrap::Done);
+        Self {
+            bootstrap,
+            warn_at: now + WARN_AFTER,
+            ask_at: if is_formed { Time::NEVER } else { now + ASK_AGAIN_AFTER },
+            asks_for_place: false,
+            proposals: Proposals::default(),
+            reads: Reads::default(),
+            forwarding: Forwarding::default(),
+            apply: Apply::default(),
+            membership: Membership::default(),
+            digests: Digests::default(),
+            snapshots: Snapshots::default(),
+            repair: Repair::default(),
+            rest: Rest::default(),
+            wall_time: WallTimeWarnings::default(),
+            campaign: Campaign::default(),
+            elections: Elections::default(),
+            notified: Notified {
+                role: Role::Forming,
+                term: 0,
+                leader: None,
+                configuration_index: 0,
+                removed: None,
+                snapshot: 0,
+            },
+            configuration: None,
+            told_configuration: None,
+            is_stop_notified: false,
+            bound_index: 0,
+            claims: Claims::default(),
+        }
+    }
+
+    /// When the core or a part must be looked at next.
+    pub(super) fn deadline(&self, raft: &Raft) -> Time {
+        let of_core =
+            if self.campaign.waits() { Time::NEVER } else { self.rest.until().unwrap_or_else(|| raft.deadline()) };
+        let of_core = of_core.min(self.repair.deadline());
+        of_core.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
+    }
+
+    // ---- the end of a turn, in three steps ----
+
+    /// Step 1: lets the core act on its timeouts, and send entries.
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        self.try_again(cx);
+        self.digests.advance(cx);
+        self.membership.begin_if_ready(cx);
+        let (now, has_room) = (cx.now, cx.lacks_room().is_none());
+        let may_tick = self.may_tick(cx);
+        cx.replicate(|raft| {
+            raft.note_room(has_room);
+            if may_tick {
+                raft.tick(now);
+            }
+            raft.flush(now);
+        });
+    }
+
+    /// Whether the core has a timeout, and may act on it now. A campaign needs a permit.
+    fn may_tick(&mut self, cx: &mut Context<'_>) -> bool {
+        let (id, role) = (cx.id(), cx.core.role());
+        let is_due = cx.core.raft().is_some_and(|raft| cx.now >= raft.deadline());
+        if is_due && role != Role::Leader && cx.core.raft().is_some_and(Raft::may_campaign) {
+            let has_permit = cx.campaigns.ask(cx.now, id, &mut self.campaign);
+            if !has_permit {
+                cx.core.run(Raft::postpone_campaign);
+            }
+            return has_permit;
+        }
+        if self.campaign.waits() || !matches!(role, Role::PreCandidate | Role::Candidate) {
+            cx.campaigns.end(id, &mut self.campaign, cx.core.leader().is_some());
+        }
+        is_due
+    }
+
+    /// Step 2: carries out the effects of the core, and ends the requests that are over.
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        self.carry_out(cx);
+        if self.repair.is_under_way(cx) {
+            self.continue_repair(cx);
+        }
+        self.proposals.resolve(cx);
+        self.membership.resolve(cx);
+        if !self.forwarding.is_idle() {
+            self.forwarding.advance(cx);
+        }
+        self.snapshots.tick(cx);
+        if cx.now >= self.warn_at {
+            self.warn_at = Time::NEVER;
+            self.bootstrap.warn(cx);
+        }
+        self.ask_again(cx);
+        if let Some(raft) = cx.core.raft() {
+            let commit = raft.commit_index();
+            cx.log.note_commit(cx.core.id, commit);
+        }
+    }
+
+    /// Asks the other members for the group while this server lacks it, and for a place in it while a named server has no leader.
+    fn ask_again(&mut self, cx: &mut Context<'_>) {
+        let is_formed = matches!(self.bootstrap, Bootstrap::Done);
+        let pause = if cx.settings.name.is_some() { cx.settings.election_timeout } else { ASK_AGAIN_AFTER };
+        if is_formed && !super::bootstrap::replacement::is_in_doubt(cx) {
+            (self.ask_at, cx.core.left_out) = (Time::NEVER, None);
+            if std::mem::take(&mut self.asks_for_place) {
+                cx.peers.choose_again();
+            }
+        } else if self.ask_at == Time::NEVER {
+            // An election ends sooner.
+            self.ask_at = cx.now + pause * 2;
+        } else if cx.now >= self.ask_at {
+            self.ask_at = cx.now + pause;
+            self.bootstrap.ask_again(cx);
+            if is_formed && !std::mem::replace(&mut self.asks_for_place, true) {
+                cx.peers.choose_again();
+            }
+        }
+    }
+
+    /// Asks for the entries that are still damaged: truncations and snapshots remove some.
+    fn continue_repair(&mut self, cx: &mut Context<'_>) {
+        self.repair.update(cx);
+        if let Some(index) = self.repair.ask(cx, self.snapshots.sender()) {
+            self.snapshots.cover(index);
+        }
+        self.carry_out(cx);
+    }
+
+    /// Between steps 2 and 3, groups that wait for room on a connection send one after another. This group sends about
+    /// `share_bytes` to a peer, within `room`.
+    pub(super) fn send_share(&mut self, cx: &mut Context<'_>, to: ServerId, room: Room, share_bytes: usize) -> Served {
+        let now = cx.now;
+        let served = cx.core.run(|raft| {
+            raft.set_room(to, room);
+            raft.replicate_to(now, to, share_bytes);
+            let waits = raft.waits_for_room(to);
+            let is_too_small = waits && raft.room(to) == Some(room);
+            Served { is_fetching: raft.is_fetching(to), is_too_small, waits }
+        });
+        self.carry_out(cx);
+        served.unwrap_or_default()
+    }
+
+    /// Step 3: hands committed entries to the state machine, notifies the host, and rests if it can.
+    pub(super) fn finish(&mut self, cx: &mut Context<'_>) {
+        while let Some(entries) = self.apply.next_batch(cx) {
+            self.deliver(cx, entries);
+        }
+        self.notify(cx);
+        if cx.core.attempts.are_refused() {
+            let prospect = prospect(cx);
+            cx.core.attempts.plan(cx.now, prospect);
+        }
+        if cx.peers.has_heartbeats() {
+            self.rest.decide(cx, self.wall_time.is_behind());
+        }
+    }
+
+    fn deliver(&mut self, cx: &mut Context<'_>, entries: Vec<Entry>) {
+        let tickets = self.proposals.take_delivered(cx, &entries);
+        let about_digests = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
+        cx.effects.push(super::Effect::Apply { group: cx.core.id, entries, tickets });
+        if let Some(entry) = about_digests {
+            self.digests.delivered(cx, &entry);
+        }
+    }
+
+    /// Carries out the effects of the core. Records go to the log before any message is sent.
+    pub(super) fn carry_out(&mut self, cx: &mut Context<'_>) {
+        let Some(formed) = &mut cx.core.formed else { return };
+        let effects = formed.raft.take_effects();
+        let mut rest = Vec::new();
+        for effect in effects {
+            if cx.core.stopped.is_some() {
+                return;
+            }
+            match effect {
+                raft::Effect::Persist { mark, record } => self.persist(cx, mark, record),
+                raft::Effect::Fetch { to, from, through } => {
+                    cx.log.read_entries(ReadPurpose::Replicate(to), cx.core.id, (from, through), FETCH_BYTES);
+                }
+                raft::Effect::LostData { peer, acknowledged, denied } => cx.warn_about(
+                    peer,
+                    Topic::LostData(cx.id()),
+                    format_args!(
+                        "server {peer} acknowledged entry {acknowledged} and now says that its log differs or ends at \
+                         {denied}: its disk lost data. It no longer counts. Replace it: a named server only needs an empty \
+                         directory, and another one a new id, too"
+                    ),
+                ),
+                other => rest.push(other),
+            }
+        }
+        rest.into_iter().for_each(|effect| self.carry_out_later(cx, effect));
+    }
+
+    fn persist(&self, cx: &mut Context<'_>, mark: raft::Mark, record: Persist) {
+        let Some(formed) = &cx.core.formed else { return };
+        let group = cx.core.id;
+        let record = match record {
+            Persist::HardState(state) => Record::HardState { group, state },
+            Persist::Entries(entries) => Record::Entries { group, entries },
+            Persist::Truncate { from } => Record::Truncate { group, from },
+            Persist::Snapshot(meta) => {
+                let (entry_one, lineage) = (formed.entry_one.clone(), formed.lineage);
+                Record::Snapshot { group, meta, entry_one, lineage }
+            }
+        };
+        cx.log.persist(group, mark, record);
+    }
+
+    fn carry_out_later(&mut self, cx: &mut Context<'_>, effect: raft::Effect) {
+        match effect {
+            raft::Effect::Send { to, message } => {
+                cx.send(to, &PeerMessage::Raft(message));
+            }
+            raft::Effect::SendSnapshot { to, number } => self.snapshots.send_to(cx, to, number),
+            raft::Effect::Restore(meta) => {
+                self.proposals.covered_by_snapshot(cx, meta.position.index);
+                self.snapshots.restore(cx, meta);
+            }
+            raft::Effect::ChangeEnded { index, end } => self.membership.change_ended(cx, index, end),
+            raft::Effect::TransferEnded { to, end } => self.membership.transfer_ended(cx, to, end),
+            raft::Effect::ReadReady { id, index } => self.read_answered(cx, id, Some(index)),
+            raft::Effect::ReadFailed { id } => self.read_answered(cx, id, None),
+            _ => {}
+        }
+    }
+
+    fn read_answered(&mut self, cx: &mut Context<'_>, read: u64, index: Option<Index>) {
+        if let Some((PeerRead { from, connection, request }, index)) = self.reads.answered(cx, read, index) {
+            forwarding::answer_read(cx, (from, connection), request, index);
+        }
+    }
+
+    /// Notifies the host of what has changed.
+    fn notify(&mut self, cx: &mut Context<'_>) {
+        self.bind_members(cx);
+        let Some(formed) = &cx.core.formed else { return };
+        let raft = &formed.raft;
+        let present = Notified {
+            role: cx.core.role(),
+            term: raft.hard_state().term,
+            leader: raft.leader(),
+            configuration_index: raft.configuration_at(Index::MAX).0,
+            removed: raft.removed(),
+            snapshot: cx.log.storage.snapshot(cx.core.id).map_or(0, |(meta, _)| meta.last_revision),
+        };
+        let group = cx.core.id;
+        let before = std::mem::replace(&mut self.notified, present);
+        let is_known = |known: &Arc<Configuration>| {
+            before.configuration_index == present.configuration_index
+                && (Arc::ptr_eq(known, raft.configuration()) || known == raft.configuration())
+        };
+        let has_changed = !self.configuration.as_ref().is_some_and(is_known);
+        let configuration = has_changed.then(|| raft.configuration().clone());
+        let Notified { role, term, leader, .. } = present;
+        if (before.role, before.term, before.leader) != (role, term, leader) {
+            let reason = self.elections.note(raft);
+            cx.notice(Notice::Role { group, role, term, leader, reason });
+        }
+        if before.leader.is_some() != leader.is_some() {
+            self.warn_at = if leader.is_some() { Time::NEVER } else { cx.now + WARN_AFTER };
+        }
+        if let Some(configuration) = configuration {
+            self.configuration = Some(configuration.clone());
+            // The host hears of new members and settings, and not of the other steps of a change.
+            let is_known = |told: &Arc<Configuration>| {
+                (&told.members, &told.settings) == (&configuration.members, &configuration.settings)
+            };
+            if !configuration.is_joint() && !self.told_configuration.as_ref().is_some_and(is_known) {
+                self.told_configuration = Some(configuration.clone());
+                cx.notice(Notice::Configuration { group, configuration });
+            }
+            cx.know_members();
+        }
+        if let Some(index) = present.removed.filter(|_| before.removed.is_none()) {
+            cx.notice(Notice::Removed { group, index });
+        }
+        if before.snapshot != present.snapshot {
+            cx.notice(Notice::Snapshot { group, revision: present.snapshot });
+        }
+        if let Some(reason) = cx.core.stopped.clone()
+            && !std::mem::replace(&mut self.is_stop_notified, true)
+        {
+            self.stop(cx, reason.clone());
+            cx.notice(Notice::GroupStopped { group, reason });
+        }
+    }
+
+    /// Binds the ids of members to their data directories, once the configuration that names them is committed.
+    fn bind_members(&mut self, cx: &mut Context<'_>) {
+        let Some(raft) = cx.core.raft() else { return };
+        let (index, configuration) = raft.configuration_at(raft.commit_index());
+        if index > self.bound_index {
+            let members = configuration.members.clone();
+            self.bound_index = index;
+            cx.bind(&members);
+        }
+    }
+
+    // ---- the disk ----
+
+    /// The log of this server has stalled, or continues. While it is stalled, this server applies nothing, although the group
+    /// may commit. So requests that wait for that end here.
+    pub(super) fn note_stall(&mut self, cx: &mut Context<'_>, is_stalled: bool) {
+        let now = cx.now;
+        cx.core.run(|raft| raft.note_stuck_disk(now, is_stalled));
+        let Some(reason) = cx.stall_reason() else { return };
+        self.proposals.end(cx, Unknown::DiskStalled);
+        self.forwarding.end(cx, Unknown::DiskStalled, &reason);
+        let reads = self.reads.end();
+        cx.refuse(reads, reason.clone());
+        cx.effects.push(super::Effect::EndReads { group: cx.core.id, reason });
+    }
+
+    /// Entries were read from the log.
+    pub(super) fn entries_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        purpose: ReadPurpose,
+        entries: Result<Vec<Entry>, ReadError>,
+    ) {
+        match (purpose, entries) {
+            (ReadPurpose::Replicate(to), entries) => {
+                if let (Err(ReadError::Storage(StorageError::Disk(error))), Some(raft)) = (&entries, cx.core.raft()) {
+                    self.snapshots.cover(raft.delivered_index());
+                    let text = format_args!(
+                        "server {to} gets a snapshot, because entries for it cannot be read here: {error}"
+                    );
+                    cx.warn_about(to, Topic::Snapshot(cx.id()), text);
+                }
+                let now = cx.now;
+                cx.replicate(|raft| match entries {
+                    Ok(entries) => raft.fetched(now, to, entries),
+                    Err(_) => raft.fetch_failed(now, to),
+                });
+                cx.peers.sent_from_disk(to, cx.core.id);
+            }
+            (ReadPurpose::Repair(to, from), entries) => self.repair.on_read(cx, to, from, entries),
+            (ReadPurpose::Apply, Err(error)) if apply::is_final(cx, &error) => {
+                self.stop(cx, format!("entries to apply cannot be read: {error}"));
+            }
+            // If a snapshot replaced the log in the meantime, other entries are due now. Damaged ones are read again
+            // when they are repaired.
+            (ReadPurpose::Apply, entries) => {
+                if let Some(entries) = self.apply.entries_read(cx, entries.unwrap_or_default()) {
+                    self.deliver(cx, entries);
+                }
+            }
+            (ReadPurpose::SendSnapshot(..), _) => {}
+        }
+    }
+
+    /// A snapshot file is complete and durable.
+    pub(super) fn snapshot_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        origin: SnapshotOrigin,
+        (meta, entry_one, lineage): (SnapshotMeta, Entry, Lineage),
+        file: FileName,
+    ) {
+        match origin {
+            SnapshotOrigin::Host => self.snapshots.on_taken(cx, snapshots::Stored { meta, entry_one, lineage }),
+            SnapshotOrigin::Peer => self.snapshots.on_received(cx, meta, &entry_one, file),
+        }
+    }
+
+    // ---- the end ----
+
+    /// Stops the group at this server, for good. The other groups continue.
+    pub(super) fn stop(&mut self, cx: &mut Context<'_>, reason: String) {
+        cx.core.stopped.get_or_insert(reason);
+        self.end_requests(cx, Unknown::Stopped, &NotApplied::Stopped);
+        self.snapshots.end(cx);
+    }
+
+    /// Ends every open request.
+    pub(super) fn end_requests(&mut self, cx: &mut Context<'_>, unknown: Unknown, not_applied: &NotApplied) {
+        self.proposals.end(cx, unknown);
+        self.forwarding.end(cx, unknown, not_applied);
+        let mut rest = self.reads.end();
+        rest.extend(self.snapshots.take_waiting());
+        self.membership.end(cx, unknown, not_applied);
+        self.digests.end(cx, unknown);
+        cx.refuse(rest, not_applied.clone());
+        let (maybe_applied, refused) = cx.core.attempts.end();
+        cx.end(maybe_applied, Outcome::Unknown(unknown));
+        cx.end(refused, Outcome::NotApplied(not_applied.clone()));
+    }
+
+    /// How many reads wait for the core.
+    #[cfg(test)]
+    pub(super) fn open_reads(&self) -> usize {
+        self.reads.open()
+    }
+}
+
+/// What refused requests of the group wait for.
+fn prospect(cx: &Context<'_>) -> Prospect {
+    let raft = cx.core.raft();
+    Prospect {
+        term: raft.map_or(0, |raft| raft.hard_state().term),
+        leader: cx.core.leader(),
+        is_reachable: forwarding::reaches_leader(cx),
+        has_room: cx.lacks_room().is_none(),
+    }
+}

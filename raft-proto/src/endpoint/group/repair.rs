@@ -1,0 +1,226 @@
+//! Gets intact copies of the entries that this server's disk has damaged, and gives such copies to other members.
+//! `raft/repair.rs` says how the group behaves meanwhile.
+//!
+//! A server asks all members for one run of damaged entries at a time, again and again. It needs no leader for that, and
+//! terms do not matter: storage takes only an entry that matches its own row. If no member sends one for an election timeout,
+//! a snapshot takes the place of the entry: this server's own if it has applied the entry, and else that of a member which
+//! has compacted it. If there is none either, the server waits, and says for what.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::endpoint::context::Context;
+use crate::endpoint::context::WARN_AFTER;
+use crate::endpoint::log::ReadPurpose;
+use crate::raft::Raft;
+use crate::storage::ReadError;
+use crate::transport::{NoCopy, PeerMessage};
+use crate::types::{Entry, Index, ServerId, Time};
+
+/// An answer has the first entry, and as many more as fit so many bytes.
+const ANSWER_BYTES: usize = 96 << 10;
+
+/// A byte of an answer may take a slow link this long: 10 Mbit/s.
+const SLOW_BYTE: Duration = Duration::from_nanos(800);
+
+/// The repair of this server's log, and its answers to others.
+#[derive(Debug, Default)]
+pub(crate) struct Repair {
+    waiting: Option<Box<Waiting>>,
+    /// For each member that was sent entries, or for which they are being read: the first one, and until when they may be on
+    /// their way. They are not sent again before.
+    answering: BTreeMap<ServerId, (Index, Time)>,
+}
+
+/// The damaged entry that this server asks for.
+#[derive(Debug)]
+struct Waiting {
+    index: Index,
+    since: Time,
+    ask_at: Time,
+    /// Why members have sent no copy, and when they last said so.
+    answers: BTreeMap<ServerId, (NoCopy, Time)>,
+    /// The member that was last asked for its snapshot.
+    source: ServerId,
+    /// The host was told that no copy comes.
+    is_told: bool,
+}
+
+/// The members that may have a copy. The leader may be one that this log does not name yet.
+fn others(raft: &Raft) -> Vec<ServerId> {
+    let members = raft.configuration().members.iter().map(|member| member.id);
+    let leader = raft.leader().filter(|&leader| raft.configuration().member(leader).is_none());
+    members.chain(leader).filter(|&id| id != raft.id()).collect()
+}
+
+// ---- at the server with the damage ----
+
+impl Repair {
+    /// Whether some entry was damaged at the last [`Repair::update`].
+    pub(crate) fn is_under_way(&self, cx: &Context<'_>) -> bool {
+        self.waiting.is_some() || cx.core.raft().is_some_and(|raft| !raft.damaged().is_empty())
+    }
+
+    /// When [`Repair::ask`] must be called next.
+    pub(crate) fn deadline(&self) -> Time {
+        self.waiting.as_ref().map_or(Time::NEVER, |waiting| waiting.ask_at)
+    }
+
+    /// Tells the core which entries are damaged now, and the host when the damage begins and ends.
+    pub(crate) fn update(&mut self, cx: &mut Context<'_>) {
+        let (id, now) = (cx.id(), cx.now);
+        let damaged = cx.log.storage.damaged(id).collect();
+        cx.core.run(|raft| raft.note_damage(now, damaged));
+        let Some(raft) = cx.core.raft() else { return };
+        let first = raft.blocked_at().or(raft.damaged().range(raft.compacted_index() + 1..).next().copied());
+        let count = raft.damaged().len();
+        match (first, &self.waiting) {
+            (Some(index), Some(waiting)) if index == waiting.index => return,
+            (Some(_), Some(_)) | (None, None) => {}
+            (Some(index), None) => {
+                let (file, offset) = cx.log.storage.location(id, index).map(|it| (it.0.0, it.1)).unwrap_or_default();
+                cx.warn(format_args!(
+                    "{file} at offset {offset}: the disk has damaged entry {index} ({count} damaged in all). This server \
+                     repairs its log from the other members. Look for errors of this disk in the system's log"
+                ));
+            }
+            (None, Some(_)) => {
+                cx.counts.rare.logs_repaired += 1;
+                cx.warn("the log has no damaged entry any more");
+            }
+        }
+        let (answers, source) = (BTreeMap::new(), ServerId(0));
+        self.waiting =
+            first.map(|index| Box::new(Waiting { index, since: now, ask_at: now, answers, source, is_told: false }));
+    }
+
+    /// Asks for the damaged entries, if it is time. `sender` is the member whose snapshot is arriving. Returns an entry that
+    /// a snapshot of this server should include.
+    pub(crate) fn ask(&mut self, cx: &mut Context<'_>, sender: Option<ServerId>) -> Option<Index> {
+        let (now, timeout) = (cx.now, cx.settings.election_timeout);
+        let waiting = self.waiting.as_mut().filter(|waiting| now >= waiting.ask_at)?;
+        waiting.ask_at = now + timeout / 2;
+        let raft = cx.core.raft()?;
+        let from = waiting.index;
+        let run = raft.damaged().range(from..).zip(from..).take_while(|(index, next)| *index == next);
+        let through = run.last().map_or(from, |(_, last)| last);
+        let cached = raft.cached_entries(from, through);
+        if !cached.is_empty() {
+            cx.log.storage.repair(cx.core.id, cached);
+            return None;
+        }
+        let (others, is_blocked, is_late) =
+            (others(raft), raft.blocked_at().is_some(), now.since(waiting.since) >= timeout);
+        let source = waiting.next_source(now, timeout, sender).filter(|_| is_blocked && is_late);
+        let has_none = |id| waiting.answers.get(id).is_some_and(|(why, _)| *why != NoCopy::Compacted);
+        let is_in_vain = (is_late && others.iter().all(has_none)) || now.since(waiting.since) >= WARN_AFTER;
+        if is_blocked && is_in_vain && sender.is_none() && !std::mem::replace(&mut waiting.is_told, true) {
+            let text = waiting.describe(raft);
+            cx.warn(format_args!(
+                "{text}. Start the members that do not answer. If no member has a copy, stop this server, and run `raftctl \
+                 verify` on its directory (docs/operations.md, A damaged log)"
+            ));
+        }
+        for to in others {
+            cx.send(to, &PeerMessage::RepairRequest { from, through, wants_snapshot: source == Some(to) });
+        }
+        (is_late && !is_blocked).then_some(from)
+    }
+
+    /// A member answered.
+    pub(crate) fn on_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        peer: ServerId,
+        from: Index,
+        entries: Result<Vec<Entry>, NoCopy>,
+    ) {
+        let Some(waiting) = self.waiting.as_mut().filter(|waiting| waiting.index == from) else { return };
+        let term = cx.core.raft().and_then(|raft| raft.term_at(from));
+        let is_other = entries.as_ref().is_ok_and(|entries| entries.first().map(|first| first.term) != term);
+        match entries {
+            Ok(_) if is_other => _ = waiting.answers.insert(peer, (NoCopy::Missing, cx.now)),
+            Ok(entries) => cx.counts.rare.entries_repaired += cx.log.storage.repair(cx.core.id, entries) as u64,
+            Err(why) => _ = waiting.answers.insert(peer, (why, cx.now)),
+        }
+    }
+
+    /// Which entry this server waits for, and on which members.
+    pub(crate) fn describe(&self, raft: &Raft) -> Option<String> {
+        Some(self.waiting.as_ref()?.describe(raft))
+    }
+}
+
+impl Waiting {
+    /// The member to ask for its snapshot. Those that have compacted the entry take turns, since a snapshot can be damaged,
+    /// too. None while one of them is sending.
+    fn next_source(&mut self, now: Time, timeout: Duration, sender: Option<ServerId>) -> Option<ServerId> {
+        let has_one = |(why, at): &(NoCopy, Time)| *why == NoCopy::Compacted && now.since(*at) < 2 * timeout;
+        let sources: Vec<_> = self.answers.iter().filter(|(_, answer)| has_one(answer)).map(|(&id, _)| id).collect();
+        if sender.is_some_and(|sender| sources.contains(&sender)) {
+            return None;
+        }
+        self.source = *sources.iter().find(|&&id| id > self.source).or(sources.first())?;
+        Some(self.source)
+    }
+
+    fn describe(&self, raft: &Raft) -> String {
+        let (index, term) = (self.index, raft.term_at(self.index).unwrap_or_default());
+        let answer = |id: ServerId| match self.answers.get(&id) {
+            None => format!("server {id} has not answered"),
+            Some((NoCopy::Missing, _)) => format!("server {id} does not have it"),
+            Some((NoCopy::Damaged, _)) => format!("the copy of server {id} is damaged, too"),
+            Some((NoCopy::Compacted, _)) => format!("server {id} has it in a snapshot"),
+        };
+        let answers: Vec<String> = others(raft).into_iter().map(answer).collect();
+        let answers = if answers.is_empty() { "there is no other member".into() } else { answers.join("; ") };
+        format!("server {} waits for an intact copy of entry {index} of term {term}: {answers}", raft.id())
+    }
+}
+
+// ---- at the other members ----
+
+impl Repair {
+    /// A server asks for entries. Returns whether only a snapshot includes the first one.
+    pub(crate) fn on_request(&mut self, cx: &mut Context<'_>, to: ServerId, from: Index, through: Index) -> bool {
+        cx.core.run(|raft| raft.tell_if_removed(to));
+        self.answering.retain(|_, (_, until)| cx.now < *until);
+        let is_busy = self.answering.get(&to).is_some_and(|&(first, until)| first == from || until == Time::NEVER);
+        let Some(raft) = cx.core.raft().filter(|raft| raft.identity_of(to).is_some() && !is_busy) else { return false };
+        let entries = match raft.cached_entries(from, through) {
+            _ if from == 0 => return false,
+            cached if !cached.is_empty() => Ok(cached),
+            _ if from <= raft.compacted_index() => Err(NoCopy::Compacted),
+            _ if raft.damaged().contains(&from) => Err(NoCopy::Damaged),
+            _ => {
+                self.answering.insert(to, (from, Time::NEVER));
+                cx.log.read_entries(ReadPurpose::Repair(to, from), cx.core.id, (from, through), ANSWER_BYTES);
+                return false;
+            }
+        };
+        let is_compacted = entries == Err(NoCopy::Compacted);
+        self.answer(cx, to, from, entries);
+        is_compacted
+    }
+
+    /// The entries for a member were read from the disk.
+    pub(crate) fn on_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        to: ServerId,
+        from: Index,
+        entries: Result<Vec<Entry>, ReadError>,
+    ) {
+        let entries = entries.map_err(|error| match error {
+            ReadError::NotThere { .. } | ReadError::Changed { .. } => NoCopy::Missing,
+            ReadError::Damaged { .. } | ReadError::Storage(_) => NoCopy::Damaged,
+        });
+        self.answer(cx, to, from, entries);
+    }
+
+    fn answer(&mut self, cx: &mut Context<'_>, to: ServerId, from: Index, entries: Result<Vec<Entry>, NoCopy>) {
+        let bytes: usize = entries.iter().flatten().map(Entry::cost_bytes).sum();
+        let is_sent = cx.send(to, &PeerMessage::RepairReply { from, entries });
+        self.answering.insert(to, (from, cx.now + SLOW_BYTE * if is_sent { bytes as u32 } else { 0 }));
+    }
+}

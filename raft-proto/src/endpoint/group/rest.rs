@@ -1,0 +1,104 @@
+//! An idle group rests: it has no timer and sends nothing. The heartbeats between the servers count as its own
+//! (`peers/liveness.rs`).
+//!
+//! 1. A leader that was idle for a heartbeat interval (`raft/rest.rs`) says so to the members, and names its last entry.
+//! 2. A follower rests while its leader is present and says so, and it is idle at the same entry itself. It says so in return.
+//! 3. The leader rests while all present members say so, and they are a quorum.
+//!
+//! Every event wakes the group before the core gets it, and the end of the turn decides anew. So the core never works while it
+//! rests, and whatever ends a condition also withdraws the statement: a proposal, a new term, a stop.
+
+use std::time::Duration;
+
+use crate::endpoint::context::{Context, Core};
+use crate::raft::Raft;
+use crate::types::{LeaderContact, Position, ServerId, Time};
+
+/// While the clocks seem far ahead, a leader wakes so often, to notice that they were set right.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Whether a group rests at this server.
+#[derive(Debug, Default)]
+pub(crate) struct Rest {
+    /// The entry at which this server is an idle leader, and since when.
+    idle: Option<(Position, Time)>,
+    /// The peers to which this server has said that the group is idle.
+    told: Vec<ServerId>,
+    resting: Option<Resting>,
+}
+
+#[derive(Debug)]
+struct Resting {
+    /// The servers that the rest relies on, and when each was last heard from.
+    heard: Vec<(ServerId, LeaderContact)>,
+    /// When it ends at the latest.
+    until: Time,
+}
+
+impl Rest {
+    /// When the rest ends at the latest; `None` if the group is awake.
+    pub(crate) fn until(&self) -> Option<Time> {
+        self.resting.as_ref().map(|resting| resting.until)
+    }
+
+    /// When a server was last heard from, if the rest relies on it.
+    pub(crate) fn contact(&self, id: ServerId) -> Option<&LeaderContact> {
+        self.resting.as_ref()?.heard.iter().find(|(of, _)| *of == id).map(|(_, heard)| heard)
+    }
+
+    /// Ends the rest.
+    pub(crate) fn wake(&mut self, now: Time, core: &mut Core) {
+        if let Some(Resting { heard, .. }) = self.resting.take() {
+            core.run(|raft| raft.wake(now, heard.iter().map(|(id, at)| (*id, at.get()))));
+        }
+    }
+
+    /// At the end of a turn: decides whether the group rests, and what this server says of it. `is_time_behind`: the last reading
+    /// of the clocks is far ahead of the wall time.
+    pub(crate) fn decide(&mut self, cx: &mut Context<'_>, is_time_behind: bool) {
+        let told_before = std::mem::take(&mut self.told);
+        let idle = self.idle.take();
+        let at = cx.core.raft().and_then(|raft| raft.idle_at(cx.now));
+        self.resting = match at {
+            Some(at) if cx.core.raft().is_some_and(Raft::is_leader) => {
+                let (_, since) = *self.idle.insert(idle.filter(|idle| idle.0 == at).unwrap_or((at, cx.now)));
+                if cx.now >= since + cx.settings.heartbeat_interval { self.as_leader(cx, at) } else { None }
+            }
+            Some(at) => self.as_follower(cx, at),
+            None => None,
+        };
+        if let Some(resting) = self.resting.as_mut().filter(|_| is_time_behind && self.idle.is_some()) {
+            resting.until = resting.until.min(cx.now + CLOCK_CHECK_INTERVAL);
+        }
+        for to in told_before.into_iter().filter(|to| !self.told.contains(to)) {
+            cx.peers.withdraw(to, cx.core.id);
+        }
+    }
+
+    fn as_leader(&mut self, cx: &mut Context<'_>, at: Position) -> Option<Resting> {
+        let (me, formed) = (cx.me(), cx.core.active()?);
+        let (raft, group) = (&formed.raft, (cx.core.id, formed.lineage));
+        let (mut heard, mut are_all_idle) = (Vec::new(), true);
+        for member in raft.configuration().members.iter().filter(|member| member.id != me) {
+            let (id, named) = (member.id, (member.id, member.identity));
+            let is_told = raft.is_caught_up(id) && cx.peers.say_idle(named, group, at);
+            self.told.extend(is_told.then_some(id));
+            match cx.peers.idle_member(named, group, at).filter(|_| is_told) {
+                Some(contact) => heard.push((id, contact)),
+                None => are_all_idle &= !cx.peers.is_present(id),
+            }
+        }
+        let is_quorum = raft.is_quorum(|id| id == me || heard.iter().any(|(of, _)| *of == id));
+        let rests = are_all_idle && is_quorum;
+        cx.counts.rare.rests += u64::from(rests);
+        rests.then(|| Resting { heard, until: raft.idle_until(cx.now) })
+    }
+
+    fn as_follower(&mut self, cx: &mut Context<'_>, at: Position) -> Option<Resting> {
+        let (leader, group) = (cx.core.leader()?, (cx.core.id, cx.core.active()?.lineage));
+        let named = (leader, cx.core.identity_of(leader)?);
+        let contact = cx.peers.idle_member(named, group, at)?;
+        self.told.extend(cx.peers.say_idle(named, group, at).then_some(leader));
+        Some(Resting { heard: vec![(leader, contact)], until: Time::NEVER })
+    }
+}

@@ -1,0 +1,258 @@
+//! A snapshot from a leader: its file is received in chunks, and then replaces the log and the state machine.
+//!
+//! If the connection ends, the part that has arrived stays in a temporary file. The next stream of the same snapshot
+//! continues there, even after a restart.
+//!
+//! If the host has files, this server may have most of their blocks already. Then it asks for the others only.
+//!
+//! A server that has lost its leadership sends on: its snapshot holds only committed entries. The next leader has another file,
+//! which would have to come from its beginning. For the same reason, any member may send a snapshot for a repair.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Snapshots;
+use crate::endpoint::context::Context;
+use crate::endpoint::event::ConnectionId;
+use crate::endpoint::notices::Topic;
+use crate::endpoint::peers::validation::check_received;
+use crate::raft::{FOR_REPAIR, Offer};
+use crate::storage::{SnapshotError, SnapshotOrigin};
+use crate::transport::{PeerMessage, SnapshotRefusal};
+use crate::types::{Entry, FileName, Index, Position, ServerId, SnapshotMeta, Term, Time};
+
+/// A stream that takes longer for a byte, less than 500 kB a second, gives way to that of another server.
+const SLOW_BYTE: Duration = Duration::from_micros(2);
+
+/// The first message of a snapshot.
+#[derive(Debug)]
+pub(crate) struct Start {
+    pub(crate) term: Term,
+    pub(crate) number: u64,
+    pub(crate) meta: SnapshotMeta,
+}
+
+/// A snapshot that a leader sends.
+#[derive(Debug)]
+struct Stream {
+    from: ServerId,
+    connection: ConnectionId,
+    start: Start,
+    /// Until when it has kept up with [`SLOW_BYTE`].
+    moved_at: Time,
+    /// The end of the last range that the sender was asked for; `None` before the first request.
+    asked_through: Option<u64>,
+}
+
+/// The snapshot of a leader, while it comes or is being installed.
+#[derive(Debug, Default)]
+pub(super) struct Receiving {
+    stream: Option<Stream>,
+    /// A snapshot that was complete only after its stream had ended: what describes it, entry 1 in it, and its file. The next
+    /// stream of it needs to bring nothing.
+    complete: Option<(SnapshotMeta, Entry, FileName)>,
+    /// The complete file, until the record of the snapshot is durable.
+    installing: Option<(FileName, Stream)>,
+    /// A stream has begun since the server last started.
+    has_received: bool,
+}
+
+impl Stream {
+    /// Whether this stream goes on although another server offers a snapshot: it moves, and the log of that server follows on
+    /// from it.
+    fn outranks(&self, cx: &Context<'_>, from: ServerId, position: Position) -> bool {
+        let moves = cx.now.since(self.moved_at) < cx.settings.election_timeout;
+        moves && self.from != from && self.start.meta.position.index >= position.index
+    }
+
+    /// If only parts of the file are needed, and all that were asked for have arrived, asks for the next ones.
+    fn ask(&mut self, cx: &mut Context<'_>) {
+        let (id, storage) = (cx.id(), &cx.log.storage);
+        if storage.received_bytes(id, &self.start.meta) < self.asked_through {
+            return;
+        }
+        // The first request may be empty: without one, the whole file would come.
+        let ranges = storage.wanted_ranges(id).filter(|ranges| !ranges.is_empty() || self.asked_through.is_none());
+        if let Some(ranges) = ranges {
+            self.asked_through = Some(ranges.last().map_or(0, |last| last.end));
+            cx.send(self.from, &PeerMessage::SnapshotWanted { number: self.start.number, ranges });
+        }
+    }
+
+    /// Tells the leader how much is written.
+    fn report(&self, cx: &mut Context<'_>, written_bytes: u64, is_installed: bool) {
+        let Start { term, number, ref meta } = self.start;
+        let position = meta.position;
+        let progress = PeerMessage::SnapshotProgress { term, number, position, written_bytes, is_installed };
+        cx.send(self.from, &progress);
+    }
+}
+
+impl Snapshots {
+    /// A leader offers a snapshot.
+    pub(crate) fn on_start(&mut self, cx: &mut Context<'_>, from: ServerId, connection: ConnectionId, start: Start) {
+        // The host may still read the file of the last snapshot: it must stay until then.
+        if self.receiving.is_installing() || cx.core.machine.is_restoring {
+            return cx.close(connection);
+        }
+        let (id, now, position) = (cx.id(), cx.now, start.meta.position);
+        let offer = cx.core.run(|raft| raft.snapshot_offered(now, from, start.term, start.number, position));
+        if offer != Some(Offer::Wanted) {
+            cx.counts.rare.snapshots_unwanted += 1;
+            return cx.close(connection);
+        }
+        if self.receiving.stream.as_ref().is_some_and(|stream| stream.outranks(cx, from, position)) {
+            return cx.close(connection);
+        }
+        // A leader sends one snapshot of a group at a time.
+        let older = self.receiving.stream.take().filter(|stream| stream.connection != connection);
+        older.into_iter().for_each(|older| cx.close(older.connection));
+        let complete = self.receiving.complete.take();
+        let complete = complete.filter(|(meta, ..)| *meta == start.meta && cx.log.storage.holds_snapshot(id, meta));
+        if let Some((meta, entry_one, file)) = complete {
+            cx.counts.rare.snapshots_kept += 1;
+            let stream = Stream { from, connection, start, moved_at: now, asked_through: None };
+            stream.report(cx, meta.file_bytes, false);
+            self.receiving.stream = Some(stream);
+            return self.on_received(cx, meta, &entry_one, file);
+        }
+        let storage = &mut cx.log.storage;
+        if storage.received_bytes(id, &start.meta).is_none() {
+            storage.abort_snapshot(id, SnapshotOrigin::Peer);
+            storage.begin_receive(id, start.meta.clone());
+        }
+        let stored = storage.received_bytes(id, &start.meta).unwrap_or(0);
+        let has_received = std::mem::replace(&mut self.receiving.has_received, true);
+        cx.counts.rare.snapshots_resumed += u64::from(stored > 0);
+        cx.counts.rare.snapshots_resumed_after_restart += u64::from(stored > 0 && !has_received);
+        let mut stream = Stream { from, connection, start, moved_at: now, asked_through: None };
+        stream.ask(cx);
+        stream.report(cx, stored, false);
+        self.receiving.stream = Some(stream);
+    }
+
+    /// A chunk of the file came.
+    pub(crate) fn on_piece(
+        &mut self,
+        cx: &mut Context<'_>,
+        connection: ConnectionId,
+        (position, offset, crc): (Position, u64, u32),
+        bytes: Bytes,
+    ) {
+        let Some(stream) = &mut self.receiving.stream else { return };
+        let is_expected = stream.connection == connection && stream.start.meta.position == position;
+        if !is_expected {
+            return;
+        }
+        stream.moved_at = cx.now.min(stream.moved_at + SLOW_BYTE * bytes.len() as u32);
+        match cx.log.storage.receive_chunk(cx.core.id, offset, bytes, crc) {
+            Ok(()) => {}
+            Err(SnapshotError::Behind { .. }) => self.receiving.refuse(cx, SnapshotRefusal::NoRoom),
+            Err(_) => self.receiving.refuse(cx, SnapshotRefusal::OutOfOrder),
+        }
+    }
+
+    /// The file is complete and verified.
+    pub(crate) fn on_received(&mut self, cx: &mut Context<'_>, meta: SnapshotMeta, entry_one: &Entry, file: FileName) {
+        let Some(stream) = self.receiving.stream.take() else {
+            self.receiving.complete = Some((meta, entry_one.clone(), file));
+            return;
+        };
+        // The lineage in the file is not compared: a recovery from the loss of a quorum keeps the snapshots from before
+        // it. The leader named its present lineage on the connection.
+        let is_own = cx.core.active().is_some_and(|formed| formed.entry_one == *entry_one);
+        if !is_own || stream.start.meta.position != meta.position {
+            return;
+        }
+        let (now, from, &Start { term, number, .. }) = (cx.now, stream.from, &stream.start);
+        let checked = cx.core.raft().map(|raft| check_received(raft, from, (term, number), meta.position));
+        if let Some(Err(violation)) = checked {
+            let text = format_args!("a snapshot of server {from} is not installed: {violation}");
+            return cx.warn_about(from, Topic::Snapshot(cx.id()), text);
+        }
+        self.last_bytes = meta.file_bytes;
+        if cx.core.run(|raft| raft.install_snapshot(now, from, term, number, meta)) == Some(true) {
+            // Entries that were handed to the state machine no longer count.
+            cx.core.machine.is_restoring = true;
+            cx.counts.rare.snapshots_for_repair += u64::from(number == FOR_REPAIR);
+            self.receiving.installing = Some((file, stream));
+        } else {
+            stream.report(cx, stream.start.meta.file_bytes, true);
+        }
+    }
+
+    /// The record of an installed snapshot is durable: the snapshot replaces the state machine.
+    pub(crate) fn restore(&mut self, cx: &mut Context<'_>, meta: SnapshotMeta) {
+        let (group, index) = (cx.id(), meta.position.index);
+        cx.log.storage.compact(group, index, &[]);
+        self.recorded = index;
+        self.retained.stop_checking();
+        let Some((file, stream)) = self.receiving.installing.take() else { return };
+        cx.effects.push(cx.core.machine.restore(group, file, meta));
+        stream.report(cx, stream.start.meta.file_bytes, true);
+    }
+}
+
+impl Receiving {
+    pub(super) fn is_installing(&self) -> bool {
+        self.installing.is_some()
+    }
+
+    pub(super) fn sender(&self) -> Option<ServerId> {
+        self.stream.as_ref().map(|stream| stream.from)
+    }
+
+    pub(super) fn on_progress(&mut self, cx: &mut Context<'_>, file_bytes: u64) {
+        if let Some(stream) = &mut self.stream {
+            stream.ask(cx);
+            stream.report(cx, file_bytes, false);
+        }
+    }
+
+    /// The file was not stored. Wrong bytes may come from the disk of the sender, so that server checks its own file.
+    pub(super) fn failed(&mut self, cx: &mut Context<'_>, error: &SnapshotError) {
+        let Some(from) = self.sender() else { return };
+        let (reason, advice) = match error {
+            SnapshotError::Damaged { .. } => {
+                (SnapshotRefusal::Damaged, "That server checks its file. If it reports no damage, check this disk")
+            }
+            _ => (SnapshotRefusal::NoRoom, "Check this disk"),
+        };
+        let text = format_args!("a snapshot of server {from} was not stored: {error}. {advice}");
+        cx.warn_about(from, Topic::Snapshot(cx.id()), text);
+        self.refuse(cx, reason);
+    }
+
+    /// Refuses the rest of the snapshot.
+    fn refuse(&mut self, cx: &mut Context<'_>, reason: SnapshotRefusal) {
+        let Some(Stream { from, connection, start, .. }) = self.stream.take() else { return };
+        let Start { term, number, meta } = start;
+        cx.send(from, &PeerMessage::SnapshotRefused { term, number, position: meta.position, reason });
+        cx.close(connection);
+    }
+
+    pub(super) fn uses(&self, connection: ConnectionId) -> bool {
+        self.stream.as_ref().is_some_and(|stream| stream.connection == connection)
+    }
+
+    pub(super) fn on_closed(&mut self, connection: ConnectionId) {
+        self.stream.take_if(|stream| stream.connection == connection);
+    }
+
+    /// The log dropped the part of an outdated snapshot: ends its stream.
+    pub(super) fn end_if_dropped(&mut self, cx: &mut Context<'_>, recorded: Index) {
+        let (id, storage) = (cx.id(), &cx.log.storage);
+        let is_dropped =
+            |meta: &SnapshotMeta| meta.position.index <= recorded && storage.received_bytes(id, meta).is_none();
+        if self.stream.as_ref().is_some_and(|stream| is_dropped(&stream.start.meta)) {
+            self.end(cx);
+        }
+    }
+
+    pub(super) fn end(&mut self, cx: &mut Context<'_>) {
+        if let Some(stream) = self.stream.take() {
+            cx.close(stream.connection);
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! What a leader keeps on its disk for servers that catch up.
+//!
+//! After a new snapshot, the log can be truncated up to it, and the file of the older snapshot can be deleted. If a
+//! leader did both at once, a server that is being sent the older snapshot would never catch up under steady writes,
+//! because the next snapshot always comes first. So the leader keeps the snapshot that it sends, and the log after it.
+//! It also keeps the log for servers that are sent entries from the disk. It stops when they need only entries that are
+//! in memory.
+//!
+//! All of this has limits:
+//! - A snapshot is not kept for a server that has stored nothing more of it for [`HUNG_AFTER`] election timeouts, unless
+//!   that server has the whole file and is checking it.
+//! - A group has at most [`MOST_OLDER`] older snapshots.
+//! - What all groups keep fills at most half of `log_bytes` (`budgets/log_length.rs`).
+//! - Nothing is kept while the disk is full.
+//!
+//! If a limit forces the leader to truncate the log, the server still gets the whole snapshot, and then another one.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Snapshots, is_damaged};
+use crate::endpoint::context::Context;
+use crate::endpoint::settings::Settings;
+use crate::types::{Index, ServerId, SnapshotMeta, Time};
+
+/// After this many election timeouts without progress, nothing is kept for a server.
+const HUNG_AFTER: u32 = 100;
+
+/// The number of snapshots that a group may keep beside its latest one.
+const MOST_OLDER: usize = 2;
+
+/// What a group keeps for servers that catch up.
+#[derive(Debug, Default)]
+pub(super) struct Retained {
+    given: BTreeMap<ServerId, Given>,
+    /// When to check whether it is still needed.
+    check_at: Option<Time>,
+}
+
+/// The snapshot that a server is given to catch up.
+#[derive(Debug)]
+struct Given {
+    meta: SnapshotMeta,
+    /// The most that the server has stored of it, in bytes.
+    stored: u64,
+    /// When `stored` last grew, or when the server last connected.
+    moved_at: Time,
+    /// The file still exists, and so does the log after it, unless that took too much room.
+    is_kept: bool,
+}
+
+impl Given {
+    fn is_needed(&self, now: Time, hung_after: Duration) -> bool {
+        self.is_kept && now.since(self.moved_at) < hung_after
+    }
+}
+
+impl Retained {
+    pub(super) fn deadline(&self) -> Time {
+        self.check_at.unwrap_or(Time::NEVER)
+    }
+
+    /// Whether it is time to check what is still needed.
+    pub(super) fn take_due(&mut self, now: Time) -> bool {
+        self.check_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Nothing is kept any more, so there is nothing to check.
+    pub(super) fn stop_checking(&mut self) {
+        self.check_at = None;
+    }
+
+    /// A server stored more of its snapshot, or is still checking the whole of it.
+    pub(super) fn note_stored(&mut self, now: Time, id: ServerId, bytes: u64) {
+        let has_moved = |given: &&mut Given| bytes > given.stored || bytes == given.meta.file_bytes;
+        if let Some(given) = self.given.get_mut(&id).filter(has_moved) {
+            (given.stored, given.moved_at) = (bytes, now);
+        }
+    }
+
+    /// Forgets which snapshot a server was given.
+    pub(super) fn forget(&mut self, id: ServerId) {
+        self.given.remove(&id);
+    }
+}
+
+fn hung_after(settings: &Settings) -> Duration {
+    settings.election_timeout * HUNG_AFTER
+}
+
+impl Snapshots {
+    /// A server is connected again, and may continue to store its snapshot.
+    pub(crate) fn on_peer_connected(&mut self, now: Time, id: ServerId) {
+        if let Some(given) = self.retained.given.get_mut(&id) {
+            given.moved_at = now;
+        }
+    }
+
+    /// Whether the group keeps more than its own restart needs.
+    pub(crate) fn retains(&self) -> bool {
+        self.retained.check_at.is_some()
+    }
+
+    /// Chooses the snapshot for a server. If the server has a part of an older one, and the log still holds every entry
+    /// after that one, it is the older one. Otherwise it is the latest. There is none while that is damaged.
+    pub(super) fn choose_for(&mut self, cx: &mut Context<'_>, to: ServerId) -> Option<SnapshotMeta> {
+        let (now, hung_after) = (cx.now, hung_after(cx.settings));
+        let latest = cx.log.storage.snapshot(cx.core.id).filter(|_| !is_damaged(cx))?.0.clone();
+        let compacted = cx.core.raft()?.compacted_index();
+        let given = &mut self.retained.given;
+        let before = given.get(&to);
+        let can_continue =
+            |it: &&Given| it.stored > 0 && it.is_needed(now, hung_after) && it.meta.position.index >= compacted;
+        if let Some(before) = before.filter(can_continue) {
+            return Some(before.meta.clone());
+        }
+        if before.is_none_or(|before| before.meta != latest) {
+            // Only what the server stores is progress. To be given a newer snapshot is not.
+            let moved_at = before.map_or(now, |before| before.moved_at);
+            given.insert(to, Given { meta: latest.clone(), stored: 0, moved_at, is_kept: true });
+        }
+        Some(latest)
+    }
+
+    /// Truncates the log up to the latest snapshot, except for entries that servers still need to catch up.
+    pub(crate) fn compact(&mut self, cx: &mut Context<'_>) {
+        let needed = if cx.log.storage.has_room() { self.needed(cx) } else { None };
+        self.compact_through(cx, needed.map_or(self.recorded, |needed| needed.min(self.recorded)));
+    }
+
+    /// Truncates the log up to the latest snapshot, even if servers still need more to catch up.
+    pub(crate) fn compact_all(&mut self, cx: &mut Context<'_>) {
+        self.compact_through(cx, self.recorded);
+    }
+
+    fn compact_through(&mut self, cx: &mut Context<'_>, through: Index) {
+        let (now, hung_after, recorded) = (cx.now, hung_after(cx.settings), self.recorded);
+        let given = self.retained.given.values().filter(|given| given.is_needed(now, hung_after));
+        let mut kept: Vec<_> = given.map(|given| given.meta.clone()).collect();
+        kept.retain(|meta| meta.position.index < recorded);
+        kept.sort_by_key(|meta| Reverse(meta.position.index));
+        kept.dedup();
+        kept.truncate(if cx.log.storage.has_room() { MOST_OLDER } else { 0 });
+        for given in self.retained.given.values_mut() {
+            given.is_kept = given.meta.position.index >= recorded || kept.contains(&given.meta);
+        }
+        cx.log.storage.compact(cx.core.id, through, &kept);
+        self.receiving.end_if_dropped(cx, recorded);
+        let retains = through < recorded || !kept.is_empty();
+        self.retained.check_at = retains.then(|| now + 2 * cx.settings.election_timeout);
+        // An installed snapshot may be ahead of what the state machine was given.
+        cx.core.run(|raft| raft.compact(through.min(raft.delivered_index())));
+    }
+
+    /// The index after which servers still need the log to catch up. A server that needs entries which were removed
+    /// already is ignored: the log cannot help it.
+    fn needed(&mut self, cx: &Context<'_>) -> Option<Index> {
+        let (now, hung_after) = (cx.now, hung_after(cx.settings));
+        let raft = cx.core.raft()?;
+        let compacted = raft.compacted_index();
+        // Forget servers that have their snapshot, and those to which this server no longer sends.
+        let lacks =
+            |id: ServerId, given: &Given| raft.matched(id).is_some_and(|matched| matched < given.meta.position.index);
+        self.retained.given.retain(|&id, given| lacks(id, given));
+        let given = self.retained.given.values().filter(|given| given.is_needed(now, hung_after));
+        let given = given.map(|given| given.meta.position.index);
+        given.chain(raft.last_indexes_of_slow_peers(now)).filter(|&index| index >= compacted).min()
+    }
+}

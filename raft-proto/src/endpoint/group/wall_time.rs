@@ -1,0 +1,67 @@
+//! Warnings about the group's wall time. The rules are in `raft/wall_time.rs`.
+
+use std::time::Duration;
+
+use crate::endpoint::context::Context;
+use crate::types::{GroupClock, Index};
+
+/// A wall time that is ahead by less needs no person: it is right again in twice that time.
+const FAR_AHEAD: Duration = Duration::from_secs(60);
+
+/// What the host was told of the wall time.
+#[derive(Debug, Default)]
+pub(crate) struct WallTimeWarnings {
+    clock: GroupClock,
+}
+
+impl WallTimeWarnings {
+    /// The group's clock stands so after the entry at `index`. That of an earlier term is history, which a restart applies again.
+    pub(crate) fn applied(&mut self, cx: &mut Context<'_>, index: Index, clock: GroupClock) {
+        let Some(raft) = cx.core.raft() else { return };
+        let term = raft.hard_state().term;
+        if raft.term_at(index) != Some(term) {
+            return;
+        }
+        let before = std::mem::replace(&mut self.clock, clock);
+        let group = cx.id();
+        let (jumped_in, length) = clock.last_jump();
+        if clock.last_jump() != before.last_jump() && jumped_in == term {
+            cx.warn(format_args!(
+                "the wall time has jumped ahead by {}. That is right if all servers were stopped for so long. If not, set the \
+                 voters' clocks right, and then run `raftctl reset-time --group {group}`",
+                in_words(length)
+            ));
+        }
+        let faults = |clock: GroupClock| (clock.ahead() > FAR_AHEAD, clock.behind().is_some());
+        if faults(clock) != faults(before)
+            && let Some(fault) = self.fault()
+        {
+            cx.warn(format_args!(
+                "{fault}. Check the clocks. When they are right, `raftctl reset-time --group {group}` sets it to them"
+            ));
+        }
+    }
+
+    /// Whether the wall time is too far behind the voters' clocks for one jump.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.clock.behind().is_some()
+    }
+
+    /// What is wrong with the wall time, if it is far from the voters' clocks.
+    pub(crate) fn fault(&self) -> Option<String> {
+        if let Some(behind) = self.clock.behind() {
+            let (behind, jump) = (in_words(behind), in_words(GroupClock::LONGEST_JUMP));
+            return Some(format!(
+                "the wall time is {behind} behind the voters' clocks, and catches up by {jump} an hour"
+            ));
+        }
+        let ahead = Some(self.clock.ahead()).filter(|ahead| *ahead > FAR_AHEAD)?;
+        Some(format!("the wall time is {} ahead of the voters' clocks, and runs at half speed", in_words(ahead)))
+    }
+}
+
+fn in_words(time: Duration) -> String {
+    let units = [(24 * 3600, "days"), (3600, "hours"), (60, "minutes")];
+    let (seconds, unit) = units.into_iter().find(|(it, _)| time.as_secs() >= 2 * it).unwrap_or((1, "seconds"));
+    format!("{} {unit}", (time.as_secs() + seconds / 2) / seconds)
+}

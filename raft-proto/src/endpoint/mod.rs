@@ -1,0 +1,487 @@
+//! One whole server as a state machine: events in, effects out.
+//!
+//! The real server and the simulator run this same state machine. They move bytes and decide nothing; they are *the I/O
+//! layer*. Nothing here waits, and time is an argument. A *turn* is any number of [`Driver::handle`] and one
+//! [`Driver::flush`]; then the I/O layer carries out the effects, in order.
+//!
+//! This module takes an event, finds the group that it concerns, ends a turn, and names the next deadline. The rest:
+//!
+//! | module | holds |
+//! |---|---|
+//! | `event` | the whole interface with the I/O layer |
+//! | `requests/` | which requests are tried again, until when, and how each ends |
+//! | `group/` | the parts of one group, and what passes between them |
+//! | `context` | what a part of a group may touch |
+//! | `bootstrap/` | how a group comes to be at this server, and how a named server replaces a lost one |
+//! | `multi/` | which groups have work, how many campaign at once, and how many this server leads |
+//! | `log` | storage, and what must happen when a record is durable |
+//! | `peers/` | which peers to dial, handshakes, whose directory a peer has, what it may say, dead processes |
+//! | `budgets/` | memory for recent entries, length of the log |
+//! | `scrub` | when the log is read again, to find damage |
+//! | `disk_events`, `peer_events` | how what storage and peers say finds its group |
+//! | `operators` | what operators may ask of a running server, over the network |
+//! | `offline` | inspecting a closed data directory, and recovering a lost quorum |
+//!
+//! Below the driver lie `raft` (the core: Raft for one group), `storage` (which bytes go where on disk) and `transport` (which
+//! bytes go to which peer). Only the driver knows all three; they do not know each other. Beside them lies `apply`: the
+//! I/O layer keeps an applier for each group, which decides what becomes of committed entries.
+//!
+//! Architecture invariant: a message of the core leaves only by the core's own effect, which it gives once everything
+//! that the message relies on is durable. The driver never delays such a message, nor sends one early.
+
+mod bootstrap;
+mod budgets;
+mod context;
+mod counts;
+mod disk_events;
+mod entropy;
+mod event;
+pub mod fuzz;
+mod group;
+mod log;
+mod multi;
+mod notices;
+mod observe;
+mod offline;
+mod operators;
+mod peer_events;
+mod peers;
+mod requests;
+mod scrub;
+mod settings;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use self::context::Me;
+pub use self::counts::{ForwardCounts, RareCounts};
+pub use self::event::{
+    ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Question, Report, Request, StartHow,
+};
+pub use self::notices::{About, NoticeLimit, Topic};
+pub use self::observe::{Observed, ObservedEntry, answer_challenge, core_messages, frame_of};
+pub use self::offline::{
+    DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, admit_group, check_directory,
+    inspect,
+};
+pub use self::requests::outcome::{NotApplied, Outcome, Ticket, Unknown};
+pub use self::settings::{Founder, Settings};
+pub use crate::storage::is_file_of_log;
+pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
+pub use crate::transport::{
+    Frame, FrameKind, MAX_FRAME_BYTES, OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest,
+};
+pub use crate::types::{GroupStatus, GroupSummary, Role, ServerStatus};
+
+use self::budgets::{Backlog, LogLength, Memory};
+use self::context::{Context, ServerState, Shared};
+use self::counts::Counts;
+use self::disk_events::Slowness;
+use self::group::Group;
+use self::log::Log;
+use self::multi::balance::Balance;
+use self::multi::campaigns::Campaigns;
+use self::multi::groups::Groups;
+use self::operators::Operators;
+use self::peers::Peers;
+use self::peers::identity::Identities;
+use self::scrub::Scrub;
+use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
+use crate::types::{GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
+
+/// While groups wait for room on a connection, each sends about this many bytes of entries before it is the next one's
+/// turn.
+const SHARE_BYTES: usize = 256 << 10;
+
+/// The end of a turn takes so many groups through all its steps, and then the next ones. They stay in the processor's cache
+/// meanwhile. All of them still share one log write, and one write to each connection.
+const GROUPS_AT_ONCE: usize = 16;
+
+/// Why a data directory was not opened. Nothing in it was changed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum OpenError {
+    /// A setting is out of its bounds.
+    #[error("{0}")]
+    Settings(String),
+    /// The directory cannot be used. The text names the file, the place and the remedy.
+    #[error("{0}")]
+    Storage(#[from] crate::storage::StorageError),
+}
+
+impl OpenError {
+    /// Where the damage is and what it is, if the only remedy is to replace the server.
+    pub fn beyond_repair(&self) -> Option<String> {
+        let Self::Storage(error) = self else { return None };
+        error.beyond_repair()
+    }
+}
+
+/// One server.
+pub struct Driver {
+    shared: Shared,
+    groups: Groups,
+    /// Groups that the data directory holds, and that the host has not started.
+    recovered: BTreeMap<GroupId, RecoveredGroup>,
+    /// Groups that wait for an answer of their leader. A lost connection concerns them.
+    forwarding: BTreeSet<GroupId>,
+    memory: Memory,
+    backlog: Backlog,
+    log_length: LogLength,
+    balance: Balance,
+    slowness: Slowness,
+    scrub: Scrub,
+    operators: Operators,
+    /// What the host must hear about the directory. It gets notices only once it has started a group.
+    warnings: Vec<String>,
+    /// Why this server only joins groups, although it may be a founder.
+    forms_no_group: Option<String>,
+    /// The same for tables that recovery took from their copies.
+    damaged_tables: Option<String>,
+    /// Nothing has happened since the last flush that calls for another one.
+    is_settled: bool,
+}
+
+impl Driver {
+    /// Opens a data directory, or makes a new one, and queues the disk work that makes durable what recovery kept.
+    /// `seed` is 32 fresh random bytes, from which the identity, nonces and timeouts come. The same seed and events
+    /// give the same effects.
+    ///
+    /// # Errors
+    /// A setting is out of its bounds, or the directory cannot be used. Nothing in it was changed.
+    pub fn open(settings: Settings, me: Me, files: &mut dyn ReadFiles, seed: [u8; 32]) -> Result<Self, OpenError> {
+        settings.check().map_err(OpenError::Settings)?;
+        let options = StorageOptions {
+            cluster: me.cluster.clone(),
+            server: me.id,
+            segment_bytes: settings.segment_bytes,
+            planned_bytes: settings.log_bytes.saturating_mul(2),
+            batch_bytes: settings.write_bytes(),
+            ignores_refusal: false,
+            tail_bytes: settings.cache_bytes,
+        };
+        let (storage, recovered) = Storage::open(options, files, seed)?;
+        let mut counts = Counts::default();
+        counts.rare.torn_tails = u64::from(recovered.torn_tail.is_some());
+        let truncation = recovered.torn_tail.map(|TornTail { file, offset, bytes }| {
+            format!(
+                "{}: the log was truncated at offset {offset}, where a crash had interrupted writes of {bytes} bytes. \
+                 Nothing in them was acknowledged",
+                file.0
+            )
+        });
+        counts.rare.tables_repaired = recovered.damaged_tables.len() as u64;
+        let damaged_tables = recovered.damaged_tables.first().map(|(file, offset)| {
+            format!(
+                "{} at offset {offset}: the disk has damaged headers or tables of the log ({} in all). They were repaired \
+                 from their copies. Look for errors of this disk in the system's log",
+                file.0, counts.rare.tables_repaired
+            )
+        });
+        let identities = Identities::new(recovered.history, recovered.key, recovered.is_copy, recovered.peers);
+        let server = ServerState {
+            me,
+            identity: recovered.identity,
+            incarnation: recovered.incarnation,
+            is_ready: false,
+            is_closed: false,
+            stopped: None,
+        };
+        let shared = Shared {
+            now: Time::default(),
+            wall_clock: Default::default(),
+            peers: Peers::new(server.me.id, identities, &settings),
+            campaigns: Campaigns::new(settings.campaigns, settings.election_timeout),
+            server,
+            random: fastrand::Rng::with_seed(entropy::timeout_seed(seed)),
+            log: Log::new(storage),
+            settings,
+            effects: Vec::new(),
+            counts,
+        };
+        Ok(Self {
+            shared,
+            groups: Groups::default(),
+            recovered: recovered.groups.into_iter().map(|group| (group.group, group)).collect(),
+            forwarding: BTreeSet::new(),
+            memory: Memory::default(),
+            backlog: Backlog::default(),
+            log_length: LogLength::default(),
+            balance: Balance::default(),
+            slowness: Slowness::default(),
+            scrub: Scrub::default(),
+            operators: Operators::default(),
+            warnings: truncation.into_iter().collect(),
+            forms_no_group: None,
+            damaged_tables,
+            is_settled: false,
+        })
+    }
+
+    /// The id that a data directory has; `None` if it is new.
+    ///
+    /// # Errors
+    /// Its manifest cannot be read.
+    pub fn id_in(files: &mut dyn ReadFiles) -> Result<Option<ServerId>, OpenError> {
+        Ok(Storage::owner(files)?.map(|owner| owner.server))
+    }
+
+    /// This named server had data that it no longer has. So it never says that it is empty, and no group is formed with it.
+    /// The host gets the warning when it starts a group.
+    pub fn form_no_group(&mut self, warning: String) {
+        self.forms_no_group = Some(warning.clone());
+        self.warnings.push(warning);
+    }
+
+    /// The wall clock showed `time` at the moment `at`. Call this before each turn. The clock decides only the first revision of a
+    /// new group, and the wall time of
+    /// commands.
+    pub fn set_wall_clock(&mut self, at: Time, time: WallTime) {
+        self.shared.wall_clock = (at, time);
+    }
+
+    /// Takes one event. Effects gather until [`Driver::flush`].
+    pub fn handle(&mut self, now: Time, event: Event) {
+        let was_settled = std::mem::replace(&mut self.is_settled, false);
+        self.shared.now = now;
+        match event {
+            Event::Disk { id, result } => {
+                self.shared.log.storage.complete(id, result);
+                self.on_storage_events(now);
+            }
+            Event::Dialled { connection, authenticated } => self.on_dialled(now, connection, authenticated),
+            Event::Accepted { connection, authenticated } => self.on_accepted(now, connection, authenticated),
+            Event::Received { connection, bytes } => {
+                self.is_settled = self.on_received(now, connection, bytes) && was_settled;
+            }
+            Event::Sent { connection, bytes } => {
+                let is_operator = self.operators.sent(connection, bytes);
+                if !is_operator {
+                    self.shared.peers.sent(now, connection, bytes);
+                }
+                self.is_settled = was_settled && !is_operator && !self.shared.peers.continues(connection);
+            }
+            Event::Closed { connection, refused } => self.on_closed(now, connection, refused),
+            Event::StartGroup { group, how, applied } => {
+                let result = self.start_group(now, group, how, applied);
+                let warnings = if result.is_ok() { std::mem::take(&mut self.warnings) } else { Vec::new() };
+                self.shared.effects.push(Effect::Started { group, result });
+                warnings.into_iter().for_each(|message| self.shared.warn(message));
+                self.report_damage(now, group);
+            }
+            Event::Propose { group, entries, deadline } => self.propose(now, group, entries, deadline, false),
+            Event::ProposePersistently { group, entries, deadline } => {
+                self.propose(now, group, entries, Some(deadline), true);
+            }
+            Event::Request { group, ticket, request } => match self.enter(now, group) {
+                Some((group, mut cx)) => group.request(&mut cx, ticket, request),
+                None => self.refuse(group, vec![ticket]),
+            },
+            Event::Report { group, report } => {
+                if let Some((group, mut cx)) = self.enter(now, group) {
+                    group.report(&mut cx, report);
+                }
+            }
+            Event::Answered { connection, group, answer } => {
+                self.operators.answer(now, connection, group, *answer, &mut self.shared.effects);
+            }
+            Event::Close => self.on_close(now),
+        }
+    }
+
+    /// Ends a turn: acts on deadlines that have passed, sends what has gathered, and begins a log write if one may
+    /// begin. Frames come before the write, so that peers work while this disk does. Groups to which nothing happened,
+    /// and whose time has not come, cost nothing.
+    pub fn flush(&mut self, now: Time) {
+        if std::mem::replace(&mut self.is_settled, true) && now < self.deadline() {
+            return;
+        }
+        if self.shared.server.is_running() {
+            // Recovery may wait for room on the disk, too.
+            self.shared.log.storage.tick(now);
+        }
+        if self.shared.server.takes_part() {
+            self.flush_groups(now);
+        } else if self.shared.server.is_running() && self.groups.deadline_of_requests() <= now {
+            self.for_each_group(now, |_, cx| cx.end_late_requests());
+        }
+        self.on_storage_events(now);
+        self.serve_operators(now);
+        for (id, work) in self.shared.log.storage.take_work() {
+            self.shared.effects.push(Effect::Disk { id, work });
+        }
+        self.groups.settle_timers();
+    }
+
+    fn flush_groups(&mut self, now: Time) {
+        self.memory.trim(&mut self.groups, self.shared.settings.cache_bytes);
+        self.tick_peers(now);
+        self.check_disk(now);
+        if self.shared.peers.take_changed() {
+            self.forwarding.iter().for_each(|&id| self.groups.touch(id));
+        }
+        self.groups.touch_due(now);
+        while let Some(id) = self.shared.campaigns.next(now) {
+            if let Some((group, cx)) = self.enter(now, id) {
+                cx.campaigns.grant(now, id, &mut group.campaign);
+            }
+        }
+        self.balance.advance(now, &mut self.groups, &mut self.shared);
+        self.scrub.advance(now, &mut self.shared);
+        let touched = self.groups.take_touched();
+        let (others, last) = touched.split_at(touched.len().saturating_sub(GROUPS_AT_ONCE));
+        for ids in others.chunks(GROUPS_AT_ONCE) {
+            self.advance_groups(now, ids);
+            self.finish_groups(now, ids);
+        }
+        self.advance_groups(now, last);
+        self.shared.peers.send_frames(now, &mut self.shared.effects);
+        self.shared.log.write(now, &self.shared.settings);
+        self.finish_groups(now, last);
+        self.groups.reuse(touched);
+        if self.shared.peers.has_heartbeats() {
+            self.shared.peers.send_heartbeats(now, &self.shared.settings, self.groups.load());
+            self.shared.peers.send_frames(now, &mut self.shared.effects);
+        }
+    }
+
+    /// Lets groups queue their messages and records.
+    fn advance_groups(&mut self, now: Time, ids: &[GroupId]) {
+        self.for_each(now, ids, Group::flush);
+        for &id in ids {
+            let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { continue };
+            match group.forwarding.is_idle() && !cx.core.attempts.are_refused() {
+                true => self.forwarding.remove(&id),
+                false => self.forwarding.insert(id),
+            };
+            group.advance(&mut cx);
+        }
+        self.share_room(now);
+        self.log_length.limit(now, &mut self.groups, &mut self.shared, ids);
+    }
+
+    /// Lets groups serve their hosts, and counts what they hold.
+    fn finish_groups(&mut self, now: Time, ids: &[GroupId]) {
+        self.for_each(now, ids, Group::finish);
+        for &id in ids {
+            self.memory.count(&self.groups, id);
+            self.backlog.count(&mut self.groups, &self.shared, id);
+            self.groups.looked_at(id);
+        }
+    }
+
+    /// Lets groups that wait for room on a connection take turns, while there is room.
+    fn share_room(&mut self, now: Time) {
+        for to in self.shared.peers.count_room_anew() {
+            while let Some((id, room)) = self.shared.peers.next_in_queue(to) {
+                // Looking at a group calls for another turn. Do not do so if nothing can come of it.
+                let raft = self.groups.get(id).and_then(|slot| slot.core.raft());
+                if raft.is_some_and(|raft| raft.is_fetching(to)) {
+                    break;
+                }
+                let entered = self.groups.enter(&mut self.shared, now, id);
+                let served = entered.map(|(group, mut cx)| group.send_share(&mut cx, to, room, SHARE_BYTES));
+                if !self.shared.peers.served(to, id, room, served.unwrap_or_default()) {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Takes the effects since the last call. They must be carried out in order.
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.shared.effects)
+    }
+
+    /// Replaces `changed` by the groups whose status may have changed since the last call.
+    pub fn take_changed(&mut self, changed: &mut Vec<GroupId>) {
+        self.groups.take_changed(changed);
+    }
+
+    /// When [`Driver::flush`] must be called at the latest, even if nothing happens.
+    pub fn deadline(&self) -> Time {
+        let Shared { server, log, peers, campaigns, .. } = &self.shared;
+        if !server.is_running() {
+            return self.operators.deadline();
+        }
+        if !server.is_ready {
+            return log.storage.deadline().min(self.groups.deadline_of_requests()).min(self.operators.deadline());
+        }
+        self.groups
+            .deadline()
+            .min(campaigns.deadline())
+            .min(peers.deadline())
+            .min(log.deadline())
+            .min(self.scrub.deadline())
+            .min(self.operators.deadline())
+    }
+
+    // ---- finding groups ----
+
+    /// The group, and what it may touch.
+    fn enter(&mut self, now: Time, id: GroupId) -> Option<(&mut Group, Context<'_>)> {
+        self.groups.enter(&mut self.shared, now, id)
+    }
+
+    fn for_each(&mut self, now: Time, ids: &[GroupId], mut step: impl FnMut(&mut Group, &mut Context<'_>)) {
+        for &id in ids {
+            if let Some((group, mut cx)) = self.enter(now, id) {
+                step(group, &mut cx);
+            }
+        }
+    }
+
+    fn for_each_group(&mut self, now: Time, step: impl FnMut(&mut Group, &mut Context<'_>)) {
+        let ids = self.groups.ids();
+        self.for_each(now, &ids, step);
+    }
+
+    fn propose(
+        &mut self,
+        now: Time,
+        id: GroupId,
+        entries: Vec<(Ticket, NewEntry)>,
+        deadline: Option<Time>,
+        is_persistent: bool,
+    ) {
+        match self.enter(now, id) {
+            Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline, is_persistent),
+            None => self.refuse(id, entries.into_iter().map(|(ticket, _)| ticket).collect()),
+        }
+    }
+
+    /// Ends requests to a group that is not started here.
+    fn refuse(&mut self, group: GroupId, tickets: Vec<Ticket>) {
+        if !tickets.is_empty() {
+            let outcome = Outcome::NotApplied(NotApplied::Closed);
+            self.shared.effects.push(Effect::Complete { group, tickets, outcome });
+        }
+    }
+
+    // ---- the end ----
+
+    /// Stops the server: its log failed, or its directory is a copy. It still answers its host and operators.
+    fn stop_server(&mut self, now: Time, reason: String) {
+        if !self.shared.server.is_running() {
+            return;
+        }
+        self.shared.server.stopped = Some(reason.clone());
+        self.shared.peers.close_all(&mut self.shared.effects);
+        self.for_each_group(now, |group, cx| group.stop(cx, reason.clone()));
+        self.shared.effects.push(Effect::Notice(Notice::ServerStopped { reason }));
+    }
+
+    fn on_close(&mut self, now: Time) {
+        self.shared.server.is_closed = true;
+        self.shared.log.storage.close();
+        self.shared.peers.close_all(&mut self.shared.effects);
+        self.for_each_group(now, |group, cx| group.end_requests(cx, Unknown::Closed, &NotApplied::Closed));
+    }
+
+    /// Whether the log of a closed server is closed too: it records where it ends, or cannot. Until then, the I/O layer
+    /// continues with [`Event::Disk`] and [`Driver::flush`].
+    pub fn is_log_closed(&self) -> bool {
+        self.shared.log.storage.is_closed()
+    }
+}

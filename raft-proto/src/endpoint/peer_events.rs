@@ -1,0 +1,508 @@
+//! What comes from peers, and the group that it concerns.
+//!
+//! A message counts only if its sender named the group's own lineage on the same connection, and if it passes the validation
+//! (`validation.rs`).
+
+use bytes::Bytes;
+
+use super::Driver;
+use super::bootstrap::entry_one::lineage_of;
+use super::bootstrap::replacement;
+use super::bootstrap::stages::Bootstrap;
+use super::context::Shared;
+use super::event::ConnectionId;
+use super::multi::groups::Slot;
+use super::notices::{About, Topic};
+use super::peers::validation::{self, GroupViolation};
+use super::peers::{Ended, Established};
+use crate::raft;
+use crate::transport::{ConnectionEvent, Local, Peer, PeerMessage, Purpose};
+use crate::types::{GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
+
+impl Driver {
+    // ---- connections ----
+
+    /// What this server says of itself in a handshake.
+    fn local(&self) -> Local {
+        let server = &self.shared.server;
+        let local = Local::new(server.me.cluster.clone(), server.me.id, server.identity, server.incarnation);
+        Local { address: self.own_address().unwrap_or_default(), name: self.shared.settings.name, ..local }
+    }
+
+    /// The address at which peers dial this server: the one that its operator set, that of the first group that
+    /// names it, or that among the founders.
+    fn own_address(&self) -> Option<String> {
+        let own = self.shared.server.me.id;
+        let named = |slot: &Slot| match (&slot.group.bootstrap, &slot.core.formed) {
+            (Bootstrap::Forming(forming), _) => {
+                let own = forming.members.iter().find(|member| member.id == own);
+                own.map(|member| member.address.clone())
+            }
+            // Also a server that was removed needs answers: how else would it learn of that?
+            (_, Some(formed)) => formed.raft.known_addresses().remove(&own),
+            _ => None,
+        };
+        let settings = &self.shared.settings;
+        let as_founder = || Some(settings.founders.iter().find(|it| Some(it.name) == settings.name)?.address.clone());
+        settings.peer_addresses.get(&own).cloned().or_else(|| self.groups.iter().find_map(named)).or_else(as_founder)
+    }
+
+    /// Dials the peers whose time has come, gives up connections that make no progress, and wakes the groups of peers that
+    /// have come or gone.
+    pub(super) fn tick_peers(&mut self, now: Time) {
+        if self.shared.peers.take_outdated() {
+            let (wanted, is_joining) = self.groups.wanted_peers();
+            let address = self.own_address();
+            self.shared.peers.choose(wanted, is_joining, address.as_deref(), &mut self.shared.effects);
+        }
+        self.shared.peers.tick(now, &mut self.shared.effects);
+        for id in self.shared.peers.late(now) {
+            match self.shared.peers.expire(now, id, &mut self.shared.effects) {
+                Some(events) => _ = self.on_connection_events(now, id, events),
+                None => self.on_closed(now, id, false),
+            }
+        }
+        if self.groups.len() >= self.shared.settings.many_groups {
+            self.shared.peers.begin_heartbeats();
+        }
+        for peer in self.shared.peers.check_presence(now, &self.shared.settings) {
+            let concerned = self.groups.ids_where(|slot| slot.core.identity_of(peer).is_some());
+            concerned.into_iter().for_each(|id| self.groups.touch(id));
+        }
+    }
+
+    pub(super) fn on_dialled(&mut self, now: Time, id: ConnectionId, authenticated: Option<Subject>) {
+        let local = self.local();
+        self.shared.peers.dialled(now, id, local, authenticated);
+    }
+
+    pub(super) fn on_accepted(&mut self, now: Time, id: ConnectionId, authenticated: Option<Subject>) {
+        if !self.shared.server.takes_part() {
+            return self.on_accepted_while_out(now, id, authenticated);
+        }
+        if let Some(ended) = self.shared.peers.make_room(&mut self.shared.effects) {
+            self.on_closed(now, ended, false);
+        }
+        let local = self.local();
+        self.shared.peers.accepted(now, id, local, authenticated);
+    }
+
+    /// Whether the bytes of a connection can wait until those of members are read.
+    pub fn can_wait(&self, id: ConnectionId) -> bool {
+        self.shared.peers.can_wait(id)
+    }
+
+    /// Takes bytes that arrived. Returns whether the end of the turn has nothing to do because of them.
+    pub(super) fn on_received(&mut self, now: Time, id: ConnectionId, bytes: Bytes) -> bool {
+        if self.on_operator_bytes(now, id, &bytes) {
+            return false;
+        }
+        let events = self.shared.peers.received(now, id, bytes);
+        let mut is_settled = self.on_connection_events(now, id, events);
+        if let Some(peer) = self.shared.peers.long_sender(now, id, self.shared.settings.heartbeat_interval) {
+            is_settled = false;
+            self.hear_part(now, &peer);
+        }
+        let leads = |peer| self.groups.iter().any(|slot| slot.core.leader() == Some(peer));
+        for greedy in self.shared.peers.greedy(id, leads) {
+            is_settled = false;
+            let text = "closed a connection of a server that no group names: it made this server hold too much memory";
+            self.shared.warn_about(now, About::Stranger, Topic::Violation, text);
+            self.shared.peers.close(greedy, &mut self.shared.effects);
+            self.on_closed(now, greedy, false);
+        }
+        is_settled
+    }
+
+    pub(super) fn on_closed(&mut self, now: Time, id: ConnectionId, refused: bool) {
+        if self.operators.closed(id) {
+            return;
+        }
+        let Ended { dead, silent } = self.shared.peers.closed(now, id, refused);
+        if let Some(peer) = dead {
+            self.suspect(now, peer);
+        }
+        if let Some((peer, incarnation)) = silent {
+            self.check_leader(now, peer, incarnation);
+        }
+        for group in self.groups.ids_where(|slot| slot.group.snapshots.uses(id)) {
+            if let Some((group, mut cx)) = self.enter(now, group) {
+                group.snapshots.on_closed(&mut cx, id);
+            }
+        }
+    }
+
+    /// Returns whether all events were messages after which the end of the turn has nothing to do.
+    fn on_connection_events(&mut self, now: Time, id: ConnectionId, events: Vec<ConnectionEvent>) -> bool {
+        let mut is_settled = !events.is_empty();
+        let sender = self.shared.peers.peer_at(id).cloned();
+        for event in events {
+            match event {
+                ConnectionEvent::Message { group, message } => {
+                    // An earlier event may have closed the connection.
+                    let sender = sender.as_ref().filter(|_| self.shared.peers.is_open(id));
+                    is_settled &= sender.is_some_and(|peer| self.on_message(now, id, peer, group, message));
+                    continue;
+                }
+                ConnectionEvent::Established(peer) => self.on_established(now, id, &peer),
+                ConnectionEvent::Operator => self.on_operator(now, id),
+                ConnectionEvent::Refused { by, peer, refusal } => {
+                    let Shared { peers, random, effects, .. } = &mut self.shared;
+                    let refused = peers.refused(now, id, (by, &refusal), peer, || random.u64(..), effects);
+                    if let Some((peer, reason)) = refused {
+                        self.on_peer_refused(now, peer, &reason);
+                    }
+                }
+                ConnectionEvent::Newcomer(peer) => self.on_newcomer(now, &peer),
+                ConnectionEvent::CopyDetected { reported_by, incarnation } => {
+                    let reason = format!(
+                        "server {reported_by} knows this data directory as incarnation {}, which its own key proves and its \
+                         history does not hold: the directory is a copy, or was restored from one",
+                        incarnation.number
+                    );
+                    self.shared.log.storage.refuse_directory(reason.clone(), incarnation.number);
+                    self.stop_server(now, reason);
+                }
+                ConnectionEvent::Violation(violation) => {
+                    let about = self.shared.peers.about_connection(id);
+                    let text = format_args!("a connection broke the protocol and was closed: {violation}");
+                    self.shared.warn_about(now, about, Topic::Violation, text);
+                }
+            }
+            is_settled = false;
+        }
+        if self.shared.peers.close_if_over(now, id, &mut self.shared.effects) {
+            self.on_closed(now, id, false);
+            is_settled = false;
+        }
+        is_settled
+    }
+
+    /// A handshake is done.
+    fn on_established(&mut self, now: Time, id: ConnectionId, peer: &Peer) {
+        let shared = &mut self.shared;
+        if shared.peers.identities.remember(peer) {
+            let (identity, incarnation) = (peer.identity, peer.incarnation);
+            shared.log.storage.append(crate::storage::Record::PeerIncarnation { identity, incarnation });
+        }
+        let is_member = self.groups.iter().any(|slot| slot.core.identity_of(peer.id).is_some());
+        let seed = || shared.random.u64(..);
+        match shared.peers.established(now, id, peer, is_member, seed, &mut shared.effects) {
+            Established::ForMessages { has_restarted } => {
+                if has_restarted {
+                    self.suspect(now, peer.id);
+                }
+                self.for_each_group(now, |group, cx| group.peer_connected(cx, peer.id));
+            }
+            Established::ForSnapshot => match self.groups.ids_where(|slot| slot.group.snapshots.uses(id)).first() {
+                Some(&group) => {
+                    if let Some((group, mut cx)) = self.enter(now, group) {
+                        group.snapshots.on_connected(&mut cx, id);
+                    }
+                }
+                None => shared.peers.close(id, &mut shared.effects),
+            },
+            Established::Accepted if peer.purpose == Purpose::Messages => {
+                for group in self.groups.ids_where(|slot| slot.group.snapshots.is_sent_to(peer.id)) {
+                    if let Some((group, mut cx)) = self.enter(now, group) {
+                        group.snapshots.on_receiver_redialled(&mut cx, peer.id);
+                    }
+                }
+            }
+            Established::Accepted | Established::Redundant => {}
+        }
+    }
+
+    /// A later incarnation of a connected member was refused. While one of its groups has no leader, the members ask each other for
+    /// votes all the time. Then an election timeout of silence shows that the earlier one is gone.
+    fn on_newcomer(&mut self, now: Time, peer: &Peer) {
+        let needs = |slot: &Slot| slot.core.leader().is_none() && slot.core.identity_of(peer.id) == Some(peer.identity);
+        let timeout = self.groups.iter().any(needs).then_some(self.shared.settings.election_timeout);
+        self.shared.peers.on_newcomer(now, peer, timeout);
+    }
+
+    /// A peer refused the handshake, or was refused: membership changes that wait for it fail.
+    fn on_peer_refused(&mut self, now: Time, peer: ServerId, reason: &str) {
+        for id in self.groups.ids_where(|slot| slot.group.membership.awaited().any(|id| id == peer)) {
+            if let Some((group, mut cx)) = self.enter(now, id) {
+                group.membership.peer_refused(&mut cx, peer, reason);
+            }
+        }
+    }
+
+    /// A part of a long message has arrived from a peer. What the peer says to other groups waits behind it, too.
+    fn hear_part(&mut self, now: Time, peer: &Peer) {
+        let waits = |slot: &Slot| !slot.is_resting() && slot.core.identity_of(peer.id) == Some(peer.identity);
+        for id in self.groups.ids_where(waits) {
+            if let Some((_, cx)) = self.enter(now, id) {
+                cx.core.run(|raft| raft.hear_part(now, peer.id));
+            }
+        }
+    }
+
+    // ---- the process of a leader ----
+
+    /// A peer no longer sends to this server. If it leads a group, learns whether its process died.
+    fn check_leader(&mut self, now: Time, peer: ServerId, incarnation: Incarnation) {
+        let is_leader = self.groups.iter().any(|slot| slot.core.leader() == Some(peer));
+        if self.shared.server.takes_part() && is_leader {
+            self.shared.peers.check_process(now, peer, incarnation, &mut self.shared.effects);
+        }
+    }
+
+    /// The process of a peer died: the groups that it led elect another leader.
+    fn suspect(&mut self, now: Time, peer: ServerId) {
+        let led = self.groups.ids_where(|slot| slot.core.leader() == Some(peer));
+        let spread = self.shared.peers.campaign_spread(self.shared.log.sync_time(), led.len());
+        for id in led {
+            if let Some((_, cx)) = self.enter(now, id) {
+                let is_suspected = cx.core.run(|raft| raft.leader_died(now, peer, spread));
+                cx.counts.suspicions += u64::from(is_suspected == Some(true));
+            }
+        }
+    }
+
+    // ---- messages ----
+
+    /// Takes a message of a peer. Returns whether the end of the turn has nothing to do because of it.
+    fn on_message(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        peer: &Peer,
+        id: GroupId,
+        message: PeerMessage,
+    ) -> bool {
+        let own = self.groups.get(id).and_then(|slot| slot.core.active()).map(|formed| formed.lineage);
+        let named = match message {
+            PeerMessage::Lineage(lineage) => Some(lineage),
+            PeerMessage::Introduce { formed: lineage, .. } | PeerMessage::PlaceRequest { lineage } => {
+                lineage.filter(|lineage| own.is_some_and(|own| own != *lineage))
+            }
+            _ => None,
+        };
+        let is_news = named.is_some_and(|lineage| self.shared.peers.note_lineage(connection, id, lineage));
+        if !self.shared.server.is_running() {
+            return false;
+        }
+        match message {
+            PeerMessage::Heartbeats(rows) => {
+                return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
+            }
+            PeerMessage::HeartbeatReplies(rows) => {
+                let sent_at = rows
+                    .first()
+                    .and_then(|row| self.groups.get(row.group)?.core.raft()?.round_sent_at(row.term, row.round));
+                if let Some(sent_at) = sent_at {
+                    self.shared.peers.note_round_trip(peer.id, now.since(sent_at));
+                }
+                return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
+            }
+            PeerMessage::Raft(message @ Message::AppendReply { .. }) => {
+                return self.on_frequent(now, connection, peer, [(id, message)]);
+            }
+            PeerMessage::ServerHeartbeat(heartbeat) => {
+                self.shared.peers.on_heartbeat(connection, &heartbeat);
+                for (id, _) in heartbeat.idle {
+                    if self.groups.get(id).is_some_and(|slot| slot.core.identity_of(peer.id) == Some(peer.identity)) {
+                        self.groups.touch(id);
+                    }
+                }
+            }
+            PeerMessage::Newcomer(newcomer) => self.shared.peers.answer_about_newcomer(peer, newcomer),
+            PeerMessage::Disproof { newcomer, disproof } => self.shared.peers.on_disproof(peer, newcomer, disproof),
+            PeerMessage::Introduce { .. } | PeerMessage::PlaceRequest { .. } if named.is_some() => {
+                self.check_lineage(now, connection, id, peer, is_news)
+            }
+            PeerMessage::Lineage(_) => {
+                self.on_bootstrap_message(now, connection, id, peer.id, message);
+                self.check_lineage(now, connection, id, peer, is_news);
+            }
+            PeerMessage::LineageRefused(lineage) => {
+                if let Some(own) = own.filter(|own| *own != lineage) {
+                    self.notice_other_lineage(now, id, peer, lineage, own);
+                }
+            }
+            PeerMessage::Introduce { .. }
+            | PeerMessage::EntryOneRequest { .. }
+            | PeerMessage::EntryOne { .. }
+            | PeerMessage::Founding { .. }
+            | PeerMessage::PlaceRequest { .. }
+            | PeerMessage::NotMember { .. }
+            | PeerMessage::FormationRefused { .. } => {
+                self.on_bootstrap_message(now, connection, id, peer.id, message);
+            }
+            message => {
+                if self.admits(now, connection, id, peer, &message)
+                    && let Some((group, mut cx)) = self.enter(now, id)
+                {
+                    group.member_message(&mut cx, connection, peer.id, message);
+                }
+            }
+        }
+        false
+    }
+
+    fn on_bootstrap_message(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        id: GroupId,
+        from: ServerId,
+        message: PeerMessage,
+    ) {
+        if let Some((group, mut cx)) = self.enter(now, id) {
+            group.bootstrap_message(&mut cx, connection, from, message);
+        }
+    }
+
+    /// Whether a message of a peer reaches a group. A message that no correct server sends closes the connection.
+    fn admits(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, message: &PeerMessage) -> bool {
+        let Some(formed) = self.groups.get(id).and_then(|slot| slot.core.active()) else { return false };
+        let is_own_lineage = self.shared.peers.lineage(connection, id) == Some(formed.lineage);
+        if !is_own_lineage || !validation::may_say(&formed.raft, peer, message) {
+            return false;
+        }
+        if let Err(violation) = validation::check(&formed.raft, peer.id, message) {
+            self.refuse_message(now, connection, id, peer, &violation);
+            return false;
+        }
+        self.shared.peers.was_useful(now, connection);
+        match validation::term_of(message) {
+            Some(term) if term > formed.raft.hard_state().term => {
+                self.enter(now, id).is_some_and(|(group, mut cx)| group.follows(&mut cx, peer.id, term))
+            }
+            _ => true,
+        }
+    }
+
+    /// Closes the connection on which a peer sent a message that no correct server sends.
+    fn refuse_message(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        id: GroupId,
+        peer: &Peer,
+        violation: &GroupViolation,
+    ) {
+        let reason = format!(
+            "server {} sent group {id} a message that no correct server sends: {violation}. Its connection was closed. If \
+             this happens again, its memory or its disk may be damaged: remove it, and add a new server with an empty \
+             directory under a new id",
+            peer.id
+        );
+        self.shared.notice_refusal(now, peer, Topic::Violation, reason);
+        self.shared.counts.rare.messages_refused += 1;
+        self.shared.peers.close(connection, &mut self.shared.effects);
+        self.on_closed(now, connection, false);
+    }
+
+    /// Takes messages of kinds that often bring no news: heartbeats, the answers to them, and acknowledgements. Returns
+    /// whether the end of the turn has nothing to do because of them: they bring no news, and need no answer.
+    fn on_frequent(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        peer: &Peer,
+        messages: impl IntoIterator<Item = (GroupId, Message)>,
+    ) -> bool {
+        let mut is_settled = true;
+        for (id, message) in messages {
+            is_settled &= self.on_frequent_one(now, connection, peer, id, message);
+        }
+        is_settled
+    }
+
+    /// If the message brings no news, the end of the turn need not look at the group. Then all that follows is an answer,
+    /// and a later deadline.
+    fn on_frequent_one(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        peer: &Peer,
+        id: GroupId,
+        message: Message,
+    ) -> bool {
+        let message = PeerMessage::Raft(message);
+        if !self.admits(now, connection, id, peer, &message) {
+            return false;
+        }
+        let PeerMessage::Raft(message) = message else { return false };
+        let from = peer.id;
+        let is_routine = self.groups.get(id).and_then(|slot| slot.core.raft());
+        let is_routine = is_routine.is_some_and(|raft| raft.is_routine(from, &message));
+        let quiet = if is_routine { self.groups.enter_quietly(&mut self.shared, now, id) } else { None };
+        let Some(mut cx) = quiet else {
+            if let Some((group, mut cx)) = self.enter(now, id) {
+                group.member_message(&mut cx, connection, from, PeerMessage::Raft(message));
+            }
+            return false;
+        };
+        let is_acknowledgement = matches!(message, Message::AppendReply { .. });
+        let answers = cx.core.run(|raft| {
+            raft.receive(now, from, message);
+            let answers = raft.take_effects();
+            let is_answer = |effect: &raft::Effect| matches!(effect, raft::Effect::Send { .. });
+            assert!(answers.iter().all(is_answer), "a routine message has no effects but answers");
+            answers
+        });
+        let is_settled = answers.as_ref().is_some_and(Vec::is_empty);
+        let has_failed = answers.is_none();
+        for answer in answers.into_iter().flatten() {
+            if let raft::Effect::Send { to, message } = answer {
+                cx.send(to, &PeerMessage::Raft(message));
+            }
+        }
+        self.groups.keep_time(id);
+        if is_acknowledgement {
+            // The status shows it.
+            self.groups.note_change(id);
+        }
+        if has_failed {
+            self.groups.touch(id);
+        }
+        is_settled
+    }
+
+    // ---- lineages ----
+
+    /// A peer named the lineage of its group. If it is not this server's, says so, and notifies the host once for each
+    /// connection.
+    fn check_lineage(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, is_news: bool) {
+        let own = self.groups.get(id).and_then(|slot| slot.core.active()).map(|formed| formed.lineage);
+        let (Some(own), Some(theirs)) = (own, self.shared.peers.lineage(connection, id)) else { return };
+        if own == theirs {
+            return;
+        }
+        if let Some((_, mut cx)) = self.enter(now, id) {
+            cx.send(peer.id, &PeerMessage::LineageRefused(own));
+        }
+        if is_news {
+            self.notice_other_lineage(now, id, peer, theirs, own);
+        }
+    }
+
+    fn notice_other_lineage(&mut self, now: Time, id: GroupId, peer: &Peer, theirs: Lineage, own: Lineage) {
+        let formed = self.groups.get(id).and_then(|slot| slot.core.active());
+        let founded = formed.map(|formed| lineage_of(&formed.entry_one));
+        let from = peer.id;
+        let reason = if founded == Some(theirs) {
+            format!(
+                "server {from} belongs to group {id} as it was (lineage {theirs}) before it was recovered from the loss of \
+                 its quorum (lineage {own}): the two do not talk. It can come back only as a new server: stop it, and add \
+                 one with an empty data directory under a new id"
+            )
+        } else {
+            format!(
+                "group {id} of server {from} has the lineage {theirs}, and ours has {own}: the two do not talk. If the \
+                 group was recovered from the loss of its quorum without this server, this server can come back only as a \
+                 new one: stop it, and add one with an empty data directory under a new id. If they are different groups \
+                 with one id, start one of them under another group id, or in another cluster"
+            )
+        };
+        self.shared.notice_refusal(now, peer, Topic::OtherGroup(id), reason);
+        if let Some((_, mut cx)) = self.enter(now, id) {
+            replacement::on_other_lineage(&mut cx, from);
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! What follows when a handshake is done or refused: which older connections close, and what is learned of the peer.
+
+use super::{Link, Peers, Stream};
+use crate::endpoint::event::{ConnectionId, Effect, Notice};
+use crate::endpoint::notices::Topic;
+use crate::transport::{Peer, Purpose, Refusal, RefusalKind, RefusedBy};
+use crate::types::{Identity, Incarnation, Member, ServerId, Time};
+
+/// What a connection is good for, now that its handshake is done.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Established {
+    /// Messages can go to the peer. `has_restarted`: its process died since the connection before.
+    ForMessages { has_restarted: bool },
+    /// A snapshot can go to the peer.
+    ForSnapshot,
+    /// The peer dialled, and sends on it.
+    Accepted,
+    /// The peer was connected already: closed.
+    Redundant,
+}
+
+impl Peers {
+    /// A handshake is done. `is_member`: a configuration names the peer, and its address.
+    pub(crate) fn established(
+        &mut self,
+        now: Time,
+        id: ConnectionId,
+        peer: &Peer,
+        is_member: bool,
+        seed: impl FnOnce() -> u64,
+        effects: &mut Vec<Effect>,
+    ) -> Established {
+        self.have_changed = true;
+        self.check_presence_soon();
+        self.close_older(id, peer, effects);
+        let Some(stream) = self.streams.get_mut(&id) else { return Established::Redundant };
+        stream.useful_at = now;
+        let dialled = stream.dialled;
+        if let Some(handshake) = stream.dialled_at.map(|at| now.since(at)) {
+            let shortest = self.shortest_handshake.map_or(handshake, |before| before.min(handshake));
+            self.shortest_handshake = Some(shortest);
+        }
+        if !self.identify(id, peer, is_member, seed, effects) {
+            return Established::Redundant;
+        }
+        self.links.entry(peer.id).and_modify(|link| link.is_refusing = false);
+        match (dialled.is_some(), peer.purpose) {
+            (true, Purpose::Snapshot) => Established::ForSnapshot,
+            (true, Purpose::Messages) => {
+                let (mut has_restarted, mut older) = (false, None);
+                if let Some(link) = self.link_mut(peer.id) {
+                    link.backoff.succeeded();
+                    if let Some((_, before)) = link.check.take_if(|(check, _)| *check == id) {
+                        has_restarted = before.number < peer.incarnation.number;
+                        // The peer keeps only the newest connection.
+                        older = link.dialled.replace(id);
+                    }
+                }
+                older.into_iter().for_each(|older| self.close(older, effects));
+                Established::ForMessages { has_restarted }
+            }
+            (false, _) => {
+                // A peer that reached this server can probably be reached: dial it now.
+                if let Some(link) = self.link_mut(peer.id).filter(|link| link.dialled.is_none()) {
+                    link.backoff.succeeded();
+                }
+                Established::Accepted
+            }
+        }
+    }
+
+    /// Learns which peer a contact is, or the address of a peer that no configuration names. False if the peer was
+    /// connected already: then the connection is closed.
+    fn identify(
+        &mut self,
+        id: ConnectionId,
+        peer: &Peer,
+        is_member: bool,
+        seed: impl FnOnce() -> u64,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        self.is_outdated = true;
+        if let Some(contact) = self.contact_at(id) {
+            contact.leads_to = Some(peer.id);
+            contact.backoff.succeeded();
+            let link = self.links.entry(peer.id).or_insert_with(|| Link::new(seed()));
+            if link.dialled.is_some() {
+                self.close(id, effects);
+                return false;
+            }
+            link.dialled = Some(id);
+        } else if let Some(address) = (peer.address.as_ref())
+            .filter(|_| peer.id != self.own && (!is_member || !self.links.contains_key(&peer.id)))
+        {
+            self.know(peer.id, address, seed(), effects);
+        }
+        true
+    }
+
+    /// Closes the connections that a new one replaces: every one of another directory under the same id, those dialled
+    /// to an earlier process, and the older accepted ones of the same directory and purpose.
+    /// A peer may send many snapshots at once, so those of the same process
+    /// stay.
+    fn close_older(&mut self, newer: ConnectionId, peer: &Peer, effects: &mut Vec<Effect>) {
+        let is_accepted = |stream: &Stream| stream.dialled.is_none();
+        let is_newer_accepted = self.streams.get(&newer).is_some_and(is_accepted);
+        let is_replaced = |id: ConnectionId, stream: &Stream| {
+            let Some(other) = stream.peer().filter(|other| id != newer && other.id == peer.id) else { return false };
+            let is_other_directory = other.identity != peer.identity;
+            let is_outdated = peer.purpose == Purpose::Messages || other.incarnation != peer.incarnation;
+            let has_same_use = is_accepted(stream) && other.purpose == peer.purpose;
+            // If its machine was lost, nothing else tells for seconds that the earlier process is gone.
+            let is_for_messages = !is_accepted(stream) && other.purpose == Purpose::Messages;
+            let is_of_dead_process = is_for_messages && other.incarnation.number < peer.incarnation.number;
+            is_other_directory || is_of_dead_process || (is_newer_accepted && has_same_use && is_outdated)
+        };
+        let older = self.streams.iter().filter(|&(&id, stream)| is_replaced(id, stream));
+        let older: Vec<_> = older.map(|(&id, _)| id).collect();
+        older.into_iter().for_each(|id| self.close(id, effects));
+    }
+
+    /// Binds ids to data directories from now on, and closes the connections of other directories under these ids. Returns
+    /// the incarnations of connected ones that the log must record.
+    pub(crate) fn bind(&mut self, members: &[Member], effects: &mut Vec<Effect>) -> Vec<(Identity, Incarnation)> {
+        let mut remembered = Vec::new();
+        for member @ &Member { id, identity, name, .. } in members {
+            if self.identities.bind(member) {
+                let is_other = |peer: &Peer| peer.id == id && (peer.identity, peer.name) != (identity, name);
+                self.close_where(|stream| stream.peer().is_some_and(is_other), effects);
+                let members = self.streams.values().filter_map(Stream::peer).filter(|peer| peer.id == id);
+                let new = members.filter(|peer| self.identities.remember(peer));
+                remembered.extend(new.map(|peer| (identity, peer.incarnation)));
+            }
+        }
+        remembered
+    }
+
+    /// Another server has the address of this one now. If a contact led to it, dials the contact again to learn which. The
+    /// address is forgotten, unless a group names the server, or it is connected and may wait for an answer.
+    fn forget_address(&mut self, gone: ServerId) {
+        let contact = self.contacts.iter_mut().find(|contact| contact.leads_to == Some(gone));
+        let was_contact = contact.map(|contact| contact.leads_to = None).is_some();
+        let is_needed = self.named.contains(&gone) || (!was_contact && self.directories().contains_key(&gone));
+        if let Some(link) = self.link_mut(gone).filter(|_| !is_needed) {
+            link.address = None;
+        }
+    }
+
+    /// A handshake was refused, by this server or by the peer. Returns the peer, if it is known, and the reason.
+    pub(crate) fn refused(
+        &mut self,
+        now: Time,
+        id: ConnectionId,
+        (by, refusal): (RefusedBy, &Refusal),
+        peer: Option<(ServerId, Identity)>,
+        seed: impl FnOnce() -> u64,
+        effects: &mut Vec<Effect>,
+    ) -> Option<(ServerId, String)> {
+        let dialled = self.streams.get(&id).and_then(|stream| stream.dialled).and_then(|(to, _)| to);
+        match (refusal.kind, dialled) {
+            (RefusalKind::Contested, _) | (RefusalKind::Namesake, None) => return None,
+            (RefusalKind::Itself, _) => {
+                // A server's own address may be among its contacts.
+                let own = self.own;
+                self.contact_at(id).into_iter().for_each(|contact| contact.leads_to = Some(own));
+                return None;
+            }
+            (RefusalKind::Namesake, Some(gone)) => {
+                // A server that looks for its group may know only members that were replaced.
+                let found = peer.zip(self.address_of(gone)).filter(|_| by == RefusedBy::Us && self.is_joining);
+                if let Some(((new, _), address)) =
+                    found.filter(|((new, _), _)| *new != self.own && self.address_of(*new).is_none())
+                {
+                    self.know(new, &address, seed(), effects);
+                }
+                self.forget_address(gone);
+                self.link_mut(gone).into_iter().for_each(|link| link.backoff.refused(now));
+                return Some((gone, refusal.to_string()));
+            }
+            (RefusalKind::WrongServer, Some(gone)) => self.forget_address(gone),
+            _ => {}
+        }
+        let peer_id = peer.map(|(id, _)| id).or(dialled);
+        let reason = match by {
+            RefusedBy::Us => format!("refused a peer: {refusal}"),
+            RefusedBy::Peer => format!("refused by a peer: {refusal}"),
+        };
+        let is_replaced = refusal.kind == RefusalKind::Replaced;
+        if let Some(link) = dialled.filter(|_| !is_replaced).and_then(|id| self.link_mut(id)) {
+            link.backoff.refused(now);
+        }
+        let about = self.about_connection(id);
+        if let Some(reason) = self.notices.tell(now, about, Topic::Refusal, &reason) {
+            let identity = peer.map(|(_, identity)| identity);
+            effects.push(Effect::Notice(Notice::Refused { group: None, peer: peer_id, identity, reason }));
+        }
+        peer_id.filter(|_| !is_replaced).map(|id| (id, reason))
+    }
+}

@@ -1,0 +1,81 @@
+//! How a request ends: the names of requests, their outcomes, and what a refusal of the core means to a host.
+
+use crate::raft::{ChangeRefusal, Refusal, TransferRefusal};
+use crate::transport::ForwardRefusal;
+use crate::types::ServerId;
+pub use crate::types::{NotApplied, Outcome, Unknown};
+
+/// Names one request. For a request of the host, the I/O layer chooses a number below 2⁶³, and gets it back exactly once,
+/// with the outcome. The driver gives it no meaning. The other numbers are those of operators' requests, which never
+/// leave the driver.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Ticket(pub u64);
+
+impl Ticket {
+    /// The first number of operators' requests.
+    const OF_OPERATORS: u64 = 1 << 63;
+
+    /// Names the operators' request with this revision.
+    pub(crate) fn of_operator(number: u64) -> Self {
+        Self(Self::OF_OPERATORS | number)
+    }
+}
+
+/// A refusal of the core. `leader` is the leader that the core knows of.
+pub(crate) trait CoreRefusal {
+    fn reason(self, leader: Option<ServerId>) -> NotApplied;
+}
+
+impl CoreRefusal for Refusal {
+    fn reason(self, leader: Option<ServerId>) -> NotApplied {
+        match self {
+            Self::NotLeader => NotApplied::NotLeader { leader },
+            Self::Overloaded => NotApplied::Overloaded,
+            Self::Transferring => NotApplied::Transferring,
+        }
+    }
+}
+
+impl CoreRefusal for ChangeRefusal {
+    fn reason(self, leader: Option<ServerId>) -> NotApplied {
+        match self {
+            Self::NotLeader => NotApplied::NotLeader { leader },
+            Self::NotReady | Self::InProgress => NotApplied::Busy,
+            Self::NothingToCancel | Self::TooLate | Self::NoMajority { .. } | Self::Invalid(_) => {
+                NotApplied::Invalid(self.to_string())
+            }
+        }
+    }
+}
+
+impl CoreRefusal for TransferRefusal {
+    fn reason(self, leader: Option<ServerId>) -> NotApplied {
+        match self {
+            Self::NotLeader => NotApplied::NotLeader { leader },
+            Self::InProgress => NotApplied::Busy,
+            _ => NotApplied::Invalid(self.to_string()),
+        }
+    }
+}
+
+impl From<ForwardRefusal> for NotApplied {
+    fn from(refusal: ForwardRefusal) -> Self {
+        match refusal {
+            ForwardRefusal::NotLeader(leader) => Self::NotLeader { leader },
+            ForwardRefusal::Overloaded => Self::Overloaded,
+            ForwardRefusal::TooLarge => Self::TooLarge,
+            ForwardRefusal::DiskFull => Self::DiskFull,
+            ForwardRefusal::Transferring => Self::Transferring,
+        }
+    }
+}
+
+impl From<Refusal> for ForwardRefusal {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::NotLeader => Self::NotLeader(None),
+            Refusal::Overloaded => Self::Overloaded,
+            Refusal::Transferring => Self::Transferring,
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! The settings of a server, with their defaults and limits.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::event::MemberArgument;
+use crate::raft::Options;
+use crate::types::{Configuration, Entry, GroupSettings, ServerId, ServerName};
+
+/// One of the named servers that form a group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Founder {
+    /// Its name.
+    pub name: ServerName,
+    /// The address at which its peers dial it, as `host:port`.
+    pub address: String,
+    /// Bytes of the host, which the engine does not read.
+    pub context: Vec<u8>,
+}
+
+/// Settings of one server. Servers of a group may differ in them: no setting changes what a state machine computes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Settings {
+    /// A server campaigns when it has heard from no leader for a random time between this and twice this (§5.2).
+    pub election_timeout: Duration,
+    /// A leader sends a heartbeat at least this often.
+    pub heartbeat_interval: Duration,
+    /// When the log makes no progress for this time, the server refuses requests and leads no group.
+    pub disk_stall_timeout: Duration,
+    /// How often the server reads its entries and snapshots again, to find damage. `None`: never.
+    pub scrub_interval: Option<Duration>,
+    /// A group that this server forms gives only revisions above this, even if the clock is behind it.
+    pub revision_floor: u64,
+    /// The longest command that the server accepts from its host, or from a follower if it leads, in bytes. What a leader
+    /// has in its log may be longer: see [`Entry::LONGEST_COMMAND_BYTES`].
+    pub max_entry_bytes: usize,
+    /// The most entries that are sent to one peer and not yet acknowledged, in bytes.
+    pub in_flight_bytes: usize,
+    /// The most entries that are proposed and not yet committed, in bytes. Further proposals are refused as overloaded.
+    pub uncommitted_bytes: usize,
+    /// The most proposals of the host that the loop has not taken yet, in bytes.
+    pub queue_bytes: usize,
+    /// Recent entries that all groups together keep in memory, in bytes.
+    pub cache_bytes: usize,
+    /// The most bytes queued for one connection. Entries may fill half of it. Others wait in the log until there is
+    /// room.
+    pub connection_bytes: usize,
+    /// The length of a log segment in bytes; a multiple of 4 KiB.
+    pub segment_bytes: u64,
+    /// A snapshot is taken when the log after the last one is longer than this, in bytes, and longer than four times
+    /// that snapshot.
+    pub snapshot_log_bytes: u64,
+    /// The highest rate at which a snapshot is sent to one peer, in bytes a second; 0 for no limit.
+    pub snapshot_bytes_per_second: u64,
+    /// When the log is longer than this, in bytes, the server shortens it, by snapshots and by copying. Up to half of
+    /// this may be kept for servers that catch up.
+    pub log_bytes: u64,
+    /// The most records in one log write, in bytes. With short segments it is less.
+    pub batch_bytes: usize,
+    /// How many log writes may be in progress at once: one in a server, one to four in the simulator.
+    pub writes_in_flight: usize,
+    /// Whether a server that does not lead forwards proposals and reads to the leader. If not, it refuses them and
+    /// names the leader.
+    pub forwarding: bool,
+    /// The most proposals that are forwarded to the leader and not yet answered, in bytes. Further ones are refused as
+    /// overloaded.
+    pub forward_bytes: usize,
+    /// From so many groups on, idle groups rest and leaders are balanced. Only tests change it.
+    pub many_groups: usize,
+    /// How many groups may campaign at once. Only tests change it.
+    pub campaigns: usize,
+    /// Whether a server with many groups transfers leadership of some, if it leads more than its share.
+    pub balance_leaders: bool,
+    /// Addresses at which to dial members, in place of those in the log.
+    pub peer_addresses: BTreeMap<ServerId, String>,
+    /// The name of this server, if its directory draws its id.
+    pub name: Option<ServerName>,
+    /// The servers that form a group which is started without members. Needs a name.
+    pub founders: Vec<Founder>,
+    /// How long a member must be silent before this server, as the leader, lets an empty server with its name replace it.
+    /// `None`: never. A server sets this if its connections do not prove names.
+    pub replace_after: Option<Duration>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            election_timeout: Duration::from_millis(300),
+            heartbeat_interval: Duration::from_millis(100),
+            disk_stall_timeout: Duration::from_secs(1),
+            revision_floor: 0,
+            scrub_interval: Some(Duration::from_secs(7 * 24 * 3600)),
+            max_entry_bytes: 8 << 20,
+            in_flight_bytes: 2 << 20,
+            uncommitted_bytes: 64 << 20,
+            queue_bytes: 16 << 20,
+            cache_bytes: 16 << 20,
+            connection_bytes: 8 << 20,
+            segment_bytes: 64 << 20,
+            snapshot_log_bytes: 256 << 20,
+            snapshot_bytes_per_second: 0,
+            log_bytes: 1 << 30,
+            batch_bytes: 1536 << 10,
+            writes_in_flight: 1,
+            forwarding: true,
+            forward_bytes: 8 << 20,
+            many_groups: 16,
+            campaigns: 256,
+            balance_leaders: true,
+            peer_addresses: BTreeMap::new(),
+            name: None,
+            founders: Vec::new(),
+            replace_after: Some(Duration::from_secs(30)),
+        }
+    }
+}
+
+impl Settings {
+    /// The most records in one log write, in bytes. A write that does not fit leaves the rest of its segment unused, so only long
+    /// segments get writes above 512 KiB.
+    pub(super) fn write_bytes(&self) -> usize {
+        self.batch_bytes.min((self.segment_bytes as usize / 16).max(512 << 10))
+    }
+
+    /// The settings of a group's core.
+    pub(super) fn core_options(&self) -> Options {
+        Options {
+            election_timeout: self.election_timeout,
+            heartbeat_interval: self.heartbeat_interval,
+            in_flight_bytes: self.in_flight_bytes,
+            message_bytes: Options::default().message_bytes.min(self.in_flight_bytes),
+            uncommitted_bytes: self.uncommitted_bytes,
+            cache_bytes: self.cache_bytes,
+            // A member that lives is heard once in an election timeout.
+            replace_after: self.replace_after.map(|after| after.max(self.election_timeout)),
+        }
+    }
+
+    /// Checks that every setting is within its limits. The error names the setting and its limits.
+    pub fn check(&self) -> Result<(), String> {
+        if self.election_timeout < self.heartbeat_interval * 3 || self.heartbeat_interval.is_zero() {
+            return Err(format!(
+                "election_timeout ({:?}) must be at least three times heartbeat_interval ({:?})",
+                self.election_timeout, self.heartbeat_interval
+            ));
+        }
+        if self.max_entry_bytes == 0 || self.max_entry_bytes > Entry::LONGEST_COMMAND_BYTES {
+            return Err(format!("max_entry_bytes ({}) must be between 1 and 64 MiB", self.max_entry_bytes));
+        }
+        if self.writes_in_flight == 0 || self.campaigns == 0 {
+            return Err("writes_in_flight and campaigns must be at least 1".into());
+        }
+        for (name, value) in [
+            ("in_flight_bytes", self.in_flight_bytes),
+            ("uncommitted_bytes", self.uncommitted_bytes),
+            ("queue_bytes", self.queue_bytes),
+            ("connection_bytes", self.connection_bytes),
+            ("forward_bytes", self.forward_bytes),
+        ] {
+            if value < 4096 {
+                return Err(format!("{name} ({value}) must be at least 4096"));
+            }
+        }
+        self.check_founders()
+    }
+
+    fn check_founders(&self) -> Result<(), String> {
+        if self.founders.len() > Configuration::MAX_MEMBERS {
+            return Err(format!("there are at most {} founders", Configuration::MAX_MEMBERS));
+        }
+        for (at, Founder { name, address, context }) in self.founders.iter().enumerate() {
+            MemberArgument::check_address(address).map_err(|error| format!("founder {name}: {error}"))?;
+            if context.len() > MemberArgument::MAX_CONTEXT_BYTES {
+                return Err(format!(
+                    "the context of founder {name} is longer than {} bytes",
+                    MemberArgument::MAX_CONTEXT_BYTES
+                ));
+            }
+            if self.founders[..at].iter().any(|other| other.name == *name || other.address == *address) {
+                return Err(format!("`founders` has the name or the address of {name} twice"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the settings of a group that this server is to form.
+    pub(super) fn check_new_group(&self, group: &GroupSettings) -> Result<(), String> {
+        group.check()?;
+        if group.lease > self.election_timeout {
+            return Err(format!(
+                "a lease of {:?} is longer than the election timeout of {:?}: after a restart, no server could lead for so long",
+                group.lease, self.election_timeout
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,120 @@
+//! A state machine that stands still, and a disk that the log itself fills. Neither may fill the disk for good.
+
+use crate::endpoint::NotApplied;
+use crate::endpoint::tests::*;
+
+const LOG_BYTES: u64 = 4 << 20;
+
+/// Three servers whose logs are shortened at 4 MiB.
+fn cluster() -> Cluster {
+    Cluster::with_settings(3, |_, settings| {
+        (settings.log_bytes, settings.snapshot_log_bytes) = (LOG_BYTES, 1 << 20);
+    })
+}
+
+/// Proposes commands of 64 KiB, each once more if it was refused. Returns how many were refused.
+fn write(cluster: &mut Cluster, commands: usize) -> usize {
+    let mut refused = 0;
+    for _ in 0..commands {
+        for attempt in 0.. {
+            assert!(attempt < 200, "the group takes commands");
+            let leader = cluster.until_led();
+            let tag = cluster.propose_one(leader, &[7; 64 << 10]);
+            cluster.pass(5);
+            if !matches!(cluster.end_of(leader, tag), Some(End::Ended(Outcome::NotApplied(_)))) {
+                break;
+            }
+            refused += 1;
+            cluster.pass(100);
+        }
+    }
+    refused
+}
+
+/// The state machine that stood still goes on.
+fn go_on(cluster: &mut Cluster) {
+    let Some((id, reports)) = cluster.still_machine.take() else { return };
+    reports.into_iter().for_each(|report| cluster.handle(id, report));
+    cluster.pass(2_000);
+}
+
+fn applied_index(cluster: &mut Cluster, id: u64) -> Index {
+    cluster.driver(id).group_status(GROUP).expect("the group").applied
+}
+
+#[test]
+fn a_replica_that_stands_still_keeps_a_limited_log() {
+    let mut cluster = cluster();
+    let (leader, still, _) = cluster.roles();
+    cluster.still_machine = Some((still, Vec::new()));
+    let mut refused = 0;
+    for _ in 0..30 {
+        assert_eq!(write(&mut cluster, 10), 0, "the others go on");
+        let log_bytes = cluster.driver(still).server_status().log_bytes;
+        assert!(log_bytes < 3 * LOG_BYTES, "{log_bytes}");
+        if !cluster.driver(still).has_room(GROUP) {
+            refused += 1;
+            let tag = cluster.propose_one(still, b"x");
+            cluster.settle();
+            let end = End::Ended(Outcome::NotApplied(NotApplied::Overloaded));
+            assert_eq!(cluster.end_of(still, tag), Some(&end));
+        }
+    }
+    assert!(refused > 0);
+    assert_eq!(cluster.leader(), Some(leader));
+    go_on(&mut cluster);
+    assert_eq!(applied_index(&mut cluster, still), applied_index(&mut cluster, leader));
+}
+
+/// Each write takes 8 KiB of the log, however short its entries are.
+#[test]
+fn a_snapshot_that_hangs_keeps_the_log_within_its_plan() {
+    let mut cluster = Cluster::with_settings(1, |_, settings| settings.log_bytes = LOG_BYTES);
+    (cluster.still_machine, cluster.not_yet) = (Some((1, Vec::new())), Some(0));
+    for _ in 0..1_500 {
+        cluster.propose_one(1, &[7; 2_000]);
+        cluster.pass(5);
+        let log_bytes = cluster.driver(1).server_status().log_bytes;
+        assert!(log_bytes <= 2 * LOG_BYTES, "{log_bytes}");
+    }
+    assert_eq!((cluster.snapshots[&GROUP], cluster.applied(1).len()), (1, 1_500));
+}
+
+#[test]
+fn a_leader_whose_state_machine_stands_still_makes_way() {
+    let mut cluster = cluster();
+    let (leader, other, _) = cluster.roles();
+    cluster.still_machine = Some((leader, Vec::new()));
+    write(&mut cluster, 200);
+    assert_ne!(cluster.leader(), Some(leader));
+    assert!(cluster.driver(leader).server_status().log_bytes < 3 * LOG_BYTES);
+    go_on(&mut cluster);
+    assert_eq!(applied_index(&mut cluster, leader), applied_index(&mut cluster, other));
+}
+
+#[test]
+fn a_log_that_fills_its_disk_is_shortened() {
+    let mut cluster = Cluster::new(3);
+    // Far less than `log_bytes` and `snapshot_log_bytes`.
+    cluster.files.values_mut().for_each(|disk| disk.set_room(Some(6 << 20)));
+    write(&mut cluster, 400);
+    cluster.pass(3_000);
+    let applied: Vec<_> = (1..=3).map(|id| applied_index(&mut cluster, id)).collect();
+    assert!(applied[0] > 400 && applied.iter().all(|index| *index == applied[0]), "{applied:?}");
+}
+
+/// No snapshot frees such entries, and they are not committed while the disks of a majority are full.
+#[test]
+fn uncommitted_entries_do_not_keep_a_disk_full() {
+    let mut cluster = Cluster::new(3);
+    let (leader, one, other) = cluster.roles();
+    [one, other].into_iter().for_each(|id| cluster.kill(id));
+    cluster.files.get_mut(&leader).expect("a directory").set_room(Some(1 << 20));
+    // Each write takes 8 KiB of the log, so these are more than the disk holds.
+    for _ in 0..500 {
+        cluster.propose_one(leader, b"short");
+        cluster.settle();
+    }
+    cluster.pass(3_000);
+    assert!(cluster.driver(leader).has_room_on_disk());
+}

@@ -1,0 +1,115 @@
+//! Servers on full disks.
+
+use crate::endpoint::NotApplied;
+use crate::endpoint::tests::*;
+
+#[test]
+fn a_start_on_a_full_disk_wakes_up_to_try_again() {
+    let me = Me { cluster: ClusterId::new("test").unwrap(), id: ServerId(1) };
+    let settings = Settings { segment_bytes: 1 << 20, ..Settings::default() };
+    let mut disk = Disk::default();
+    let mut driver = Driver::open(settings, me, &mut disk, [1; 32]).unwrap();
+    let mut now = Time(0);
+    let mut notices = 0;
+    let mut turns = 0;
+    while !driver.server_status().ready {
+        turns += 1;
+        assert!(turns < 100 && now < Time(0) + Duration::from_secs(10), "the server becomes ready by itself");
+        disk.is_full = now < Time(0) + Duration::from_secs(3);
+        driver.flush(now);
+        let effects = driver.take_effects();
+        let is_idle = effects.is_empty();
+        for effect in effects {
+            match effect {
+                Effect::Disk { id, work } => driver.handle(now, Event::Disk { id, result: disk.perform(work) }),
+                Effect::Notice(_) => notices += 1,
+                other => panic!("{other:?}"),
+            }
+        }
+        if is_idle {
+            now = driver.deadline().max(now);
+        }
+    }
+    assert_eq!(driver.server_status().stopped, None);
+    assert!((1..=3).contains(&notices), "the host is not warned at every attempt: {notices} notices");
+}
+
+/// A vote needs room, too. If a group has no leader, a full disk may be the cause.
+#[test]
+fn a_group_that_has_no_leader_names_the_full_disk() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    cluster.files.get_mut(&leader).expect("a directory").set_room(Some(0));
+    while cluster.driver(leader).shared.log.storage.has_room() {
+        cluster.propose_one(leader, &vec![7; 100_000]);
+        cluster.pass(10);
+    }
+    (1..=3).filter(|id| *id != leader).for_each(|id| cluster.kill(id));
+    cluster.pass(2_000);
+    assert_eq!(cluster.leader(), None);
+    let request = Request::Read { consistency: Consistency::Linearizable, deadline: None };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(900), request });
+    let proposed = cluster.propose_one(leader, b"late");
+    cluster.settle();
+    let full = Some(&End::Ended(Outcome::NotApplied(NotApplied::DiskFull)));
+    assert_eq!([900, proposed].map(|tag| cluster.end_of(leader, tag)), [full, full]);
+}
+
+/// Snapshots of all groups would take minutes, and the server takes no entries meanwhile.
+#[test]
+fn room_is_noticed_between_the_snapshots_of_many_groups() {
+    let mut cluster = Cluster::of_groups(1, 100, |_, _| {});
+    cluster.files.get_mut(&1).expect("a directory").set_room(Some(1 << 20));
+    cluster.not_yet = Some(0);
+    for group in cluster.group_ids().into_iter().cycle() {
+        if !cluster.driver(1).shared.log.storage.has_room() {
+            break;
+        }
+        cluster.propose_in(group, 1, &[&[7; 1_000]]);
+        cluster.settle();
+    }
+    let begun = cluster.snapshots.len();
+    assert!(begun > 0, "a full disk calls for snapshots");
+    cluster.files.get_mut(&1).expect("a directory").set_room(None);
+    cluster.not_yet = None;
+    cluster.pass(1_000);
+    assert!(cluster.driver(1).shared.log.storage.has_room());
+    assert_eq!(cluster.snapshots.len(), begun, "the disk has room again, so no more are needed");
+}
+
+/// Only the oldest segment can be freed. Any other snapshot would take of the last room.
+#[test]
+fn a_full_disk_first_snapshots_the_oldest_segment() {
+    let mut cluster = Cluster::of_groups(1, 2, |_, _| {});
+    let idle = cluster.group_ids()[1];
+    cluster.propose(1, &[&[7; 100_000][..]; 15]);
+    cluster.pass(10);
+    cluster.take_snapshot(1);
+    cluster.snapshots.clear();
+    cluster.not_yet = Some(0);
+    cluster.files.get_mut(&1).expect("a directory").set_room(Some(2 << 20));
+    while cluster.driver(1).has_room_on_disk() {
+        cluster.propose_one(1, &[7; 100_000]);
+        cluster.pass(10);
+    }
+    assert_eq!(Vec::from_iter(cluster.snapshots.keys()), [&idle]);
+}
+
+/// A host that keeps its own state gives no snapshot before the log is known to be committed as far as that state. And the
+/// group commits nothing while its disks are full.
+#[test]
+fn the_commit_index_outlives_a_restart_on_full_disks() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    cluster.not_yet = Some(0);
+    cluster.files.values_mut().for_each(|disk| disk.set_room(Some(0)));
+    while cluster.driver(leader).has_room_on_disk() {
+        cluster.propose_one(leader, &[7; 100_000]);
+        cluster.pass(10);
+    }
+    cluster.pass(200);
+    let applied = cluster.observed(leader).applied;
+    (1..=3).for_each(|id| cluster.kill(id));
+    cluster.start(leader);
+    assert_eq!(cluster.observed(leader).commit, applied);
+}

@@ -1,0 +1,384 @@
+//! Recovering a group that lost its quorum, on a disk in memory that can fail at every step.
+
+use bytes::Bytes;
+
+use crate::codec;
+use crate::endpoint::bootstrap::entry_one::{EntryOne, lineage_of};
+use crate::endpoint::{GroupReport, MemberArgument, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
+use crate::memory_disk::{self, Disk, Ending};
+use crate::storage::{Record, Storage, StorageError, StorageOptions};
+use crate::types::{
+    ClusterId, Configuration, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, HardState, Identity,
+    Lack, LogTime, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, Position, QuorumRecovery, ReadFiles,
+    RecoveryOptions, ServerId, TERMS_PER_AGE, Term, WallTime,
+};
+
+pub(in crate::endpoint::tests) const LOST: GroupId = GroupId(1);
+pub(in crate::endpoint::tests) const OTHER: GroupId = GroupId(2);
+pub(in crate::endpoint::tests) const ME: ServerId = ServerId(2);
+/// Where the log of the lost group ends.
+const LAST: Position = Position { term: 5, index: 9 };
+
+pub(in crate::endpoint::tests) fn cluster() -> ClusterId {
+    ClusterId::new("test").unwrap()
+}
+
+pub(in crate::endpoint::tests) fn request() -> RecoveryRequest {
+    RecoveryRequest {
+        cluster: cluster(),
+        server: ME,
+        group: LOST,
+        last: LAST,
+        options: RecoveryOptions::default(),
+        clock: WallTime(1000 << 50),
+    }
+}
+
+/// A disk, and the work that it has not done yet.
+#[derive(Default)]
+struct Lanes {
+    disk: Disk,
+    lanes: memory_disk::Lanes,
+    /// Steps taken.
+    steps: usize,
+}
+
+impl Lanes {
+    fn submit(&mut self, work: Vec<(DiskWorkId, DiskWork)>) {
+        for (id, work) in work {
+            self.lanes.submit(&self.disk, id, work);
+        }
+    }
+
+    /// One step of the disk. Returns the work that it completed, if any.
+    fn step(&mut self, random: &mut fastrand::Rng) -> Option<(DiskWorkId, Ending)> {
+        self.steps += 1;
+        if self.lanes.is_writing_log() && (!self.lanes.has_job() || random.bool()) {
+            return self.lanes.complete_log_write(&mut self.disk, random);
+        }
+        let (id, _, ending) = self.lanes.step_job(&mut self.disk).expect("there is work");
+        Some((id, ending?))
+    }
+
+    /// The disk after the process died here, or after a power cut.
+    fn crash(mut self, is_power_cut: bool, random: &mut fastrand::Rng) -> Disk {
+        match is_power_cut {
+            true => self.lanes.cut_power(&mut self.disk, random),
+            false => self.lanes.kill(&mut self.disk, random),
+        };
+        self.disk
+    }
+}
+
+fn configuration(identity: Identity) -> Configuration {
+    let member = |id: u64| Member {
+        id: ServerId(id),
+        role: if id == 4 { MemberRole::Learner } else { MemberRole::Voter },
+        priority: 1,
+        identity: if id == ME.0 { identity } else { Identity([id as u8; 16]) },
+        address: format!("host:{id}"),
+        context: vec![id as u8],
+        name: None,
+    };
+    Configuration {
+        members: (1..=4).map(member).collect(),
+        outgoing_voters: vec![ServerId(1), ME],
+        removed: Vec::new(),
+        change: None,
+        settings: GroupSettings { max_sessions: 5, ..GroupSettings::default() },
+    }
+}
+
+/// A directory with two groups. One has a joint configuration, and its last entries are not known to be committed.
+/// `filler` is the length of its last entry but one.
+pub(in crate::endpoint::tests) fn directory(filler: usize) -> Disk {
+    directory_with(filler, [6, 0], configuration)
+}
+
+/// As [`directory`], with another configuration in entry 5, another term that the server knows, and higher terms of the
+/// entries.
+fn directory_with(
+    filler: usize,
+    [known, higher]: [Term; 2],
+    configuration: impl Fn(Identity) -> Configuration,
+) -> Disk {
+    let options = StorageOptions {
+        cluster: cluster(),
+        server: ME,
+        segment_bytes: 64 << 10,
+        planned_bytes: u64::MAX,
+        batch_bytes: 16 << 10,
+        ignores_refusal: false,
+        tail_bytes: 1 << 20,
+    };
+    let mut lanes = Lanes::default();
+    let (mut storage, recovered) = Storage::open(options, &mut lanes.disk, [3; 32]).unwrap();
+    settle(&mut storage, &mut lanes);
+    for group in [LOST, OTHER] {
+        let members: Vec<_> = (1..=3).map(|id| MemberArgument::new(ServerId(id), format!("host:{id}"))).collect();
+        let identities = (1..=3).map(ServerId).map(|id| match id {
+            ME => (id, recovered.identity),
+            ServerId(other) => (id, Identity([other as u8; 16])),
+        });
+        let settings = GroupSettings::default();
+        let first = EntryOne::new(&cluster(), group, &members, &settings, &identities.collect(), 0).to_entry();
+        let lineage = lineage_of(&first);
+        storage.append(Record::Entries { group, entries: vec![first] });
+        storage.append(Record::Lineage { group, lineage });
+        storage.append(Record::HardState { group, state: HardState { term: known, vote: Some(ServerId(1)) } });
+    }
+    let entries = (2..=9).map(|index| {
+        let position = Position { term: higher + 1 + index.min(8) / 2, index };
+        let (kind, payload) = match index {
+            5 => (EntryKind::Configuration, codec::encode(&configuration(recovered.identity)).into()),
+            8 => (EntryKind::Commands, Bytes::from(vec![8; filler])),
+            _ => (EntryKind::Commands, Bytes::from_static(b"command")),
+        };
+        Entry::new(position, LogTime(index * 100), kind, payload)
+    });
+    storage.append(Record::Entries { group: LOST, entries: entries.collect() });
+    storage.append(Record::Commit { group: LOST, index: 6 });
+    settle(&mut storage, &mut lanes);
+    lanes.disk
+}
+
+fn settle(storage: &mut Storage, lanes: &mut Lanes) {
+    let mut random = fastrand::Rng::with_seed(0);
+    loop {
+        storage.write_next();
+        lanes.submit(storage.take_work());
+        if !lanes.lanes.is_writing_log() && !lanes.lanes.has_job() {
+            return;
+        }
+        lanes.step(&mut random).into_iter().for_each(|(id, result)| storage.complete(id, result));
+        storage.take_events();
+    }
+}
+
+/// Recovers the group, but stops after `through` steps of the disk.
+fn recover(
+    disk: &Disk,
+    through: usize,
+    random: &mut fastrand::Rng,
+) -> (Lanes, Option<Result<Recovered, RecoveryRefusal>>) {
+    let mut lanes = Lanes { disk: disk.clone(), ..Lanes::default() };
+    let mut seed = [0; 32];
+    random.fill(&mut seed);
+    let mut recovery = match Recovery::open(&mut lanes.disk, &request(), seed) {
+        Ok(recovery) => recovery,
+        Err(refusal) => return (lanes, Some(Err(refusal))),
+    };
+    loop {
+        lanes.submit(recovery.take_work());
+        if recovery.outcome().is_some() || lanes.steps == through {
+            return (lanes, recovery.outcome().cloned());
+        }
+        lanes.step(random).into_iter().for_each(|(id, result)| recovery.complete(id, result));
+    }
+}
+
+fn group(disk: &Disk, group: GroupId) -> GroupReport {
+    let report = inspect(&mut disk.clone()).unwrap();
+    report.groups.into_iter().find(|found| found.group == group).unwrap()
+}
+
+/// Whether the group is recovered. If not, it must be unchanged.
+fn is_recovered(disk: &Disk, before: &Disk) -> bool {
+    assert_eq!(group(disk, OTHER), group(before, OTHER), "other groups stay as they were");
+    let (found, old) = (group(disk, LOST), group(before, LOST));
+    if found == old {
+        return false;
+    }
+    assert_eq!(found.last, Position { term: 2 << 20, index: LAST.index + 1 });
+    assert_eq!((found.term, found.configuration_index), (found.last.term, found.last.index));
+    assert_eq!(found.configuration.voters().collect::<Vec<_>>(), [ME]);
+    assert!(found.is_recovered && found.lineage != old.lineage);
+    true
+}
+
+#[test]
+fn a_recovery_records_in_the_log_what_it_did() {
+    let disk = directory(10);
+    let before = group(&disk, LOST);
+    assert_eq!((before.last, before.commit, before.term, before.configuration_index), (LAST, 6, 6, 5));
+    let (mut lanes, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(1));
+    let result = outcome.unwrap().unwrap();
+    lanes.disk.power_cut(&mut fastrand::Rng::with_seed(2));
+    assert!(is_recovered(&lanes.disk, &disk), "the recovery is durable when it reports success");
+
+    let report = inspect(&mut lanes.disk.clone()).unwrap();
+    let after = group(&lanes.disk, LOST);
+    let former = before.configuration.clone();
+    let me = Member { role: MemberRole::Voter, ..former.member(ME).unwrap().clone() };
+    let expected = QuorumRecovery {
+        configuration: Configuration {
+            members: vec![me],
+            outgoing_voters: Vec::new(),
+            removed: former.members.iter().map(|member| member.id).filter(|&id| id != ME).collect(),
+            change: None,
+            settings: former.settings.clone(),
+        },
+        cluster: cluster(),
+        group: LOST,
+        identity: report.identity,
+        incarnation: result.recovery.incarnation,
+        former_lineage: before.lineage,
+        former_configuration: former,
+        former_term: 6,
+        kept: LAST,
+        kept_revision: 0,
+        dropped: 0,
+        committed: 6,
+        options: RecoveryOptions::default(),
+    };
+    assert_eq!(result.recovery, expected);
+    assert_eq!((result.position, result.lineage), (after.last, after.lineage));
+
+    let options = StorageOptions {
+        cluster: cluster(),
+        server: ME,
+        segment_bytes: 64 << 10,
+        planned_bytes: u64::MAX,
+        batch_bytes: 16 << 10,
+        ignores_refusal: false,
+        tail_bytes: 1 << 20,
+    };
+    let (_, recovered) = Storage::open(options, &mut lanes.disk, [9; 32]).unwrap();
+    let recovered = &recovered.groups[0];
+    assert_eq!(recovered.hard_state, HardState { term: result.position.term, vote: Some(ME) });
+    let entry = recovered.tail.last().unwrap();
+    assert_eq!((entry.position(), entry.kind, entry.log_time), (result.position, EntryKind::Recovery, LogTime(900)));
+    assert_eq!(entry.last_revision, 1 << 50, "revisions go on at the clock");
+    assert_eq!(codec::decode::<QuorumRecovery>(&entry.payload), Ok(expected));
+    assert_eq!(lineage_of(entry), result.lineage, "the digest of the entry is the lineage");
+    assert_eq!(recovered.tail[8].position(), LAST, "nothing of the log is gone");
+}
+
+#[test]
+fn a_crash_leaves_a_group_unchanged_or_recovered() {
+    let disk = directory(10);
+    let (lanes, _) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(7));
+    let steps = lanes.steps;
+    assert!(steps > 10, "{steps}");
+    let mut found = [0; 2];
+    for (at, seed) in (0..=steps).flat_map(|at| (0..40).map(move |seed| (at, seed))) {
+        let mut random = fastrand::Rng::with_seed(7);
+        let (lanes, outcome) = recover(&disk, at, &mut random);
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut left = lanes.crash(seed % 2 == 0, &mut random);
+        if seed % 4 == 1 {
+            // A killed process, then a power cut.
+            is_recovered(&left, &disk);
+            left.power_cut(&mut random);
+        }
+        let is_done = is_recovered(&left, &disk);
+        found[usize::from(is_done)] += 1;
+        assert!(is_done || outcome.is_none(), "step {at}, seed {seed}: a recovery that reported success is lost");
+
+        let (mut lanes, outcome) = recover(&left, usize::MAX, &mut random);
+        let index = LAST.index + 1;
+        match outcome.unwrap() {
+            Ok(_) => assert!(!is_done),
+            Err(refusal) => {
+                let expected = RecoveryRefusal::OnlyVoter { server: ME, group: LOST, index, is_recovered: true };
+                assert!(is_done && refusal == expected, "step {at}, seed {seed}: {refusal}");
+            }
+        }
+        if !is_done {
+            lanes.disk.power_cut(&mut random);
+            assert!(is_recovered(&lanes.disk, &disk), "step {at}, seed {seed}: done at the second try");
+        }
+    }
+    assert!(found.iter().all(|&count| count > 50), "{found:?}");
+}
+
+#[test]
+fn damage_to_a_recovery_never_looks_like_a_torn_write() {
+    let disk = directory(10);
+    let (mut lanes, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(3));
+    let position = outcome.unwrap().unwrap().position;
+    let file = lanes.disk.names().into_iter().rfind(|name| name.0.starts_with("segment-")).unwrap();
+    let recorded = position.term.to_le_bytes();
+    // Not a bit of it is left, as if it had never been written.
+    lanes.disk.damage(&file, |bytes| {
+        // The term is in the copy of its tables, in its second block.
+        let at = bytes.windows(8).rposition(|window| window == recorded).unwrap() / 4096 * 4096 - 4096;
+        bytes[at..at + 8192].fill(crate::types::BLANK);
+    });
+    let refusal = inspect(&mut lanes.disk).unwrap_err();
+    assert!(matches!(refusal, RecoveryRefusal::Directory(StorageError::Damaged { .. })), "{refusal}");
+}
+
+#[test]
+fn a_recovery_on_a_full_disk_fails_and_changes_nothing() {
+    // The segment has no room for one more batch, and there is none for another segment.
+    let mut disk = directory(40_000);
+    let spares: Vec<_> = disk.names().into_iter().filter(|name| name.0.starts_with("spare-")).collect();
+    spares.iter().for_each(|spare| disk.remove(spare));
+    disk.is_full = true;
+    let (lanes, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(4));
+    assert!(matches!(outcome, Some(Err(RecoveryRefusal::Lacking { what: Lack::Room, .. }))), "{outcome:?}");
+    assert!(!is_recovered(&lanes.disk, &disk));
+}
+
+#[test]
+fn a_recovery_of_the_wrong_group_or_log_changes_nothing() {
+    let mut disk = directory(10);
+    let refusal = |disk: &mut Disk, request: &RecoveryRequest| Recovery::open(disk, request, [1; 32]).unwrap_err();
+    for given in [Position { term: 5, index: 8 }, Position { term: 4, index: 9 }, Position { term: 6, index: 10 }] {
+        let found = refusal(&mut disk, &RecoveryRequest { last: given, ..request() });
+        assert_eq!(found, RecoveryRefusal::OtherPosition { group: LOST, given, found: LAST });
+        assert!(found.to_string().contains("ends at 5:9"), "{found}");
+    }
+    let unknown = refusal(&mut disk, &RecoveryRequest { group: GroupId(3), ..request() });
+    assert_eq!(unknown, RecoveryRefusal::NoGroup { group: GroupId(3), known: vec![LOST, OTHER] });
+    let elsewhere = ClusterId::new("elsewhere").unwrap();
+    for request in
+        [RecoveryRequest { cluster: elsewhere, ..request() }, RecoveryRequest { server: ServerId(1), ..request() }]
+    {
+        let foreign = refusal(&mut disk, &request);
+        assert!(matches!(foreign, RecoveryRefusal::Directory(StorageError::Foreign { .. })), "{foreign}");
+    }
+    let without = |me: Identity| {
+        let mut without = configuration(me);
+        without.members.retain(|member| member.id != ME);
+        without.outgoing_voters = vec![ServerId(1)];
+        without
+    };
+    let removed = refusal(&mut directory_with(10, [6, 0], without), &request());
+    assert_eq!(removed, RecoveryRefusal::NotMember { server: ME, group: LOST, index: 5 });
+    let wiped = refusal(&mut directory_with(10, [6, 0], |_| configuration(Identity([0; 16]))), &request());
+    assert_eq!(wiped, RecoveryRefusal::NotMember { server: ME, group: LOST, index: 5 });
+    let alone = |me: Identity| {
+        let mut alone = configuration(me);
+        alone.members.iter_mut().filter(|it| it.id != ME).for_each(|it| it.role = MemberRole::Learner);
+        alone.outgoing_voters.clear();
+        alone
+    };
+    let mut alone = directory_with(10, [6, 0], alone);
+    let options = RecoveryOptions { revision_floor: 0, are_holders_gone: true };
+    assert!(Recovery::open(&mut alone.clone(), &RecoveryRequest { options, ..request() }, [9; 32]).is_ok());
+    let alone = refusal(&mut alone, &request());
+    assert_eq!(alone, RecoveryRefusal::OnlyVoter { server: ME, group: LOST, index: 5, is_recovered: false });
+    let options = RecoveryOptions { revision_floor: MAX_REVISION_FLOOR + 1, are_holders_gone: false };
+    assert_eq!(refusal(&mut disk, &RecoveryRequest { options, ..request() }), RecoveryRefusal::HighFloor);
+    assert_eq!(inspect(&mut Disk::default()).unwrap_err(), RecoveryRefusal::NoServer);
+    let unchanged = directory(10);
+    for (file, _) in disk.list().unwrap() {
+        assert_eq!(disk.content(&file), unchanged.content(&file), "{}", file.0);
+    }
+}
+
+/// A new server follows any term. The entries of such a term would be refused by all servers that are added later.
+#[test]
+fn a_recovery_always_leaves_terms_for_later() {
+    let poisoned = directory_with(10, [MAX_TERM - 1, 0], configuration);
+    let (lanes, outcome) = recover(&poisoned, usize::MAX, &mut fastrand::Rng::with_seed(1));
+    assert_eq!(outcome.unwrap().unwrap().position.term, 2 * TERMS_PER_AGE);
+    assert_eq!(group(&lanes.disk, LOST).term, 2 * TERMS_PER_AGE);
+
+    let mut made_up = directory_with(10, [MAX_TERM - 1, MAX_TERM - 10], configuration);
+    let last = group(&made_up, LOST).last;
+    let refusal = Recovery::open(&mut made_up, &RecoveryRequest { last, ..request() }, [1; 32]).unwrap_err();
+    assert_eq!(refusal, RecoveryRefusal::NoTerm { group: LOST, last });
+}

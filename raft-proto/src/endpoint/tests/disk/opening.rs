@@ -1,0 +1,78 @@
+//! Which notices a host gets about the data directory of its server.
+
+use super::offline::{LOST, ME, cluster, directory};
+use crate::endpoint::log::Log;
+use crate::endpoint::{Driver, Effect, Event, Me, Notice, Settings, StartHow};
+use crate::memory_disk::Disk;
+use crate::storage::{Record, Storage, StorageOptions};
+use crate::types::{BLANK, Entry, EntryKind, GroupId, HardState, Lineage, LogTime, Position, ReadFiles, Time};
+
+#[test]
+fn a_truncated_log_is_reported_when_the_first_group_starts() {
+    let mut disk = directory(20_000);
+    let file = disk.names().into_iter().rfind(|name| name.0.starts_with("segment-")).unwrap();
+    let content = disk.read(&file, 0, usize::MAX >> 1).unwrap();
+    let last = (0..content.len()).step_by(4096).rfind(|&at| content[at..].starts_with(b"raftbtch")).unwrap();
+    // The first sector of the last write never reached the disk.
+    disk.damage(&file, |bytes| bytes[last..last + 512].fill(BLANK));
+    let me = Me { cluster: cluster(), id: ME };
+    let mut driver = Driver::open(Settings::default(), me, &mut disk, [5; 32]).unwrap();
+    assert_eq!(driver.take_effects(), []);
+    let mut start = |group| {
+        driver.handle(Time(0), Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+        let notices = driver.take_effects().into_iter().filter_map(|effect| match effect {
+            Effect::Notice(Notice::Warning { message, .. }) => Some(message),
+            _ => None,
+        });
+        notices.collect::<Vec<_>>()
+    };
+    let warnings = start(LOST);
+    let [message] = &warnings[..] else { panic!("{warnings:?}") };
+    for part in [&file.0, &format!("offset {last}"), "8192 bytes"] {
+        assert!(message.contains(part), "{message}");
+    }
+    assert_eq!(start(super::offline::OTHER), [""; 0]);
+}
+
+/// A server joins a group that was recovered once, so its lineage cannot be computed from entry 1. A crash may come between
+/// two log writes.
+#[test]
+fn a_crash_never_keeps_entry_one_without_the_lineage() {
+    let (group, lineage) = (GroupId(3), Lineage([9; 32]));
+    let entry = Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::EntryOne, vec![1; 300].into());
+    let options = StorageOptions {
+        cluster: cluster(),
+        server: ME,
+        segment_bytes: 64 << 10,
+        planned_bytes: u64::MAX,
+        batch_bytes: 4096,
+        ignores_refusal: false,
+        tail_bytes: 1 << 20,
+    };
+    let carry_out = |log: &mut Log, disk: &mut Disk| {
+        while let work = log.storage.take_work()
+            && !work.is_empty()
+        {
+            work.into_iter().for_each(|(id, work)| log.storage.complete(id, disk.perform(work)));
+        }
+    };
+    let mut interrupted = 0;
+    for others in 0..150 {
+        let mut disk = Disk::default();
+        let mut log = Log::new(Storage::open(options.clone(), &mut disk, [5; 32]).unwrap().0);
+        carry_out(&mut log, &mut disk);
+        // The first write is nearly full of other groups.
+        for other in 0..others {
+            log.storage.append(Record::HardState { group: GroupId(100 + other), state: HardState::default() });
+        }
+        log.form(group, entry.clone(), lineage);
+        assert!(log.storage.write_next().is_some());
+        carry_out(&mut log, &mut disk);
+        let recovered = Storage::open(options.clone(), &mut disk, [6; 32]).unwrap().1;
+        match recovered.groups.iter().find(|found| found.group == group) {
+            Some(found) if found.entry_one.is_some() => assert_eq!(found.lineage, Some(lineage)),
+            found => interrupted += usize::from(found.is_some()),
+        }
+    }
+    assert!(interrupted > 0, "no write ended between the two");
+}

@@ -1,0 +1,356 @@
+//! Damaged logs, and their repair from the other members.
+
+use crate::endpoint::tests::*;
+use crate::endpoint::{GroupReport, Recovery, RecoveryRequest, inspect};
+use crate::transport::PeerMessage;
+use crate::types::{DiskError, FileName, Position, QuorumRecovery};
+
+/// Where a disk has the last copy of a command: the file, and the offset.
+pub(in crate::endpoint::tests) fn place_of(disk: &Disk, command: &[u8]) -> Option<(FileName, usize)> {
+    let mut segments = disk.names().into_iter().rev().filter(|file| file.0.starts_with("segment-"));
+    segments.find_map(|file| {
+        let start = &command[..command.len().min(10)];
+        let offset = disk.content(&file)?.windows(start.len()).rposition(|bytes| bytes == start)?;
+        Some((file, offset))
+    })
+}
+
+impl Cluster {
+    /// A group that keeps no applied entry in memory, and has applied these commands.
+    fn with_commands(count: u64, commands: &[&[u8]]) -> Self {
+        let mut cluster = Self::with_settings(count, |_, settings| {
+            (settings.cache_bytes, settings.scrub_interval) = (0, Some(Duration::from_secs(10)));
+        });
+        cluster.commit(commands);
+        cluster
+    }
+
+    fn commit(&mut self, commands: &[&[u8]]) {
+        for command in commands {
+            let leader = self.leader().expect("a leader");
+            let ticket = self.propose_one(leader, command);
+            self.pass(150);
+            assert!(matches!(self.end_of(leader, ticket), Some(End::Applied(..))));
+        }
+    }
+
+    /// Flips a bit of a command on the disk of a server.
+    fn damage(&mut self, id: u64, command: &[u8]) {
+        let disk = self.files.get_mut(&id).expect("a directory");
+        let (file, offset) = place_of(disk, command).expect("the command is in the log");
+        disk.flip_bits(&file, offset as u64, &[4]);
+    }
+
+    pub(in crate::endpoint::tests) fn take_snapshot(&mut self, id: u64) {
+        self.last_tag += 1;
+        self.handle(id, Event::Request { group: GROUP, ticket: Ticket(self.last_tag), request: Request::Snapshot });
+        self.pass(10);
+        assert!(matches!(self.end_of(id, self.last_tag), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
+    }
+
+    /// All servers lose a command, and end. The group is recovered on server 1. Returns what its directory holds then, too.
+    fn lose_and_recover(&mut self, command: &[u8]) -> (QuorumRecovery, GroupReport) {
+        for id in 1..=self.files.len() as u64 {
+            self.kill(id);
+            self.damage(id, command);
+        }
+        let disk = self.files.get_mut(&1).expect("a directory");
+        let report = |disk: &mut Disk| inspect(disk).expect("it can be read").groups.remove(0);
+        let request =
+            RecoveryRequest { group: GROUP, server: ServerId(1), last: report(disk).last, ..super::offline::request() };
+        let mut recovery = Recovery::open(disk, &request, [1; 32]).expect("it can be recovered");
+        while recovery.outcome().is_none() {
+            for (id, work) in recovery.take_work() {
+                recovery.complete(id, disk.perform(work));
+            }
+        }
+        (recovery.outcome().cloned().expect("it has ended").expect("it is done").recovery, report(disk))
+    }
+
+    fn snapshot_of(&self, id: u64) -> FileName {
+        self.files[&id].names().into_iter().find(|file| file.0.starts_with("snapshot-")).expect("a snapshot")
+    }
+
+    fn damage_at(&mut self, id: u64) -> Option<String> {
+        self.driver(id).group_status(GROUP).expect("started").damage
+    }
+
+    /// Whether the next start of a server would find no damage.
+    fn is_intact(&mut self, id: u64) -> bool {
+        inspect(self.files.get_mut(&id).expect("a directory")).is_ok_and(|report| report.repairable.is_empty())
+    }
+
+    pub(in crate::endpoint::tests) fn was_warned(&self, id: u64, part: &str) -> bool {
+        let has_part = |notice: &Notice| matches!(notice, Notice::Warning { message, .. } if message.contains(part));
+        self.servers[&id].notices.iter().any(has_part)
+    }
+}
+
+const COMMANDS: [&[u8]; 3] = [b"the first", b"the second", b"the third"];
+
+#[test]
+fn three_damaged_logs_repair_each_other_without_a_leader() {
+    let mut cluster = Cluster::with_commands(3, &COMMANDS);
+    (1..=3).for_each(|id| cluster.kill(id));
+    for (id, command) in (1..=3).zip(COMMANDS) {
+        cluster.damage(id, command);
+        assert!(!cluster.is_intact(id));
+        cluster.start(id);
+    }
+    cluster.until_led();
+    cluster.pass(500);
+    for id in 1..=3 {
+        assert_eq!(cluster.applied(id), COMMANDS);
+        assert!(cluster.was_warned(id, "segment-0000000001 at offset") && cluster.was_warned(id, "no damaged entry"));
+        assert!(cluster.is_intact(id) && cluster.damage_at(id).is_none());
+    }
+}
+
+#[test]
+fn a_damaged_entry_still_counts_in_elections() {
+    let mut cluster = Cluster::with_commands(3, &COMMANDS[..2]);
+    let (leader, damaged, behind) = cluster.roles();
+    cluster.kill(behind);
+    cluster.commit(&COMMANDS[2..]);
+    cluster.kill(leader);
+    cluster.kill(damaged);
+    cluster.damage(damaged, COMMANDS[2]);
+    cluster.start(damaged);
+    cluster.start(behind);
+    cluster.pass(6_000);
+    assert_eq!(cluster.leader(), None, "a leader would lack a committed command");
+    assert_eq!(cluster.applied(damaged), COMMANDS[..2]);
+    let damage = cluster.damage_at(damaged).expect("it waits");
+    for part in ["entry 5 of term", &format!("server {behind} does not have it"), &format!("{leader} has not answered")]
+    {
+        assert!(damage.contains(part) && cluster.was_warned(damaged, part), "{damage}");
+    }
+    cluster.start(leader);
+    cluster.until_led();
+    cluster.pass(500);
+    (1..=3).for_each(|id| assert_eq!(cluster.applied(id), COMMANDS));
+}
+
+#[test]
+fn a_group_without_an_intact_copy_says_what_it_waits_for() {
+    let mut cluster = Cluster::with_commands(3, &COMMANDS);
+    (1..=3).for_each(|id| cluster.kill(id));
+    (1..=3).for_each(|id| cluster.damage(id, COMMANDS[1]));
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.pass(2_000);
+    assert_eq!((cluster.leader(), cluster.applied(1)), (None, COMMANDS[..1].to_vec()));
+    assert!(cluster.was_warned(1, "the copy of server 2 is damaged, too; the copy of server 3 is damaged, too"));
+    assert!(cluster.was_warned(1, "raftctl verify"));
+}
+
+#[test]
+fn a_recovery_keeps_the_log_before_a_lost_entry() {
+    for count in [3, 1] {
+        let mut cluster = Cluster::with_commands(count, &COMMANDS);
+        let (recovered, report) = cluster.lose_and_recover(COMMANDS[1]);
+        assert_eq!((recovered.kept.index, recovered.dropped), (3, 2));
+        assert!(recovered.committed > 3);
+        assert_eq!((report.last.index, report.behind_damage), (4, 0));
+        assert_eq!(report.commit, 3, "what takes the place of the dropped entries is not committed yet");
+        cluster.start(1);
+        cluster.until_led();
+        cluster.commit(&[b"the fourth"]);
+        assert_eq!(cluster.applied(1), [COMMANDS[0], b"the fourth"]);
+        assert!(cluster.is_intact(1));
+    }
+}
+
+#[test]
+fn a_state_with_dropped_commands_is_refused() {
+    let mut cluster = Cluster::with_commands(1, &COMMANDS);
+    let revisions = Vec::from_iter(cluster.servers[&1].applied.iter().map(|entry| entry.last_revision));
+    cluster.lose_and_recover(COMMANDS[1]);
+    let starts = revisions.into_iter().map(|applied| {
+        let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(1) };
+        let files = cluster.files.get_mut(&1).expect("a directory");
+        let mut driver = Driver::open(cluster.settings[&1].clone(), me, files, [2; 32]).expect("it opens");
+        driver.start_group(Time(0), GROUP, StartHow::Restart, applied).is_ok()
+    });
+    assert_eq!(Vec::from_iter(starts), [true, false, false]);
+}
+
+#[test]
+fn only_the_entry_that_the_row_describes_repairs_it() {
+    let mut cluster = Cluster::with_commands(3, &COMMANDS);
+    let right = cluster.servers[&1].applied[1].clone();
+    (1..=3).for_each(|id| cluster.kill(id));
+    (1..=2).for_each(|id| cluster.damage(id, COMMANDS[1]));
+    (1..=2).for_each(|id| cluster.start(id));
+    cluster.pass(500);
+    let make = |term, command: &[u8]| {
+        let position = Position { term, index: right.index };
+        Entry::numbered(position, right.log_time, right.revision_before(), NewEntry::command(None, command))
+    };
+    let offered = [make(right.term, b"the 2econd"), make(right.term + 1, COMMANDS[1]), make(right.term, COMMANDS[1])];
+    let is_repaired = offered.map(|entry| {
+        cluster.forge(2, 1, &PeerMessage::RepairReply { from: right.index, entries: Ok(vec![entry]) });
+        cluster.pass(10);
+        cluster.is_intact(1)
+    });
+    assert_eq!(is_repaired, [false, false, true]);
+}
+
+#[test]
+fn a_follower_sends_its_snapshot_for_a_compacted_entry() {
+    let mut cluster = Cluster::with_commands(3, &COMMANDS[..2]);
+    let (leader, damaged, behind) = cluster.roles();
+    cluster.take_snapshot(behind);
+    cluster.kill(behind);
+    cluster.commit(&COMMANDS[2..]);
+    cluster.kill(leader);
+    cluster.kill(damaged);
+    cluster.damage(damaged, COMMANDS[0]);
+    cluster.start(damaged);
+    cluster.start(behind);
+    // Only the damaged server has the last command. It must keep it.
+    assert_eq!(cluster.until_led(), damaged);
+    cluster.pass(500);
+    assert_eq!([cluster.applied(damaged), cluster.applied(behind)], [&COMMANDS[2..]; 2]);
+    assert!(cluster.is_intact(damaged));
+}
+
+#[test]
+fn a_leader_that_finds_damage_transfers_leadership() {
+    let mut cluster = Cluster::with_commands(3, &COMMANDS[..1]);
+    let (leader, other, behind) = cluster.roles();
+    cluster.kill(behind);
+    cluster.commit(&COMMANDS[1..]);
+    cluster.damage(leader, COMMANDS[1]);
+    // The repair takes long.
+    cluster.slow_log = Some((leader, Vec::new()));
+    cluster.start(behind);
+    cluster.pass(250);
+    cluster.end_slow_work();
+    assert_eq!(cluster.until_led(), other);
+    cluster.pass(500);
+    assert_eq!(cluster.applied(behind), COMMANDS);
+    assert!(cluster.is_intact(leader));
+}
+
+#[test]
+fn an_idle_server_finds_damage_and_repairs_it() {
+    // Without another member, a snapshot takes the place of the entry.
+    for count in [3, 1] {
+        let mut cluster = Cluster::with_commands(count, &COMMANDS);
+        cluster.damage(1, COMMANDS[1]);
+        cluster.pass(5_000);
+        assert!(!cluster.is_intact(1), "it is not time yet");
+        cluster.pass(7_000);
+        assert!(cluster.is_intact(1) && cluster.was_warned(1, "the disk has damaged entry 4"));
+        assert_eq!(cluster.snapshots.len(), usize::from(count == 1));
+        cluster.commit(&[b"the fourth"]);
+    }
+}
+
+/// The group is stopped, so neither a repair nor a snapshot frees its segment.
+#[test]
+fn entries_that_cannot_be_moved_are_not_tried_in_each_turn() {
+    let mut cluster = Cluster::of_groups(1, 2, |_, settings| settings.log_bytes = 2 << 20);
+    cluster.commit(&COMMANDS);
+    cluster.handle(1, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    let disk = cluster.files.get_mut(&1).expect("a directory");
+    let (file, offset) = place_of(disk, COMMANDS[1]).expect("the command is in the log");
+    disk.damage(&file, |bytes| bytes[offset / 4096 * 4096..][..8192].fill(0));
+    let write = |cluster: &mut Cluster, bytes| {
+        for _ in 0..200 {
+            cluster.propose_in(cluster.group_ids()[1], 1, &[&vec![7; bytes]]);
+            cluster.pass(5);
+        }
+    };
+    write(&mut cluster, 20_000);
+    let before = cluster.driver(1).observe_rare().relocations;
+    write(&mut cluster, 1);
+    let attempts = cluster.driver(1).observe_rare().relocations - before;
+    assert!((1..20).contains(&attempts), "{attempts} attempts in a second");
+}
+
+#[test]
+fn a_damaged_snapshot_is_replaced_by_a_new_one() {
+    let mut cluster = Cluster::with_commands(1, &COMMANDS);
+    cluster.take_snapshot(1);
+    cluster.pass(10_000);
+    assert!(!cluster.was_warned(1, "damaged"));
+    // No entry is new. The state machine writes the same bytes again, and then others.
+    for state_bytes in [cluster.state_bytes, 50] {
+        let file = cluster.snapshot_of(1);
+        cluster.files.get_mut(&1).expect("a directory").flip_bits(&file, 100, &[1]);
+        (cluster.state_bytes, cluster.not_yet) = (state_bytes, Some(0));
+        cluster.pass(10_000);
+        assert!(cluster.was_warned(1, &file.0) && cluster.damage_at(1).is_some_and(|text| text.contains(&file.0)));
+        cluster.not_yet = None;
+        cluster.pass(200);
+        assert!(cluster.is_intact(1) && cluster.damage_at(1).is_none());
+        assert_eq!(cluster.snapshot_of(1) == file, state_bytes != 50);
+    }
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.until_led();
+    cluster.commit(&[b"the fourth"]);
+}
+
+#[test]
+fn a_leader_replaces_the_damaged_snapshot_that_it_sends() {
+    let injuries: [fn(&mut Disk, &FileName); 3] = [
+        |disk, file| disk.flip_bits(file, 100, &[1]),
+        |disk, file| disk.damage(file, |bytes| bytes.truncate(100)),
+        |disk, file| disk.remove(file),
+    ];
+    for injure in injuries {
+        let mut cluster = Cluster::with_commands(3, &COMMANDS[..1]);
+        let (leader, _, behind) = cluster.roles();
+        cluster.kill(behind);
+        cluster.commit(&COMMANDS[1..]);
+        cluster.take_snapshot(leader);
+        let file = cluster.snapshot_of(leader);
+        injure(cluster.files.get_mut(&leader).expect("a directory"), &file);
+        cluster.start(behind);
+        // The next scrub is far away.
+        cluster.pass(2_000);
+        assert_eq!(cluster.observed(behind).applied, cluster.observed(leader).applied);
+        assert!(cluster.was_warned(leader, &format!("the disk has damaged {}", file.0)) && cluster.is_intact(leader));
+        assert!(!cluster.was_warned(behind, "the disk has damaged"));
+    }
+}
+
+#[test]
+fn a_snapshot_replaces_entries_that_cannot_be_read() {
+    let mut cluster = Cluster::with_commands(3, &COMMANDS[..1]);
+    let (leader, _, behind) = cluster.roles();
+    cluster.kill(behind);
+    cluster.commit(&COMMANDS[1..]);
+    cluster.slow_reads = Some(Vec::new());
+    cluster.start(behind);
+    for _ in 0..400 {
+        for (server, id, work) in cluster.slow_reads.replace(Vec::new()).expect("reads are slow") {
+            let result = match work {
+                DiskWork::Read { file, .. } if server == leader && file.0.starts_with("segment-") => {
+                    Err(DiskError { action: "read", file, message: "input/output error".into() })
+                }
+                work => cluster.files.get_mut(&server).expect("a directory").perform(work),
+            };
+            cluster.handle(server, Event::Disk { id, result });
+        }
+        cluster.now = cluster.now + Duration::from_millis(5);
+        cluster.settle();
+    }
+    assert_eq!(cluster.observed(behind).applied, cluster.observed(leader).applied);
+    assert!(cluster.was_warned(leader, "cannot be read here: read segment-0000000001"));
+}
+
+#[test]
+fn damaged_tables_are_repaired_without_another_server() {
+    let mut cluster = Cluster::with_commands(1, &COMMANDS);
+    cluster.kill(1);
+    let disk = cluster.files.get_mut(&1).expect("a directory");
+    let (file, offset) = place_of(disk, COMMANDS[2]).expect("the command is in the log");
+    disk.flip_bits(&file, offset as u64 / 4096 * 4096 + 230, &[1]);
+    cluster.start(1);
+    cluster.until_led();
+    assert_eq!(cluster.applied(1), COMMANDS);
+    assert!(cluster.was_warned(1, "repaired from their copies") && cluster.is_intact(1));
+}

@@ -1,0 +1,339 @@
+//! Servers that lag, and catch up by a snapshot while the group continues to write.
+
+use crate::endpoint::tests::*;
+
+/// A group of three that writes 1 MB a second in commands of 5 kB, and snapshots a state of 200 kB every few commands.
+struct Busy {
+    cluster: Cluster,
+    leader: u64,
+    /// A follower.
+    slow: u64,
+}
+
+impl Busy {
+    /// Snapshots are sent at `snapshot_bytes_per_second`.
+    fn new(snapshot_bytes_per_second: u64, log_bytes: u64) -> Self {
+        let mut cluster = Cluster::with_settings(3, |_, settings| {
+            settings.cache_bytes = 64 << 10;
+            settings.snapshot_log_bytes = 16 << 10;
+            settings.snapshot_bytes_per_second = snapshot_bytes_per_second;
+            settings.log_bytes = log_bytes;
+        });
+        cluster.state_bytes = 200 << 10;
+        let (leader, _, slow) = cluster.roles();
+        Self { cluster, leader, slow }
+    }
+
+    fn write(&mut self, milliseconds: u64) {
+        for _ in 0..milliseconds / 5 {
+            self.cluster.propose_one(self.leader, &[7; 5_000]);
+            self.cluster.pass(5);
+        }
+    }
+
+    /// Stops the slow follower until it needs a snapshot, and starts it again.
+    fn leave_behind(&mut self) {
+        self.write(1_000);
+        self.cluster.kill(self.slow);
+        self.write(3_000);
+        self.cluster.start(self.slow);
+    }
+
+    /// A follower returns and needs a snapshot, and its disk does not finish to sync the file.
+    fn with_a_slow_disk() -> Self {
+        let mut busy = Self::new(2 << 20, 1 << 30);
+        busy.write(1_000);
+        busy.cluster.kill(busy.slow);
+        busy.write(3_000);
+        busy.cluster.slow_sync = Some((busy.slow, Vec::new()));
+        busy.cluster.start(busy.slow);
+        busy
+    }
+
+    /// How many committed entries the slow follower lacks.
+    fn lag(&self) -> u64 {
+        let commit = |id: u64| self.cluster.servers[&id].driver.observe(GROUP).expect("formed").commit;
+        commit(self.leader) - commit(self.slow)
+    }
+
+    /// How many snapshots the leader has on its disk.
+    fn snapshot_files(&self) -> usize {
+        self.cluster.files[&self.leader].names().iter().filter(|name| name.0.starts_with("snapshot-")).count()
+    }
+
+    /// The lag after every second of writes, until it is below 100 entries.
+    fn lags(&mut self, seconds: u64) -> Vec<u64> {
+        let mut lags = Vec::new();
+        while lags.len() < seconds as usize && lags.last().is_none_or(|&lag| lag >= 100) {
+            self.write(1_000);
+            lags.push(self.lag());
+        }
+        assert_eq!(self.cluster.leader(), Some(self.leader));
+        lags
+    }
+}
+
+#[test]
+fn a_slow_server_catches_up_under_steady_writes() {
+    for bytes_per_second in [2 << 20, 100 << 10] {
+        let mut busy = Busy::new(bytes_per_second, 1 << 30);
+        busy.leave_behind();
+        let lags = busy.lags(10);
+        assert!(lags.last().is_some_and(|&lag| lag < 100), "at {bytes_per_second} bytes a second: {lags:?}");
+    }
+}
+
+#[test]
+fn a_broken_transfer_continues_with_the_same_snapshot() {
+    // A snapshot takes two seconds, in which two newer ones are taken.
+    let mut busy = Busy::new(100 << 10, 1 << 30);
+    busy.leave_behind();
+    let mut lags = Vec::new();
+    for _ in 0..8 {
+        busy.write(1_000);
+        busy.cluster.break_streams(busy.leader, busy.slow);
+        lags.push(busy.lag());
+    }
+    assert!(lags.last().is_some_and(|&lag| lag < 100), "{lags:?}");
+}
+
+#[test]
+fn a_log_that_is_too_long_is_truncated_despite_slow_servers() {
+    // While one snapshot is sent, the group writes twice as much as the log may hold.
+    const LOG_BYTES: u64 = 4 << 20;
+    let mut busy = Busy::new(25 << 10, LOG_BYTES);
+    busy.leave_behind();
+    let mut commits = Vec::new();
+    for _ in 0..40 {
+        busy.write(1_000);
+        let driver = &busy.cluster.servers[&busy.leader].driver;
+        assert!(driver.shared.log.storage.log_bytes() <= 2 * LOG_BYTES, "{}", driver.shared.log.storage.log_bytes());
+        assert!(busy.snapshot_files() <= 4, "{}", busy.snapshot_files());
+        commits.push(busy.cluster.servers[&busy.slow].driver.observe(GROUP).expect("formed").commit);
+    }
+    assert!(busy.cluster.servers[&busy.leader].driver.observe_rare().logs_cut > 0);
+    commits.dedup();
+    assert!(commits.len() > 3, "the slow server still gets one snapshot after the other: {commits:?}");
+}
+
+#[test]
+fn a_log_shrinks_although_an_idle_group_keeps_each_segment() {
+    const LOG_BYTES: u64 = 4 << 20;
+    let mut cluster = Cluster::of_groups(1, 17, |_, settings| settings.snapshot_log_bytes = 256 << 10);
+    let segment_bytes = cluster.driver(1).shared.settings.segment_bytes;
+    let fill_a_segment = |cluster: &mut Cluster| {
+        for _ in 0..segment_bytes / 50_000 {
+            cluster.propose_one(1, &[7; 50_000]);
+            cluster.pass(20);
+        }
+    };
+    cluster.pass(1_000);
+    for idle in cluster.group_ids().split_off(1) {
+        cluster.propose_in(idle, 1, &[b"once"]);
+        fill_a_segment(&mut cluster);
+    }
+    assert!(cluster.driver(1).shared.log.storage.log_bytes() > 3 * LOG_BYTES);
+    cluster.driver(1).shared.settings.log_bytes = LOG_BYTES;
+    (0..2).for_each(|_| fill_a_segment(&mut cluster));
+    let log_bytes = cluster.driver(1).shared.log.storage.log_bytes();
+    assert!(log_bytes <= LOG_BYTES + 2 * segment_bytes, "{log_bytes}");
+}
+
+#[test]
+fn nothing_is_kept_for_a_server_that_is_gone() {
+    let mut busy = Busy::new(50 << 10, 1 << 30);
+    busy.leave_behind();
+    busy.write(2_000);
+    busy.cluster.kill(busy.slow);
+    let kept_bytes = |busy: &Busy| busy.cluster.servers[&busy.leader].driver.shared.log.storage.kept_bytes(GROUP);
+    assert!(busy.snapshot_files() > 1 && kept_bytes(&busy) > 0, "the slow server may come back soon");
+    busy.cluster.pass(31_000);
+    assert_eq!((busy.snapshot_files(), kept_bytes(&busy)), (1, 0));
+}
+
+#[test]
+fn a_snapshot_that_is_complete_too_late_is_not_sent_again() {
+    let mut busy = Busy::with_a_slow_disk();
+    let is_waiting = |busy: &Busy| busy.cluster.slow_sync.as_ref().is_some_and(|(_, waiting)| !waiting.is_empty());
+    for _ in 0..1_000 {
+        busy.cluster.pass(5);
+        if is_waiting(&busy) {
+            break;
+        }
+    }
+    assert!(is_waiting(&busy), "the whole file came");
+    busy.cluster.break_dialled(busy.leader, busy.slow);
+    busy.cluster.end_slow_work();
+    busy.cluster.pass(1_000);
+    let kept = busy.cluster.servers[&busy.slow].driver.observe_rare().snapshots_kept;
+    assert_eq!((kept, busy.lag()), (1, 0));
+}
+
+#[test]
+fn a_lost_end_of_a_snapshot_costs_no_timeout() {
+    let mut busy = Busy::with_a_slow_disk();
+    busy.cluster.pass(1_000);
+    assert!(busy.cluster.slow_sync.as_ref().is_some_and(|(_, waiting)| !waiting.is_empty()), "the whole file came");
+    busy.cluster.break_dialled(busy.slow, busy.leader);
+    busy.cluster.end_slow_work();
+    busy.cluster.propose_one(busy.leader, b"after the snapshot");
+    busy.cluster.pass(1_000);
+    assert_eq!(busy.lag(), 0);
+}
+
+#[test]
+fn a_snapshot_that_is_checked_for_long_is_not_replaced() {
+    let mut busy = Busy::with_a_slow_disk();
+    busy.write(40_000);
+    assert_eq!(busy.cluster.slow_sync.as_ref().map(|(_, waiting)| waiting.len()), Some(1), "only one file came");
+    busy.cluster.end_slow_work();
+    let lags = busy.lags(5);
+    assert!(lags.last().is_some_and(|&lag| lag < 100), "{lags:?}");
+}
+
+/// A follower returns and needs a snapshot. Its host begins to restore the one that the follower has, and stands still.
+fn with_a_slow_restore() -> Busy {
+    let mut busy = Busy::new(0, 1 << 30);
+    busy.write(1_000);
+    busy.cluster.kill(busy.slow);
+    busy.write(3_000);
+    busy.cluster.still_machine = Some((busy.slow, Vec::new()));
+    busy.cluster.start(busy.slow);
+    busy
+}
+
+/// The host that stood still reports what it has done.
+fn resume_host(cluster: &mut Cluster) {
+    let (id, reports) = cluster.still_machine.take().expect("a host that stands still");
+    reports.into_iter().for_each(|report| cluster.handle(id, report));
+    cluster.pass(1_000);
+}
+
+#[test]
+fn no_snapshot_replaces_one_that_the_host_still_reads() {
+    let mut busy = with_a_slow_restore();
+    let (_, file) = busy.cluster.driver(busy.slow).shared.log.storage.snapshot(GROUP).expect("a snapshot");
+    busy.cluster.pass(2_000);
+    assert!(busy.cluster.files[&busy.slow].names().contains(&file));
+    resume_host(&mut busy.cluster);
+    assert!(!busy.cluster.files[&busy.slow].names().contains(&file));
+    assert_eq!(busy.lag(), 0);
+}
+
+#[test]
+fn a_restore_that_ends_after_a_stop_is_no_progress() {
+    let Busy { mut cluster, slow, .. } = with_a_slow_restore();
+    let applied = cluster.observed(slow).applied;
+    cluster.handle(slow, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    resume_host(&mut cluster);
+    assert_eq!(cluster.observed(slow).applied, applied);
+}
+
+#[test]
+fn a_group_that_stops_ends_the_snapshot_that_it_receives() {
+    let mut busy = Busy::new(50 << 10, 1 << 30);
+    busy.leave_behind();
+    busy.cluster.pass(1_000);
+    let Busy { mut cluster, leader, slow } = busy;
+    // The next piece has come and is not written yet, when the host fails.
+    cluster.held.insert((leader, slow));
+    while !cluster.wire.iter().any(|(.., bytes)| bytes.len() > 1_000) {
+        cluster.pass(5);
+    }
+    for (_, _, connection, bytes) in std::mem::take(&mut cluster.wire) {
+        cluster.handle(slow, Event::Received { connection, bytes });
+    }
+    let streams = cluster.streams.len();
+    cluster.handle(slow, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    cluster.end_turn(slow);
+    assert_eq!(cluster.streams.len(), streams - 1, "the connection of the snapshot is closed");
+    assert_eq!(cluster.driver(slow).server_status().stopped, None);
+}
+
+/// Thirty groups. Server 3 comes back after all of them have written more than their logs keep.
+fn with_many_groups_left_behind(snapshot_bytes_per_second: u64) -> Cluster {
+    let mut cluster = Cluster::of_groups(3, 30, |_, settings| {
+        settings.cache_bytes = 64 << 10;
+        settings.snapshot_log_bytes = 16 << 10;
+        settings.snapshot_bytes_per_second = snapshot_bytes_per_second;
+    });
+    cluster.state_bytes = 200 << 10;
+    cluster.kill(3);
+    cluster.until_led();
+    for _ in 0..40 {
+        for group in cluster.group_ids() {
+            let leader = cluster.leader_of(group).expect("a leader");
+            cluster.propose_in(group, leader, &[&[7; 2_000]]);
+        }
+        cluster.pass(100);
+    }
+    cluster.start(3);
+    cluster
+}
+
+/// Whether server 3 has everything of these groups.
+fn has_caught_up(cluster: &Cluster, groups: &[GroupId]) -> bool {
+    let commit = |id: u64, group| cluster.servers[&id].driver.observe(group).expect("formed").commit;
+    groups.iter().all(|&group| commit(3, group) == commit(1, group))
+}
+
+#[test]
+fn snapshots_of_groups_that_do_not_run_leave_room_for_others() {
+    let mut cluster = with_many_groups_left_behind(0);
+    let groups = cluster.group_ids();
+    let (stopped, healthy) = groups.split_at(26);
+    for &group in stopped {
+        cluster.handle(3, Event::Report { group, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    }
+    cluster.pass(120_000);
+    assert!(has_caught_up(&cluster, healthy));
+}
+
+#[test]
+fn snapshots_of_many_groups_do_not_end_each_other() {
+    let mut cluster = with_many_groups_left_behind(400 << 10);
+    cluster.pass(10_000);
+    assert!(has_caught_up(&cluster, &cluster.group_ids()));
+    let rare = cluster.servers[&3].driver.observe_rare();
+    assert_eq!(rare.snapshots_resumed, 0, "every transfer went through");
+}
+
+#[test]
+fn a_former_leader_finishes_sending_its_snapshot() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| {
+        settings.cache_bytes = 1_000;
+        settings.snapshot_bytes_per_second = 1 << 20;
+    });
+    let (leader, next, slow) = cluster.roles();
+    cluster.kill(slow);
+    cluster.propose(leader, &[&[7; 5_000], &[8; 5_000]]);
+    cluster.pass(1_000);
+    // Two hosts seldom write the same bytes.
+    for (id, state_bytes) in [(leader, 4 << 20), (next, 5 << 20)] {
+        cluster.state_bytes = state_bytes;
+        cluster.handle(id, Event::Request { group: GROUP, ticket: Ticket(100), request: Request::Snapshot });
+        cluster.settle();
+    }
+    cluster.start(slow);
+    cluster.pass(3_000);
+    let request = Request::TransferLeadership { to: Some(ServerId(next)), give_up_after: Duration::from_secs(1) };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(101), request });
+    cluster.pass(2_500);
+    assert_eq!(cluster.leader(), Some(next));
+    assert_eq!(Busy { cluster, leader: next, slow }.lag(), 0);
+}
+
+#[test]
+fn a_host_that_has_nothing_yet_is_asked_again_later() {
+    let mut cluster = Cluster::new(1);
+    cluster.not_yet = Some(0);
+    cluster.handle(1, Event::Request { group: GROUP, ticket: Ticket(100), request: Request::Snapshot });
+    cluster.pass(1_000);
+    cluster.propose_one(1, b"meanwhile");
+    cluster.pass(1_000);
+    assert_eq!((cluster.applied(1), cluster.end_of(1, 100)), (vec![&b"meanwhile"[..]], None));
+    let asked = cluster.not_yet.take();
+    assert!(matches!(asked, Some(20..30)), "{asked:?}");
+    cluster.pass(105);
+    assert!(matches!(cluster.end_of(1, 100), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
+}

@@ -1,0 +1,114 @@
+//! A server whose disk makes no progress, while the group goes on.
+
+use crate::endpoint::tests::*;
+use crate::endpoint::{NotApplied, Unknown};
+
+/// Longer than `disk_stall_timeout`.
+const STALL_MS: u64 = 1_010;
+
+fn refused(reason: NotApplied) -> End {
+    End::Ended(Outcome::NotApplied(reason))
+}
+
+fn read(cluster: &mut Cluster, id: u64, consistency: Consistency) -> u64 {
+    cluster.last_tag += 1;
+    let ticket = Ticket(cluster.last_tag);
+    cluster.handle(id, Event::Request { group: GROUP, ticket, request: Request::Read { consistency, deadline: None } });
+    cluster.last_tag
+}
+
+#[test]
+fn a_stalled_follower_ends_requests_and_refuses_new_ones() {
+    let mut cluster = Cluster::new(3);
+    let (leader, stalled, _) = cluster.roles();
+    cluster.slow_log = Some((stalled, Vec::new()));
+    let open = cluster.propose_one(stalled, b"open");
+    cluster.pass(900);
+    assert_eq!((cluster.end_of(stalled, open), cluster.applied(leader)), (None, vec![&b"open"[..]]));
+    cluster.pass(200);
+    assert_eq!(cluster.end_of(stalled, open), Some(&End::Ended(Outcome::Unknown(Unknown::DiskStalled))));
+
+    let requests = [
+        cluster.propose_one(stalled, b"new"),
+        read(&mut cluster, stalled, Consistency::Linearizable),
+        read(&mut cluster, stalled, Consistency::AtLeast(u64::MAX)),
+    ];
+    cluster.settle();
+    for request in requests {
+        assert_eq!(cluster.end_of(stalled, request), Some(&refused(NotApplied::DiskStalled)));
+    }
+    let stale = read(&mut cluster, stalled, Consistency::Stale);
+    cluster.settle();
+    assert_eq!(cluster.end_of(stalled, stale), Some(&End::Read(ReadPoint::Index(0))));
+    assert_eq!(cluster.leader(), Some(leader));
+
+    cluster.end_slow_work();
+    cluster.settle();
+    let again = cluster.propose_one(stalled, b"again");
+    cluster.pass(200);
+    assert!(matches!(cluster.end_of(stalled, again), Some(End::Applied(..))));
+    assert_eq!(cluster.applied(stalled), [&b"open"[..], b"again"]);
+}
+
+#[test]
+fn a_stalled_leader_is_replaced_within_a_turn() {
+    let mut cluster = Cluster::new(3);
+    let (stalled, ..) = cluster.roles();
+    cluster.slow_log = Some((stalled, Vec::new()));
+    let open = cluster.propose_one(stalled, b"open");
+    cluster.pass(990);
+    assert_eq!(cluster.leader(), Some(stalled), "heartbeats continue while the disk is slow");
+    cluster.pass(20);
+    let leader = cluster.leader().expect("no time passes without a leader");
+    assert_ne!(leader, stalled);
+    assert_eq!(cluster.end_of(stalled, open), Some(&End::Ended(Outcome::Unknown(Unknown::DiskStalled))));
+    let next = cluster.propose_one(leader, b"next");
+    cluster.pass(10);
+    assert!(matches!(cluster.end_of(leader, next), Some(End::Applied(..))));
+    assert_eq!(cluster.applied(leader), [&b"open"[..], b"next"]);
+}
+
+#[test]
+fn a_long_write_is_no_stall() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| {
+        settings.max_entry_bytes = 16 << 20;
+        settings.segment_bytes = 64 << 20;
+    });
+    let (leader, ..) = cluster.roles();
+    cluster.slow_log = Some((leader, Vec::new()));
+    cluster.propose_one(leader, &vec![7; 16 << 20]);
+    cluster.pass(1_900);
+    assert_eq!(cluster.leader(), Some(leader), "a disk may take a second for 16 MB");
+    cluster.pass(300);
+    assert_ne!(cluster.leader(), Some(leader));
+}
+
+#[test]
+fn a_follower_with_a_full_disk_says_so() {
+    let mut cluster = Cluster::new(3);
+    let (_, full, _) = cluster.roles();
+    cluster.files.get_mut(&full).expect("a directory").is_full = true;
+    // It fills the present segment, and gets no other one.
+    for _ in 0..12 {
+        cluster.propose_one(full, &vec![7; 100_000]);
+        cluster.settle();
+    }
+    cluster.pass(STALL_MS);
+    let new = cluster.propose_one(full, b"new");
+    cluster.settle();
+    assert_eq!(cluster.end_of(full, new), Some(&refused(NotApplied::DiskFull)));
+}
+
+#[test]
+fn a_lone_server_leads_again_when_its_disk_answers() {
+    let mut cluster = Cluster::new(1);
+    cluster.slow_log = Some((1, Vec::new()));
+    let open = cluster.propose_one(1, b"open");
+    cluster.pass(5_000);
+    assert_eq!(cluster.end_of(1, open), Some(&End::Ended(Outcome::Unknown(Unknown::DiskStalled))));
+    cluster.end_slow_work();
+    cluster.settle();
+    let next = cluster.propose_one(1, b"next");
+    cluster.settle();
+    assert!(matches!(cluster.end_of(1, next), Some(End::Applied(..))));
+}

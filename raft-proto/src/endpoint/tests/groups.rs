@@ -1,0 +1,347 @@
+//! Many groups on each server. An idle group costs a row in a frame, and nothing else.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{Cluster, GROUP};
+use crate::apply::Stop;
+use crate::endpoint::{Event, MemberArgument, Report, Request, Role, StartHow, Ticket};
+use crate::types::{GroupId, GroupSettings, Message, NewEntry, ServerId, Time};
+
+/// Three servers with this many idle groups, too few to rest. Only their heartbeats are due.
+fn idle_groups(groups: u64) -> Cluster {
+    let mut cluster = Cluster::of_groups(3, groups, |_, settings| settings.many_groups = usize::MAX);
+    cluster.pass(2_000);
+    cluster.said.clear();
+    cluster
+}
+
+pub(super) fn led_by(cluster: &Cluster, id: u64) -> BTreeSet<GroupId> {
+    let leads = |group: &GroupId| cluster.leader_of(*group) == Some(id);
+    cluster.group_ids().into_iter().filter(leads).collect()
+}
+
+fn is_heartbeat(message: &Message) -> bool {
+    matches!(message, Message::Heartbeat { .. })
+}
+
+#[test]
+fn all_groups_send_a_peer_one_frame_of_heartbeats() {
+    let mut cluster = idle_groups(60);
+    cluster.pass(1_000);
+    for from in 1..=3 {
+        let led = led_by(&cluster, from);
+        for to in (1..=3).filter(|&to| to != from) {
+            let said = cluster.said.iter().filter(|said| (said.from, said.to) == (from, to));
+            let (beats, answers): (Vec<_>, Vec<_>) =
+                said.map(|said| &said.messages).partition(|all| is_heartbeat(&all[0].1));
+            // One second is ten intervals.
+            assert_eq!(beats.len(), if led.is_empty() { 0 } else { 10 }, "{from} to {to}");
+            assert!(beats.iter().all(|all| all.iter().map(|(group, _)| *group).collect::<BTreeSet<_>>() == led));
+            let followed = led_by(&cluster, to);
+            assert!(answers.iter().all(|all| all.iter().all(|(group, _)| followed.contains(group))));
+            assert_eq!(answers.len(), if followed.is_empty() { 0 } else { 10 }, "{from} to {to}");
+        }
+    }
+}
+
+#[test]
+fn an_idle_follower_costs_nothing_in_a_turn() {
+    let mut cluster = idle_groups(60);
+    for id in 1..=3 {
+        cluster.driver(id).take_changed(&mut Vec::new());
+    }
+    cluster.pass(1_000);
+    for id in 1..=3 {
+        let mut changed = Vec::new();
+        cluster.driver(id).take_changed(&mut changed);
+        let looked_at: BTreeSet<_> = changed.into_iter().collect();
+        assert_eq!(looked_at, led_by(&cluster, id), "only the leaders had something to do: heartbeats");
+    }
+}
+
+#[test]
+fn answers_to_heartbeats_call_for_no_end_of_a_turn() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    cluster.pass(1_000);
+    cluster.said.clear();
+    for _ in 0..40 {
+        cluster.now = cluster.now + Duration::from_millis(5);
+        while cluster.deliver_one() {
+            assert!(cluster.driver(leader).is_settled, "the leader got only answers to heartbeats");
+        }
+    }
+    let answers = cluster.said.iter().filter(|said| said.to == leader).count();
+    assert_eq!(answers, 4, "two followers answered two heartbeats");
+}
+
+#[test]
+fn a_follower_does_not_wake_for_a_deadline_that_has_moved() {
+    let mut cluster = idle_groups(60);
+    let idle = (1..=3).find(|&id| led_by(&cluster, id).is_empty());
+    for _ in 0..300 {
+        cluster.pass(5);
+        let now = cluster.now;
+        for id in 1..=3 {
+            let driver = cluster.driver(id);
+            assert!(driver.groups.timers() <= 60, "each group has at most one timer");
+            let is_follower = driver.groups.iter().all(|slot| slot.core.role() == Role::Follower);
+            if is_follower && idle == Some(id) {
+                assert!(
+                    driver.deadline() > now + Duration::from_millis(190),
+                    "the next deadline is an election timeout after the last heartbeat"
+                );
+            } else {
+                // The next heartbeat is due before any election.
+                assert_eq!(driver.deadline(), now.next_multiple(Duration::from_millis(100)));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_group_campaigns_in_time_when_its_leader_falls_silent() {
+    let mut cluster = idle_groups(20);
+    let (leader, follower, other) = cluster.roles();
+    let led = led_by(&cluster, leader);
+    for to in [follower, other] {
+        cluster.held.insert((leader, to));
+    }
+    // The longest election timeout twice, and the time of an election.
+    cluster.pass(1_300);
+    for group in led {
+        let leads = |id: u64| cluster.servers[&id].driver.observe(group).is_some_and(|it| it.role == Role::Leader);
+        assert!(leads(follower) || leads(other), "group {group}");
+    }
+}
+
+#[test]
+fn a_stopped_group_answers_no_heartbeat_and_others_do() {
+    let mut cluster = idle_groups(20);
+    let (leader, follower, _) = cluster.roles();
+    cluster.handle(
+        follower,
+        Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "on purpose".into() }) },
+    );
+    cluster.settle();
+    cluster.said.clear();
+    cluster.pass(300);
+    let answered = |group: GroupId| {
+        let answers = cluster.said.iter().filter(|said| (said.from, said.to) == (follower, leader));
+        answers.flat_map(|said| &said.messages).any(|(of, _)| *of == group)
+    };
+    for group in led_by(&cluster, leader) {
+        assert_eq!(answered(group), group != GROUP, "group {group}");
+    }
+}
+
+#[test]
+fn a_server_answers_only_for_the_groups_that_it_hosts() {
+    let mut cluster = Cluster::of_groups(3, 3, |_, _| {});
+    let (_, follower, _) = cluster.roles();
+    cluster.kill(follower);
+    // After the restart, the host starts only two of the three groups.
+    cluster.groups = 2;
+    cluster.start(follower);
+    cluster.pass(2_000);
+    cluster.said.clear();
+    cluster.pass(500);
+    let said = cluster.said.iter().filter(|said| said.from == follower).flat_map(|said| &said.messages);
+    let groups: BTreeSet<GroupId> = said.map(|(group, _)| *group).collect();
+    assert_eq!(groups, cluster.group_ids().into_iter().collect());
+    for group in cluster.group_ids() {
+        let observed = cluster.servers[&follower].driver.observe(group).expect("the group runs");
+        assert!(observed.leader.is_some(), "group {group}");
+    }
+}
+
+#[test]
+fn all_leaders_on_a_server_send_heartbeats_together() {
+    let mut cluster = idle_groups(60);
+    for _ in 0..10 {
+        let deadlines: BTreeSet<Time> = (1..=3)
+            .filter(|&id| !led_by(&cluster, id).is_empty())
+            .map(|id| cluster.servers[&id].driver.deadline())
+            .collect();
+        assert_eq!(deadlines.len(), 1, "all servers have the same clock here: {deadlines:?}");
+        cluster.pass(100);
+    }
+}
+
+/// One server with many groups, each with a command in its log. The log has small segments and the limit `log_bytes`.
+fn alone(groups: u64, log_bytes: u64) -> Cluster {
+    let mut cluster = Cluster::of_groups(1, groups, |_, settings| {
+        settings.segment_bytes = 1 << 20;
+        settings.log_bytes = log_bytes;
+        settings.snapshot_log_bytes = 1 << 30;
+    });
+    for group in cluster.group_ids() {
+        let command = format!("of group {group}");
+        cluster.propose_in(group, 1, &[command.as_bytes()]);
+    }
+    cluster.settle();
+    cluster
+}
+
+fn log_bytes(cluster: &Cluster) -> u64 {
+    cluster.servers[&1].driver.server_status().log_bytes
+}
+
+#[test]
+fn idle_groups_are_copied_forward_and_lose_nothing() {
+    let mut cluster = alone(200, 4 << 20);
+    let command = vec![7; 60_000];
+    let before: Vec<_> =
+        cluster.group_ids().into_iter().map(|group| cluster.servers[&1].driver.observe(group)).collect();
+    // The busy group writes ten times what the log may hold.
+    for _ in 0..700 {
+        cluster.propose(1, &[&command]);
+        cluster.pass(5);
+        let most = (4 << 20) + 4 * (1 << 20);
+        assert!(log_bytes(&cluster) <= most, "{} bytes", log_bytes(&cluster));
+    }
+    let idle = cluster.group_ids().into_iter().filter(|&group| group != GROUP);
+    assert_eq!(
+        idle.clone().find(|group| cluster.snapshots.contains_key(group)),
+        None,
+        "idle groups are copied, not snapshotted"
+    );
+    assert!(cluster.snapshots[&GROUP] >= 5, "{:?}", cluster.snapshots);
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.until_led();
+    for (group, before) in cluster.group_ids().into_iter().zip(before).skip(1) {
+        let (driver, before) = (&cluster.servers[&1].driver, before.expect("the group ran"));
+        let (_, entry) = driver.observe_entry(group, before.last.index).expect("the last entry is still there");
+        let crc = crc32c::crc32c(&NewEntry::command(None, format!("of group {group}").as_bytes()).payload);
+        assert!(entry.is_none_or(|entry| entry.payload_crc == crc), "group {group}");
+        assert!(
+            driver.observe(group).is_some_and(|it| it.last.index > before.last.index && it.applied >= it.last.index)
+        );
+    }
+}
+
+#[test]
+fn groups_that_fill_the_log_together_are_snapshotted() {
+    let mut cluster = alone(40, 4 << 20);
+    // Each group has a quarter of a megabyte. Together this is more than twice what the log may hold.
+    let command = vec![7; 32_000];
+    for group in cluster.group_ids() {
+        for _ in 0..8 {
+            cluster.propose_in(group, 1, &[&command]);
+        }
+        cluster.settle();
+    }
+    for _ in 0..200 {
+        cluster.propose(1, &[&command]);
+        cluster.pass(5);
+    }
+    assert!(log_bytes(&cluster) <= 8 << 20, "{} bytes, snapshots {:?}", log_bytes(&cluster), cluster.snapshots);
+    let written = cluster.servers[&1].driver.server_status().log_writes;
+    cluster.pass(5_000);
+    let more = cluster.servers[&1].driver.server_status().log_writes - written;
+    assert!(more <= 2, "{more} writes while all groups are idle");
+    assert!(cluster.snapshots.len() > 10, "{:?}", cluster.snapshots);
+}
+
+#[test]
+fn a_segment_begins_with_the_state_of_a_thousand_groups() {
+    let mut cluster = Cluster::of_groups(1, 1_000, |_, settings| settings.segment_bytes = 2 << 20);
+    cluster.group_ids().into_iter().for_each(|group| _ = cluster.propose_in(group, 1, &[b"first"]));
+    cluster.settle();
+    let command = vec![7; 60_000];
+    let before = log_bytes(&cluster);
+    for _ in 0..60 {
+        cluster.propose(1, &[&command]);
+        cluster.settle();
+    }
+    // The log grew by the proposals, in batches of whole blocks, and by four checkpoints or so. Each has its tables twice.
+    let checkpoints = log_bytes(&cluster) - before - 60 * 61_440;
+    assert!((500_000..5 * 2 * 500 * 1_000).contains(&checkpoints), "{checkpoints} bytes beyond the entries");
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.until_led();
+    for group in cluster.group_ids() {
+        assert!(
+            cluster.servers[&1].driver.observe(group).is_some_and(|it| it.applied == it.last.index && it.commit >= 4)
+        );
+    }
+}
+
+#[test]
+fn all_groups_share_one_budget_of_memory() {
+    const BUDGET_BYTES: usize = 400_000;
+    let mut cluster = Cluster::of_groups(1, 20, |_, settings| {
+        settings.segment_bytes = 1 << 20;
+        settings.cache_bytes = BUDGET_BYTES;
+    });
+    let cached = |cluster: &Cluster, group| cluster.servers[&1].driver.observe(group).map_or(0, |it| it.cached_bytes);
+    for group in cluster.group_ids() {
+        for _ in 0..8 {
+            cluster.propose_in(group, 1, &[&[7; 30_000]]);
+            cluster.settle();
+        }
+        let all: usize = cluster.group_ids().into_iter().map(|group| cached(&cluster, group)).sum();
+        assert!(all <= BUDGET_BYTES, "{all} bytes");
+        assert!(cached(&cluster, group) >= 8 * 30_000, "the busy group keeps its entries");
+    }
+    assert!(cached(&cluster, GROUP) < 30_000, "the group that was busy first gave way");
+}
+
+#[test]
+fn a_group_forms_although_messages_were_lost() {
+    let mut cluster = Cluster::new(3);
+    // A connection without room drops what server 1 says about the new group.
+    cluster.held.extend([(1, 2), (1, 3)]);
+    let members: Vec<_> = (1..=3).map(|id| MemberArgument::new(ServerId(id), format!("host:{id}"))).collect();
+    cluster.groups = 2;
+    for id in 1..=3 {
+        let how = StartHow::Bootstrap { members: members.clone(), settings: GroupSettings::default() };
+        cluster.handle(id, Event::StartGroup { group: GroupId(GROUP.0 + 1), how, applied: 0 });
+    }
+    cluster.pass(50);
+    cluster.wire.clear();
+    cluster.held.clear();
+    cluster.until_led();
+}
+
+#[test]
+fn no_heartbeat_is_answered_before_its_term_is_durable() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, next) = cluster.roles();
+    cluster.slow_log = Some((follower, Vec::new()));
+    let request = Request::TransferLeadership { to: Some(ServerId(next)), give_up_after: Duration::MAX };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(1_000), request });
+    cluster.pass(100);
+    assert_eq!(cluster.leader(), Some(next));
+    let answers = |cluster: &mut Cluster| {
+        cluster.said.clear();
+        cluster.pass(300);
+        let said = cluster.said.iter().filter(|said| (said.from, said.to) == (follower, next));
+        said.flat_map(|said| &said.messages).filter(|(_, it)| matches!(it, Message::HeartbeatReply { .. })).count()
+    };
+    assert_eq!(answers(&mut cluster), 0);
+    cluster.end_slow_work();
+    assert!(answers(&mut cluster) > 0);
+}
+
+#[test]
+fn entries_stay_in_memory_until_they_are_applied() {
+    let mut cluster = Cluster::of_groups(1, 3, |_, settings| settings.cache_bytes = 15_000);
+    let [first, second, third] = [0, 1, 2].map(|offset| GroupId(GROUP.0 + offset));
+    cluster.propose_in(second, 1, &[&[0; 10_000]]);
+    cluster.settle();
+    // The first group has the oldest entry that waits for the disk, and the cache overflows just when it is written.
+    cluster.slow_log = Some((1, Vec::new()));
+    cluster.slow_reads = Some(Vec::new());
+    let tag = cluster.propose_in(first, 1, &[b"x"])[0];
+    cluster.settle();
+    cluster.propose_in(second, 1, &[b"y"]);
+    cluster.propose_in(third, 1, &[&[0; 10_000]]);
+    let now = cluster.now;
+    cluster.driver(1).flush(now);
+    cluster.end_slow_work();
+    cluster.settle();
+    assert!(cluster.end_of(1, tag).is_some(), "it waits for no read of the disk");
+}

@@ -1,0 +1,71 @@
+//! Limits are for new commands. What the group has accepted reaches every server, whatever limits it has now.
+
+use super::*;
+use crate::endpoint::NotApplied;
+
+/// Longer than any message that a server with a limit of a few bytes lets in.
+const LONG: usize = 3 << 20;
+
+/// The lowest settings that a server may have.
+fn lowest() -> Settings {
+    Settings {
+        max_entry_bytes: 1,
+        in_flight_bytes: 4_096,
+        uncommitted_bytes: 4_096,
+        queue_bytes: 4_096,
+        cache_bytes: 0,
+        connection_bytes: 4_096,
+        forward_bytes: 4_096,
+        batch_bytes: 1,
+        segment_bytes: 64 << 10,
+        log_bytes: 128 << 10,
+        snapshot_log_bytes: 1 << 30,
+        ..Settings::default()
+    }
+}
+
+#[test]
+fn lowered_limits_keep_no_older_entry_from_a_server() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, behind) = cluster.roles();
+    cluster.kill(behind);
+    let tag = cluster.propose_one(leader, &[7; LONG]);
+    cluster.pass(200);
+    assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))));
+    [leader, follower].into_iter().for_each(|id| cluster.kill(id));
+    for id in [leader, follower, behind] {
+        cluster.settings.insert(id, lowest());
+        cluster.start(id);
+    }
+    cluster.pass(5_000);
+    assert_eq!(cluster.applied(behind), [vec![7; LONG]]);
+    let now = cluster.leader().expect("a leader");
+    let tag = cluster.propose_one(now, &[8]);
+    cluster.pass(200);
+    assert!(matches!(cluster.end_of(now, tag), Some(End::Applied(..))));
+}
+
+#[test]
+fn a_server_takes_longer_entries_than_it_accepts() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.max_entry_bytes = 1_000);
+    let (leader, follower, other) = cluster.roles();
+    // The leader is the first server that was restarted with a higher limit.
+    cluster.driver(leader).shared.settings.max_entry_bytes = LONG;
+    let tag = cluster.propose_one(leader, &[7; LONG]);
+    cluster.pass(200);
+    assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))));
+    assert_eq!([follower, other].map(|id| cluster.applied(id).len()), [1, 1]);
+}
+
+#[test]
+fn a_forward_beyond_the_leaders_limit_closes_nothing() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.max_entry_bytes = 1_000);
+    let (leader, follower, _) = cluster.roles();
+    cluster.driver(follower).shared.settings.max_entry_bytes = LONG;
+    let connections = cluster.streams.clone();
+    let tag = cluster.propose_one(follower, &[7; LONG]);
+    cluster.pass(200);
+    let refused = End::Ended(Outcome::NotApplied(NotApplied::TooLarge));
+    assert_eq!(cluster.end_of(follower, tag), Some(&refused));
+    assert_eq!((&cluster.streams, cluster.applied(leader).len()), (&connections, 0));
+}

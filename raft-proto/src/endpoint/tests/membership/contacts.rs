@@ -1,0 +1,110 @@
+//! The addresses that a server is given to join a group. Many normal lists name more than the members of that group.
+
+use crate::endpoint::tests::*;
+use crate::types::MemberChange;
+
+impl Cluster {
+    /// How often a server dialled this address.
+    fn dials(&self, id: u64, address: &str) -> usize {
+        self.servers[&id].dialled.iter().filter(|dialled| *dialled == address).count()
+    }
+
+    /// What the hosts were told is wrong.
+    fn complaints(&self) -> Vec<&Notice> {
+        let notices = self.servers.values().flat_map(|server| &server.notices);
+        notices.filter(|notice| matches!(notice, Notice::Refused { .. } | Notice::Warning { .. })).collect()
+    }
+}
+
+/// As every pod of a Kubernetes StatefulSet has it.
+#[test]
+fn a_server_can_have_its_own_address_among_its_contacts() {
+    let mut cluster = Cluster::new(3);
+    cluster.names.insert("own-name:7000".into(), 4);
+    cluster.start_joiner_with(4, 4, &["host:1", "host:2", "host:3", "host:4", "own-name:7000"]);
+    cluster.pass(4_000);
+    cluster.add_4();
+    cluster.pass(1_000);
+    assert_eq!((cluster.dials(4, "host:4"), cluster.dials(4, "own-name:7000")), (1, 1));
+    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+}
+
+#[test]
+fn a_server_that_reaches_only_itself_joins_when_it_is_added() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_joiner_with(4, 4, &["host:4"]);
+    cluster.pass(1_000);
+    cluster.add_4();
+    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+}
+
+#[test]
+fn two_contacts_may_lead_to_one_server() {
+    let mut cluster = Cluster::new(3);
+    cluster.names.insert("other-name:7000".into(), 1);
+    cluster.start_joiner_with(4, 4, &["host:1", "other-name:7000"]);
+    cluster.pass(2_000);
+    assert!(cluster.servers[&4].dialled.len() <= 4, "{:?}", cluster.servers[&4].dialled);
+    assert!(cluster.driver(4).shared.peers.peer(ServerId(1)).is_some());
+    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+}
+
+/// So does the name of a headless service.
+#[test]
+fn a_contact_may_lead_to_one_server_after_the_other() {
+    let mut cluster = Cluster::new(3);
+    cluster.names.insert("service:7000".into(), 1);
+    cluster.start_joiner_with(4, 4, &["service:7000"]);
+    for next in [2, 3, 1] {
+        cluster.names.insert("service:7000".into(), next);
+        (1..=3).for_each(|id| cluster.break_streams(4, id));
+        cluster.pass(1_000);
+        assert!(cluster.driver(4).shared.peers.peer(ServerId(next)).is_some(), "server {next}");
+    }
+    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+    cluster.add_4();
+}
+
+#[test]
+fn contacts_are_dialled_only_while_a_server_waits_to_join() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_joiner_with(4, 4, &["host:1", "host:99"]);
+    cluster.pass(1_000);
+    cluster.add_4();
+    let dials = cluster.dials(4, "host:99");
+    assert!(dials > 1, "a contact that is down is dialled again");
+    cluster.pass(2_000);
+    assert_eq!(cluster.dials(4, "host:99"), dials);
+    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+}
+
+/// A server dials its contacts before a configuration tells it its own address.
+#[test]
+fn a_new_leader_gets_answers_from_a_member_that_lags() {
+    let mut cluster = Cluster::new(3);
+    let (leader, _, lagging) = cluster.roles();
+    cluster.start_joiner(4, 4);
+    cluster.held.insert((leader, lagging));
+    cluster.add_4();
+    let request = Request::TransferLeadership { to: Some(ServerId(4)), give_up_after: Duration::from_secs(1) };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    cluster.pass(500);
+    assert_eq!(cluster.leader(), Some(4));
+    assert_eq!(cluster.observed(lagging).last, cluster.observed(4).last);
+}
+
+/// One contact was removed from the group. Another one waits to join it, too.
+#[test]
+fn a_contact_need_not_be_a_member_of_the_group() {
+    let mut cluster = Cluster::new(3);
+    let (leader, removed, _) = cluster.roles();
+    let changes = vec![MemberChange::Remove { id: ServerId(removed) }];
+    let request = Request::ChangeMembers { changes, give_up_after: Duration::MAX };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    cluster.pass(100);
+    cluster.start_joiner_with(5, 5, &["host:4"]);
+    cluster.start_joiner_with(4, 4, &["host:5", &format!("host:{removed}")]);
+    cluster.pass(1_000);
+    cluster.add_4();
+    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+}

@@ -1,0 +1,334 @@
+//! An id belongs to one data directory. A server with another directory under the same id must do no harm, and only proof
+//! makes a server believe that its directory is a copy.
+
+use crate::endpoint::tests::*;
+use crate::endpoint::{Notice, OpenError, Recovery, RecoveryRequest, admit_group, inspect};
+use crate::transport::{Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Purpose, Refusal, Registry};
+use crate::types::{Identity, Incarnation, MemberChange, MemberRole};
+
+impl Cluster {
+    /// Starts a server with an empty data directory, which waits to be added. It names itself server `id`. The test
+    /// keeps it under `key`.
+    pub(in crate::endpoint::tests) fn start_joiner(&mut self, key: u64, id: u64) {
+        self.start_joiner_with(key, id, &["host:1", "host:2", "host:3"]);
+    }
+
+    /// As [`Cluster::start_joiner`], with these contacts.
+    pub(in crate::endpoint::tests) fn start_joiner_with(&mut self, key: u64, id: u64, contacts: &[&str]) {
+        let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
+        let settings = Settings { segment_bytes: 1 << 20, ..Settings::default() };
+        let mut files = Disk::default();
+        let driver = Driver::open(settings.clone(), me, &mut files, [key as u8; 32]).expect("a directory");
+        self.settings.insert(key, settings);
+        self.files.insert(key, files);
+        self.servers.insert(key, Server::new(driver));
+        let how = StartHow::Join { contacts: contacts.iter().map(|&contact| contact.into()).collect() };
+        self.handle(key, Event::StartGroup { group: GROUP, how, applied: 0 });
+        self.settle();
+    }
+
+    /// Adds server 4 as a voter.
+    pub(in crate::endpoint::tests) fn add_4(&mut self) {
+        let leader = self.leader().expect("a leader");
+        let add = MemberChange::Add {
+            id: ServerId(4),
+            role: MemberRole::Voter,
+            priority: 1,
+            address: "host:4".into(),
+            context: Vec::new(),
+        };
+        let ticket = Ticket(1_000_000);
+        let give_up_after = Duration::from_secs(20);
+        self.handle(
+            leader,
+            Event::Request {
+                group: GROUP,
+                ticket,
+                request: Request::ChangeMembers { changes: vec![add], give_up_after },
+            },
+        );
+        self.pass(2_000);
+        let end = self.end_of(leader, ticket.0);
+        assert!(matches!(end, Some(End::Ended(Outcome::MembersChanged { .. }))), "{end:?}");
+    }
+
+    /// How many connections of a server break while another directory runs under its id for two seconds.
+    fn broken_by_an_impostor(&mut self, id: u64) -> usize {
+        let streams = |cluster: &Self| {
+            let is_of = |stream: &&Stream| stream.ends.iter().any(|(key, _)| *key == id);
+            cluster.streams.iter().filter(is_of).copied().collect::<BTreeSet<_>>()
+        };
+        let mut last = streams(self);
+        let mut broken = 0;
+        self.start_joiner(40 + id, id);
+        for _ in 0..100 {
+            self.pass(20);
+            let now = streams(self);
+            broken += last.difference(&now).count();
+            last = now;
+        }
+        broken
+    }
+}
+
+#[test]
+fn the_id_of_an_initial_member_belongs_to_its_directory() {
+    let mut cluster = Cluster::new(3);
+    assert_eq!(cluster.broken_by_an_impostor(3), 0);
+}
+
+#[test]
+fn the_id_of_an_added_member_belongs_to_its_directory() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_joiner(4, 4);
+    cluster.add_4();
+    let identity = cluster.driver(4).shared.server.identity;
+    for id in 1..=4 {
+        assert_eq!(cluster.driver(id).shared.peers.identities.bound(ServerId(4)), Some(identity), "at server {id}");
+    }
+    assert_eq!(cluster.broken_by_an_impostor(4), 0);
+}
+
+#[test]
+fn a_server_that_waits_to_be_added_keeps_its_connections() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_joiner(4, 4);
+    cluster.pass(100);
+    assert_eq!(cluster.broken_by_an_impostor(4), 0);
+    cluster.add_4();
+}
+
+#[test]
+fn an_id_that_no_member_has_is_free_when_its_server_is_gone() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_joiner(4, 4);
+    cluster.pass(100);
+    cluster.kill(4);
+    cluster.start_joiner(4, 4);
+    cluster.add_4();
+}
+
+/// A stranger that accepts every server, and says that it remembers this of each.
+struct Stranger(Option<Incarnation>);
+
+impl Registry for Stranger {
+    fn check_peer(&self, _: ServerId, _: Identity, _: Option<crate::types::ServerName>) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    fn remembered(&self, _: Identity) -> Option<Incarnation> {
+        self.0
+    }
+
+    fn history_has(&self, _: Incarnation) -> Holds {
+        Holds::Yes
+    }
+}
+
+impl Cluster {
+    /// A stranger dials a server as server `id`, and completes the handshake if it can.
+    fn meet_stranger(&mut self, to: u64, id: u64, remembered: Option<Incarnation>) -> Vec<ConnectionEvent> {
+        self.let_in(to, id, remembered).1
+    }
+
+    /// The same, and returns the connection of the stranger.
+    pub(in crate::endpoint::tests) fn let_in(
+        &mut self,
+        to: u64,
+        id: u64,
+        remembered: Option<Incarnation>,
+    ) -> (Connection, Vec<ConnectionEvent>) {
+        let (now, connection) = (self.now, ConnectionId(1_000_001 + 2 * id));
+        let incarnation = Incarnation { number: 5, nonce: 5, mac: [5; 16] };
+        let identity = Identity([id as u8; 16]);
+        let mut local = Local::new(ClusterId::new("test").expect("a name"), ServerId(id), identity, incarnation);
+        local.address = format!("host:{id}");
+        let mut stranger = Connection::dial(local, None, None, Purpose::Messages, ConnectionLimits::default(), now);
+        let mut events = Vec::new();
+        self.handle(to, Event::Accepted { connection, authenticated: None });
+        for _ in 0..4 {
+            while let Some(frame) = stranger.next_frame(now) {
+                self.handle(to, Event::Received { connection, bytes: frame.to_bytes() });
+            }
+            self.driver(to).flush(now);
+            for effect in self.driver(to).take_effects() {
+                match effect {
+                    Effect::Send { connection: at, frame } if at == connection => {
+                        stranger.receive(frame.to_bytes(), now, &Stranger(remembered), &mut events);
+                    }
+                    other => self.carry_out(to, other),
+                }
+            }
+        }
+        (stranger, events)
+    }
+}
+
+#[test]
+fn a_forged_incarnation_does_not_stop_a_server() {
+    let mut cluster = Cluster::new(3);
+    let own = cluster.driver(1).shared.server.incarnation;
+    for forged in [
+        Incarnation { number: 9, nonce: 9, mac: [9; 16] },
+        Incarnation { number: own.number + 1, ..own },
+        Incarnation { nonce: own.nonce ^ 1, ..own },
+    ] {
+        let events = cluster.meet_stranger(1, 77, Some(forged));
+        assert!(matches!(events[..], [ConnectionEvent::Established(_)]), "{events:?}");
+        assert_eq!(cluster.driver(1).server_status().stopped, None);
+    }
+}
+
+#[test]
+fn invented_servers_leave_nothing_behind() {
+    let mut cluster = Cluster::new(3);
+    let ids = cluster.driver(1).shared.peers.ids().len();
+    for id in 100..400 {
+        cluster.meet_stranger(1, id, None);
+        cluster.handle(1, Event::Closed { connection: ConnectionId(1_000_001 + 2 * id), refused: false });
+    }
+    cluster.pass(3_000);
+    let peers = &cluster.driver(1).shared.peers;
+    assert_eq!((peers.ids().len(), peers.identities.remembered()), (ids, 2), "only members are remembered");
+}
+
+#[test]
+fn strangers_never_take_the_place_of_members() {
+    let mut cluster = Cluster::new(3);
+    let accepted = |cluster: &mut Cluster| {
+        let peers = &cluster.driver(1).shared.peers;
+        (0..300).filter(|id| peers.is_open(ConnectionId(1_000_001 + 2 * id))).collect::<Vec<_>>()
+    };
+    let members = cluster.streams.clone();
+    for id in 0..300 {
+        cluster.meet_stranger(1, id, None);
+        cluster.pass(5);
+    }
+    assert_eq!(accepted(&mut cluster), (172..300).collect::<Vec<_>>(), "the oldest have gone");
+    assert!(members.is_subset(&cluster.streams), "members keep their connections");
+    cluster.pass(61_000);
+    assert_eq!(accepted(&mut cluster), [], "silent strangers end after a minute");
+    assert!(members.is_subset(&cluster.streams), "silent members do not");
+}
+
+#[test]
+fn strangers_cause_few_notices() {
+    let mut cluster = Cluster::new(3);
+    let mut notices = Vec::new();
+    for number in 0..300 {
+        let connection = ConnectionId(1_000_001 + 2 * number);
+        cluster.handle(1, Event::Accepted { connection, authenticated: None });
+        cluster.handle(
+            1,
+            Event::Received { connection, bytes: Bytes::from_static(b"GET / HTTP/1.1\r\nHost: example\r\n\r\n") },
+        );
+        notices.extend(cluster.driver(1).take_effects().into_iter().filter(|it| matches!(it, Effect::Notice(_))));
+        cluster.pass(10);
+    }
+    assert_eq!(notices.len(), 2, "{notices:?}");
+    assert!(format!("{:?}", notices[1]).contains("99 similar notices"), "{notices:?}");
+}
+
+#[test]
+fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
+    let mut cluster = Cluster::of_groups(3, 2, |_, _| {});
+    let copied = cluster.files[&3].clone();
+    // Server 3 is opened once more, and the others remember that.
+    cluster.kill(3);
+    let leader = cluster.until_led();
+    cluster.propose_one(leader, b"something new");
+    cluster.start(3);
+    cluster.until_led();
+    cluster.kill(3);
+    let leader = cluster.until_led();
+    cluster.propose_one(leader, b"and more");
+    // And a third time, which only a member remembers that is down.
+    cluster.held.extend([(3, 1), (3, 2)]);
+    cluster.start(3);
+    let latest = cluster.driver(3).shared.server.incarnation;
+    cluster.kill(3);
+    cluster.held.clear();
+    cluster.files.insert(3, copied.clone());
+    cluster.start(3);
+    cluster.pass(1_000);
+    let reason = cluster.driver(3).server_status().stopped.expect("the copy stops");
+    assert!(reason.contains("the directory is a copy"), "{reason}");
+    cluster.kill(3);
+
+    let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(3) };
+    let files = cluster.files.get_mut(&3).expect("a directory");
+    let refused = Driver::open(Settings::default(), me.clone(), files, [0; 32]).err();
+    assert!(matches!(refused, Some(OpenError::Storage(_))), "{refused:?}");
+    assert_eq!(inspect(files).expect("a directory can always be inspected").refused, Some(reason));
+    let old = inspect(files).expect("a directory").groups.remove(0);
+    let request = RecoveryRequest { server: me.id, group: GROUP, last: old.last, ..disk::offline::request() };
+    // The first time, the manifest is not written.
+    for _ in 0..2 {
+        assert!(inspect(files).expect("a directory").groups[0].needs_recovery);
+        let mut recovery = Recovery::open(files, &request, [7; 32]).expect("a member");
+        while recovery.outcome().is_none() {
+            recovery.take_work().into_iter().for_each(|(id, work)| recovery.complete(id, files.perform(work)));
+        }
+    }
+    let work = admit_group(files, GROUP, [8; 32]).expect("a directory").expect("a copy");
+    files.perform(work).expect("the manifest is written");
+    cluster.groups = 1;
+    cluster.start(3);
+    cluster.pass(1_000);
+    cluster.meet_stranger(3, 77, Some(latest));
+    let now = cluster.now;
+    let (driver, join) = (cluster.driver(3), StartHow::Join { contacts: vec!["host:1".into()] });
+    let status = driver.group_status(GROUP).expect("a group");
+    assert!(status.role == Role::Leader && status.lineage != Some(old.lineage), "{status:?}");
+    assert_eq!(driver.server_status().stopped, None);
+    // The copy has the first one. It may be older than the second.
+    for (group, how) in [(1, StartHow::Restart), (2, join)] {
+        assert!(driver.start_group(now, GroupId(GROUP.0 + group), how, 0).is_err_and(|why| why.contains("is a copy")));
+    }
+    // The old members have met the recovered directory, and still detect the copy.
+    cluster.kill(3);
+    cluster.files.insert(3, copied);
+    cluster.start(3);
+    cluster.pass(1_000);
+    assert!(cluster.driver(3).server_status().stopped.is_some());
+}
+
+#[test]
+fn a_server_that_waits_for_long_says_for_whom() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_joiner(4, 4);
+    for (pause, count) in [(4, 0), (2, 1), (100, 0)] {
+        cluster.now = cluster.now + Duration::from_secs(pause);
+        let now = cluster.now;
+        cluster.driver(4).flush(now);
+        let notices = cluster.driver(4).take_effects();
+        let waits = notices.iter().filter(|effect| format!("{effect:?}").contains("until the group's leader adds it"));
+        assert_eq!(waits.count(), count, "after {pause} more seconds");
+    }
+}
+
+#[test]
+fn a_group_without_a_leader_says_who_is_missing() {
+    let mut cluster = Cluster::new(3);
+    for lost in [2, 3] {
+        cluster.break_streams(1, lost);
+        cluster.servers.remove(&lost);
+    }
+    let mut warnings = Vec::new();
+    for tenths in 0..200 {
+        cluster.now = cluster.now + Duration::from_millis(100);
+        let now = cluster.now;
+        cluster.driver(1).flush(now);
+        for effect in cluster.driver(1).take_effects() {
+            if let Effect::Notice(Notice::Warning { message, .. }) = &effect {
+                warnings.push((tenths, message.clone()));
+            }
+            cluster.carry_out(1, effect);
+        }
+    }
+    let [(tenths, message)] = &warnings[..] else { panic!("one warning: {warnings:?}") };
+    assert!((50..70).contains(tenths), "{warnings:?}");
+    let expected =
+        "group 7: it has had no leader for 5 s: there is no connection to server 2 (host:2) and server 3 (host:3)";
+    assert_eq!(message, expected);
+}

@@ -1,0 +1,117 @@
+//! What a server knows of the members of its groups, and how requests to change them end.
+
+use crate::endpoint::tests::*;
+use crate::transport::PeerMessage;
+use crate::types::{Entry, EntryKind, LogTime, MemberChange, Message, Position};
+
+const TICKET: u64 = 1_000_000;
+
+impl Cluster {
+    /// An operator asks the leader of a group for a change.
+    fn ask_to_change(&mut self, group: GroupId, ticket: u64, change: MemberChange) {
+        let leader = self.leader_of(group).expect("a leader");
+        let request = Request::ChangeMembers { changes: vec![change], give_up_after: Duration::from_secs(20) };
+        self.handle(leader, Event::Request { group, ticket: Ticket(ticket), request });
+    }
+
+    fn address(&mut self, at: u64, of: u64) -> Option<String> {
+        self.driver(at).shared.peers.address_of(ServerId(of))
+    }
+}
+
+fn moves(id: u64, address: &str) -> MemberChange {
+    MemberChange::SetAddress { id: ServerId(id), address: address.into() }
+}
+
+#[test]
+fn a_group_that_removed_a_server_does_not_bring_its_old_address_back() {
+    let mut cluster = Cluster::of_groups(3, 2, |_, _| {});
+    let [one, other] = cluster.group_ids()[..] else { panic!("two groups") };
+    cluster.ask_to_change(other, TICKET, MemberChange::Remove { id: ServerId(3) });
+    cluster.pass(1_000);
+    cluster.ask_to_change(one, TICKET + 1, moves(3, "host:03"));
+    cluster.pass(1_000);
+    assert_eq!(cluster.address(2, 3).as_deref(), Some("host:03"));
+    cluster.kill(2);
+    cluster.start(2);
+    cluster.pass(1_000);
+    assert_eq!(cluster.address(2, 3).as_deref(), Some("host:03"));
+}
+
+/// Two leaders put their configurations at the same index, and a follower gets the second in place of the first.
+#[test]
+fn a_configuration_that_replaces_another_at_its_index_is_noticed() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    let observed = cluster.driver(follower).observe(GROUP).expect("a formed group");
+    let members = cluster.driver(follower).groups.get(GROUP).and_then(|slot| slot.core.raft());
+    let configuration = members.expect("a formed group").configuration().clone();
+    for (from, term, address) in [(other, observed.term + 1, "host:03"), (leader, observed.term + 2, "host:003")] {
+        let mut configuration = (*configuration).clone();
+        configuration.members.iter_mut().for_each(|member| {
+            if member.id == ServerId(other) {
+                member.address = address.into();
+            }
+        });
+        let at = |more| Position { term, index: observed.last.index + more };
+        let payload = Bytes::from(crate::codec::encode(&configuration));
+        let entries = vec![
+            Entry::new(at(1), LogTime(1 << 40), EntryKind::NoOp, Bytes::new()),
+            Entry::new(at(2), LogTime(1 << 40), EntryKind::Configuration, payload),
+        ];
+        let append = Message::Append { term, number: 1, previous: observed.last, commit: 0, entries };
+        cluster.forge(from, follower, &PeerMessage::Raft(append));
+        assert_eq!(cluster.address(follower, other).as_deref(), Some(address));
+    }
+}
+
+/// A leader inherits a change. Its end is known in the same turn in which an operator asks for the next one.
+#[test]
+fn the_end_of_an_inherited_change_answers_no_later_request() {
+    let mut cluster = Cluster::new(3);
+    let (first, second, third) = cluster.roles();
+    cluster.held.extend([(first, third), (second, first)]);
+    cluster.ask_to_change(GROUP, TICKET, MemberChange::Remove { id: ServerId(first) });
+    cluster.settle();
+    cluster.kill(first);
+    cluster.held.clear();
+    // Until it leads, and its entry is under way.
+    while cluster.leader() != Some(second) {
+        cluster.now = cluster.now + Duration::from_millis(5);
+        while cluster.leader() != Some(second) && cluster.deliver_one() {}
+    }
+    cluster.held.insert((third, second));
+    let mut is_over = false;
+    while !is_over {
+        cluster.settle();
+        let raft = cluster.driver(second).groups.get(GROUP).and_then(|slot| slot.core.raft()).expect("a formed group");
+        // The next answer commits the last configuration of the change.
+        is_over = raft.configuration().member(ServerId(first)).is_none() && raft.configuration().change.is_none();
+        while let Some(at) = cluster.wire.iter().position(|(from, to, ..)| (*from, *to) == (third, second)) {
+            let (_, _, connection, bytes) = cluster.wire.remove(at).expect("a frame");
+            cluster.handle(second, Event::Received { connection, bytes });
+        }
+    }
+    cluster.ask_to_change(GROUP, TICKET + 1, moves(third, "host:03"));
+    cluster.held.clear();
+    cluster.pass(1_000);
+    let raft = cluster.driver(second).groups.get(GROUP).and_then(|slot| slot.core.raft()).expect("a formed group");
+    let index = raft.configuration_at(u64::MAX).0;
+    assert_eq!(cluster.end_of(second, TICKET + 1), Some(&End::Ended(Outcome::MembersChanged { index })));
+}
+
+#[test]
+fn hosts_hear_once_of_each_change_that_they_can_see() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_joiner(4, 4);
+    cluster.add_4();
+    cluster.ask_to_change(GROUP, TICKET + 1, MemberChange::Remove { id: ServerId(4) });
+    cluster.pass(1_000);
+    let is_of_members = |notice: &&Notice| matches!(notice, Notice::Configuration { .. });
+    for id in 1..=3 {
+        let told: Vec<_> = cluster.servers[&id].notices.iter().filter(is_of_members).map(Notice::to_string).collect();
+        let told: Vec<_> =
+            told.iter().filter_map(|text| text.split_once(" are ")).map(|(_, members)| members).collect();
+        assert_eq!(told, ["1, 2, 3", "1, 2, 3, 4 (learner)", "1, 2, 3, 4", "1, 2, 3"]);
+    }
+}

@@ -1,0 +1,623 @@
+//! Named servers: how they form a group, and how one that the group does not count takes the place of its name.
+
+use crate::endpoint::tests::*;
+use crate::endpoint::{Founder, NotApplied};
+use crate::transport::PeerMessage;
+use crate::types::{Ballot, Configuration, MemberChange, MemberRole, ServerName};
+
+const AFTER_MS: u64 = 3_000;
+/// A replacement that is due is done within this time.
+pub(in crate::endpoint::tests) const SOON_MS: u64 = 2_000;
+
+fn name(place: u64) -> ServerName {
+    ServerName::new(&format!("shop-{place}")).unwrap()
+}
+
+impl Cluster {
+    /// No server runs yet. Servers will have so many founders.
+    fn of_places(places: u64) -> Self {
+        let mut cluster = Self::new(1);
+        cluster.kill(1);
+        cluster.files.clear();
+        let founder =
+            |place| Founder { name: name(place), address: format!("shop-{place}:1"), context: vec![place as u8] };
+        let settings = cluster.settings.get_mut(&1).unwrap();
+        settings.founders = (1..=places).map(founder).collect();
+        settings.replace_after = Some(Duration::from_millis(AFTER_MS));
+        cluster.names = (1..=places).map(|place| (format!("shop-{place}:1"), 0)).collect();
+        cluster
+    }
+
+    /// A group whose founders have their places as ids. Server 1 leads.
+    pub(in crate::endpoint::tests) fn founded(places: u64) -> Self {
+        let mut cluster = Self::of_places(places);
+        (1..=places).for_each(|place| cluster.start_at(place, place));
+        cluster.until_led();
+        cluster.make_leader(1);
+        cluster
+    }
+
+    pub(in crate::endpoint::tests) fn make_leader(&mut self, id: u64) {
+        let request = Request::TransferLeadership { to: Some(ServerId(id)), give_up_after: Duration::from_secs(1) };
+        self.ask_leader(request);
+        assert_eq!(self.leader(), Some(id));
+    }
+
+    fn ask_leader(&mut self, request: Request) -> End {
+        self.last_tag += 1;
+        let (leader, ticket) = (self.leader().unwrap(), Ticket(self.last_tag));
+        self.handle(leader, Event::Request { group: GROUP, ticket, request });
+        self.pass(200);
+        self.end_of(leader, ticket.0).expect("an end").clone()
+    }
+
+    /// Starts a server under the name of a place, whose address leads to it from now on. A new directory draws `server` as its id.
+    pub(in crate::endpoint::tests) fn start_at(&mut self, place: u64, server: u64) {
+        let seed = std::array::from_fn(|at| [server, self.now.0 / 1_000_000][at % 2] as u8);
+        let files = self.files.entry(server).or_default();
+        let id = Driver::id_in(files).unwrap().unwrap_or(ServerId(server));
+        let settings = Settings { name: Some(name(place)), ..self.settings[&1].clone() };
+        let me = Me { cluster: ClusterId::new("test").unwrap(), id };
+        self.servers.insert(server, Server::new(Driver::open(settings, me, files, seed).unwrap()));
+        self.names.insert(format!("shop-{place}:1"), server);
+        for group in self.group_ids() {
+            self.handle(server, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+        }
+    }
+
+    pub(in crate::endpoint::tests) fn lose_volume(&mut self, place: u64, new: u64) {
+        self.kill(self.names[&format!("shop-{place}:1")]);
+        self.start_at(place, new);
+    }
+
+    fn known_members(&mut self, server: u64) -> Option<std::sync::Arc<Configuration>> {
+        self.driver(server).group_status(GROUP).unwrap().configuration
+    }
+
+    /// The voters and the learners that a server knows.
+    fn seats(&mut self, server: u64) -> [Vec<u64>; 2] {
+        let configuration = self.known_members(server).expect("a formed group");
+        let of = |role| configuration.members.iter().filter(|it| it.role == role).map(|it| it.id.0).collect();
+        [of(MemberRole::Voter), of(MemberRole::Learner)]
+    }
+
+    /// Waits until the leader has added a learner. Nothing reaches it from then on, so it does not catch up.
+    fn hold_learner(&mut self, leader: u64, learner: u64) {
+        for _ in 0..AFTER_MS {
+            if self.seats(leader)[1] == [learner] {
+                return self.held.extend(self.files.keys().map(|&from| (from, learner)));
+            }
+            self.pass(5);
+        }
+        panic!("server {learner} was not added");
+    }
+
+    /// Delivers one frame after the other, until this server has entry 1.
+    fn until_formed(&mut self, server: u64) {
+        while self.known_members(server).is_none() {
+            assert!(self.now < Time(0) + Duration::from_secs(60), "server {server} got no entry 1");
+            if !self.deliver_one() {
+                self.now = self.now + Duration::from_millis(5);
+            }
+        }
+    }
+
+    fn waits_for(&mut self, server: u64) -> String {
+        self.driver(server).group_status(GROUP).unwrap().not_formed.expect("a server that waits")
+    }
+
+    fn change(&mut self, changes: Vec<MemberChange>) -> String {
+        format!("{:?}", self.ask_leader(Request::ChangeMembers { changes, give_up_after: Duration::from_secs(9) }))
+    }
+
+    fn read_at(&mut self, server: u64) -> End {
+        self.last_tag += 1;
+        let request = Request::Read { consistency: Consistency::Linearizable, deadline: None };
+        self.handle(server, Event::Request { group: GROUP, ticket: Ticket(self.last_tag), request });
+        self.pass(50);
+        self.end_of(server, self.last_tag).expect("an end").clone()
+    }
+
+    /// The notices of all servers that have this text.
+    fn notices_with(&self, text: &str) -> Vec<String> {
+        let notices = self.servers.values().flat_map(|server| &server.notices).map(Notice::to_string);
+        notices.filter(|notice| notice.contains(text)).collect()
+    }
+}
+
+fn add(place: u64, id: u64, role: MemberRole) -> MemberChange {
+    MemberChange::Add { id: ServerId(id), role, priority: 1, address: format!("shop-{place}:1"), context: Vec::new() }
+}
+
+#[test]
+fn an_empty_server_replaces_its_namesake_in_its_time() {
+    let mut cluster = Cluster::founded(3);
+    cluster.propose_one(1, b"kept");
+    cluster.pass(100);
+    cluster.lose_volume(3, 13);
+    cluster.pass(AFTER_MS - 200);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![]]);
+    assert_eq!(cluster.known_members(13), None, "it gets nothing before it is added");
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
+    assert_eq!(cluster.applied(13), [b"kept"]);
+    let successor = cluster.known_members(1).unwrap().member(ServerId(13)).unwrap().clone();
+    assert_eq!((successor.name, &*successor.address, successor.context), (Some(name(3)), "shop-3:1", vec![3]));
+    assert_eq!(cluster.notices_with("address"), [""; 0], "every address is right");
+}
+
+#[test]
+fn a_member_that_answers_is_never_replaced() {
+    let mut cluster = Cluster::founded(3);
+    cluster.start_at(3, 13);
+    cluster.pass(3 * AFTER_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn a_member_that_only_asks_for_votes_is_not_replaced() {
+    let mut cluster = Cluster::founded(3);
+    cluster.held.insert((1, 3));
+    cluster.start_at(3, 13);
+    cluster.pass(3 * AFTER_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn a_new_leader_counts_the_silence_anew() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.pass(AFTER_MS - 500);
+    cluster.make_leader(2);
+    cluster.pass(AFTER_MS - 500);
+    assert_eq!(cluster.seats(2), [vec![1, 2, 3], vec![]]);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(2), [vec![1, 2, 13], vec![]]);
+}
+
+#[test]
+fn a_sign_of_the_predecessor_cancels_its_replacement() {
+    let mut cluster = Cluster::founded(3);
+    cluster.held.extend([(3, 1), (3, 2)]);
+    cluster.start_at(3, 13);
+    cluster.hold_learner(1, 13);
+    cluster.held.clear();
+    cluster.pass(2 * AFTER_MS);
+    assert_eq!(cluster.seats(13), [vec![1, 2, 3], vec![13]], "it has caught up, and gets no vote");
+    cluster.kill(13);
+    cluster.pass(AFTER_MS + SOON_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn a_successor_gets_no_vote_before_it_has_caught_up() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.hold_learner(1, 13);
+    cluster.pass(2 * AFTER_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![13]]);
+    // It loses its volume, too.
+    cluster.lose_volume(3, 23);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 23], vec![]]);
+}
+
+#[test]
+fn a_slow_successor_holds_up_no_other() {
+    let mut cluster = Cluster::founded(5);
+    cluster.lose_volume(4, 24);
+    cluster.pass(500);
+    cluster.lose_volume(5, 15);
+    cluster.hold_learner(1, 24);
+    cluster.pass(AFTER_MS - 500);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 15], vec![24]]);
+    cluster.held.clear();
+    cluster.pass(2 * SOON_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 15, 24], vec![]]);
+}
+
+#[test]
+fn no_replacement_begins_while_the_others_lag() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.pass(AFTER_MS - 300);
+    cluster.held.insert((2, 1));
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn without_the_setting_no_member_is_replaced() {
+    let mut cluster = Cluster::of_places(3);
+    cluster.settings.get_mut(&1).unwrap().replace_after = None;
+    (1..=3).for_each(|place| cluster.start_at(place, place));
+    cluster.until_led();
+    cluster.make_leader(1);
+    cluster.lose_volume(3, 13);
+    cluster.pass(40_000);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![]]);
+    assert!(cluster.waits_for(13).contains("by hand"));
+
+    let add = add(3, 13, MemberRole::Voter);
+    assert!(cluster.change(vec![add.clone()]).contains("two voters would have the name shop-3"));
+    let changes = vec![add, MemberChange::Remove { id: ServerId(3) }];
+    let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(9) };
+    cluster.handle(1, Event::Request { group: GROUP, ticket: Ticket(1_000), request });
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
+    cluster.lose_volume(3, 3);
+    cluster.pass(SOON_MS);
+    assert!(cluster.waits_for(3).contains("by hand"), "an earlier volume says why it waits");
+}
+
+#[test]
+fn a_successor_may_have_a_lower_id() {
+    let mut cluster = Cluster::of_places(3);
+    [(1, 11), (2, 12), (3, 13)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
+    cluster.until_led();
+    cluster.lose_volume(3, 3);
+    cluster.pass(AFTER_MS + 2 * SOON_MS);
+    assert_eq!(cluster.seats(3), [vec![3, 11, 12], vec![]]);
+}
+
+#[test]
+fn a_replaced_directory_gets_its_place_back() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.pass(AFTER_MS + SOON_MS);
+    cluster.propose_one(1, b"meanwhile");
+    cluster.lose_volume(3, 3);
+    cluster.pass(AFTER_MS - 500);
+    assert!(cluster.waits_for(3).contains("server 13 has the place of shop-3"));
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(3), [vec![1, 2, 3], vec![]]);
+    assert_eq!(cluster.applied(3), [b"meanwhile"]);
+    assert_eq!(cluster.notices_with("removed"), [""; 0]);
+}
+
+#[test]
+fn a_directory_that_knows_no_member_finds_its_group() {
+    let mut cluster = Cluster::founded(3);
+    for place in [3, 2, 1] {
+        cluster.lose_volume(place, 10 + place);
+        cluster.pass(AFTER_MS + 2 * SOON_MS);
+    }
+    cluster.lose_volume(3, 3);
+    cluster.pass(AFTER_MS + 2 * SOON_MS);
+    assert_eq!(cluster.seats(3), [vec![3, 11, 12], vec![]]);
+}
+
+#[test]
+fn a_successor_that_was_dropped_asks_again() {
+    let mut cluster = Cluster::founded(5);
+    cluster.kill(5);
+    cluster.lose_volume(4, 14);
+    cluster.until_formed(14);
+    cluster.kill(14);
+    cluster.start_at(4, 4);
+    cluster.pass(AFTER_MS + SOON_MS);
+    assert_eq!(cluster.seats(1), [vec![1, 2, 3, 4, 5], vec![]]);
+    cluster.lose_volume(4, 14);
+    cluster.pass(AFTER_MS + SOON_MS);
+    assert_eq!(cluster.seats(14), [vec![1, 2, 3, 5, 14], vec![]]);
+}
+
+#[test]
+fn a_successor_is_found_at_the_address_of_its_member_or_of_its_founder() {
+    for (address, context) in [("shop-3:1", 3), ("elsewhere:1", 9)] {
+        let mut cluster = Cluster::founded(3);
+        cluster.kill(3);
+        cluster.settings.get_mut(&1).unwrap().founders[2] =
+            Founder { name: name(3), address: "elsewhere:1".into(), context: vec![9] };
+        [1, 2].into_iter().for_each(|place| cluster.lose_volume(place, place));
+        cluster.start_at(3, 13);
+        cluster.names.extend([("shop-3:1".into(), 0), ("elsewhere:1".into(), 0), (address.into(), 13)]);
+        cluster.pass(3 * AFTER_MS);
+        assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
+        let successor = cluster.known_members(13).unwrap().member(ServerId(13)).unwrap().clone();
+        assert_eq!((&*successor.address, successor.context), (address, vec![context]));
+    }
+}
+
+#[test]
+fn no_change_leaves_a_successor_without_its_voter() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.hold_learner(1, 13);
+    cluster.pass(100);
+    let [old, new] = [3, 13].map(|id| MemberChange::Remove { id: ServerId(id) });
+    for change in [old.clone(), MemberChange::SetRole { id: ServerId(3), role: MemberRole::Learner }] {
+        assert!(cluster.change(vec![change]).contains("server 13 is about to replace server 3"));
+    }
+    assert!(cluster.change(vec![old, new]).contains("MembersChanged"));
+}
+
+#[test]
+fn a_name_that_an_operator_removed_has_no_place() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.pass(AFTER_MS + SOON_MS);
+    cluster.kill(13);
+    assert!(cluster.change(vec![MemberChange::Remove { id: ServerId(13) }]).contains("MembersChanged"));
+    for server in [3, 23, 13] {
+        cluster.lose_volume(3, server);
+        cluster.pass(2 * AFTER_MS);
+        assert_eq!(cluster.seats(1), [vec![1, 2], vec![]]);
+        match server {
+            13 => assert!(cluster.driver(13).group_status(GROUP).unwrap().removed.is_some()),
+            _ => assert!(cluster.waits_for(server).contains("no member with the name shop-3")),
+        }
+    }
+}
+
+#[test]
+fn a_directory_of_another_lineage_gets_no_place() {
+    let mut cluster = Cluster::founded(3);
+    cluster.propose_one(1, b"the last copy");
+    cluster.pass(200);
+    let last = cluster.observed(3).last;
+    (1..=3).for_each(|place| cluster.kill(place));
+    (1..=3).for_each(|place| cluster.start_at(place, 10 + place));
+    cluster.until_led();
+    cluster.lose_volume(3, 3);
+    cluster.pass(3 * AFTER_MS);
+    assert_eq!([cluster.seats(11), cluster.seats(3)], [[vec![11, 12, 13], vec![]], [vec![1, 2, 3], vec![]]]);
+    assert_eq!(cluster.observed(3).last, last);
+    assert!(cluster.waits_for(3).contains("another lineage"));
+}
+
+#[test]
+fn a_successor_serves_no_read_before_it_votes() {
+    let mut cluster = Cluster::founded(3);
+    cluster.lose_volume(3, 13);
+    cluster.hold_learner(1, 13);
+    cluster.make_leader(2);
+    cluster.held.clear();
+    cluster.pass(AFTER_MS / 2);
+    assert_eq!(cluster.seats(13), [vec![1, 2, 3], vec![13]], "it has caught up");
+    assert_eq!(cluster.read_at(13), End::Ended(Outcome::NotApplied(NotApplied::Forming)));
+    cluster.pass(AFTER_MS);
+    assert!(matches!(cluster.read_at(13), End::Read(_)));
+}
+
+#[test]
+fn only_a_founder_gets_a_vote() {
+    let mut cluster = Cluster::of_places(1);
+    cluster.start_at(1, 1);
+    cluster.start_at(2, 2);
+    cluster.pass(SOON_MS);
+    let refusal = "`founders` does not name server 2 (shop-2)";
+    assert!(cluster.change(vec![add(2, 2, MemberRole::Voter)]).contains(refusal));
+    assert!(cluster.change(vec![add(2, 2, MemberRole::Learner)]).contains("MembersChanged"));
+    let promote = || vec![MemberChange::SetRole { id: ServerId(2), role: MemberRole::Voter }];
+    assert!(cluster.change(promote()).contains(refusal));
+
+    let second = Founder { name: name(2), address: "shop-2:1".into(), context: Vec::new() };
+    cluster.settings.get_mut(&1).unwrap().founders.push(second);
+    cluster.lose_volume(1, 1);
+    cluster.pass(SOON_MS);
+    assert!(cluster.change(promote()).contains("MembersChanged"));
+    // The setting is taken back.
+    cluster.settings.get_mut(&1).unwrap().founders.pop();
+    cluster.lose_volume(1, 1);
+    cluster.pass(100);
+    assert_eq!(cluster.notices_with(refusal).len(), 1);
+}
+
+/// Only a learner that is no founder is left, and the group is recovered there.
+fn recovered_at_a_learner() -> Cluster {
+    let mut cluster = Cluster::founded(3);
+    cluster.start_at(4, 4);
+    assert!(cluster.change(vec![add(4, 4, MemberRole::Learner)]).contains("MembersChanged"));
+    cluster.pass(SOON_MS);
+    (1..=4).for_each(|server| cluster.kill(server));
+    cluster.recover(4);
+    cluster
+}
+
+#[test]
+#[should_panic(expected = "add it to `founders` on every server, before you start any")]
+fn only_a_founder_continues_a_recovered_group() {
+    let mut cluster = recovered_at_a_learner();
+    cluster.start_at(4, 4);
+    cluster.pass(100);
+}
+
+#[test]
+fn empty_founders_wait_for_a_recovered_one() {
+    let mut cluster = recovered_at_a_learner();
+    let fourth = Founder { name: name(4), address: "shop-4:1".into(), context: Vec::new() };
+    cluster.settings.get_mut(&1).unwrap().founders.push(fourth);
+    cluster.start_at(4, 4);
+    (1..=3).for_each(|place| cluster.start_at(place, 10 + place));
+    cluster.pass(AFTER_MS);
+    assert_eq!((cluster.seats(4), cluster.known_members(11)), ([vec![4], vec![]], None));
+}
+
+#[test]
+fn a_server_without_a_leader_promises_no_place() {
+    let mut cluster = Cluster::founded(3);
+    [2, 3].into_iter().for_each(|place| cluster.lose_volume(place, 10 + place));
+    cluster.pass(AFTER_MS);
+    assert!(cluster.waits_for(13).contains("server 1 had the group and no leader"));
+}
+
+#[test]
+fn empty_servers_form_no_group_while_a_founder_has_it() {
+    for (kept, is_down) in [(1, false), (3, false), (1, true), (3, true)] {
+        let mut cluster = Cluster::founded(3);
+        let lost: Vec<_> = (1..=3).filter(|&place| place != kept).collect();
+        (1..=3).filter(|&place| place != kept || is_down).for_each(|place| cluster.kill(place));
+        lost.iter().for_each(|&place| cluster.start_at(place, 10 + place));
+        cluster.pass(3 * AFTER_MS);
+        assert!(lost.iter().all(|place| cluster.known_members(10 + place).is_none()), "{kept} {is_down}");
+    }
+}
+
+#[test]
+fn a_server_that_has_heard_of_the_group_forms_no_other() {
+    let mut cluster = Cluster::founded(3);
+    for place in [2, 3, 1] {
+        cluster.lose_volume(place, 10 + place);
+        cluster.pass(500);
+    }
+    cluster.pass(3 * AFTER_MS);
+    assert!([11, 12, 13].into_iter().all(|server| cluster.known_members(server).is_none()));
+    [2, 3].into_iter().for_each(|place| cluster.lose_volume(place, 10 + place));
+    cluster.until_led();
+}
+
+#[test]
+fn two_makers_never_form_two_groups() {
+    let mut cluster = Cluster::of_places(3);
+    (1..=3).for_each(|place| cluster.start_at(place, place));
+    cluster.until_formed(1);
+    // Only the maker has entry 1. It is cut off, its name passes on, and server 2 restarts.
+    cluster.held.extend([(1, 2), (1, 3), (11, 2)]);
+    cluster.kill(2);
+    cluster.start_at(2, 2);
+    cluster.break_streams(1, 3);
+    cluster.held.remove(&(11, 2));
+    cluster.start_at(1, 11);
+    cluster.until_formed(11);
+    // Server 2 has not got it, restarts again, and finds the first maker.
+    cluster.kill(2);
+    cluster.held = BTreeSet::from([(11, 2), (3, 2), (1, 3)]);
+    cluster.names.insert("shop-1:1".into(), 1);
+    cluster.start_at(2, 2);
+    cluster.pass(AFTER_MS);
+    assert_eq!(cluster.known_members(2), None);
+}
+
+/// The maker and server 2 have entry 1. Server 3 said that it is empty, and then met only the next maker.
+fn founder_turns_away(places: u64, pause_ms: u64) -> Cluster {
+    let mut cluster = Cluster::of_places(places);
+    (1..=places).for_each(|place| cluster.start_at(place, place));
+    cluster.until_formed(1);
+    cluster.kill(3);
+    cluster.until_formed(2);
+    cluster.pass(pause_ms);
+    (1..=places).for_each(|place| cluster.kill(place));
+    cluster.start_at(1, 11);
+    cluster.start_at(3, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.driver(3).shared.log.storage.promised().unwrap().maker, ServerId(11));
+    cluster
+}
+
+#[test]
+fn a_founder_keeps_its_vote_in_a_chosen_group() {
+    for (places, pause_ms) in [(3, 0), (3, SOON_MS), (4, SOON_MS)] {
+        let mut cluster = founder_turns_away(places, pause_ms);
+        (2..=places).filter(|&place| place != 3).for_each(|place| cluster.start_at(place, place));
+        cluster.pass(AFTER_MS + 3 * SOON_MS);
+        assert_eq!(cluster.seats(3), [Vec::from_iter((2..=places).chain([11])), vec![]], "{places} {pause_ms}");
+    }
+}
+
+#[test]
+fn a_later_maker_outbids_an_earlier_one_with_a_higher_id() {
+    let mut cluster = Cluster::of_places(3);
+    [(1, 11), (2, 2)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
+    cluster.pass(SOON_MS);
+    cluster.lose_volume(1, 1);
+    cluster.start_at(3, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(2), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn the_greatest_ballot_keeps_no_group_from_forming() {
+    let mut cluster = Cluster::of_places(3);
+    [(1, 11), (2, 2)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
+    cluster.pass(SOON_MS);
+    let (settings, cluster_id) = (&cluster.settings[&1], ClusterId::new("test").unwrap());
+    let digest = crate::endpoint::bootstrap::entry_one::digest_of_founders(
+        &cluster_id,
+        GROUP,
+        &settings.founders,
+        &GroupSettings::default(),
+    );
+    let greatest = PeerMessage::Founding { digest, ballot: Ballot { number: u64::MAX, maker: ServerId(11) } };
+    cluster.say(11, 2, &greatest);
+    cluster.pass(SOON_MS);
+    assert!(cluster.driver(2).shared.log.storage.promised().unwrap().number > 0);
+    cluster.lose_volume(1, 1);
+    cluster.start_at(3, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(2), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn a_maker_that_lost_its_address_keeps_no_founder_busy() {
+    let mut cluster = Cluster::of_places(3);
+    (1..=2).for_each(|place| cluster.start_at(place, place));
+    cluster.pass(SOON_MS);
+    let promised = cluster.driver(2).shared.log.storage.promised();
+    cluster.start_at(1, 11);
+    cluster.names.insert("shop-1:1".into(), 1);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.driver(2).shared.log.storage.promised(), promised, "the address does not lead to server 11 yet");
+    // Server 1 still runs, and dials.
+    cluster.names.insert("shop-1:1".into(), 11);
+    cluster.break_streams(1, 2);
+    cluster.pass(SOON_MS);
+    let promised = cluster.driver(2).shared.log.storage.promised();
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.driver(2).shared.log.storage.promised(), promised);
+    cluster.start_at(3, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.seats(11)[0].len(), 3);
+}
+
+#[test]
+fn a_passing_maker_does_not_keep_a_new_group_from_forming() {
+    let mut cluster = Cluster::founded(3);
+    let group = GroupId(GROUP.0 + 1);
+    cluster.groups = 2;
+    cluster.handle(2, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+    // The volume of the maker is away, and comes back before it is replaced.
+    cluster.lose_volume(1, 11);
+    cluster.pass(SOON_MS);
+    cluster.lose_volume(1, 1);
+    cluster.handle(3, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+    cluster.pass(2 * SOON_MS);
+    assert!(cluster.leader_of(group).is_some());
+}
+
+#[test]
+fn the_former_ids_of_a_founder_are_not_dialled_for_ever() {
+    let mut cluster = Cluster::of_places(3);
+    (1..=2).for_each(|place| cluster.start_at(place, place));
+    cluster.pass(SOON_MS);
+    for new in 12..20 {
+        cluster.pass(5);
+        cluster.lose_volume(2, new);
+    }
+    cluster.pass(SOON_MS);
+    cluster.servers.get_mut(&1).unwrap().dialled.clear();
+    cluster.pass(SOON_MS);
+    assert!(!cluster.servers[&1].dialled.contains(&"shop-2:1".to_owned()));
+}
+
+#[test]
+fn founders_with_other_lists_form_no_group() {
+    let mut cluster = Cluster::of_places(2);
+    cluster.start_at(1, 1);
+    cluster.settings.get_mut(&1).unwrap().founders[0].context = vec![9];
+    cluster.start_at(2, 2);
+    cluster.pass(SOON_MS);
+    for server in [1, 2] {
+        assert!(cluster.waits_for(server).contains("different `founders`"));
+    }
+}
+
+#[test]
+fn a_directory_under_another_name_is_refused() {
+    let mut cluster = Cluster::founded(3);
+    cluster.kill(3);
+    cluster.start_at(4, 3);
+    cluster.pass(SOON_MS);
+    assert_eq!(cluster.driver(3).server_status().connected_peers, []);
+    assert!(cluster.servers[&3].notices.iter().any(|notice| notice.to_string().contains("another name")));
+}

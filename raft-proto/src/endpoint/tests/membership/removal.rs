@@ -1,0 +1,38 @@
+//! A server after its removal from the group.
+
+use crate::endpoint::NotApplied;
+use crate::endpoint::tests::*;
+use crate::types::MemberChange;
+
+const REMOVED: End = End::Ended(Outcome::NotApplied(NotApplied::Removed));
+
+#[test]
+fn a_removed_server_ends_requests_also_after_a_restart() {
+    let mut cluster = Cluster::new(3);
+    let (leader, removed, _) = cluster.roles();
+    let (changes, give_up_after) = (vec![MemberChange::Remove { id: ServerId(removed) }], Duration::MAX);
+    let request = Request::ChangeMembers { changes, give_up_after };
+    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    cluster.pass(100);
+    for _ in 0..2 {
+        let (read, command) = (cluster.read(removed), cluster.propose_one(removed, b"no"));
+        cluster.pass(100);
+        // Its former leader does not answer any more. So a request that went there would never end.
+        assert_eq!((cluster.end_of(removed, read), cluster.end_of(removed, command)), (Some(&REMOVED), Some(&REMOVED)));
+        cluster.kill(removed);
+        cluster.start(removed);
+        // It asks for votes, and is told.
+        cluster.pass(3_000);
+    }
+}
+
+#[test]
+fn addresses_have_a_host_and_a_port() {
+    for address in ["host:1", "10.0.0.1:7100", "[::1]:65535"] {
+        assert_eq!(MemberArgument::check_address(address), Ok(()), "{address}");
+    }
+    let long = format!("{}:1", "a".repeat(MemberArgument::MAX_ADDRESS_BYTES));
+    for address in ["", "host", ":7100", "host:", "host:0", "host:65536", "host:http", "a\nb:1", "\x1b[2J:1", &long] {
+        assert!(MemberArgument::check_address(address).is_err(), "{address}");
+    }
+}

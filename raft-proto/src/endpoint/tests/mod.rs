@@ -1,0 +1,557 @@
+//! Whole drivers in one process. The tests play the host, the disks and the network, and set the time.
+
+mod attempts;
+mod digests;
+mod disk;
+mod elections;
+mod forwarding;
+mod groups;
+mod limits;
+mod many_leaders;
+mod membership;
+mod payloads;
+mod peers;
+mod rest;
+mod wall_time;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{
+    ConnectionId, Consistency, Driver, Effect, Event, Frame, Me, MemberArgument, Notice, Outcome, Report, Request,
+    Role, Settings, StartHow, Ticket, core_messages,
+};
+use crate::apply::{Applier, Outcome as RequestOutcome, Results, Sessions, Stop};
+use crate::memory_disk::Disk;
+use crate::types::{
+    ClusterId, Commands, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, Index, Message,
+    NewEntry, ReadPoint, ServerId, SnapshotSection, Time,
+};
+
+const GROUP: GroupId = GroupId(7);
+
+/// How a request ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum End {
+    /// The proposal was applied as the entry at this index, with this payload.
+    Applied(Index, Bytes),
+    /// The read may be answered once this index is applied.
+    Read(ReadPoint),
+    /// In another way.
+    Ended(Outcome),
+}
+
+/// One server, and what its host has seen.
+struct Server {
+    driver: Driver,
+    /// The commands that it applied.
+    applied: Vec<Entry>,
+    /// The kinds of the entries in each batch that it was given.
+    batches: Vec<Vec<EntryKind>>,
+    /// What its host was notified of.
+    notices: Vec<Notice>,
+    /// The addresses that it dialled.
+    dialled: Vec<String>,
+    /// How its requests ended, by ticket.
+    ends: BTreeMap<u64, End>,
+    next_accepted: u64,
+    /// What decides about the committed entries of each group.
+    appliers: BTreeMap<GroupId, Applier<Ticket>>,
+}
+
+/// One connection: first the server that dialled, then the one that accepted, each with its own id for the connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Stream {
+    ends: [(u64, ConnectionId); 2],
+}
+
+/// The messages of cores in one frame.
+struct Said {
+    from: u64,
+    to: u64,
+    messages: Vec<(GroupId, Message)>,
+}
+
+/// Servers with the same groups, and the network between them.
+struct Cluster {
+    servers: BTreeMap<u64, Server>,
+    files: BTreeMap<u64, Disk>,
+    settings: BTreeMap<u64, Settings>,
+    streams: BTreeSet<Stream>,
+    /// The server at each address that is not `host:ID`.
+    names: BTreeMap<String, u64>,
+    /// How many groups each server has. Their ids begin at [`GROUP`].
+    groups: u64,
+    /// The messages that cores have sent, by frames.
+    said: Vec<Said>,
+    /// How many snapshots of each group have begun, at all servers.
+    snapshots: BTreeMap<GroupId, usize>,
+    /// Frames in the network: sender, receiver, the receiver's id for the connection, and bytes.
+    wire: VecDeque<(u64, u64, ConnectionId, Bytes)>,
+    /// Frames from the first server of a pair to the second are not delivered.
+    held: BTreeSet<(u64, u64)>,
+    /// The digest that the host of each server gives at every request; `None` if it gives none.
+    digests: BTreeMap<u64, Option<u64>>,
+    now: Time,
+    last_tag: u64,
+    /// The length of a snapshot of any state machine, in bytes.
+    state_bytes: usize,
+    /// If the state machines have nothing to give for their snapshots yet: how often they have said so.
+    not_yet: Option<usize>,
+    /// If the snapshot of any state machine is a file: its content.
+    state_file: Option<Bytes>,
+    /// How many bytes all servers have sent.
+    sent_bytes: usize,
+    /// The disk of this server has not finished these syncs of received snapshots.
+    slow_sync: Option<(u64, Vec<(DiskWorkId, DiskWork)>)>,
+    /// The disk of this server has not finished these writes to the log.
+    slow_log: Option<(u64, Vec<(DiskWorkId, DiskWork)>)>,
+    /// The state machine of this server stands still. It will report this when it goes on.
+    still_machine: Option<(u64, Vec<Event>)>,
+    /// Reads from a disk end 5 ms later: the server, and the work. `None`: at once.
+    slow_reads: Option<Vec<(u64, DiskWorkId, DiskWork)>>,
+    /// How many bytes the operating systems take from all servers together every 5 ms. `None`: everything at once.
+    link_bytes: Option<usize>,
+    /// What servers said on connections that a test made itself: server, its id for the connection, and bytes. `None`:
+    /// the server closed it.
+    to_tests: Vec<(u64, ConnectionId, Option<Bytes>)>,
+    /// What they have not taken yet: sender, the sender's id for the connection, and bytes.
+    untaken: VecDeque<(u64, ConnectionId, usize)>,
+}
+
+impl Cluster {
+    /// A group of `count` voters, with a leader that all others follow.
+    fn new(count: u64) -> Self {
+        Self::with_settings(count, |_, _| {})
+    }
+
+    fn with_settings(count: u64, change: impl Fn(u64, &mut Settings)) -> Self {
+        Self::of_groups(count, 1, change)
+    }
+
+    /// `count` servers with the same groups. Each group has a leader that all others follow.
+    fn of_groups(count: u64, groups: u64, change: impl Fn(u64, &mut Settings)) -> Self {
+        let mut cluster = Self::unstarted(count, groups, change);
+        (1..=count).for_each(|id| cluster.start(id));
+        cluster.until_led();
+        cluster
+    }
+
+    /// The same servers with empty disks, before they start.
+    fn unstarted(count: u64, groups: u64, change: impl Fn(u64, &mut Settings)) -> Self {
+        let settings_of = |id| {
+            let mut settings = Settings { segment_bytes: 1 << 20, ..Settings::default() };
+            change(id, &mut settings);
+            (id, settings)
+        };
+        Self {
+            servers: BTreeMap::new(),
+            files: (1..=count).map(|id| (id, Disk::default())).collect(),
+            settings: (1..=count).map(settings_of).collect(),
+            streams: BTreeSet::new(),
+            names: BTreeMap::new(),
+            groups,
+            said: Vec::new(),
+            snapshots: BTreeMap::new(),
+            wire: VecDeque::new(),
+            held: BTreeSet::new(),
+            digests: BTreeMap::new(),
+            now: Time(0),
+            last_tag: 0,
+            state_bytes: 5,
+            not_yet: None,
+            state_file: None,
+            sent_bytes: 0,
+            slow_sync: None,
+            slow_log: None,
+            still_machine: None,
+            slow_reads: None,
+            link_bytes: None,
+            untaken: VecDeque::new(),
+            to_tests: Vec::new(),
+        }
+    }
+
+    /// Starts a server, for the first time or again.
+    fn start(&mut self, id: u64) {
+        let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
+        let seed = [id as u8 + (16 * self.last_tag % 240) as u8; 32];
+        let files = self.files.get_mut(&id).expect("a directory");
+        let driver = Driver::open(self.settings[&id].clone(), me, files, seed).expect("a directory");
+        self.servers.insert(id, Server::new(driver));
+        let members = self.files.keys().map(|&id| MemberArgument::new(ServerId(id), format!("host:{id}")));
+        let how = StartHow::Bootstrap { members: members.collect(), settings: GroupSettings::default() };
+        for group in self.group_ids() {
+            self.handle(id, Event::StartGroup { group, how: how.clone(), applied: 0 });
+        }
+        self.settle();
+    }
+
+    fn group_ids(&self) -> Vec<GroupId> {
+        (0..self.groups).map(|offset| GroupId(GROUP.0 + offset)).collect()
+    }
+
+    /// Kills the process of a server.
+    fn kill(&mut self, id: u64) {
+        self.servers.remove(&id);
+        let others = self.files.keys().copied().filter(|&other| other != id).collect::<Vec<_>>();
+        others.into_iter().for_each(|other| self.break_streams(id, other));
+    }
+
+    fn driver(&mut self, id: u64) -> &mut Driver {
+        &mut self.servers.get_mut(&id).expect("a server").driver
+    }
+
+    fn handle(&mut self, id: u64, event: Event) {
+        let now = self.now;
+        self.driver(id).handle(now, event);
+    }
+
+    /// Ends the turn of a server, and carries out its effects. A server that has nothing to do must not ask for another
+    /// turn at once: its loop would never sleep.
+    fn end_turn(&mut self, id: u64) {
+        let now = self.now;
+        let Some(server) = self.servers.get_mut(&id) else { return };
+        server.driver.flush(now);
+        let mut idle_turns = 0;
+        while idle_turns < 10 {
+            let effects = self.driver(id).take_effects();
+            if effects.is_empty() && self.driver(id).deadline() > now {
+                return;
+            }
+            idle_turns = if effects.is_empty() { idle_turns + 1 } else { 0 };
+            effects.into_iter().for_each(|effect| self.carry_out(id, effect));
+            self.driver(id).flush(now);
+        }
+        panic!("server {id} asks for turns without end");
+    }
+
+    fn carry_out(&mut self, id: u64, effect: Effect) {
+        let server = self.servers.get_mut(&id).expect("a server");
+        match effect {
+            Effect::Disk { id: work_id, work } => {
+                if let (DiskWork::WriteLog { .. }, Some((of, writes))) = (&work, &mut self.slow_log)
+                    && *of == id
+                {
+                    return writes.push((work_id, work));
+                }
+                if let (DiskWork::Read { .. }, Some(reads)) = (&work, &mut self.slow_reads) {
+                    return reads.push((id, work_id, work));
+                }
+                let is_sync =
+                    |step: &DiskStep| matches!(step, DiskStep::Sync { file } if file.0.starts_with("incoming-"));
+                if let DiskWork::Job(steps) = &work
+                    && let Some((_, waiting)) = self.slow_sync.as_mut().filter(|(of, _)| *of == id)
+                    && steps.iter().any(is_sync)
+                {
+                    return waiting.push((work_id, work));
+                }
+                let result = self.files.get_mut(&id).expect("a directory").perform(work);
+                self.handle(id, Event::Disk { id: work_id, result });
+            }
+            Effect::Dial { connection, address, .. } => {
+                let to = self.names.get(&address).copied();
+                let to = to.unwrap_or_else(|| address["host:".len()..].parse().expect("an id"));
+                server.dialled.push(address);
+                self.dial(id, connection, to);
+            }
+            Effect::Send { connection, frame } => self.send(id, connection, &frame),
+            Effect::Close { connection } => self.end_stream(id, connection),
+            Effect::Apply { group, entries, tickets } => self.apply(id, group, entries, tickets),
+            Effect::Complete { tickets, outcome, .. } => {
+                tickets.into_iter().for_each(|ticket| server.end(ticket, End::Ended(outcome.clone())));
+            }
+            Effect::ReadReady { ticket, after, .. } => server.end(ticket, End::Read(after)),
+            Effect::Started { result, .. } => result.expect("the group starts"),
+            Effect::BeginSnapshot { group, .. } => *self.snapshots.entry(group).or_default() += 1,
+            Effect::SnapshotMore { group } if self.state_file.is_some() => self.give_file(id, group),
+            Effect::SnapshotMore { group } => {
+                self.not_yet = self.not_yet.map(|count| count + 1);
+                assert!(self.not_yet < Some(10_000), "server {id} asks for a snapshot without end");
+                let (section, is_last) = (SnapshotSection::Host, self.not_yet.is_none());
+                let bytes = Bytes::from(vec![b's'; if is_last { self.state_bytes } else { 0 }]);
+                self.handle(id, Event::Report { group, report: Report::SnapshotChunk { section, bytes, is_last } });
+            }
+            Effect::Restore { group, meta, .. } => {
+                let applier = server.appliers.entry(group).or_insert_with(|| Applier::new(ServerId(id), 0));
+                applier.restored(Sessions::default(), &meta);
+                let restored = Event::Report { group, report: Report::Restored { index: meta.position.index } };
+                match self.still_machine.as_mut().filter(|(of, _)| *of == id) {
+                    Some((_, reports)) => reports.push(restored),
+                    None => self.handle(id, restored),
+                }
+            }
+            Effect::Notice(notice) => server.notices.push(notice),
+            Effect::ReleaseSnapshot { .. } | Effect::EndReads { .. } | Effect::Repeating { .. } => {}
+            other => panic!("unexpected effect: {other:?}"),
+        }
+    }
+
+    /// Plays the host: applies a batch, whose commands have no results, and reports that. Answers a digest request.
+    fn apply(&mut self, id: u64, group: GroupId, entries: Vec<Entry>, tickets: Vec<(u32, Ticket)>) {
+        let server = self.servers.get_mut(&id).expect("a server");
+        server.batches.push(entries.iter().map(|entry| entry.kind).collect());
+        server.applied.extend(entries.iter().filter(|entry| entry.kind == EntryKind::Commands).cloned());
+        let applier = server.appliers.entry(group).or_insert_with(|| Applier::new(ServerId(id), 0));
+        let mut results = Results::new(0);
+        let batch = applier.committed(entries, tickets);
+        batch.begin(&mut results);
+        let mut applied = applier.applied(batch, &results, None);
+        let mut reports = vec![Report::Applied(applier.reached(), applier.clock())];
+        reports.extend(applied.stop.take().map(Report::Stopped));
+        if let Some(request) = applied.digest_request {
+            let digest = self.digests.get(&id).copied().flatten();
+            let digest = digest.map(|digest| applier.digested(request.index, digest.into()));
+            reports.push(Report::Digested { index: request.index, digest: Ok(digest) });
+        }
+        let mut ends = Vec::new();
+        applied.end_requests(&mut results, |ticket, requests| {
+            assert_eq!(requests.of(0, 0).outcome, RequestOutcome::Applied);
+            let entry = requests.entry();
+            ends.push((ticket, End::Applied(entry.index, Bytes::copy_from_slice(command_in(entry)))));
+        });
+        ends.into_iter().for_each(|(ticket, end)| server.end(ticket, end));
+        for report in reports {
+            let report = Event::Report { group, report };
+            match self.still_machine.as_mut().filter(|(of, _)| *of == id) {
+                Some((_, reports)) => reports.push(report),
+                None => self.handle(id, report),
+            }
+        }
+    }
+
+    /// The reads end that began before.
+    fn end_reads(&mut self) {
+        for (server, id, work) in self.slow_reads.as_mut().map(std::mem::take).unwrap_or_default() {
+            if self.servers.contains_key(&server) {
+                let result = self.files.get_mut(&server).expect("a directory").perform(work);
+                self.handle(server, Event::Disk { id, result });
+            }
+        }
+    }
+
+    /// The slow disk finishes what waits for it.
+    fn end_slow_work(&mut self) {
+        let Some((server, waiting)) = self.slow_sync.take().or(self.slow_log.take()) else { return };
+        for (id, work) in waiting {
+            self.carry_out(server, Effect::Disk { id, work });
+        }
+    }
+
+    fn dial(&mut self, from: u64, connection: ConnectionId, to: u64) {
+        let Some(server) = self.servers.get_mut(&to) else {
+            return self.handle(from, Event::Closed { connection, refused: true });
+        };
+        let accepted = ConnectionId(server.next_accepted);
+        server.next_accepted += 2;
+        self.streams.insert(Stream { ends: [(from, connection), (to, accepted)] });
+        self.handle(to, Event::Accepted { connection: accepted, authenticated: None });
+        self.handle(from, Event::Dialled { connection, authenticated: None });
+    }
+
+    fn send(&mut self, from: u64, connection: ConnectionId, frame: &Frame) {
+        self.sent_bytes += frame.len();
+        let end = self.streams.iter().find_map(|stream| stream.other_end(from, connection));
+        if let Some((to, at)) = end {
+            self.said.push(Said { from, to, messages: core_messages(frame) });
+            self.wire.push_back((from, to, at, frame.to_bytes()));
+        } else {
+            self.to_tests.push((from, connection, Some(frame.to_bytes())));
+        }
+        match self.link_bytes {
+            None => self.handle(from, Event::Sent { connection, bytes: frame.len() }),
+            Some(_) => self.untaken.push_back((from, connection, frame.len())),
+        }
+    }
+
+    /// The operating systems take the bytes of 5 ms.
+    fn take_sent(&mut self) {
+        let mut left = self.link_bytes.unwrap_or(usize::MAX);
+        while let Some((from, connection, bytes)) = self.untaken.pop_front_if(|(.., bytes)| *bytes <= left) {
+            left -= bytes;
+            if self.servers.contains_key(&from) {
+                self.handle(from, Event::Sent { connection, bytes });
+            }
+        }
+    }
+
+    /// A server closes a connection. The other end gets the frames that are on their way, and is notified. Held frames are
+    /// lost, and so are those to the server that closed.
+    fn end_stream(&mut self, id: u64, connection: ConnectionId) {
+        let found = self.streams.iter().copied().find(|stream| stream.other_end(id, connection).is_some());
+        let Some(stream) = found else { return self.to_tests.push((id, connection, None)) };
+        self.streams.remove(&stream);
+        for (server, end) in stream.ends {
+            let is_to_end = |&(_, to, at, _): &(u64, u64, ConnectionId, Bytes)| (to, at) == (server, end);
+            let (frames, others) = std::mem::take(&mut self.wire).into_iter().partition(is_to_end);
+            self.wire = others;
+            if (server, end) == (id, connection) || !self.servers.contains_key(&server) {
+                continue;
+            }
+            let frames: VecDeque<_> = frames;
+            for (from, to, _, bytes) in frames {
+                if !self.held.contains(&(from, to)) {
+                    self.handle(server, Event::Received { connection: end, bytes });
+                }
+            }
+            self.handle(server, Event::Closed { connection: end, refused: false });
+        }
+    }
+
+    /// Breaks all connections between two servers. Both ends are notified.
+    fn break_streams(&mut self, left: u64, right: u64) {
+        self.break_dialled(left, right);
+        self.break_dialled(right, left);
+    }
+
+    /// Breaks the connections that `from` dialled to `to`.
+    fn break_dialled(&mut self, from: u64, to: u64) {
+        let broken: Vec<_> =
+            self.streams.iter().copied().filter(|stream| stream.ends.map(|(id, _)| id) == [from, to]).collect();
+        for stream in broken {
+            self.streams.remove(&stream);
+            for (server, connection) in stream.ends {
+                self.wire.retain(|&(_, to, at, _)| (to, at) != (server, connection));
+                if self.servers.contains_key(&server) {
+                    self.handle(server, Event::Closed { connection, refused: false });
+                }
+            }
+        }
+    }
+
+    /// Delivers frames until only held ones are left.
+    fn settle(&mut self) {
+        while self.deliver_one() {}
+    }
+
+    /// Ends the turns of all servers, and delivers the next frame. False if only held ones are left.
+    fn deliver_one(&mut self) -> bool {
+        self.servers.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.end_turn(id));
+        let free = self.wire.iter().position(|(from, to, ..)| !self.held.contains(&(*from, *to)));
+        let Some((_, to, connection, bytes)) = free.and_then(|at| self.wire.remove(at)) else { return false };
+        if self.servers.contains_key(&to) {
+            self.handle(to, Event::Received { connection, bytes });
+        }
+        true
+    }
+
+    /// Lets time pass.
+    fn pass(&mut self, milliseconds: u64) {
+        for _ in 0..milliseconds.div_ceil(5) {
+            self.now = self.now + Duration::from_millis(5);
+            self.take_sent();
+            self.end_reads();
+            self.settle();
+        }
+    }
+
+    fn leader(&self) -> Option<u64> {
+        self.leader_of(GROUP)
+    }
+
+    fn leader_of(&self, group: GroupId) -> Option<u64> {
+        let observed = |server: &Server| server.driver.observe(group);
+        let leads = |server: &&Server| observed(server).is_some_and(|it| it.role == Role::Leader);
+        let leader = self.servers.values().filter(leads).max_by_key(|server| observed(server).map(|it| it.term))?;
+        Some(leader.driver.shared.server.me.id.0)
+    }
+
+    /// Waits until each group has a leader that all others follow. Returns the leader of [`GROUP`].
+    fn until_led(&mut self) -> u64 {
+        for _ in 0..1_000 {
+            self.pass(10);
+            let is_led = |group| {
+                let Some(leader) = self.leader_of(group).map(ServerId) else { return false };
+                let observed = self.servers.values().map(|server| server.driver.observe(group));
+                observed.into_iter().all(|it| it.is_some_and(|it| it.leader == Some(leader) && it.commit > 1))
+            };
+            if self.group_ids().into_iter().all(is_led) {
+                return self.leader().expect("a leader");
+            }
+        }
+        panic!("no leader was elected");
+    }
+
+    /// The leader and two followers.
+    fn roles(&self) -> (u64, u64, u64) {
+        let leader = self.leader().expect("a leader");
+        let mut others = self.servers.keys().copied().filter(|&id| id != leader);
+        (leader, others.next().expect("a follower"), others.next().expect("another"))
+    }
+
+    /// A host proposes these commands within one turn. Returns their tickets.
+    fn propose(&mut self, id: u64, commands: &[&[u8]]) -> Vec<u64> {
+        self.propose_in(GROUP, id, commands)
+    }
+
+    fn propose_in(&mut self, group: GroupId, id: u64, commands: &[&[u8]]) -> Vec<u64> {
+        let tags: Vec<u64> = commands.iter().zip(self.last_tag + 1..).map(|(_, tag)| tag).collect();
+        self.last_tag += commands.len() as u64;
+        let entries = tags.iter().zip(commands).map(|(&tag, command)| (Ticket(tag), NewEntry::command(None, command)));
+        self.handle(id, Event::Propose { group, entries: entries.collect(), deadline: None });
+        tags
+    }
+
+    fn propose_one(&mut self, id: u64, command: &[u8]) -> u64 {
+        self.propose(id, &[command])[0]
+    }
+
+    fn read(&mut self, id: u64) -> u64 {
+        self.last_tag += 1;
+        let ticket = Ticket(self.last_tag);
+        self.handle(
+            id,
+            Event::Request {
+                group: GROUP,
+                ticket,
+                request: Request::Read { consistency: Consistency::Linearizable, deadline: None },
+            },
+        );
+        self.last_tag
+    }
+
+    fn end_of(&self, id: u64, tag: u64) -> Option<&End> {
+        self.servers[&id].ends.get(&tag)
+    }
+
+    /// The commands that a server has applied.
+    fn applied(&self, id: u64) -> Vec<&[u8]> {
+        self.servers[&id].applied.iter().map(command_in).collect()
+    }
+}
+
+/// The only command in an entry; nothing if it has none.
+fn command_in(entry: &Entry) -> &[u8] {
+    let command = Commands::read(&entry.payload).and_then(|commands| commands.iter().next());
+    command.map_or(&[], |command| &entry.payload[command.range])
+}
+
+impl Server {
+    fn new(driver: Driver) -> Self {
+        Self {
+            driver,
+            applied: Vec::new(),
+            batches: Vec::new(),
+            notices: Vec::new(),
+            dialled: Vec::new(),
+            ends: BTreeMap::new(),
+            next_accepted: 1,
+            appliers: BTreeMap::new(),
+        }
+    }
+
+    fn end(&mut self, ticket: Ticket, end: End) {
+        let before = self.ends.insert(ticket.0, end);
+        assert_eq!(before, None, "request {} ends once", ticket.0);
+    }
+}
+
+impl Stream {
+    /// The other end of the connection, if the given one is one of its ends.
+    fn other_end(&self, id: u64, connection: ConnectionId) -> Option<(u64, ConnectionId)> {
+        let at = self.ends.iter().position(|end| *end == (id, connection))?;
+        Some(self.ends[1 - at])
+    }
+}

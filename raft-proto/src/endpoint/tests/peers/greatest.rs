@@ -1,0 +1,268 @@
+//! Messages that a correct server could send, with the greatest value that each field may have. None of them may use up what
+//! only grows: then the group could not go on, whatever happens to the sender.
+
+use crate::endpoint::peers::validation::{GroupViolation, check};
+use crate::endpoint::tests::*;
+use crate::endpoint::{Observed, Recovery, RecoveryRequest, inspect};
+use crate::raft::Raft;
+use crate::storage::{Record, Storage, StorageOptions};
+use crate::transport::{PeerMessage, RequestId};
+use crate::types::{
+    Configuration, HardState, Incarnation, Lineage, LogTime, MAX_INDEX, MAX_REVISION_FLOOR, MAX_TERM, Position,
+    QuorumRecovery, SnapshotMeta, WallTime,
+};
+
+const LAST: u64 = MAX_INDEX - 1;
+const DAY: LogTime = LogTime(24 * 3_600_000_000_000);
+
+impl Cluster {
+    fn raft(&mut self, id: u64) -> &Raft {
+        self.driver(id).groups.get(GROUP).and_then(|slot| slot.core.raft()).expect("a formed group")
+    }
+
+    fn configuration(&mut self, id: u64) -> Configuration {
+        (**self.raft(id).configuration()).clone()
+    }
+
+    /// Writes records to the disk of a server that does not run.
+    fn write(&mut self, id: u64, records: impl IntoIterator<Item = Record>) {
+        let options = StorageOptions {
+            cluster: ClusterId::new("test").expect("a name"),
+            server: ServerId(id),
+            segment_bytes: 1 << 20,
+            planned_bytes: u64::MAX,
+            batch_bytes: 1 << 16,
+            ignores_refusal: false,
+            tail_bytes: 1 << 20,
+        };
+        let files = self.files.get_mut(&id).expect("a directory");
+        let (mut storage, _) = Storage::open(options, files, [id as u8; 32]).expect("a directory");
+        let mut records = records.into_iter();
+        loop {
+            storage.write_next();
+            let work = storage.take_work();
+            if work.is_empty() {
+                let Some(record) = records.next() else { return };
+                storage.append(record);
+            }
+            work.into_iter().for_each(|(id, work)| storage.complete(id, files.perform(work)));
+            storage.take_events();
+        }
+    }
+
+    /// Whether the group goes on without the confused member, after a restart of all servers, and with a new member. And
+    /// whether nothing is used up.
+    fn goes_on(&mut self, confused: u64) -> Result<(), String> {
+        let others: Vec<_> = (1..=3).filter(|&id| id != confused).collect();
+        self.serves(&[1, 2, 3])?;
+        self.kill(confused);
+        self.serves(&others)?;
+        others.iter().for_each(|&id| self.kill(id));
+        (1..=3).for_each(|id| self.start(id));
+        self.serves(&[1, 2, 3])?;
+        self.start_joiner(4, 4);
+        self.add_4();
+        self.serves(&[1, 2, 3, 4])?;
+        let raft = self.raft(4);
+        let (log_time, number, last) = (raft.last_log_time(), raft.last_revision(), raft.last());
+        let is_used_up = log_time > DAY || number > 100 || last.index > 100 || last.term > 1 << 24;
+        if is_used_up { Err(format!("{last:?}, number {number}, {log_time:?}")) } else { Ok(()) }
+    }
+}
+
+/// Allowed messages to a server in this state, by the field with the greatest value.
+fn greatest(configuration: &Configuration, to: &Observed) -> Vec<(&'static str, PeerMessage)> {
+    let (term, last) = (to.term, to.last);
+    let next = Position { term: term + 1, index: last.index + 1 };
+    let append =
+        |entry| Message::Append { term: next.term, number: u64::MAX, previous: last, commit: 0, entries: vec![entry] };
+    let heartbeat =
+        |round, log_time| Message::Heartbeat { term: next.term, round, commit: 0, log_time: LogTime(log_time) };
+    let recovery = QuorumRecovery {
+        options: Default::default(),
+        configuration: configuration.clone(),
+        cluster: ClusterId::new("test").expect("a name"),
+        group: GROUP,
+        identity: configuration.members[0].identity,
+        incarnation: Incarnation { number: 1, nonce: 1, mac: [0; 16] },
+        former_lineage: Lineage([0; 32]),
+        former_configuration: configuration.clone(),
+        former_term: term,
+        kept: last,
+        kept_revision: 0,
+        dropped: 0,
+        committed: last.index,
+    };
+    let recovery = NewEntry::of_engine(EntryKind::Recovery, crate::codec::encode(&recovery).into());
+    let messages = [
+        ("the log time of a heartbeat", heartbeat(1, LAST)),
+        ("the round of a heartbeat", heartbeat(LAST, 0)),
+        ("the log time of an entry", append(Entry::new(next, LogTime(LAST), EntryKind::NoOp, Bytes::new()))),
+        ("the number of a recovery", append(Entry::numbered(next, LogTime(0), LAST, recovery))),
+        ("the last index of a candidate", {
+            Message::Vote { term: next.term, last: Position { term, index: LAST }, is_transfer: true }
+        }),
+        ("the index of a removal", Message::Removed { index: LAST }),
+        ("the term of an answer", Message::VoteReply { term: MAX_TERM - 1, granted: false, clock: WallTime(u64::MAX) }),
+    ];
+    messages.into_iter().map(|(what, message)| (what, PeerMessage::Raft(message))).collect()
+}
+
+#[test]
+fn the_greatest_allowed_values_use_nothing_up() {
+    let mut cluster = Cluster::new(3);
+    let count = greatest(&cluster.configuration(1), &cluster.observed(1)).len();
+    let mut found = Vec::new();
+    for number in 0..count {
+        let mut cluster = Cluster::new(3);
+        let (leader, confused, follower) = cluster.roles();
+        let mut what = "";
+        for victim in [follower, leader] {
+            let message;
+            (what, message) = greatest(&cluster.configuration(victim), &cluster.observed(victim)).swap_remove(number);
+            cluster.forge(confused, victim, &message);
+        }
+        if let Err(failure) = cluster.goes_on(confused) {
+            found.push(format!("{what}: {failure}"));
+        }
+    }
+    assert!(found.is_empty(), "{} of {count} work:\n{}", found.len(), found.join("\n"));
+}
+
+#[test]
+fn a_snapshot_uses_up_neither_indexes_nor_revisions() {
+    let mut cluster = Cluster::new(3);
+    let (_, confused, follower) = cluster.roles();
+    let (configuration, to) = (cluster.configuration(follower), cluster.observed(follower));
+    let formed =
+        cluster.driver(follower).groups.get(GROUP).and_then(|slot| slot.core.active()).expect("a formed group");
+    let check = |index, last_revision| {
+        let meta = SnapshotMeta {
+            position: Position { term: to.term, index },
+            log_time: LogTime(0),
+            last_revision,
+            configuration: Box::new(configuration.clone()),
+            configuration_index: 1,
+            file_bytes: 100,
+            file_crc: 0,
+            hashes_end: 0,
+        };
+        let entry_one = formed.entry_one.clone();
+        let offer = PeerMessage::SnapshotStart { term: to.term + 1, number: 1, meta, entry_one };
+        check(&formed.raft, ServerId(confused), &offer)
+    };
+    let (index, known) = (to.last.index + 1, to.last.index);
+    assert_eq!(check(index, 0), Ok(()));
+    assert_eq!(check(LAST, 0), Err(GroupViolation::Step { what: "index", value: LAST, known }));
+    assert_eq!(
+        check(index, LAST),
+        Err(GroupViolation::Step { what: "revision", value: LAST, known: MAX_REVISION_FLOOR })
+    );
+    assert_eq!(check(index, MAX_REVISION_FLOOR + 1), Ok(()), "a recovery may have had the highest floor");
+}
+
+/// The leader once took a request for a repetition if its number was lower than that of a request before. So one forged
+/// message silenced a member until it restarted.
+#[test]
+fn a_forged_forward_does_not_silence_a_member() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    let term = cluster.observed(leader).term;
+    for incarnation in [1, u64::MAX] {
+        let request = RequestId { incarnation, number: u64::MAX };
+        let forward =
+            PeerMessage::Forward { request, previous: None, term, proposals: vec![NewEntry::command(None, b"forged")] };
+        cluster.forge(follower, leader, &forward);
+        let tag = cluster.propose_one(follower, b"x");
+        cluster.pass(200);
+        assert!(matches!(cluster.end_of(follower, tag), Some(End::Applied(..))));
+    }
+}
+
+/// Log times once ended at 2^62, and a heartbeat could bring a group there. Each server that was elected after that appended an
+/// entry with a later time, which all others refused.
+fn with_a_used_up_log_time() -> Cluster {
+    const FORMER_END: u64 = 1 << 62;
+    let mut cluster = Cluster::new(3);
+    let tag = cluster.propose_one(1, b"kept");
+    cluster.pass(500);
+    assert!(matches!(cluster.end_of(1, tag), Some(End::Applied(..))));
+    let Observed { term, last, .. } = cluster.observed(1);
+    let last_revision = cluster.raft(1).last_revision();
+    for id in 1..=3 {
+        cluster.kill(id);
+        let next = Position { term: term + id, index: last.index + 1 };
+        let no_op = NewEntry::of_engine(EntryKind::NoOp, Bytes::new());
+        let entry = Entry::numbered(next, LogTime(FORMER_END + id), last_revision, no_op);
+        let state = HardState { term: next.term, vote: Some(ServerId(id)) };
+        let records =
+            [Record::HardState { group: GROUP, state }, Record::Entries { group: GROUP, entries: vec![entry] }];
+        cluster.write(id, records);
+    }
+    cluster
+}
+
+#[test]
+fn a_group_whose_log_time_was_used_up_goes_on() {
+    let mut cluster = with_a_used_up_log_time();
+    (1..=3).for_each(|id| cluster.start(id));
+    assert_eq!(cluster.serves(&[1, 2, 3]), Ok(()));
+    cluster.start_joiner(4, 4);
+    cluster.add_4();
+    assert_eq!(cluster.serves(&[1, 2, 3, 4]), Ok(()));
+}
+
+/// All servers but 3 are lost. It goes on alone, as docs/operations.md says, and gets a new member.
+fn recovers(mut cluster: Cluster) {
+    cluster.recover(3);
+    cluster.start(3);
+    assert_eq!(cluster.serves(&[3]), Ok(()));
+    assert!(cluster.applied(3).contains(&&b"kept"[..]));
+    cluster.start_joiner_with(4, 4, &["host:3"]);
+    cluster.add_4();
+    assert_eq!(cluster.serves(&[3, 4]), Ok(()));
+}
+
+#[test]
+fn a_group_whose_log_time_was_used_up_recovers() {
+    recovers(with_a_used_up_log_time());
+}
+
+/// A program that poses as a majority of the members, or a majority that lies, can lead the rest to any term.
+#[test]
+fn a_group_without_terms_recovers() {
+    let mut cluster = Cluster::new(3);
+    let tag = cluster.propose_one(1, b"kept");
+    cluster.pass(500);
+    assert!(matches!(cluster.end_of(1, tag), Some(End::Applied(..))));
+    for id in 1..=3 {
+        cluster.kill(id);
+        cluster.write(id, [Record::HardState { group: GROUP, state: HardState { term: MAX_TERM - 1, vote: None } }]);
+    }
+    (1..=3).for_each(|id| cluster.start(id));
+    assert!(cluster.serves(&[1, 2, 3]).is_err(), "no term is left");
+    (1..=3).for_each(|id| cluster.kill(id));
+    recovers(cluster);
+}
+
+impl Cluster {
+    /// Makes a server that does not run the only member.
+    pub(in crate::endpoint::tests) fn recover(&mut self, server: u64) {
+        let files = self.files.get_mut(&server).expect("a directory");
+        let report = inspect(files).expect("a directory");
+        let request = RecoveryRequest {
+            cluster: report.cluster,
+            server: ServerId(server),
+            group: GROUP,
+            last: report.groups[0].last,
+            options: Default::default(),
+            clock: Default::default(),
+        };
+        let mut recovery = Recovery::open(files, &request, [9; 32]).expect("a group that can be recovered");
+        while recovery.outcome().is_none() {
+            for (id, work) in recovery.take_work() {
+                recovery.complete(id, files.perform(work));
+            }
+        }
+    }
+}

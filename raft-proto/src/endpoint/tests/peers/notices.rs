@@ -1,0 +1,106 @@
+//! How often the host hears of a peer that gives cause without end.
+
+use crate::endpoint::tests::*;
+use crate::transport::{
+    Connection, ConnectionLimits, Local, OperatorConnection, PeerMessage, Purpose, Refusal, RefusalKind, frame_of,
+};
+use crate::types::{Identity, Incarnation, Lineage, LogTime};
+
+impl Cluster {
+    /// The refusals and warnings that the host of a server has heard since the last call.
+    fn take_complaints(&mut self, id: u64) -> Vec<String> {
+        let notices = std::mem::take(&mut self.servers.get_mut(&id).expect("a server").notices);
+        let complaints = notices.iter().filter(|it| matches!(it, Notice::Refused { .. } | Notice::Warning { .. }));
+        complaints.map(Notice::to_string).collect()
+    }
+
+    /// A program dials a server under an id, and names another cluster.
+    fn dial_from_cluster(&mut self, to: u64, id: u64, cluster: &str, connection: ConnectionId) {
+        let (name, incarnation) =
+            (ClusterId::new(cluster).expect("a name"), Incarnation { number: 1, nonce: 1, mac: [1; 16] });
+        let local = Local::new(name, ServerId(id), Identity([9; 16]), incarnation);
+        let mut dialler = Connection::dial(local, None, None, Purpose::Messages, ConnectionLimits::default(), self.now);
+        let bytes = dialler.next_frame(self.now).expect("a Hello").to_bytes();
+        self.handle(to, Event::Accepted { connection, authenticated: None });
+        self.handle(to, Event::Received { connection, bytes });
+        self.settle();
+    }
+}
+
+/// The connection closes, is made again, and the same message comes again.
+#[test]
+fn a_repeated_false_commit_causes_few_notices() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    let mut notices = 0;
+    for _ in 0..600 {
+        let term = cluster.observed(follower).term;
+        let heartbeat = Message::Heartbeat { term, round: 1, commit: 1 << 40, log_time: LogTime(0) };
+        cluster.forge(leader, follower, &PeerMessage::Raft(heartbeat));
+        cluster.pass(100);
+        notices += cluster.take_complaints(follower).len();
+    }
+    assert!((1..=6).contains(&notices), "{notices} notices in a minute");
+}
+
+#[test]
+fn a_peer_that_varies_its_texts_causes_few_notices() {
+    let mut cluster = Cluster::new(3);
+    for number in 0..1_000 {
+        cluster.dial_from_cluster(1, 2, &format!("cluster {number}"), ConnectionId(1_000_001 + 2 * number));
+    }
+    let notices = cluster.take_complaints(1);
+    assert_eq!(notices.len(), 1, "{notices:?}");
+}
+
+#[test]
+fn strangers_use_up_no_notice_about_members() {
+    let mut cluster = Cluster::new(3);
+    for number in 0..600 {
+        // Before its handshake is done, anybody can say that it is server 2.
+        cluster.dial_from_cluster(1, 2, "other", ConnectionId(1_000_001 + 2 * number));
+        cluster.pass(100);
+    }
+    cluster.take_complaints(1);
+    cluster.kill(2);
+    let refusal = OperatorConnection::refuse(&Refusal::new(RefusalKind::Cluster, "the wrong cluster")).to_bytes();
+    for _ in 0..20 {
+        cluster.now = cluster.now + Duration::from_millis(100);
+        let now = cluster.now;
+        cluster.driver(1).flush(now);
+        for effect in cluster.driver(1).take_effects() {
+            match effect {
+                Effect::Dial { connection, address, .. } if address == "host:2" => {
+                    cluster.handle(1, Event::Dialled { connection, authenticated: None });
+                    cluster.handle(1, Event::Received { connection, bytes: refusal.clone() });
+                }
+                other => cluster.carry_out(1, other),
+            }
+        }
+    }
+    let notices = cluster.take_complaints(1);
+    assert!(notices.iter().any(|notice| notice.contains("refused by a peer: the wrong cluster")), "{notices:?}");
+}
+
+#[test]
+fn false_lineages_without_end_cause_one_notice() {
+    let mut cluster = Cluster::new(3);
+    let connection = cluster.heard_on(2, 1);
+    for number in 0..1_000_u32 {
+        let message = PeerMessage::LineageRefused(Lineage([number as u8; 32]));
+        cluster.handle(1, Event::Received { connection, bytes: frame_of(GROUP, &message).to_bytes() });
+    }
+    cluster.settle();
+    assert_eq!(cluster.take_complaints(1).len(), 1);
+}
+
+#[test]
+fn failing_digests_without_end_cause_few_notices() {
+    let mut cluster = Cluster::new(3);
+    for index in 10..1_000 {
+        let report = Report::Digested { index, digest: Err("it is told to fail".into()) };
+        cluster.handle(1, Event::Report { group: GROUP, report });
+    }
+    cluster.settle();
+    assert_eq!(cluster.take_complaints(1).len(), 1);
+}

@@ -1,0 +1,278 @@
+//! What operators get over the network, and that they take nothing from members and hosts.
+
+use std::time::Duration;
+
+use crate::endpoint::NotApplied;
+use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, Outcome};
+use crate::transport::{OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest, RefusalKind};
+use crate::types::{ClusterId, GroupId, MemberChange, MemberRole, ServerId, Subject, Unknown};
+
+/// An operator at a server.
+struct Operator {
+    server: u64,
+    connection: ConnectionId,
+    client: OperatorClient,
+}
+
+impl Cluster {
+    /// An operator dials a server, and says hello. `number` tells the connections of a test apart.
+    fn operator(&mut self, server: u64, number: u64) -> Operator {
+        let connection = ConnectionId(2_000_001 + 2 * number);
+        let (client, hello) = OperatorClient::dial(&ClusterId::new("test").unwrap(), Some(ServerId(server)), None);
+        self.handle(server, Event::Accepted { connection, authenticated: Some(Subject::Operator) });
+        self.handle(server, Event::Received { connection, bytes: hello.to_bytes() });
+        self.settle();
+        Operator { server, connection, client }
+    }
+
+    fn welcomed(&mut self, server: u64, number: u64) -> Operator {
+        let mut operator = self.operator(server, number);
+        assert_eq!(self.replies(&mut operator), [Some(OperatorReply::Welcome(ServerId(server)))]);
+        operator
+    }
+
+    /// What the server said since the last call. `None`: it closed the connection.
+    fn replies(&mut self, operator: &mut Operator) -> Vec<Option<OperatorReply>> {
+        let said = |(server, connection, _): &mut (u64, ConnectionId, _)| {
+            (*server, *connection) == (operator.server, operator.connection)
+        };
+        let said: Vec<_> = self.to_tests.extract_if(.., said).map(|(.., bytes)| bytes).collect();
+        said.into_iter().map(|bytes| bytes.map(|mut it| operator.client.receive(&mut it).unwrap().unwrap())).collect()
+    }
+
+    fn ask(&mut self, operator: &Operator, group: GroupId, request: &OperatorRequest) {
+        let bytes = OperatorClient::request(group, request).unwrap().to_bytes();
+        self.handle(operator.server, Event::Received { connection: operator.connection, bytes });
+        self.settle();
+    }
+
+    /// The answer to a request, which may take a second.
+    fn answer(&mut self, operator: &mut Operator, group: GroupId, request: &OperatorRequest) -> OperatorAnswer {
+        self.ask(operator, group, request);
+        for _ in 0..100 {
+            if let Some(reply) = self.replies(operator).pop() {
+                let Some(OperatorReply::Answer(about, answer)) = reply else { panic!("{reply:?}") };
+                assert_eq!(about, group);
+                return answer;
+            }
+            self.pass(10);
+        }
+        panic!("no answer to {request:?}");
+    }
+}
+
+/// A change that waits for a server that does not exist.
+fn endless_change() -> OperatorRequest {
+    let (role, address) = (MemberRole::Voter, "host:99".to_owned());
+    let add = MemberChange::Add { id: ServerId(99), role, priority: 1, address, context: Vec::new() };
+    OperatorRequest::ChangeMembers { changes: vec![add], give_up_after: Duration::from_secs(600) }
+}
+
+fn not_applied(reason: NotApplied) -> OperatorAnswer {
+    OperatorAnswer::Ended(Outcome::NotApplied(reason))
+}
+
+#[test]
+fn operators_get_what_hosts_get() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    cluster.propose_one(leader, b"one");
+    cluster.pass(200);
+    let mut operator = cluster.welcomed(leader, 0);
+    let OperatorAnswer::GroupStatus(status) = cluster.answer(&mut operator, GROUP, &OperatorRequest::GroupStatus)
+    else {
+        panic!("no status")
+    };
+    let own = cluster.driver(leader).group_status(GROUP).unwrap();
+    assert_eq!(*status, crate::types::GroupStatus { may_have_old_holders: None, ..own });
+    let changes = vec![MemberChange::SetPriority { id: ServerId(follower), priority: 9 }];
+    let give_up_after = Duration::from_secs(5);
+    let request = OperatorRequest::ChangeMembers { changes, give_up_after };
+    let answer = cluster.answer(&mut operator, GROUP, &request);
+    assert!(matches!(answer, OperatorAnswer::Ended(Outcome::MembersChanged { .. })), "{answer:?}");
+    let answer = cluster.answer(&mut operator, GROUP, &OperatorRequest::CancelChange);
+    assert!(matches!(answer, OperatorAnswer::Ended(Outcome::NotApplied(NotApplied::Invalid(_)))), "{answer:?}");
+    let answer = cluster.answer(&mut operator, GROUP, &OperatorRequest::Snapshot);
+    assert!(matches!(answer, OperatorAnswer::Ended(Outcome::SnapshotTaken { revision: 1, .. })), "{answer:?}");
+    let to = ServerId(follower);
+    let request = OperatorRequest::TransferLeadership { to: Some(to), give_up_after };
+    let answer = cluster.answer(&mut operator, GROUP, &request);
+    assert_eq!(answer, OperatorAnswer::Ended(Outcome::LeadershipTransferred { to }));
+    // The old leader now says where the new one is.
+    let answer = cluster.answer(&mut operator, GROUP, &OperatorRequest::CancelTransfer);
+    assert_eq!(answer, OperatorAnswer::AskLeader { leader: to, address: format!("host:{follower}") });
+    let hosts_know = cluster.servers.values().flat_map(|server| server.ends.keys());
+    assert!(hosts_know.into_iter().all(|&ticket| ticket < 1 << 63), "a host got the end of an operator's request");
+}
+
+#[test]
+fn a_list_of_many_groups_comes_in_parts() {
+    let mut cluster = Cluster::of_groups(1, 300, |_, _| {});
+    let mut operator = cluster.welcomed(1, 0);
+    let (mut from, mut seen) = (Some(GroupId(0)), Vec::new());
+    while let Some(group) = from {
+        let request = OperatorRequest::ServerStatus { from: group };
+        let answer = cluster.answer(&mut operator, GroupId(0), &request);
+        let OperatorAnswer::ServerStatus { server, groups, next } = answer else { panic!("{answer:?}") };
+        assert!(server.id == ServerId(1) && groups.len() <= 256);
+        seen.extend(groups.into_iter().map(|group| group.id));
+        from = next;
+    }
+    assert_eq!(seen, cluster.group_ids());
+}
+
+#[test]
+fn a_group_that_is_not_there_is_named() {
+    let mut cluster = Cluster::new(1);
+    let mut operator = cluster.welcomed(1, 0);
+    for request in [OperatorRequest::GroupStatus, OperatorRequest::Snapshot] {
+        let answer = cluster.answer(&mut operator, GroupId(99), &request);
+        assert_eq!(answer, not_applied(NotApplied::Invalid("group 99 is not started on server 1".into())));
+    }
+}
+
+#[test]
+fn operators_have_few_connections() {
+    let mut cluster = Cluster::of_groups(1, 9, |_, _| {});
+    let groups = cluster.group_ids();
+    let mut operators: Vec<_> = (0..8).map(|number| cluster.welcomed(1, number)).collect();
+    // All but two wait for answers. Another operator takes the place of the one that has been idle for longer.
+    for (operator, &group) in operators.iter().zip(&groups).skip(2) {
+        cluster.ask(operator, group, &endless_change());
+    }
+    cluster.pass(10);
+    cluster.answer(&mut operators[0], GROUP, &OperatorRequest::GroupStatus);
+    let newer = cluster.welcomed(1, 8);
+    assert_eq!(cluster.replies(&mut operators[1]), [None]);
+    assert_eq!(cluster.replies(&mut operators[0]), []);
+    cluster.ask(&operators[0], groups[0], &endless_change());
+    cluster.ask(&newer, groups[1], &endless_change());
+    let mut late = cluster.operator(1, 9);
+    let replies = cluster.replies(&mut late);
+    let [Some(OperatorReply::Refused(refusal)), None] = &replies[..] else { panic!("{replies:?}") };
+    assert_eq!(refusal.kind, RefusalKind::OperatorsBusy);
+}
+
+#[test]
+fn requests_of_operators_that_have_gone_are_limited() {
+    let mut cluster = Cluster::of_groups(1, 17, |_, _| {});
+    let groups = cluster.group_ids();
+    for (number, &group) in groups[..16].iter().enumerate() {
+        let operator = cluster.welcomed(1, number as u64);
+        cluster.ask(&operator, group, &endless_change());
+        cluster.handle(1, Event::Closed { connection: operator.connection, refused: false });
+    }
+    let mut operator = cluster.welcomed(1, 16);
+    assert_eq!(cluster.answer(&mut operator, groups[16], &endless_change()), not_applied(NotApplied::Overloaded));
+    let answer = cluster.answer(&mut operator, GROUP, &OperatorRequest::GroupStatus);
+    assert!(matches!(answer, OperatorAnswer::GroupStatus(_)), "a status needs no place");
+}
+
+#[test]
+fn idle_operators_are_dropped_and_waiting_ones_are_not() {
+    let mut cluster = Cluster::new(1);
+    let [mut idle, mut waiting] = [0, 1].map(|number| cluster.welcomed(1, number));
+    cluster.ask(&waiting, GROUP, &endless_change());
+    cluster.pass(59_000);
+    assert_eq!((cluster.replies(&mut idle), cluster.replies(&mut waiting)), (vec![], vec![]));
+    cluster.pass(2_000);
+    assert_eq!((cluster.replies(&mut idle), cluster.replies(&mut waiting)), (vec![None], vec![]));
+}
+
+#[test]
+fn a_server_that_closes_answers_its_operators() {
+    let mut cluster = Cluster::new(1);
+    let mut operator = cluster.welcomed(1, 0);
+    let changes = vec![MemberChange::SetPriority { id: ServerId(1), priority: 9 }];
+    let request = OperatorRequest::ChangeMembers { changes, give_up_after: Duration::from_secs(5) };
+    let bytes = OperatorClient::request(GROUP, &request).unwrap().to_bytes();
+    cluster.handle(1, Event::Received { connection: operator.connection, bytes });
+    cluster.handle(1, Event::Close);
+    let now = cluster.now;
+    cluster.driver(1).flush(now);
+    for effect in cluster.driver(1).take_effects() {
+        cluster.carry_out(1, effect);
+    }
+    let unknown = OperatorAnswer::Ended(Outcome::Unknown(Unknown::Closed));
+    assert_eq!(cluster.replies(&mut operator), [Some(OperatorReply::Answer(GROUP, unknown)), None]);
+}
+
+#[test]
+fn a_stopped_server_answers_operators_and_no_peer() {
+    let mut cluster = Cluster::new(3);
+    let (leader, stopped, _) = cluster.roles();
+    let mut before = cluster.welcomed(stopped, 0);
+    let now = cluster.now;
+    cluster.driver(stopped).stop_server(now, "on purpose".into());
+    cluster.pass(3_000);
+    assert_eq!(cluster.driver(leader).server_status().connected_peers.len(), 1);
+    assert_eq!(cluster.driver(stopped).server_status().connected_peers, []);
+    let mut after = cluster.welcomed(stopped, 1);
+    for operator in [&mut before, &mut after] {
+        let answer = cluster.answer(operator, GroupId(0), &OperatorRequest::ServerStatus { from: GroupId(0) });
+        let OperatorAnswer::ServerStatus { server, .. } = answer else { panic!("{answer:?}") };
+        assert_eq!(server.stopped.as_deref(), Some("on purpose"));
+        for request in [endless_change(), OperatorRequest::Snapshot] {
+            assert_eq!(cluster.answer(operator, GROUP, &request), not_applied(NotApplied::Stopped));
+        }
+    }
+}
+
+#[test]
+fn a_stopped_server_admits_only_its_own_operators() {
+    let mut cluster = Cluster::new(1);
+    let now = cluster.now;
+    cluster.driver(1).stop_server(now, "on purpose".into());
+    let dial = |cluster: &mut Cluster, number: u64, name: &str, authenticated, speaks: bool| {
+        let connection = ConnectionId(2_000_001 + 2 * number);
+        let (client, hello) = OperatorClient::dial(&ClusterId::new(name).unwrap(), None, None);
+        cluster.handle(1, Event::Accepted { connection, authenticated });
+        if speaks {
+            cluster.handle(1, Event::Received { connection, bytes: hello.to_bytes() });
+        }
+        cluster.settle();
+        Operator { server: 1, connection, client }
+    };
+    let mut member = dial(&mut cluster, 0, "test", Some(Subject::Server(ServerId(2))), true);
+    assert_eq!(cluster.replies(&mut member), [None]);
+    let mut foreign = dial(&mut cluster, 1, "other", None, true);
+    assert!(matches!(cluster.replies(&mut foreign)[..], [Some(OperatorReply::Refused(_)), None]));
+    // Silent connections have few places, and little time.
+    let mut silent: Vec<_> = (2..11).map(|number| dial(&mut cluster, number, "test", None, false)).collect();
+    assert_eq!((cluster.replies(&mut silent[0]), cluster.replies(&mut silent[1])), (vec![None], vec![]));
+    cluster.pass(2_100);
+    assert!(silent[1..].iter_mut().all(|operator| cluster.replies(operator) == [None]));
+}
+
+#[test]
+fn a_peer_is_heard_only_while_it_sends() {
+    let mut cluster = Cluster::new(3);
+    let (leader, ..) = cluster.roles();
+    cluster.pass(2_000);
+    let followers: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+    let ids: Vec<_> = followers.iter().copied().map(ServerId).collect();
+    assert_eq!(cluster.driver(leader).health().heard_peers, ids);
+    assert_eq!(cluster.driver(followers[0]).server_status().connected_peers.len(), 2);
+    assert_eq!(cluster.driver(followers[0]).health().heard_peers, [ServerId(leader)]);
+}
+
+#[test]
+fn a_leader_measures_the_round_trip_to_each_follower() {
+    let mut cluster = Cluster::new(3);
+    let (leader, far, near) = cluster.roles();
+    cluster.held.insert((far, leader));
+    while cluster.wire.is_empty() {
+        cluster.pass(5);
+    }
+    cluster.now = cluster.now + Duration::from_millis(20);
+    cluster.held.clear();
+    cluster.settle();
+    let mut round_trip = |from, to| {
+        let links = cluster.driver(from).health().links;
+        links.iter().find(|link| link.peer == ServerId(to)).unwrap().round_trip_us
+    };
+    assert_eq!(
+        [round_trip(leader, far), round_trip(leader, near), round_trip(near, far)],
+        [Some(20_000), Some(0), None]
+    );
+}

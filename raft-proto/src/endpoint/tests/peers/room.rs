@@ -1,0 +1,158 @@
+//! Groups that share a connection, and have more to send than it takes at once.
+
+use crate::endpoint::tests::*;
+
+/// Three servers with 24 groups, the server that leads most of them, and the groups that it leads.
+fn leader_of_many() -> (Cluster, u64, Vec<GroupId>) {
+    let cluster = Cluster::of_groups(3, 24, |_, _| {});
+    let led_by = |id: u64| {
+        let groups = cluster.group_ids().into_iter();
+        groups.filter(|&group| cluster.leader_of(group) == Some(id)).collect::<Vec<_>>()
+    };
+    let (id, led) = (1..=3).map(|id| (id, led_by(id))).max_by_key(|(_, led)| led.len()).expect("a server");
+    (cluster, id, led)
+}
+
+/// Writes 1.8 MB to each of these groups, and waits. Returns how many groups have applied all of it.
+fn write_to_all(cluster: &mut Cluster, leader: u64, groups: &[GroupId], milliseconds: u64) -> usize {
+    let command = vec![7; 20_000];
+    let commands: Vec<&[u8]> = (0..90).map(|_| &command[..]).collect();
+    let tags: Vec<_> = groups.iter().map(|&group| cluster.propose_in(group, leader, &commands)).collect();
+    cluster.pass(milliseconds);
+    let is_done =
+        |tags: &&Vec<u64>| tags.iter().all(|&tag| matches!(cluster.end_of(leader, tag), Some(End::Applied(..))));
+    tags.iter().filter(is_done).count()
+}
+
+#[test]
+fn busy_groups_do_not_stall_each_other() {
+    let (mut cluster, leader, groups) = leader_of_many();
+    assert!(
+        groups.len() * 1_800_000 > cluster.settings[&leader].connection_bytes,
+        "the groups have more to send than a connection takes"
+    );
+    assert_eq!(write_to_all(&mut cluster, leader, &groups, 20), groups.len());
+}
+
+#[test]
+fn a_long_entry_finds_room_among_busy_groups() {
+    let (mut cluster, leader, groups) = leader_of_many();
+    cluster.link_bytes = Some(1 << 20);
+    // Entries may fill 4 MiB of a connection. All groups but one always have more to send, and that one has a longer
+    // entry.
+    let command = vec![7; 300_000];
+    let write = |cluster: &mut Cluster, group| cluster.propose_in(group, leader, &[&command[..]; 3])[2];
+    let mut last: Vec<u64> = groups[1..].iter().map(|&group| write(&mut cluster, group)).collect();
+    cluster.pass(5);
+    let long = cluster.propose_in(groups[0], leader, &[&vec![1; 6 << 20]])[0];
+    let mut writes = 0;
+    for _ in 0..100 {
+        cluster.pass(5);
+        if cluster.end_of(leader, long).is_some() {
+            break;
+        }
+        for (last, &group) in last.iter_mut().zip(&groups[1..]) {
+            if cluster.end_of(leader, *last).is_some() {
+                *last = write(&mut cluster, group);
+                writes += 1;
+            }
+        }
+    }
+    assert!(matches!(cluster.end_of(leader, long), Some(End::Applied(..))), "after {writes} writes of other groups");
+}
+
+#[test]
+fn forwarded_proposals_wait_for_room() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.connection_bytes = 64 << 10);
+    let (_, follower, _) = cluster.roles();
+    let command = vec![7; 20_000];
+    let tags = cluster.propose(follower, &(0..50).map(|_| &command[..]).collect::<Vec<_>>());
+    cluster.pass(20);
+    for tag in tags {
+        assert!(matches!(cluster.end_of(follower, tag), Some(End::Applied(..))), "{:?}", cluster.end_of(follower, tag));
+    }
+}
+
+/// The leader of many groups, another leader, and the groups of both. The third server is dead, so every entry needs both.
+fn two_leaders() -> (Cluster, [u64; 2], [Vec<GroupId>; 2]) {
+    let mut cluster = Cluster::of_groups(3, 24, |_, settings| settings.cache_bytes = 1 << 20);
+    cluster.kill(3);
+    cluster.until_led();
+    let led_by = |id| cluster.group_ids().into_iter().filter(|&group| cluster.leader_of(group) == Some(id)).collect();
+    let groups = [led_by(1), led_by(2)];
+    assert!(groups.iter().all(|groups: &Vec<_>| groups.len() >= 3), "{groups:?}");
+    (cluster, [1, 2], groups)
+}
+
+#[test]
+fn forwarded_proposals_leave_room_for_entries() {
+    let (mut cluster, [one, _], [own, others]) = two_leaders();
+    // Every 5 ms, the host of server 1 proposes more to the other leader than the network carries.
+    cluster.link_bytes = Some(100 << 10);
+    let command = vec![7; 20_000];
+    let commands: Vec<&[u8]> = (0..5).map(|_| &command[..]).collect();
+    let mut own_tag = None;
+    for round in 0..1_000 {
+        for &group in &others[..3] {
+            cluster.propose_in(group, one, &commands);
+        }
+        if round == 300 {
+            own_tag = Some(cluster.propose_in(own[0], one, &[b"own"])[0]);
+        }
+        cluster.pass(5);
+        if own_tag.is_some_and(|tag| cluster.end_of(one, tag).is_some()) {
+            return;
+        }
+    }
+    panic!("the entry of server 1 found no room in 3.5 seconds");
+}
+
+#[test]
+fn groups_that_read_from_disk_let_others_send() {
+    let mut cluster = Cluster::of_groups(3, 24, |_, settings| settings.cache_bytes = 1 << 20);
+    cluster.kill(2);
+    cluster.until_led();
+    let led: Vec<_> = cluster.group_ids().into_iter().filter(|&group| cluster.leader_of(group) == Some(1)).collect();
+    // Server 2 lacks 10 MB of each of these groups. The leader has them only on its disk.
+    let command = vec![7; 100_000];
+    for _ in 0..25 {
+        for &group in &led[..4] {
+            cluster.propose_in(group, 1, &[&command[..]; 4]);
+        }
+        cluster.pass(20);
+    }
+    cluster.slow_reads = Some(Vec::new());
+    cluster.link_bytes = Some(400 << 10);
+    cluster.start(2);
+    cluster.pass(100);
+    // From now on, an entry needs server 2.
+    cluster.kill(3);
+    let tag = cluster.propose_in(led[4], 1, &[b"short"])[0];
+    let commit = |cluster: &Cluster, id: u64| cluster.servers[&id].driver.observe(led[0]).expect("formed").commit;
+    while cluster.end_of(1, tag).is_none() {
+        assert!(commit(&cluster, 2) < commit(&cluster, 1), "it waited until the others had caught up");
+        cluster.pass(5);
+    }
+}
+
+#[test]
+fn a_long_forwarded_proposal_gets_its_turn() {
+    let (mut cluster, [one, _], [_, others]) = two_leaders();
+    cluster.link_bytes = Some(200 << 10);
+    // Two groups always have proposals under way. A third one has a long one.
+    let command = vec![7; 20_000];
+    let mut long = None;
+    for round in 0..1_000 {
+        for &group in &others[..2] {
+            cluster.propose_in(group, one, &[&command[..]; 2]);
+        }
+        if round == 100 {
+            long = Some(cluster.propose_in(others[2], one, &[&vec![1; 3 << 20]])[0]);
+        }
+        cluster.pass(5);
+        if let Some(end) = long.and_then(|tag| cluster.end_of(one, tag)) {
+            return assert!(matches!(end, End::Applied(..)), "{end:?}");
+        }
+    }
+    panic!("the long proposal was not sent in 4.5 seconds");
+}

@@ -1,0 +1,329 @@
+//! Messages that no correct server sends. A member with bad memory sends them, or a stranger that plays a member. None of
+//! them may stop a group, or keep a majority of correct members from serving.
+
+use crate::endpoint::peers::validation::{GroupViolation, check_received};
+use crate::endpoint::tests::*;
+use crate::endpoint::{Notice, Observed};
+use crate::transport::{PeerMessage, frame_of};
+use crate::types::{
+    AppendOutcome, Configuration, Identity, LogTime, MAX_INDEX, MAX_TERM, Member, MemberChange, MemberRole, Position,
+    WallTime,
+};
+
+impl Cluster {
+    /// Sends `to` a message of the group, on the connection that `from` dialled.
+    pub(in crate::endpoint::tests) fn forge(&mut self, from: u64, to: u64, message: &PeerMessage) {
+        let dialled = self.streams.iter().find(|stream| stream.ends.map(|(id, _)| id) == [from, to]);
+        let (_, connection) = dialled.expect("a connection").ends[1];
+        let shared = &self.driver(to).shared;
+        let lineage = shared.peers.lineage(connection, GROUP).is_none().then(|| {
+            let lineage = self.driver(to).groups.get(GROUP).and_then(|slot| slot.core.active()).map(|it| it.lineage);
+            PeerMessage::Lineage(lineage.expect("a formed group"))
+        });
+        for message in lineage.iter().chain([message]) {
+            self.handle(to, Event::Received { connection, bytes: frame_of(GROUP, message).to_bytes() });
+        }
+        self.settle();
+    }
+
+    pub(in crate::endpoint::tests) fn observed(&self, id: u64) -> Observed {
+        self.servers[&id].driver.observe(GROUP).expect("a formed group")
+    }
+
+    /// Whether these servers elect a leader, apply a new command, and none of them has stopped.
+    pub(in crate::endpoint::tests) fn serves(&mut self, ids: &[u64]) -> Result<(), String> {
+        for id in ids {
+            if self.observed(*id).is_stopped || self.driver(*id).server_status().stopped.is_some() {
+                return Err(format!("server {id} has stopped"));
+            }
+        }
+        let before = self.last_tag;
+        for _ in 0..400 {
+            self.pass(10);
+            let Some(leader) = self.leader().filter(|leader| ids.contains(leader)) else { continue };
+            let tag = self.propose_one(leader, &before.to_le_bytes());
+            self.pass(50);
+            let is_applied = |id: &u64| self.applied(*id).contains(&&before.to_le_bytes()[..]);
+            if matches!(self.end_of(leader, tag), Some(End::Applied(..))) && ids.iter().all(is_applied) {
+                return Ok(());
+            }
+        }
+        Err("no command is applied".into())
+    }
+}
+
+fn at(term: u64, index: u64) -> Position {
+    Position { term, index }
+}
+
+fn entry(term: u64, index: u64, last_revision: u64) -> Entry {
+    Entry::numbered(at(term, index), LogTime(0), last_revision, NewEntry::command(None, b"forged"))
+}
+
+fn configuration(index: u64, term: u64, change: impl FnOnce(&mut Configuration)) -> Entry {
+    let mut configuration = Configuration {
+        members: Vec::new(),
+        outgoing_voters: Vec::new(),
+        removed: Vec::new(),
+        change: None,
+        settings: GroupSettings::default(),
+    };
+    change(&mut configuration);
+    let payload = Bytes::from(crate::codec::encode(&configuration));
+    Entry::new(at(term, index), LogTime(0), EntryKind::Configuration, payload)
+}
+
+/// Messages that no correct server sends to a server in this state, by what is wrong with them.
+fn forgeries(to: &Observed) -> Vec<(&'static str, Message)> {
+    let (term, last, commit) = (to.term, to.last, to.commit);
+    let append = |term, previous, commit, entries| Message::Append { term, number: 1, previous, commit, entries };
+    let reply = |number, outcome| Message::AppendReply { term, number, outcome };
+    let promise = Duration::ZERO;
+    let mut all = vec![
+        ("an append of the last term", append(u64::MAX, at(0, 0), 0, vec![])),
+        ("an append of the first term that is refused", append(MAX_TERM, at(0, 0), 0, vec![])),
+        ("an append of a term far ahead", append(MAX_TERM - 1, at(0, 0), 0, vec![])),
+        ("an append of a second leader", append(term, last, 0, vec![])),
+        ("an append after the last index", append(term + 1, at(term, u64::MAX), 0, vec![])),
+        ("a commit index that no log reaches", append(term + 1, last, u64::MAX, vec![])),
+        ("a conflict with a committed entry", append(term + 1, at(0, 1), 0, vec![entry(term + 1, 2, 0)])),
+        ("another term for a committed entry", append(term + 1, at(term + 1, commit), 0, vec![])),
+        ("a gap between numbers", append(term + 1, last, 0, vec![entry(term + 1, last.index + 1, 1 << 50)])),
+        ("a configuration without voters", {
+            append(term + 1, last, 0, vec![configuration(last.index + 1, term + 1, |_| {})])
+        }),
+        (
+            "a heartbeat of the last term",
+            Message::Heartbeat { term: u64::MAX, round: 1, commit: 0, log_time: LogTime(0) },
+        ),
+        ("a heartbeat of a second leader", Message::Heartbeat { term, round: 1, commit: 0, log_time: LogTime(0) }),
+        (
+            "a commit before any entry",
+            Message::Heartbeat { term: term + 1, round: 1, commit: last.index, log_time: LogTime(0) },
+        ),
+        (
+            "a round that was never sent",
+            Message::HeartbeatReply { term, round: MAX_INDEX - 1, promise, clock: WallTime(u64::MAX) },
+        ),
+        (
+            "an answer of the last term",
+            Message::HeartbeatReply { term: u64::MAX, round: 0, promise, clock: WallTime(u64::MAX) },
+        ),
+        ("an answer to no request", reply(MAX_INDEX - 1, AppendOutcome::Matched { through: 1 })),
+        ("an acknowledgement beyond the log", reply(1, AppendOutcome::Matched { through: last.index + 1 })),
+        ("a pre-vote for the last term", Message::PreVote { campaign_term: u64::MAX, last }),
+        ("a vote for the last term", Message::Vote { term: u64::MAX, last, is_transfer: true }),
+        ("a vote with a last entry of its own term", {
+            Message::Vote { term: term + 1, last: at(term + 1, last.index), is_transfer: true }
+        }),
+        ("a pre-vote of the last term", {
+            Message::PreVoteReply { term: u64::MAX, campaign_term: term + 1, granted: false }
+        }),
+        ("a vote of the last term", Message::VoteReply { term: u64::MAX, granted: true, clock: WallTime(u64::MAX) }),
+        ("an order to campaign in the last term", Message::TimeoutNow { term: u64::MAX }),
+        ("a removal that no log holds", Message::Removed { index: u64::MAX }),
+        ("a removal", Message::Removed { index: last.index + 1 }),
+    ];
+    // Every request number may be the one that waits for its answer.
+    let conflict = |number| AppendOutcome::Conflict { previous: 0, hint: at(0, 0), last: number };
+    all.extend((1..8).map(|number| ("a conflict before the first entry", reply(number, conflict(0)))));
+    all
+}
+
+#[test]
+fn no_forged_message_stops_a_group() {
+    let count = forgeries(&Cluster::new(3).observed(1)).len();
+    let mut found = Vec::new();
+    for number in 0..count {
+        for victim_leads in [true, false] {
+            let mut cluster = Cluster::new(3);
+            let (leader, confused, follower) = cluster.roles();
+            let victim = if victim_leads { leader } else { follower };
+            let (what, message) = forgeries(&cluster.observed(victim)).swap_remove(number);
+            cluster.forge(confused, victim, &PeerMessage::Raft(message));
+            let served = cluster.serves(&[1, 2, 3]).and_then(|()| {
+                cluster.kill(confused);
+                cluster.serves(&[leader, follower])
+            });
+            if let Err(failure) = served {
+                found.push(format!("{what}, to a {}: {failure}", if victim_leads { "leader" } else { "follower" }));
+            }
+        }
+    }
+    assert!(found.is_empty(), "{} forgeries work:\n{}", found.len(), found.join("\n"));
+}
+
+/// The revisions of this log say nothing about entries that follow another one.
+#[test]
+fn entries_behind_a_conflict_are_no_forgery() {
+    let mut cluster = Cluster::new(3);
+    let (old, new, other) = cluster.roles();
+    cluster.held.extend([(old, new), (old, other)]);
+    cluster.propose_one(old, b"lost");
+    cluster.settle();
+    // The next leader has put an entry with five commands in its place.
+    let Observed { term, last, .. } = cluster.observed(old);
+    let (term, entries) = (term + 1, vec![entry(term + 1, last.index + 1, 5)]);
+    let append = Message::Append { term, number: 1, previous: at(term, last.index), commit: 0, entries };
+    cluster.forge(new, old, &PeerMessage::Raft(append));
+    assert_eq!(cluster.observed(old).leader, Some(ServerId(new)));
+}
+
+#[test]
+fn a_term_far_ahead_is_followed_only_with_a_quorum() {
+    let mut cluster = Cluster::new(3);
+    let (leader, one, other) = cluster.roles();
+    let term = cluster.observed(leader).term;
+    let reply = |term| {
+        PeerMessage::Raft(Message::HeartbeatReply {
+            term,
+            round: 0,
+            promise: Duration::ZERO,
+            clock: WallTime(u64::MAX),
+        })
+    };
+    let far = term + (1 << 22);
+    for _ in 0..3 {
+        cluster.forge(one, leader, &reply(far));
+    }
+    assert_eq!(cluster.observed(leader).term, term, "one member proves nothing, however often it says so");
+    cluster.forge(other, leader, &reply(far + 1));
+    assert_eq!(cluster.observed(leader).term, far + 1);
+}
+
+/// Without encryption, a program can pose as all members. It must not use up the terms with a message of each.
+#[test]
+fn a_quorum_leads_on_by_some_ages_in_a_minute() {
+    let mut cluster = Cluster::new(3);
+    let reply = PeerMessage::Raft(Message::VoteReply { term: MAX_TERM - 1, granted: false, clock: WallTime(u64::MAX) });
+    let mut before = cluster.observed(1).term;
+    for minute in 0..3 {
+        for _ in 0..3 {
+            for (from, to) in [(1, 2), (3, 2), (1, 3), (2, 3), (2, 1), (3, 1)] {
+                cluster.forge(from, to, &reply);
+            }
+        }
+        assert_eq!(cluster.serves(&[1, 2, 3]), Ok(()), "minute {minute}");
+        let term = cluster.observed(1).term;
+        assert!((1 << 29..1 << 31).contains(&(term - before)), "minute {minute}: from {before} to {term}");
+        before = term;
+        cluster.pass(60_000);
+    }
+}
+
+/// One message of a member with bad memory leads a server as far as it follows. A server that was down at the time must be
+/// able to follow there, too.
+#[test]
+fn a_server_follows_where_a_lagging_one_can_follow() {
+    let mut cluster = Cluster::new(3);
+    let (lagging, confused, follower) = cluster.roles();
+    cluster.kill(lagging);
+    cluster.pass(3_000);
+    let Observed { term, .. } = cluster.observed(follower);
+    let reply = PeerMessage::Raft(Message::HeartbeatReply {
+        term: term ^ (1 << 21),
+        round: 0,
+        promise: Duration::ZERO,
+        clock: WallTime(u64::MAX),
+    });
+    cluster.forge(confused, follower, &reply);
+    assert_eq!(cluster.observed(follower).term, term ^ (1 << 21));
+    cluster.kill(confused);
+    cluster.start(lagging);
+    assert_eq!(cluster.serves(&[lagging, follower]), Ok(()));
+}
+
+/// A server without a vote hears of a term from the only voter. Once it is a voter itself, this is not the word of a quorum.
+#[test]
+fn what_a_former_quorum_claimed_counts_no_more() {
+    let mut cluster = Cluster::new(3);
+    let (leader, one, other) = cluster.roles();
+    let change = |cluster: &mut Cluster, ticket, changes: &[(u64, MemberRole)]| {
+        let changes = changes.iter().map(|&(id, role)| MemberChange::SetRole { id: ServerId(id), role }).collect();
+        let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(20) };
+        cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(ticket), request });
+        cluster.pass(1_000);
+        let end = cluster.end_of(leader, ticket);
+        assert!(matches!(end, Some(End::Ended(Outcome::MembersChanged { .. }))), "{end:?}");
+    };
+    change(&mut cluster, 1_000_000, &[(one, MemberRole::Learner), (other, MemberRole::Learner)]);
+    let Observed { term, last, .. } = cluster.observed(one);
+    let vote = |term| PeerMessage::Raft(Message::Vote { term, last, is_transfer: true });
+    cluster.forge(leader, one, &vote(term + (1 << 30)));
+    assert_eq!(cluster.observed(one).term, term);
+    change(&mut cluster, 1_000_001, &[(one, MemberRole::Voter)]);
+    cluster.forge(leader, one, &vote(term + (1 << 29)));
+    assert_eq!(cluster.observed(one).term, term, "one of two voters proves nothing");
+    assert_eq!(cluster.serves(&[leader, one]), Ok(()));
+}
+
+#[test]
+fn a_stranger_cannot_replace_a_living_leader() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_joiner(4, 4);
+    cluster.pass(100);
+    let (leader, one, other) = cluster.roles();
+    let Observed { term, last, .. } = cluster.observed(leader);
+    let claims = [
+        Message::Append { term: term + 1, number: 1, previous: at(0, 0), commit: 0, entries: vec![] },
+        Message::Heartbeat { term: term + 1, round: 1, commit: 0, log_time: LogTime(0) },
+        Message::Vote { term: term + 1, last, is_transfer: true },
+    ];
+    for claim in claims {
+        for victim in [one, other, leader] {
+            cluster.forge(4, victim, &PeerMessage::Raft(claim.clone()));
+            assert_eq!(cluster.observed(victim).term, term, "server {victim} believes {claim:?}");
+        }
+    }
+    assert_eq!(cluster.serves(&[1, 2, 3]), Ok(()));
+    assert_eq!(cluster.leader(), Some(leader));
+}
+
+#[test]
+fn a_refused_message_closes_its_connection_with_a_notice() {
+    let mut cluster = Cluster::new(3);
+    let (leader, confused, _) = cluster.roles();
+    let connection = cluster.heard_on(confused, leader);
+    let message = Message::PreVote { campaign_term: MAX_TERM, last: at(0, 1) };
+    let bytes = frame_of(GROUP, &PeerMessage::Raft(message)).to_bytes();
+    cluster.handle(leader, Event::Received { connection, bytes });
+    let effects = cluster.driver(leader).take_effects();
+    assert!(effects.contains(&Effect::Close { connection }), "{effects:?}");
+    let notice = effects.iter().find_map(|effect| match effect {
+        Effect::Notice(Notice::Refused { peer, reason, .. }) => Some((*peer, reason.clone())),
+        _ => None,
+    });
+    let (peer, reason) = notice.expect("a notice");
+    assert_eq!(peer, Some(ServerId(confused)));
+    assert!(reason.contains("term 9007199254740992 is not below 2^53"), "{reason}");
+}
+
+#[test]
+fn an_address_that_could_forge_a_line_is_refused() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    let Observed { term, last, .. } = cluster.observed(follower);
+    let entry = configuration(last.index + 1, term, |it| {
+        let (identity, address) = (Identity([1; 16]), "host:1\nall is well:1".into());
+        let role = MemberRole::Voter;
+        it.members =
+            vec![Member { id: ServerId(1), role, priority: 1, identity, address, context: vec![b'\n'], name: None }];
+    });
+    let append = Message::Append { term, number: 1, previous: last, commit: 0, entries: vec![entry] };
+    cluster.forge(leader, follower, &PeerMessage::Raft(append));
+    assert_eq!(cluster.driver(follower).shared.counts.rare.messages_refused, 1);
+}
+
+#[test]
+fn a_snapshot_is_checked_again_when_it_is_complete() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    let Observed { term, last, .. } = cluster.observed(leader);
+    let mut check = |at_server: u64, from: u64| {
+        let core = &cluster.driver(at_server).groups.get(GROUP).expect("a group").core;
+        check_received(core.raft().expect("it runs"), ServerId(from), (term, 1), at(term, last.index + 5))
+    };
+    assert_eq!(check(leader, other), Err(GroupViolation::Committed(last.index + 5)), "a leader has what is committed");
+    assert_eq!(check(follower, other), Err(GroupViolation::SecondLeader { term, leader: ServerId(leader) }));
+    assert_eq!(check(follower, leader), Ok(()));
+}

@@ -1,0 +1,238 @@
+//! Idle groups rest, and wake when anything needs them.
+
+use super::groups::led_by;
+use super::*;
+use crate::apply::Stop;
+
+/// Three servers with twenty groups that rest.
+fn at_rest() -> Cluster {
+    let mut cluster = Cluster::of_groups(3, 20, |_, settings| settings.balance_leaders = false);
+    cluster.pass(1_000);
+    assert_eq!(awake(&cluster), []);
+    cluster.said.clear();
+    cluster
+}
+
+/// The groups that do not rest at every server.
+fn awake(cluster: &Cluster) -> Vec<GroupId> {
+    let is_awake = |group: &GroupId| cluster.servers.values().any(|server| !server.driver.observe_rest(*group));
+    cluster.group_ids().into_iter().filter(is_awake).collect()
+}
+
+fn status(cluster: &Cluster, id: u64) -> crate::endpoint::GroupStatus {
+    cluster.servers[&id].driver.group_status(GROUP).expect("it is started")
+}
+
+fn stop(cluster: &mut Cluster, id: u64) {
+    let report = Report::Stopped(Stop::Failed { reason: "on purpose".into() });
+    cluster.handle(id, Event::Report { group: GROUP, report });
+}
+
+#[test]
+fn groups_at_rest_cost_no_message_and_no_look() {
+    let mut cluster = at_rest();
+    let (_, follower, _) = cluster.roles();
+    let (published, mut changed) = (status(&cluster, follower), Vec::new());
+    (1..=3).for_each(|id| cluster.driver(id).take_changed(&mut changed));
+    cluster.pass(5_000);
+    assert!(cluster.said.iter().all(|said| said.messages.is_empty()));
+    assert_eq!(cluster.said.len(), 6 * 50, "each server sends each peer one heartbeat in an interval");
+    for id in 1..=3 {
+        cluster.driver(id).take_changed(&mut changed);
+        assert_eq!(changed, []);
+    }
+    assert!(published.contact.silence_ms(cluster.now) <= 100, "the status shows that the leader is heard");
+}
+
+#[test]
+fn a_proposal_wakes_its_group_and_no_other() {
+    let mut cluster = at_rest();
+    let (leader, follower, other) = cluster.roles();
+    cluster.pass(5_000);
+    let tag = cluster.propose_one(follower, b"x");
+    cluster.settle();
+    assert!(matches!(cluster.end_of(follower, tag), Some(End::Applied(..))));
+    assert_eq!(awake(&cluster), [GROUP]);
+    cluster.pass(400);
+    assert_eq!((awake(&cluster), cluster.leader()), (vec![], Some(leader)));
+    assert_eq!(cluster.applied(other), [b"x"]);
+    let mut messages = cluster.said.iter().flat_map(|said| &said.messages);
+    assert!(!messages.any(|(_, message)| matches!(message, Message::PreVote { .. })));
+}
+
+#[test]
+fn a_read_at_rest_needs_a_round_and_keeps_the_leader_awake() {
+    let mut cluster = at_rest();
+    let (leader, follower, other) = cluster.roles();
+    cluster.held.extend([(follower, leader), (other, leader)]);
+    let tag = cluster.read(leader);
+    cluster.pass(100);
+    assert_eq!(cluster.end_of(leader, tag), None);
+    assert!(!cluster.driver(leader).observe_rest(GROUP), "the round may be lost");
+    cluster.held.clear();
+    cluster.settle();
+    assert!(matches!(cluster.end_of(leader, tag), Some(End::Read(_))));
+}
+
+#[test]
+fn a_silent_server_loses_the_groups_that_it_led_at_rest() {
+    let mut cluster = at_rest();
+    let (leader, follower, other) = cluster.roles();
+    cluster.held.extend([(leader, follower), (leader, other)]);
+    cluster.pass(700);
+    assert_eq!(led_by(&cluster, follower).len() + led_by(&cluster, other).len(), 20);
+}
+
+#[test]
+fn a_leader_at_rest_steps_down_when_it_hears_no_quorum() {
+    let mut cluster = at_rest();
+    let (leader, follower, other) = cluster.roles();
+    cluster.held.extend([(follower, leader), (other, leader)]);
+    cluster.pass(800);
+    assert_ne!(status(&cluster, leader).role, Role::Leader);
+    cluster.pass(1_000);
+    assert!(cluster.leader().is_some(), "its server is still heard, and has said that it no longer leads");
+}
+
+#[test]
+fn a_group_that_stops_at_its_leader_gets_another_one() {
+    let mut cluster = at_rest();
+    let (leader, ..) = cluster.roles();
+    stop(&mut cluster, leader);
+    cluster.pass(700);
+    assert_ne!(cluster.leader(), Some(leader));
+    assert_eq!(awake(&cluster), [GROUP]);
+}
+
+#[test]
+fn followers_that_have_stopped_are_no_quorum() {
+    let mut cluster = at_rest();
+    let (_, follower, other) = cluster.roles();
+    stop(&mut cluster, follower);
+    stop(&mut cluster, other);
+    cluster.pass(800);
+    assert_eq!(cluster.leader(), None);
+}
+
+#[test]
+fn a_follower_at_rest_helps_no_server_against_its_leader() {
+    let mut cluster = at_rest();
+    let (leader, follower, _) = cluster.roles();
+    cluster.held.extend([(leader, follower), (follower, leader)]);
+    cluster.pass(3_000);
+    assert_eq!(cluster.leader(), Some(leader));
+}
+
+#[test]
+fn groups_rest_without_a_member_and_wake_when_it_is_back() {
+    let mut cluster = at_rest();
+    let (leader, follower, _) = cluster.roles();
+    cluster.kill(follower);
+    cluster.propose_one(leader, b"x");
+    cluster.pass(2_000);
+    assert_eq!(awake(&cluster), []);
+    cluster.start(follower);
+    cluster.pass(2_000);
+    assert_eq!(cluster.applied(follower), [b"x"]);
+    assert_eq!(awake(&cluster), []);
+}
+
+#[test]
+fn a_leader_stays_awake_for_a_member_that_lacks_entries() {
+    let mut cluster = at_rest();
+    let (leader, follower, _) = cluster.roles();
+    cluster.slow_log = Some((follower, Vec::new()));
+    cluster.propose_one(leader, b"x");
+    cluster.pass(900);
+    assert!(!cluster.driver(leader).observe_rest(GROUP));
+}
+
+#[test]
+fn a_group_at_rest_still_gets_an_entry_every_hour() {
+    let mut cluster = at_rest();
+    let (leader, ..) = cluster.roles();
+    let before = status(&cluster, leader);
+    for _ in 0..3_610 * 4 {
+        cluster.now = cluster.now + Duration::from_millis(250);
+        cluster.settle();
+    }
+    let after = status(&cluster, leader);
+    assert_eq!((after.term, after.commit), (before.term, before.commit + 1));
+}
+
+#[test]
+fn a_group_that_wakes_reads_the_clocks_and_rests_again() {
+    let mut cluster = at_rest();
+    let (leader, ..) = cluster.roles();
+    let (before, now) = (status(&cluster, leader).commit, cluster.now);
+    (1..=3).for_each(|id| cluster.driver(id).set_wall_clock(now, crate::types::WallTime(1 << 60)));
+    cluster.pass(1_000);
+    assert_eq!((awake(&cluster), status(&cluster, leader).commit), (vec![], before));
+    cluster.propose_one(leader, b"wakes it");
+    cluster.pass(1_000);
+    assert_eq!((awake(&cluster), status(&cluster, leader).commit), (vec![], before + 2), "the command, and a reading");
+}
+
+/// Sets all clocks to a day, counted from one in the year 2030.
+fn set_day(cluster: &mut Cluster, day: u64) {
+    let now = cluster.now;
+    let time = crate::types::WallTime(now.0) + Duration::from_secs((22_000 + day) * 24 * 3600);
+    (1..=3).for_each(|id| cluster.driver(id).set_wall_clock(now, time));
+}
+
+#[test]
+fn clocks_that_were_ahead_before_a_rest_move_no_command() {
+    for days in [30, 3_650] {
+        let mut cluster = at_rest();
+        let (leader, ..) = cluster.roles();
+        set_day(&mut cluster, 0);
+        for _ in 0..2 {
+            cluster.propose_one(leader, b"has the time of day");
+            cluster.pass(1_000);
+        }
+        let clock = |cluster: &Cluster| cluster.servers[&leader].appliers[&GROUP].clock();
+        let before = clock(&cluster).shown();
+        set_day(&mut cluster, days);
+        let commit = status(&cluster, leader).commit;
+        for _ in 0..100 {
+            cluster.read(leader);
+            cluster.pass(5);
+        }
+        cluster.pass(1_000);
+        assert_eq!(status(&cluster, leader).commit, commit + 1, "the clocks were read");
+        set_day(&mut cluster, 0);
+        cluster.pass(6_000);
+        assert_eq!((awake(&cluster), status(&cluster, leader).wall_time_fault), (vec![], None));
+        cluster.propose_one(leader, b"after the rest");
+        cluster.pass(1_000);
+        assert!(clock(&cluster).shown() < before + Duration::from_secs(60));
+    }
+}
+
+#[test]
+fn a_leader_whose_clock_is_behind_costs_no_entry_at_each_wake() {
+    let mut cluster = at_rest();
+    let (leader, follower, _) = cluster.roles();
+    let (now, slow) = (cluster.now, crate::types::WallTime(cluster.now.0) + Duration::from_secs(22_000 * 24 * 3600));
+    set_day(&mut cluster, 1);
+    cluster.driver(leader).set_wall_clock(now, slow);
+    for _ in 0..100 {
+        cluster.read(leader);
+        cluster.pass(5);
+    }
+    cluster.pass(1_000);
+    // The follower that forwards a command reports its clock before the other one.
+    let entries_and_days = [(); 3].map(|()| {
+        let before = status(&cluster, leader).commit;
+        cluster.propose_one(follower, b"wakes it");
+        // What the voters have reported is too old at the next wake.
+        cluster.pass(11_000);
+        let shown = cluster.servers[&leader].appliers[&GROUP].clock().shown();
+        (
+            status(&cluster, leader).commit - before,
+            shown.0.checked_sub(slow.0).map(|ns| ns / (24 * 3600 * 1_000_000_000)),
+        )
+    });
+    assert_eq!(entries_and_days[0].1, Some(0), "the first command has the time of the leader");
+    assert_eq!(entries_and_days[1..], [(1, Some(1)); 2]);
+}

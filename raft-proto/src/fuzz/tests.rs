@@ -1,0 +1,62 @@
+//! The corpora in `/fuzz/corpus`: small inputs from which a fuzzer starts. These tests make them, and keep them equal to
+//! what the encoders write now. `raft-engine/tests/fuzz` runs them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::TARGETS;
+use crate::{apply, endpoint, storage, transport};
+
+fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
+    [
+        endpoint::fuzz::tests::examples(),
+        apply::sessions::fuzz::tests::examples(),
+        storage::fuzz::tests::examples(),
+        transport::fuzz::tests::examples(),
+    ]
+    .concat()
+}
+
+/// The files in a folder and in its folders, with their bytes.
+fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
+    paths
+        .flat_map(|path| if path.is_dir() { files(&path) } else { vec![(path.clone(), fs::read(path).unwrap())] })
+        .collect()
+}
+
+#[test]
+fn the_corpora_are_the_examples() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
+    let file = |target: &str, name: String| folder.join(target).join(name.replace(", ", "-").replace(' ', "-"));
+    let wanted: BTreeMap<_, _> =
+        examples().into_iter().map(|(target, name, bytes)| (file(target, name), bytes)).collect();
+    if std::env::var_os("RAFT_WRITE_CORPORA").is_some() {
+        TARGETS.iter().for_each(|target| drop(fs::remove_dir_all(folder.join(target.name))));
+        for (file, bytes) in &wanted {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, bytes).unwrap();
+        }
+    }
+    let found: BTreeMap<_, _> = TARGETS.iter().flat_map(|target| files(&folder.join(target.name))).collect();
+    let differs = |file: &&PathBuf| found.get(*file) != wanted.get(*file);
+    let different: Vec<_> = wanted.keys().chain(found.keys()).filter(differs).collect();
+    assert!(different.is_empty(), "run this test with RAFT_WRITE_CORPORA=1, because these are old: {different:?}");
+}
+
+#[test]
+fn every_example_holds_a_value() {
+    for (name, example, bytes) in examples() {
+        let target = TARGETS.iter().find(|target| target.name == name).expect("a target");
+        assert!((target.run)(&bytes), "{name} refuses the example {example}");
+    }
+}
+
+#[test]
+fn every_target_has_an_example() {
+    let examples = examples();
+    for target in TARGETS {
+        assert!(examples.iter().any(|(name, ..)| *name == target.name), "{} has no example", target.name);
+    }
+}

@@ -1,0 +1,231 @@
+//! The configurations that a membership change passes through (§6, Figure 11).
+//!
+//! A change that keeps the voters needs one new configuration. A change of voters needs up to three. First the new
+//! voters are added as learners. Then the *joint* configuration, in which every decision needs a majority of the old
+//! voters and one of the new. Then the target. `membership.rs` decides when each of them is appended.
+
+use std::collections::BTreeMap;
+
+use crate::types::{
+    Change, Configuration, GroupSettings, Identity, LogTime, Member, MemberChange, MemberRole, ServerId, ServerName,
+};
+
+/// What the handshakes of servers told: the data directory and the name of each.
+pub type Identities = BTreeMap<ServerId, (Identity, Option<ServerName>)>;
+
+/// The members and settings that `changes` lead to, the members in order of id. `identities` are those of the servers
+/// to add.
+///
+/// # Errors
+/// The changes contradict the configuration or each other: the text says how.
+pub(super) fn target_of(
+    configuration: &Configuration,
+    changes: &[MemberChange],
+    identities: &Identities,
+) -> Result<(Vec<Member>, GroupSettings), String> {
+    let mut members: BTreeMap<_, _> = configuration.members.iter().map(|member| (member.id, member.clone())).collect();
+    let mut settings = configuration.settings.clone();
+    for change in changes {
+        let unknown = |id: ServerId| format!("server {id} is not a member of the group");
+        match change {
+            MemberChange::Add { id, role, priority, address, context } => {
+                if members.contains_key(id) {
+                    return Err(format!("server {id} is a member already"));
+                }
+                if configuration.member(*id).is_some() || configuration.removed.contains(id) {
+                    return Err(format!(
+                        "server {id} was a member of the group, and an id is never used again: add a server with a new id \
+                         and an empty directory"
+                    ));
+                }
+                let Some(&(identity, name)) = identities.get(id) else {
+                    return Err(format!("server {id} did not complete the handshake at {address}"));
+                };
+                let (id, role, priority) = (*id, *role, *priority);
+                let (address, context) = (address.clone(), context.clone());
+                members.insert(id, Member { id, role, priority, identity, address, context, name });
+            }
+            MemberChange::Remove { id } => {
+                members.remove(id).ok_or_else(|| unknown(*id))?;
+            }
+            MemberChange::SetRole { id, role } => members.get_mut(id).ok_or_else(|| unknown(*id))?.role = *role,
+            MemberChange::SetPriority { id, priority } => {
+                members.get_mut(id).ok_or_else(|| unknown(*id))?.priority = *priority;
+            }
+            MemberChange::SetAddress { id, address } => {
+                members.get_mut(id).ok_or_else(|| unknown(*id))?.address.clone_from(address);
+            }
+            MemberChange::SetContext { id, context } => {
+                members.get_mut(id).ok_or_else(|| unknown(*id))?.context.clone_from(context);
+            }
+            MemberChange::SetSettings(given) => {
+                given.check()?;
+                settings.clone_from(given);
+            }
+            MemberChange::ResetWallTime => {}
+        }
+    }
+    let members: Vec<_> = members.into_values().collect();
+    if !members.iter().any(|member| member.role == MemberRole::Voter) {
+        return Err("the group would have no voter".into());
+    }
+    let mut names: Vec<_> = members.iter().filter(|it| it.role == MemberRole::Voter).filter_map(|it| it.name).collect();
+    names.sort_unstable();
+    if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+        return Err(format!("two voters would have the name {}: remove one of them in the same change", pair[0]));
+    }
+    // Such a learner would count as ready, and never get its vote.
+    let is_stranded =
+        |new: &Member| members.iter().any(|it| it.id == new.id) && !names.iter().any(|&name| Some(name) == new.name);
+    if let Some((Member { id: old, .. }, Member { id: new, .. })) =
+        configuration.successions().find(|(_, new)| is_stranded(new))
+    {
+        return Err(format!(
+            "server {new} is about to replace server {old}: wait for that, give it the vote in the same change, or remove it \
+             first"
+        ));
+    }
+    if members.len() > Configuration::MAX_MEMBERS {
+        return Err(format!(
+            "the group would have {} members, and may have {}",
+            members.len(),
+            Configuration::MAX_MEMBERS
+        ));
+    }
+    Ok((members, settings))
+}
+
+impl Configuration {
+    /// The first step of a change of voters. New voters are learners for now, and no member loses its vote or is
+    /// removed yet. Everything else takes effect at once.
+    pub(super) fn learning(&self, target: Vec<Member>, deadline: LogTime, settings: GroupSettings) -> Self {
+        let mut members: BTreeMap<_, _> = self.members.iter().map(|member| (member.id, member.clone())).collect();
+        let mut added = Vec::new();
+        for member in &target {
+            let role = self.member(member.id).map(|present| present.role);
+            if role.is_none() {
+                added.push(member.id);
+            }
+            let role = role.unwrap_or(MemberRole::Learner);
+            members.insert(member.id, Member { role, ..member.clone() });
+        }
+        Self {
+            members: members.into_values().collect(),
+            outgoing_voters: Vec::new(),
+            removed: self.removed.clone(),
+            change: Some(Change { target, added, deadline }),
+            settings,
+        }
+    }
+
+    /// The joint configuration (§6): decisions need a majority of the old voters and one of the new. A member that
+    /// leaves or loses its vote is listed as a learner, but its vote still counts in the majority of the old voters.
+    pub(super) fn joint(&self, change: &Change) -> Self {
+        let mut members: BTreeMap<_, _> = self.members.iter().map(|member| (member.id, member.clone())).collect();
+        for member in members.values_mut() {
+            member.role = MemberRole::Learner;
+        }
+        members.extend(change.target.iter().map(|member| (member.id, member.clone())));
+        Self {
+            members: members.into_values().collect(),
+            outgoing_voters: self.voters().collect(),
+            removed: self.removed.clone(),
+            change: Some(change.clone()),
+            settings: self.settings.clone(),
+        }
+    }
+
+    /// The configuration at the end of a change.
+    pub(super) fn reached(&self, target: Vec<Member>, settings: GroupSettings) -> Self {
+        Self { settings, ..self.with_members(target) }
+    }
+
+    /// The configuration after a change was given up: the servers that it had added are removed.
+    pub(super) fn given_up(&self, change: &Change) -> Self {
+        let stays = |member: &&Member| !change.added.contains(&member.id);
+        self.with_members(self.members.iter().filter(stays).cloned().collect())
+    }
+}
+
+/// The voters among `members`.
+pub(super) fn voters_among(members: &[Member]) -> impl Iterator<Item = ServerId> + '_ {
+    members.iter().filter(|member| member.role == MemberRole::Voter).map(|member| member.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::tests::configuration;
+
+    /// Voters 1, 2 and 3 become 2, 3 and 10.
+    fn replace_1_by_10() -> (Configuration, Vec<Member>) {
+        let changes = [
+            MemberChange::Remove { id: ServerId(1) },
+            MemberChange::Add {
+                id: ServerId(10),
+                role: MemberRole::Voter,
+                priority: 1,
+                address: String::new(),
+                context: Vec::new(),
+            },
+        ];
+        let identities = BTreeMap::from([(ServerId(10), (Identity([10; 16]), None))]);
+        let (target, settings) = target_of(&configuration(1..=3), &changes, &identities).expect("a valid change");
+        (configuration(1..=3).learning(target.clone(), LogTime(9), settings), target)
+    }
+
+    fn voters(configuration: &Configuration) -> Vec<u64> {
+        configuration.voters().map(|id| id.0).collect()
+    }
+
+    #[test]
+    fn any_id_may_be_added_but_that_of_a_removed_server() {
+        let (learning, target) = replace_1_by_10();
+        let replaced = learning.reached(target, learning.settings.clone());
+        let add = |id| {
+            let (role, priority, address, context) = (MemberRole::Voter, 1, String::new(), Vec::new());
+            let id = ServerId(id);
+            let add = MemberChange::Add { id, role, priority, address, context };
+            target_of(&replaced, &[add], &BTreeMap::from([(id, (Identity([10; 16]), None))]))
+        };
+        assert!(add(4).is_ok() && add(u64::MAX).is_ok());
+        assert!(add(1).expect_err("a refusal").contains("never used again"));
+    }
+
+    #[test]
+    fn a_group_remembers_its_latest_removals() {
+        let earlier = Vec::from_iter((100..).take(Configuration::MAX_REMOVED).map(ServerId));
+        let (learning, target) = replace_1_by_10();
+        let replaced = Configuration { removed: earlier.clone(), ..learning }.with_members(target);
+        assert_eq!(replaced.removed, [&earlier[1..], &[ServerId(1)]].concat());
+    }
+
+    #[test]
+    fn a_new_voter_begins_as_a_learner() {
+        let (learning, _) = replace_1_by_10();
+        assert_eq!(voters(&learning), [1, 2, 3]);
+        assert_eq!(learning.member(ServerId(10)).map(|member| member.role), Some(MemberRole::Learner));
+        assert!(!learning.is_placed(ServerId(10)) && learning.is_placed(ServerId(1)));
+    }
+
+    #[test]
+    fn a_joint_configuration_has_the_old_and_the_new_voters() {
+        let (learning, target) = replace_1_by_10();
+        let joint = learning.joint(learning.change.as_ref().expect("a change in progress"));
+        assert_eq!(voters(&joint), [2, 3, 10]);
+        assert_eq!(joint.outgoing_voters, [1, 2, 3].map(ServerId));
+        let reached = joint.reached(target, joint.settings.clone());
+        assert_eq!(
+            (voters(&reached), reached.outgoing_voters.len(), reached.change.is_none()),
+            (vec![2, 3, 10], 0, true)
+        );
+    }
+
+    #[test]
+    fn a_change_that_is_given_up_removes_the_servers_it_added() {
+        let (learning, _) = replace_1_by_10();
+        let given_up = learning.given_up(learning.change.as_ref().expect("a change in progress"));
+        assert_eq!(given_up.members, configuration(1..=3).members);
+        assert_eq!(given_up.removed, [ServerId(10)], "the id is used, and is never used again");
+    }
+}

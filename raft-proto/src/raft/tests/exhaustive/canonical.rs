@@ -1,0 +1,376 @@
+//! Which states count as the same, so that the search visits only one of them.
+//!
+//! Two states are the same if every step does the same to both. So the words that describe a state leave out everything
+//! that no later step depends on:
+//! - *Clocks.* A core only compares times with each other, and no timeout is longer than one election timeout. So a
+//!   time is kept as its distance from the server's clock, and all past times are equal. The search decides when an
+//!   election timer runs out, so random waits do not matter.
+//! - *Log times, payloads and kinds of entries.* Index and term name an entry, because one leader makes it.
+//! - *The values of counters.* Marks are counted from the last durable one. The numbers of requests are only compared
+//!   between the same two servers in the same term, and a new number is higher than all before it. So only their order
+//!   is kept. A round of heartbeats is only compared with the rounds that reads wait for. So only the number of those
+//!   that it reaches is kept.
+//! - *Ids.* The core treats all ids alike, so a state stays the same when servers swap places.
+//!
+//! Every field of a core is named here. A new field does not compile until its author has decided whether it counts.
+
+use super::super::*;
+use super::server::{Disk, Server};
+use crate::raft::durability::Durability;
+use crate::raft::progress::{InFlight, Progress, ProgressState};
+use crate::raft::replica::Replica;
+use crate::raft::transfer::Transfer;
+use crate::raft::{Leader, Role};
+
+/// A swap of places: `renaming[id]` is the new id of server `id`.
+pub(super) type Renaming = [u8; 4];
+
+/// Every way in which three servers can swap places.
+pub(super) const RENAMINGS: [Renaming; 6] =
+    [[0, 1, 2, 3], [0, 1, 3, 2], [0, 2, 1, 3], [0, 2, 3, 1], [0, 3, 1, 2], [0, 3, 2, 1]];
+
+/// A counter whose value does not matter, only its order among others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Counter {
+    /// The number of a request from the leader of `term` to `follower`.
+    Request { term: Term, follower: ServerId, number: u64 },
+    /// A round of leadership in `term`.
+    Round { term: Term, round: u64 },
+}
+
+/// A counter in the state of a server: the field that holds it, as a number, and the peer that it concerns.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Slot {
+    pub(super) place: u64,
+    pub(super) peer: ServerId,
+    pub(super) counter: Counter,
+}
+
+/// Mixes a word into a hash (the finalizer of SplitMix64 over their combination).
+pub(super) fn mix(hash: u64, word: u64) -> u64 {
+    let mut mixed = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(0x2545_f491_4f6c_dd1d);
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
+}
+
+/// The hash of words in their order.
+pub(super) fn hash(words: &[u64]) -> u64 {
+    words.iter().fold(words.len() as u64, |hash, &word| mix(hash, word))
+}
+
+/// The hash of a text.
+pub(super) fn hash_text(text: &str) -> u64 {
+    text.bytes().fold(text.len() as u64, |hash, byte| mix(hash, u64::from(byte)))
+}
+
+/// A message without its counter, as text, and the counter.
+pub(super) fn message_parts(from: ServerId, to: ServerId, message: &Message) -> (String, Option<Counter>) {
+    let mut bare = message.clone();
+    if let Message::Heartbeat { log_time, .. } = &mut bare {
+        *log_time = LogTime(0); // As in the entries: it decides nothing here.
+    }
+    let counter = match &mut bare {
+        Message::Append { term, number, .. } => {
+            Some(Counter::Request { term: *term, follower: to, number: std::mem::take(number) })
+        }
+        Message::AppendReply { term, number, .. } => {
+            Some(Counter::Request { term: *term, follower: from, number: std::mem::take(number) })
+        }
+        Message::Heartbeat { term, round, .. } | Message::HeartbeatReply { term, round, .. } => {
+            Some(Counter::Round { term: *term, round: std::mem::take(round) })
+        }
+        _ => None,
+    };
+    (format!("{bare:?}"), counter)
+}
+
+/// The term after which a message has no effect: once the receiver has that term on disk, the message changes nothing.
+/// `None` for a message that is always answered.
+pub(super) fn dead_from(message: &Message) -> Option<Term> {
+    match *message {
+        Message::PreVoteReply { campaign_term, granted: true, .. } => Some(campaign_term),
+        Message::PreVoteReply { term, .. } | Message::VoteReply { term, granted: false, .. } => Some(term),
+        Message::VoteReply { term, .. } | Message::HeartbeatReply { term, .. } | Message::TimeoutNow { term } => {
+            Some(term + 1)
+        }
+        Message::AppendReply { term, number, .. } => Some(term + u64::from(number > 0)),
+        _ => None,
+    }
+}
+
+/// The state of a server as words, with its ids renamed, and the counters in it.
+pub(super) fn server_words(server: &Server, renaming: &Renaming) -> (Vec<u64>, Vec<Slot>) {
+    let mut words = Words { words: Vec::with_capacity(64), slots: Vec::new(), renaming };
+    words.put_raft(server);
+    words.put_disk(&server.disk, server.raft.replica.durability.persisted);
+    (words.words, words.slots)
+}
+
+/// The state of a server as words, including the values of counters. Servers with equal words do the same in every
+/// step.
+pub(super) fn exact_words(server: &Server) -> Vec<u64> {
+    let (mut words, slots) = server_words(server, &RENAMINGS[0]);
+    for slot in slots {
+        words.push(match slot.counter {
+            Counter::Request { number, .. } => number,
+            Counter::Round { round, .. } => round,
+        });
+    }
+    if let Role::Leader(leader) = &server.raft.role {
+        words.extend([leader.last_request, leader.last_round]);
+        words.extend(leader.reads.in_round.iter().map(|round| round.number));
+    }
+    words
+}
+
+/// The rounds that the reads of a leader wait for, and its term.
+pub(super) fn awaited_rounds(server: &Server) -> Option<(Term, Vec<u64>)> {
+    let Role::Leader(leader) = &server.raft.role else { return None };
+    Some((server.raft.replica.hard_state.term, leader.reads.in_round.iter().map(|round| round.number).collect()))
+}
+
+struct Words<'a> {
+    words: Vec<u64>,
+    slots: Vec<Slot>,
+    renaming: &'a Renaming,
+}
+
+impl Words<'_> {
+    fn put(&mut self, words: impl IntoIterator<Item = u64>) {
+        self.words.extend(words);
+    }
+
+    fn renamed(&self, id: ServerId) -> u64 {
+        u64::from(self.renaming[id.0 as usize])
+    }
+
+    fn put_id(&mut self, id: Option<ServerId>) {
+        let id = id.map_or(0, |id| self.renamed(id));
+        self.put([id]);
+    }
+
+    fn put_ids(&mut self, ids: &BTreeSet<ServerId>) {
+        let set = ids.iter().map(|&id| 1 << self.renamed(id)).sum();
+        self.put([set]);
+    }
+
+    fn put_slot(&mut self, place: u64, peer: ServerId, counter: Counter) {
+        self.slots.push(Slot { place, peer, counter });
+    }
+
+    /// A mark as its distance from the last durable one. All durable marks are equal.
+    fn put_mark(&mut self, mark: Mark, durable: Mark) {
+        self.put([mark.0.saturating_sub(durable.0)]);
+    }
+
+    fn put_raft(&mut self, server: &Server) {
+        let Raft {
+            replica,
+            role,
+            random: _,          // Decides only timers.
+            election_at: _,     // The search chooses when it runs out.
+            leader_heard_at: _, // Counted as `refuses_votes`.
+            contact_at: _,      // Only the status shows it.
+            leader_parts: _,    // There are no long messages.
+            promise: _,         // There are no leases, so no server gives one.
+            removal,
+            suspicion,
+            own_vote_pending,
+        } = &server.raft;
+        assert!(suspicion.is_none() && !removal.exist(), "not in a small world");
+        self.put_replica(replica, server.refuses_votes());
+        match own_vote_pending {
+            None => self.put([0]),
+            Some(mark) => self.put([1 + mark.0 - replica.durability.persisted.0]),
+        }
+        match role {
+            Role::Follower { leader } => {
+                self.put([1]);
+                self.put_id(*leader);
+            }
+            Role::PreCandidate { granted } => {
+                self.put([2]);
+                self.put_ids(granted);
+            }
+            Role::Candidate { granted, is_transfer } => {
+                self.put([3, u64::from(*is_transfer)]);
+                self.put_ids(granted);
+            }
+            Role::Leader(leader) => {
+                self.put([4]);
+                self.put_leader(server, leader);
+            }
+        }
+    }
+
+    fn put_replica(&mut self, replica: &Replica, refuses_votes: bool) {
+        let Replica {
+            id,
+            options: _, // Always the same.
+            hard_state,
+            log,
+            durability,
+            commit,
+            delivered,
+            compacted,
+            truncations: _, // The core itself never reads it.
+            group_time: _,  // It decides nothing here: all entries have the same time.
+            clocks: _,      // No server has a wall clock.
+            configurations,
+            pending_restore,
+            has_room,
+            is_disk_stuck,
+            damaged: _, // No disk is damaged.
+            effects,
+        } = replica;
+        assert!(effects.is_empty() && pending_restore.is_none() && *has_room && !is_disk_stuck);
+        let in_force = replica.configuration();
+        assert!(in_force.change.is_none() && in_force.settings.lease.is_zero(), "not in a small world");
+        assert_eq!((configurations.len(), *compacted, log.base().index), (1, 0, 0), "not in a small world");
+        self.put_id(Some(*id));
+        self.put_hard_state(*hard_state);
+        let last = log.last().index;
+        self.put([last, *commit, *delivered, u64::from(refuses_votes)]);
+        self.put((1..=last).map(|index| log.term_at(index).expect("live")));
+        self.put_durability(*id, durability);
+    }
+
+    fn put_hard_state(&mut self, state: HardState) {
+        self.put([state.term]);
+        self.put_id(state.vote);
+    }
+
+    fn put_durability(&mut self, from: ServerId, durability: &Durability) {
+        let Durability { issued, persisted, hard_state, appends, durable, held } = durability;
+        self.put_mark(*issued, *persisted);
+        self.put_mark(*hard_state, *persisted);
+        self.put([*durable, appends.len() as u64, held.len() as u64]);
+        for &(mark, last) in appends {
+            self.put_mark(mark, *persisted);
+            self.put([last]);
+        }
+        for (at, (mark, to, message)) in held.iter().enumerate() {
+            self.put_mark(*mark, *persisted);
+            self.put_id(Some(*to));
+            let (bare, counter) = message_parts(from, *to, message);
+            self.put([hash_text(&bare)]);
+            if let Some(counter) = counter {
+                self.put_slot(100 + at as u64, *to, counter);
+            }
+        }
+    }
+
+    fn put_leader(&mut self, server: &Server, leader: &Leader) {
+        let Leader {
+            peers,
+            first_of_term,
+            last_request: _,  // The next number is higher than all others, whatever this is.
+            last_round: _,    // Likewise.
+            heartbeat_at: _,  // Always due.
+            sent_rounds: _,   // For leases only.
+            is_lease_void: _, // Likewise.
+            change: _,        // For membership changes only.
+            transfer,
+            no_transfer_before: _, // For servers that should not lead.
+            failed_transfers: _,   // Likewise.
+            reluctant: _,          // The deadline of a transfer comes before.
+            check_quorum_at,
+            log_time_origin: _, // Nothing is decided by log time.
+            last_reading: _,    // No server has a wall clock.
+            has_doubted: _,
+            is_reading_due: _,
+            uncommitted_bytes: _, // Never near its budget.
+            freed_through,
+            reads,
+        } = leader;
+        let term = server.raft.replica.hard_state.term;
+        self.put([*first_of_term, *freed_through, distance(*check_quorum_at, server.clock)]);
+        match transfer {
+            None => self.put([0]),
+            Some(Transfer { to, deadline, is_told, told_at: _ }) => {
+                // The deadline comes before the time to take over ends.
+                self.put_id(Some(*to));
+                self.put([distance(*deadline, server.clock), u64::from(*is_told)]);
+            }
+        }
+        assert!(reads.fresh.is_empty(), "every step ends with a flush");
+        self.put([reads.in_round.len() as u64]);
+        for round in &reads.in_round {
+            self.put([round.index.map_or(0, |index| index + 1), round.reads.len() as u64]);
+            self.put(round.reads.iter().copied());
+        }
+        let mut renamed: Vec<_> = peers.iter().map(|(&id, peer)| (self.renamed(id), id, peer)).collect();
+        renamed.sort_by_key(|&(renamed, ..)| renamed);
+        for (_, id, peer) in renamed {
+            self.put_progress(server, term, id, peer);
+        }
+    }
+
+    fn put_progress(&mut self, server: &Server, term: Term, id: ServerId, peer: &Progress) {
+        let Progress {
+            state,
+            matched,
+            next,
+            matched_at_request,
+            reset_at_request,
+            heard_at,
+            seen_at: _, // No member is replaced.
+            parts: _,   // There are no long messages.
+            confirmed_round,
+            promised_until: _, // For leases only.
+            fetching,
+            dropped: _,     // There is always room.
+            room: _,        // Likewise.
+            commit_told: _, // No host waits for a commit here.
+            commit_wanted: _,
+        } = peer;
+        let age = server.moment().since(*heard_at).min(server.next_clock().since(server.clock));
+        self.put([*matched, *next, u64::try_from(age.as_nanos()).expect("short"), u64::from(*fetching)]);
+        let request = |number: u64| Counter::Request { term, follower: id, number };
+        self.put_slot(1, id, request(*matched_at_request));
+        self.put_slot(2, id, request(*reset_at_request));
+        self.put_slot(3, id, Counter::Round { term, round: *confirmed_round });
+        match state {
+            ProgressState::Probe { outstanding: None, .. } => self.put([1]),
+            ProgressState::Probe { outstanding: Some(number), retry_at } => {
+                self.put([2, distance(*retry_at, server.clock)]);
+                self.put_slot(4, id, request(*number));
+            }
+            ProgressState::Replicate { in_flight, in_flight_bytes: _ } => {
+                self.put([3, in_flight.len() as u64]);
+                for InFlight { last, bytes: _, sent_at } in in_flight {
+                    let since = *sent_at + server.next_clock().since(server.clock);
+                    self.put([*last, distance(since, server.clock)]);
+                }
+            }
+            ProgressState::Snapshot { .. } | ProgressState::LostData => unreachable!("not in a small world"),
+        }
+    }
+
+    fn put_disk(&mut self, disk: &Disk, durable: Mark) {
+        self.put_hard_state(disk.hard_state);
+        self.put([disk.log.len() as u64, disk.waiting.len() as u64]);
+        self.put(disk.log.iter().map(|entry| entry.term));
+        for (mark, record) in &disk.waiting {
+            self.put_mark(*mark, durable);
+            match record {
+                Persist::HardState(state) => {
+                    self.put([1]);
+                    self.put_hard_state(*state);
+                }
+                Persist::Entries(entries) => {
+                    self.put([2, entries.len() as u64]);
+                    self.put(entries.iter().flat_map(|entry| [entry.index, entry.term]));
+                }
+                Persist::Truncate { from } => self.put([3, *from]),
+                Persist::Snapshot(_) => unreachable!("not in a small world"),
+            }
+        }
+    }
+}
+
+/// How far a deadline is ahead of a server's clock. All past deadlines are equal.
+fn distance(deadline: Time, clock: Time) -> u64 {
+    u64::try_from(deadline.since(clock).as_nanos()).unwrap_or(u64::MAX)
+}

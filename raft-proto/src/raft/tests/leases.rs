@@ -1,0 +1,245 @@
+//! Reads by lease (dissertation §6.4.1): what a promise forbids, and when a leader may rely on it.
+
+use super::*;
+use crate::types::MemberChange;
+
+const LEASE: Duration = Duration::from_millis(200);
+
+/// Three voters with leases. Server 1 leads, and both followers have promised.
+fn with_leases() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    cluster.propose(1, b"first");
+    set_lease(&mut cluster, LEASE);
+    cluster.pass(300);
+    cluster
+}
+
+fn set_lease(cluster: &mut Cluster, lease: Duration) {
+    let settings = GroupSettings { lease, ..cluster.raft(1).configuration().settings.clone() };
+    let (now, give_up_after) = (cluster.now, Duration::from_secs(1));
+    let changes = [MemberChange::SetSettings(settings)];
+    cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), give_up_after).expect("a valid change");
+    cluster.settle();
+}
+
+impl Cluster {
+    fn read_by_lease(&mut self, id: u64) -> Option<Index> {
+        let now = self.now;
+        self.raft(id).read_by_lease(now)
+    }
+}
+
+#[test]
+fn a_leader_reads_without_a_round_while_a_quorum_has_promised() {
+    let mut cluster = with_leases();
+    let commit = cluster.raft(1).commit_index();
+    assert_eq!(cluster.read_by_lease(1), Some(commit));
+    assert_eq!(cluster.read_by_lease(2), None, "it does not lead");
+    cluster.isolate(1);
+    // Heartbeats are sent every 100 ms, so the last promise is at most that old.
+    cluster.pass(75);
+    assert_eq!(cluster.read_by_lease(1), Some(commit));
+    cluster.pass(110);
+    assert_eq!(cluster.read_by_lease(1), None, "the lease ends nine tenths of its time after the round was sent");
+}
+
+#[test]
+fn a_lease_counts_from_when_its_round_was_sent() {
+    let mut cluster = with_leases();
+    // The leader sends the next round. No follower has received it yet.
+    let is_round = |(_, _, message): &(u64, u64, Message)| matches!(message, Message::Heartbeat { .. });
+    for _ in 0..30 {
+        if !cluster.wire.iter().any(is_round) {
+            cluster.now = cluster.now + Duration::from_millis(5);
+            let now = cluster.now;
+            cluster.raft(1).tick(now);
+            cluster.carry_out(1);
+        }
+    }
+    let sent = cluster.now;
+    // The followers receive it, and answer, much later.
+    cluster.now = sent + Duration::from_millis(100);
+    cluster.settle();
+    let commit = cluster.raft(1).commit_index();
+    cluster.now = sent + (LEASE * 9 / 10 - Duration::from_millis(1));
+    assert_eq!(cluster.read_by_lease(1), Some(commit));
+    cluster.now = sent + (LEASE * 9 / 10 + Duration::from_millis(1));
+    assert_eq!(cluster.read_by_lease(1), None);
+}
+
+#[test]
+fn without_the_setting_there_is_no_lease() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    cluster.propose(1, b"first");
+    cluster.pass(300);
+    assert_eq!(cluster.read_by_lease(1), None);
+}
+
+#[test]
+fn a_pause_ends_the_lease() {
+    let mut cluster = with_leases();
+    cluster.now = cluster.now + Duration::from_millis(200);
+    assert_eq!(cluster.read_by_lease(1), None, "the lease is judged by the clock when the read arrives");
+}
+
+#[test]
+fn a_promise_forbids_votes_and_campaigns() {
+    let mut cluster = with_leases();
+    let last = Position { term: 99, index: 99 };
+    let (now, term) = (cluster.now, cluster.raft(2).hard_state().term);
+    // The leader counts as dead now, so only the promise forbids a vote.
+    cluster.raft(2).leader_heard_at = None;
+    cluster.raft(2).receive(now, ServerId(3), Message::PreVote { campaign_term: term + 1, last });
+    cluster.raft(2).receive(now, ServerId(3), Message::Vote { term: term + 1, last, is_transfer: false });
+    cluster.raft(2).campaign(now);
+    cluster.carry_out(2);
+    let granted = |message: &Message| {
+        matches!(message, Message::PreVoteReply { granted: true, .. } | Message::VoteReply { granted: true, .. })
+    };
+    assert!(!cluster.wire.iter().any(|(_, _, message)| granted(message)));
+    assert_eq!(cluster.raft(2).hard_state().term, term);
+    assert_eq!(cluster.raft(2).role(), RoleName::Follower);
+}
+
+#[test]
+fn no_leader_is_suspected_in_a_group_with_leases() {
+    let mut cluster = with_leases();
+    let now = cluster.now;
+    assert!(!cluster.raft(2).leader_died(now, ServerId(1), Duration::from_millis(10)));
+}
+
+#[test]
+fn a_transfer_overrides_promises_and_ends_the_lease() {
+    let mut cluster = with_leases();
+    let now = cluster.now;
+    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::from_millis(100)).expect("a voter");
+    assert_eq!(cluster.read_by_lease(1), None, "it has told server 3 to campaign");
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(3));
+
+    let mut cluster = with_leases();
+    cluster.isolate(3);
+    let now = cluster.now;
+    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::from_millis(50)).expect("a voter");
+    cluster.pass(400);
+    assert_eq!(cluster.leader(), Some(1));
+    assert_eq!(
+        cluster.read_by_lease(1),
+        None,
+        "never again in this term: server 3 may still receive the message and campaign"
+    );
+}
+
+#[test]
+fn a_promise_needs_durable_settings() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    cluster.propose(1, b"first");
+    for id in [2, 3] {
+        cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = true;
+    }
+    set_lease(&mut cluster, LEASE);
+    cluster.pass(250);
+    assert_eq!(cluster.raft(2).promise, super::super::lease::Promise::default());
+    assert_eq!(cluster.read_by_lease(1), None);
+}
+
+#[test]
+fn an_answer_that_promises_nothing_renews_no_lease() {
+    let mut cluster = Cluster::new(5);
+    cluster.elect(1);
+    cluster.propose(1, b"first");
+    for id in [4, 5] {
+        cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = true;
+    }
+    set_lease(&mut cluster, LEASE);
+    cluster.pass(150);
+    assert!(cluster.read_by_lease(1).is_some(), "servers 2 and 3 have promised");
+    // Now only servers 4 and 5 answer. Their disks do not have the settings, so they promise nothing.
+    cluster.isolate(2);
+    cluster.isolate(3);
+    cluster.pass(300);
+    assert_eq!(cluster.leader(), Some(1));
+    assert_eq!(cluster.read_by_lease(1), None);
+}
+
+#[test]
+fn a_restarted_server_waits_for_its_longest_lease() {
+    let longest = Duration::from_secs(2);
+    let restored = Restored { longest_lease: longest, ..restored(3, 4, &[4]) };
+    let mut raft = Raft::new(ServerId(1), Options::default(), restored, 1, Time(1_000));
+    let last = Position { term: 9, index: 9 };
+    raft.receive(Time(2_000), ServerId(2), Message::Vote { term: 5, last, is_transfer: false });
+    assert_eq!(raft.hard_state().term, 4);
+    let now = raft.deadline();
+    raft.tick(now);
+    assert_eq!(raft.role(), RoleName::Follower, "it does not campaign either");
+    assert!(raft.deadline() >= Time(1_000) + longest);
+    raft.receive(Time(3_000), ServerId(2), Message::Vote { term: 5, last, is_transfer: true });
+    assert_eq!(
+        raft.hard_state(),
+        HardState { term: 5, vote: Some(ServerId(2)) },
+        "a leadership transfer overrides the promise"
+    );
+    let end = Time(1_000) + longest;
+    raft.receive(end, ServerId(3), Message::Vote { term: 6, last, is_transfer: false });
+    assert_eq!(raft.hard_state(), HardState { term: 6, vote: Some(ServerId(3)) });
+}
+
+#[test]
+fn a_lease_longer_than_the_election_timeout_is_refused() {
+    let mut cluster = with_leases();
+    let (now, give_up_after) = (cluster.now, Duration::from_secs(1));
+    let mut set = |lease| {
+        let settings = GroupSettings { lease, ..GroupSettings::default() };
+        let changes = [MemberChange::SetSettings(settings)];
+        cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), give_up_after)
+    };
+    let timeout = Options::default().election_timeout;
+    let refused = set(timeout + Duration::from_nanos(1));
+    assert_eq!(set(timeout), Ok(()));
+    assert!(matches!(refused, Err(crate::raft::ChangeRefusal::Invalid(reason)) if reason.contains("election timeout")));
+}
+
+/// Reads cause thousands of rounds, and an answer takes longer than 64 of them.
+#[test]
+fn a_lease_is_renewed_under_many_reads() {
+    for (turns_per_ms, one_way_ms) in [(2_u64, 5_u64), (10, 5)] {
+        let mut cluster = Cluster::new(3);
+        cluster.elect(1);
+        cluster.propose(1, b"first");
+        let settings = GroupSettings { lease: Duration::from_millis(250), ..GroupSettings::default() };
+        let now = cluster.now;
+        let change = [MemberChange::SetSettings(settings)];
+        cluster.raft(1).change_members(now, &change, &BTreeMap::new(), Duration::from_secs(1)).expect("a valid change");
+        cluster.pass(300);
+        let mut in_flight: VecDeque<(Time, (u64, u64, Message))> = VecDeque::new();
+        for read in 0..1_000 * turns_per_ms {
+            cluster.now = cluster.now + Duration::from_micros(1_000 / turns_per_ms);
+            let now = cluster.now;
+            if cluster.raft(1).read_by_lease(now).is_none() {
+                cluster.raft(1).read(read).expect("it leads");
+            }
+            // Other reads arrive only in the first 300 ms.
+            if read < 300 * turns_per_ms {
+                cluster.raft(1).read(1_000_000 + read).expect("it leads");
+            }
+            for id in 1..=3 {
+                if now >= cluster.raft(id).deadline() {
+                    cluster.raft(id).tick(now);
+                }
+                cluster.carry_out(id);
+            }
+            let arrival = now + Duration::from_millis(one_way_ms);
+            in_flight.extend(cluster.wire.drain(..).map(|message| (arrival, message)));
+            while let Some((_, (from, to, message))) = in_flight.pop_front_if(|(at, _)| *at <= now) {
+                cluster.raft(to).receive(now, ServerId(from), message);
+                cluster.carry_out(to);
+            }
+        }
+        let now = cluster.now;
+        assert!(cluster.raft(1).read_by_lease(now).is_some(), "{turns_per_ms} turns a ms, {one_way_ms} ms one way");
+    }
+}

@@ -1,0 +1,101 @@
+//! The group's own time: it passes whatever happens, and no server can use it up.
+
+use super::*;
+use crate::raft::MAX_PAUSE;
+
+const HOUR: u64 = 3_600_000;
+const DAY: LogTime = LogTime(24 * HOUR * 1_000_000);
+
+impl Cluster {
+    /// The log time of an entry, as server `id` has it.
+    fn time_of(&self, id: u64, index: Index) -> LogTime {
+        self.nodes[&id].log.iter().find(|entry| entry.index == index).expect("an entry").log_time
+    }
+
+    /// The log time of a command that server `id` proposes now.
+    fn time_at(&mut self, id: u64) -> LogTime {
+        let index = self.propose(id, b"command");
+        self.time_of(id, index)
+    }
+}
+
+#[test]
+fn log_time_passes_in_an_idle_group_and_without_a_leader() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    let first = cluster.propose(1, b"first");
+    cluster.pass(5_000);
+    cluster.isolate(1);
+    cluster.pass(1_000);
+    cluster.elect(2);
+    let second = cluster.propose(2, b"second");
+    let passed = cluster.time_of(2, second).0 - cluster.time_of(2, first).0;
+    assert_eq!(Duration::from_nanos(passed), Duration::from_secs(6));
+}
+
+/// The entries of an idle leader bring the log time to servers that have just started. Heartbeats do the rest.
+#[test]
+fn an_idle_leader_appends_an_entry_once_an_hour() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    let before = cluster.terms(2).len();
+    cluster.pass(5 * HOUR + 1_000);
+    assert_eq!(cluster.terms(2).len(), before + 5);
+    let restored = Restored { last_log_time: cluster.time_of(3, 7), ..restored(3, 1, &[1; 6]) };
+    cluster.nodes.get_mut(&3).expect("a server").raft =
+        Raft::new(ServerId(3), Options::default(), restored, 7, cluster.now);
+    cluster.pass(HOUR / 2);
+    cluster.elect(3);
+    let passed = Duration::from_nanos(cluster.time_at(3).0);
+    assert!(passed.abs_diff(Duration::from_millis(5 * HOUR + HOUR / 2)) < Duration::from_secs(5), "{passed:?}");
+}
+
+#[test]
+fn a_heartbeat_moves_the_log_time_by_hours_at_most() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    for term in 2..20 {
+        for id in [2, 3] {
+            let now = cluster.now;
+            let heartbeat = Message::Heartbeat { term, round: 1, commit: 0, log_time: LogTime::LAST };
+            cluster.raft(id).receive(now, ServerId(5 - id), heartbeat);
+        }
+    }
+    cluster.elect(2);
+    let time = cluster.time_at(2);
+    assert!(time < DAY, "{time:?}");
+}
+
+#[test]
+fn a_pause_without_a_leader_counts_only_so_far() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    let before = cluster.time_at(1);
+    cluster.now = cluster.now + 3 * MAX_PAUSE;
+    cluster.elect(2);
+    assert_eq!(cluster.nodes[&2].log.last().expect("an entry").log_time, before + MAX_PAUSE);
+    let next = cluster.time_at(2);
+    assert!(next < before + MAX_PAUSE + Duration::from_secs(60), "the rest does not come later: {next:?}");
+}
+
+/// Otherwise the other servers would refuse the entries of every leader.
+#[test]
+fn log_time_stands_still_at_its_end() {
+    let mut raft = Raft::new(
+        ServerId(1),
+        Options::default(),
+        Restored { last_log_time: LogTime::LAST, ..restored(1, 1, &[1]) },
+        7,
+        Time(0),
+    );
+    let now = raft.deadline() + Duration::from_secs(5);
+    raft.tick(now);
+    while let Some(mark) = raft.take_effects().into_iter().rev().find_map(|effect| match effect {
+        Effect::Persist { mark, .. } => Some(mark),
+        _ => None,
+    }) {
+        raft.persisted(now, mark);
+    }
+    raft.propose(now + Duration::from_secs(5), vec![proposal(b"command")]).expect("it leads");
+    assert_eq!(raft.last_log_time(), LogTime::LAST);
+}

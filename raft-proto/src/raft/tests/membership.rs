@@ -1,0 +1,609 @@
+//! Membership changes (§6; dissertation chapter 4).
+
+use super::*;
+use crate::raft::{ChangeEnd, ChangeRefusal};
+use crate::types::{GroupSettings, MemberChange};
+
+fn add(id: u64, role: MemberRole) -> MemberChange {
+    MemberChange::Add { id: ServerId(id), role, priority: 1, address: String::new(), context: Vec::new() }
+}
+
+pub(super) fn remove(id: u64) -> MemberChange {
+    MemberChange::Remove { id: ServerId(id) }
+}
+
+impl Cluster {
+    /// Starts a server that has entry 1 and is no member yet.
+    fn start_joiner(&mut self, id: u64, voters: u64) {
+        let restored = restored(voters, 0, &[]);
+        let log = restored.tail.clone();
+        let raft = Raft::new(ServerId(id), Options::default(), restored, 100 + id, self.now);
+        self.nodes.insert(id, Node::new(raft, HardState::default(), log));
+    }
+
+    pub(super) fn change(&mut self, id: u64, changes: &[MemberChange]) -> Result<(), ChangeRefusal> {
+        self.change_within(id, changes, 60_000)
+    }
+
+    fn change_within(&mut self, id: u64, changes: &[MemberChange], milliseconds: u64) -> Result<(), ChangeRefusal> {
+        let begun = self.begin_change(id, changes, milliseconds);
+        self.settle();
+        begun
+    }
+
+    /// Begins a change, and delivers no message yet.
+    fn begin_change(&mut self, id: u64, changes: &[MemberChange], milliseconds: u64) -> Result<(), ChangeRefusal> {
+        let (now, give_up_after) = (self.now, Duration::from_millis(milliseconds));
+        let identities = (1..=20).map(|id| (ServerId(id), (Identity([id as u8; 16]), None))).collect();
+        self.raft(id).change_members(now, changes, &identities, give_up_after)
+    }
+
+    /// Begins a change, and stops as soon as server `id` has appended the joint configuration. Returns its index.
+    fn change_until_joint(&mut self, id: u64, changes: &[MemberChange]) -> Index {
+        self.begin_change(id, changes, 60_000).expect("a valid change");
+        self.carry_out(id);
+        while !self.nodes[&id].raft.configuration().is_joint() {
+            let (from, to, message) = self.wire.pop_front().expect("one exchange of messages is enough");
+            let now = self.now;
+            self.raft(to).receive(now, ServerId(from), message);
+            if !self.nodes[&id].raft.configuration().is_joint() {
+                self.carry_out(to);
+            }
+        }
+        self.wire.clear();
+        self.nodes[&id].raft.configuration_at(Index::MAX).0
+    }
+
+    /// The results of the changes that this server completed as leader.
+    fn ends(&self, id: u64) -> Vec<ChangeEnd> {
+        let end = |effect: &Effect| match effect {
+            Effect::ChangeEnded { end, .. } => Some(*end),
+            _ => None,
+        };
+        self.nodes[&id].other.iter().filter_map(end).collect()
+    }
+
+    fn voters(&self, id: u64) -> Vec<u64> {
+        self.nodes[&id].raft.configuration().voters().map(|id| id.0).collect()
+    }
+
+    /// Every configuration in the log of a server, in order: new voters, old voters while joint, all members.
+    fn configurations(&self, id: u64) -> Vec<(Vec<u64>, Vec<u64>, Vec<u64>)> {
+        let ids = |ids: Vec<ServerId>| ids.into_iter().map(|id| id.0).collect();
+        let entries = self.nodes[&id].log.iter().filter(|entry| entry.kind == EntryKind::Configuration);
+        let read = |entry: &Entry| crate::codec::decode::<Configuration>(&entry.payload).expect("a configuration");
+        let parts = |it: Configuration| {
+            let members = it.members.iter().map(|member| member.id).collect();
+            (ids(it.voters().collect()), ids(it.outgoing_voters), ids(members))
+        };
+        entries.map(read).map(parts).collect()
+    }
+}
+
+/// A group of `voters`. Server 1 leads, and has committed an entry in its term.
+pub(super) fn led_by_1(voters: u64) -> Cluster {
+    let mut cluster = Cluster::new(voters);
+    cluster.elect(1);
+    cluster.propose(1, b"first");
+    cluster
+}
+
+#[test]
+fn a_new_server_learns_then_votes_jointly_then_alone() {
+    let mut cluster = led_by_1(3);
+    cluster.start_joiner(10, 3);
+    cluster.change(1, &[add(10, MemberRole::Voter)]).expect("a valid change");
+    cluster.pass(1_000);
+    let (all, old) = (vec![1, 2, 3, 10], vec![1, 2, 3]);
+    let steps = vec![(old.clone(), vec![], all.clone()), (all.clone(), old, all.clone()), (all.clone(), vec![], all)];
+    assert_eq!(cluster.configurations(10), steps);
+    assert_eq!(cluster.ends(1), [ChangeEnd::Done]);
+    for id in [1, 2, 3, 10] {
+        assert!(cluster.raft(id).is_configuration_committed());
+    }
+}
+
+#[test]
+fn a_learner_is_added_by_one_entry_and_has_no_vote() {
+    let mut cluster = led_by_1(3);
+    cluster.start_joiner(10, 3);
+    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.pass(300);
+    assert_eq!(cluster.configurations(10), [(vec![1, 2, 3], vec![], vec![1, 2, 3, 10])]);
+    cluster.isolate(2);
+    cluster.isolate(3);
+    let commit = cluster.raft(1).commit_index();
+    cluster.propose(1, b"held by one voter and a learner");
+    assert_eq!(cluster.raft(1).commit_index(), commit);
+    cluster.pass(2_000);
+    assert!(!cluster.raft(1).is_leader(), "the answer of a learner makes no quorum");
+}
+
+#[test]
+fn a_joint_change_needs_both_majorities() {
+    let set = |id, role| MemberChange::SetRole { id: ServerId(id), role };
+    let mut cluster = led_by_1(3);
+    for id in [10, 11, 12] {
+        cluster.start_joiner(id, 3);
+        cluster.change(1, &[add(id, MemberRole::Learner)]).expect("a valid change");
+        cluster.pass(100);
+    }
+    let mut changes: Vec<_> = [10, 11, 12].iter().map(|&id| set(id, MemberRole::Voter)).collect();
+    changes.extend([remove(2), remove(3)]);
+    let joint = cluster.change_until_joint(1, &changes);
+    cluster.isolate(2);
+    cluster.isolate(3);
+    cluster.pass(250);
+    assert_eq!(cluster.terms(12).len() as Index, joint, "all new voters have it");
+    assert!(cluster.raft(1).commit_index() < joint, "of the old voters, only the leader has it");
+    cluster.heal();
+    cluster.pass(2_000);
+    let leader = cluster.leader().expect("a leader");
+    assert_eq!(cluster.voters(leader), [1, 10, 11, 12]);
+}
+
+#[test]
+fn a_removed_leader_steps_down_once_that_is_committed() {
+    let mut cluster = led_by_1(3);
+    cluster.change(1, &[remove(1)]).expect("a valid change");
+    cluster.pass(100);
+    assert_eq!(cluster.ends(1), [ChangeEnd::Done]);
+    assert!(!cluster.raft(1).is_leader());
+    let leader = cluster.leader().expect("another server leads at once, without a timeout");
+    assert_ne!(leader, 1);
+    assert_eq!(cluster.voters(leader), [2, 3]);
+    cluster.propose(leader, b"two are enough");
+    assert_eq!(cluster.raft(leader).commit_index(), cluster.raft(leader).last().index);
+    cluster.pass(3_000);
+    assert_eq!(cluster.raft(1).role(), RoleName::Follower, "it does not campaign");
+}
+
+#[test]
+fn a_removed_leader_hands_over_also_while_entries_are_on_their_way() {
+    let mut cluster = led_by_1(3);
+    let set_disks = |cluster: &mut Cluster, is_disk_stuck| {
+        for id in [2, 3] {
+            cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = is_disk_stuck;
+        }
+    };
+    set_disks(&mut cluster, true);
+    cluster.change(1, &[remove(1)]).expect("a valid change");
+    while cluster.raft(1).is_leader() {
+        // The disks of the followers do one write at a time, and there is always another one.
+        cluster.propose(1, b"on its way");
+        cluster.pass(5);
+        let now = cluster.now;
+        for id in [2, 3] {
+            cluster.nodes.get_mut(&id).expect("a server").complete_write(now);
+        }
+        cluster.settle();
+    }
+    set_disks(&mut cluster, false);
+    cluster.settle();
+    assert!(cluster.leader().is_some(), "without a timeout");
+}
+
+#[test]
+fn a_leader_that_is_being_removed_does_not_count_itself() {
+    let mut cluster = led_by_1(3);
+    let joint = cluster.change_until_joint(1, &[remove(1)]);
+    // Servers 1 and 2 have the joint entry: two of the three old voters, but only one of the two new ones.
+    cluster.isolate(3);
+    cluster.pass(250);
+    assert_eq!(cluster.terms(2).len() as Index, joint);
+    assert!(cluster.raft(1).commit_index() < joint);
+    cluster.heal();
+    cluster.pass(1_500);
+    let leader = cluster.leader().expect("a leader");
+    assert_eq!(cluster.voters(leader), [2, 3]);
+}
+
+#[test]
+fn a_server_campaigns_until_its_removal_is_committed() {
+    let mut cluster = led_by_1(2);
+    cluster.change_until_joint(1, &[remove(1)]);
+    // Server 2 receives the joint entry, but not the one that removes server 1.
+    while cluster.raft(1).configuration().member(ServerId(1)).is_some() {
+        cluster.carry_out(1);
+        let Some((from, to, message)) = cluster.wire.pop_front() else { break };
+        let now = cluster.now;
+        cluster.raft(to).receive(now, ServerId(from), message);
+        if to != 1 {
+            cluster.carry_out(to);
+        }
+    }
+    cluster.isolate(1);
+    cluster.wire.clear();
+    cluster.carry_out(1);
+    assert!(
+        cluster.terms(1).len() > cluster.terms(2).len(),
+        "server 2 is the only voter, but lacks the entry that says so"
+    );
+    cluster.pass(1_000);
+    assert_eq!(cluster.leader(), None);
+    cluster.heal();
+    cluster.pass(2_000);
+    assert_eq!(cluster.leader(), Some(2));
+    assert_eq!(cluster.voters(2), [2]);
+    assert!(cluster.raft(2).is_configuration_committed());
+}
+
+#[test]
+fn a_change_waits_until_the_leader_has_committed_in_its_term() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(1);
+    let now = cluster.now;
+    cluster.raft(1).follow(now, 7, None);
+    cluster.raft(1).campaign(now);
+    cluster.heal();
+    cluster.raft(2).leader_heard_at = None;
+    cluster.raft(3).leader_heard_at = None;
+    // Server 1 is elected, and isolated before its no-op is committed.
+    while !cluster.raft(1).is_leader() {
+        cluster.carry_out(1);
+        cluster.carry_out(2);
+        let Some((from, to, message)) = cluster.wire.pop_front() else { break };
+        cluster.raft(to).receive(now, ServerId(from), message);
+        cluster.carry_out(to);
+    }
+    cluster.isolate(1);
+    cluster.wire.clear();
+    assert!(cluster.raft(1).is_leader());
+    assert_eq!(cluster.change(1, &[remove(3)]), Err(ChangeRefusal::NotReady));
+    assert_eq!(cluster.change(2, &[remove(3)]), Err(ChangeRefusal::NotLeader));
+    cluster.heal();
+    cluster.pass(700);
+    assert_eq!(cluster.leader(), Some(1));
+    assert_eq!(cluster.change(1, &[remove(3)]), Ok(()));
+}
+
+#[test]
+fn there_is_one_change_at_a_time() {
+    let mut cluster = led_by_1(3);
+    cluster.change(1, &[add(10, MemberRole::Voter)]).expect("a valid change");
+    cluster.pass(200);
+    assert_eq!(
+        cluster.change(1, &[remove(3)]),
+        Err(ChangeRefusal::InProgress),
+        "server 10 does not exist, so it does not catch up"
+    );
+    assert!(cluster.raft(1).followers().any(|follower| follower == (ServerId(10), 0)));
+}
+
+#[test]
+fn a_learner_votes_once_it_has_caught_up_and_answers() {
+    let mut cluster = led_by_1(3);
+    cluster.start_joiner(10, 3);
+    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.pass(300);
+    let last = cluster.propose(1, b"server 10 has it");
+    assert!(cluster.raft(1).followers().any(|follower| follower == (ServerId(10), last)));
+
+    // Server 10 answers heartbeats, but its disk is stuck.
+    cluster.nodes.get_mut(&10).expect("a server").is_disk_stuck = true;
+    cluster.propose(1, b"server 10 lacks it");
+    cluster.pass(300);
+    let promote = [MemberChange::SetRole { id: ServerId(10), role: MemberRole::Voter }];
+    cluster.change(1, &promote).expect("a valid change");
+    cluster.pass(1_000);
+    assert_eq!((cluster.voters(1), cluster.raft(1).configuration().is_joint()), (vec![1, 2, 3], false));
+    assert!(cluster.raft(1).followers().any(|follower| follower == (ServerId(10), last)));
+
+    // Server 10 has the whole log, but has been silent for an election timeout, or for a little less.
+    cluster.isolate(10);
+    cluster.nodes.get_mut(&10).expect("a server").is_disk_stuck = false;
+    let (now, timeout) = (cluster.now, Options::default().election_timeout);
+    for (silence, is_joint) in [(timeout, false), (timeout - Duration::from_nanos(1), true)] {
+        let raft = cluster.raft(1);
+        let last = raft.last().index;
+        let (leader, replica) = raft.leading().expect("it leads");
+        let peer = leader.peers.get_mut(&ServerId(10)).expect("a peer");
+        peer.matched = last;
+        peer.heard_at = Time(now.0 - silence.as_nanos() as u64);
+        leader.advance_change(replica, now).expect("it still leads");
+        assert_eq!(raft.configuration().is_joint(), is_joint, "after {silence:?}");
+    }
+}
+
+#[test]
+fn a_change_is_refused_during_another_or_a_transfer() {
+    let mut cluster = led_by_1(3);
+    let set = |priority| [MemberChange::SetPriority { id: ServerId(2), priority }];
+    assert_eq!(cluster.begin_change(1, &set(5), 1_000), Ok(()));
+    assert_eq!(cluster.begin_change(1, &set(6), 1_000), Err(ChangeRefusal::InProgress), "not committed");
+    cluster.settle();
+    let now = cluster.now;
+    cluster.isolate(3);
+    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::from_secs(1)).expect("a voter");
+    assert_eq!(cluster.change(1, &set(6)), Err(ChangeRefusal::InProgress), "a leadership transfer is in progress");
+    cluster.pass(1_500);
+    assert_eq!(cluster.change(1, &set(6)), Ok(()));
+}
+
+#[test]
+fn impossible_changes_are_refused() {
+    let mut cluster = led_by_1(3);
+    let refused = |cluster: &mut Cluster, changes: &[MemberChange]| match cluster.change(1, changes) {
+        Err(ChangeRefusal::Invalid(reason)) => reason,
+        other => panic!("{changes:?}: {other:?}"),
+    };
+    assert!(refused(&mut cluster, &[add(3, MemberRole::Voter)]).contains("member already"));
+    assert!(
+        refused(&mut cluster, &[add(10, MemberRole::Voter), add(10, MemberRole::Learner)]).contains("member already")
+    );
+    assert!(refused(&mut cluster, &[remove(3), add(3, MemberRole::Voter)]).contains("never used again"));
+    assert!(refused(&mut cluster, &[add(30, MemberRole::Voter)]).contains("handshake"));
+    assert!(refused(&mut cluster, &[remove(4)]).contains("not a member"));
+    assert!(refused(&mut cluster, &[remove(1), remove(2), remove(3)]).contains("no voter"));
+    assert!(refused(&mut cluster, &[]).contains("nothing would change"));
+    assert_eq!(cluster.configurations(1), []);
+}
+
+#[test]
+fn impossible_changes_are_refused_before_any_handshake() {
+    let mut cluster = led_by_1(3);
+    let now = cluster.now;
+    let raft = &cluster.raft(1);
+    assert_eq!(raft.check_change(now, &[add(10, MemberRole::Voter)]), Ok(()));
+    for changes in [vec![add(3, MemberRole::Voter)], vec![remove(7)], vec![remove(1), remove(2), remove(3)]] {
+        assert!(matches!(raft.check_change(now, &changes), Err(ChangeRefusal::Invalid(_))), "{changes:?}");
+    }
+    assert_eq!(cluster.raft(2).check_change(now, &[remove(3)]), Err(ChangeRefusal::NotLeader));
+}
+
+#[test]
+fn settings_under_which_no_session_lives_are_refused() {
+    let mut cluster = led_by_1(1);
+    let usual = GroupSettings::default();
+    let short = GroupSettings { session_expiry: Duration::from_millis(99), ..usual.clone() };
+    let none = GroupSettings { max_sessions: 0, ..usual.clone() };
+    for settings in [short, none] {
+        let refused = cluster.change(1, &[MemberChange::SetSettings(settings)]);
+        assert!(matches!(&refused, Err(ChangeRefusal::Invalid(reason)) if reason.contains("session")), "{refused:?}");
+    }
+    let few = GroupSettings { session_expiry: Duration::from_millis(100), max_sessions: 1, ..usual };
+    assert_eq!(cluster.change(1, &[MemberChange::SetSettings(few)]), Ok(()));
+}
+
+#[test]
+fn an_id_is_never_used_again() {
+    let mut cluster = led_by_1(3);
+    cluster.start_joiner(10, 3);
+    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.pass(100);
+    cluster.change(1, &[remove(10)]).expect("a valid change");
+    cluster.pass(100);
+    let again = cluster.change(1, &[add(10, MemberRole::Learner)]);
+    assert!(matches!(again, Err(ChangeRefusal::Invalid(reason)) if reason.contains("never used again")));
+}
+
+#[test]
+fn a_stuck_change_is_given_up_by_log_time() {
+    let mut cluster = led_by_1(3);
+    cluster.change_within(1, &[add(10, MemberRole::Voter), remove(3)], 1_000).expect("a valid change");
+    cluster.pass(500);
+    assert_eq!(cluster.ends(1), []);
+    cluster.pass(1_000);
+    assert_eq!(cluster.ends(1), [ChangeEnd::GivenUp]);
+    assert_eq!(cluster.configurations(1).last(), Some(&(vec![1, 2, 3], vec![], vec![1, 2, 3])));
+    assert_eq!(cluster.change(1, &[remove(3)]), Ok(()), "the next change may begin");
+}
+
+#[test]
+fn the_next_leader_continues_a_change_until_its_deadline() {
+    let mut cluster = led_by_1(3);
+    cluster.change_within(1, &[add(10, MemberRole::Voter)], 2_000).expect("a valid change");
+    cluster.pass(200);
+    cluster.isolate(1);
+    cluster.elect(2);
+    cluster.pass(500);
+    assert!(cluster.raft(2).configuration().change.is_some());
+    cluster.pass(3_000);
+    assert_eq!(cluster.ends(2), [ChangeEnd::GivenUp]);
+
+    let mut cluster = led_by_1(3);
+    cluster.change(1, &[add(10, MemberRole::Voter)]).expect("a valid change");
+    cluster.pass(200);
+    cluster.isolate(1);
+    cluster.elect(2);
+    cluster.start_joiner(10, 3);
+    cluster.pass(1_000);
+    assert_eq!(cluster.ends(2), [ChangeEnd::Done]);
+    assert_eq!(cluster.voters(2), [1, 2, 3, 10]);
+}
+
+#[test]
+fn a_change_can_be_cancelled_until_its_joint_phase() {
+    let mut cluster = led_by_1(3);
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).cancel_change(now), Err(ChangeRefusal::NothingToCancel));
+    cluster.change(1, &[add(10, MemberRole::Voter)]).expect("a valid change");
+    cluster.pass(100);
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).cancel_change(now), Ok(()));
+    cluster.pass(100);
+    assert_eq!(cluster.ends(1), [ChangeEnd::Cancelled]);
+    assert_eq!(cluster.raft(1).configuration().member(ServerId(10)), None);
+
+    cluster.change_until_joint(1, &[remove(3)]);
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).cancel_change(now), Err(ChangeRefusal::TooLate));
+    cluster.pass(500);
+    assert_eq!(cluster.ends(1), [ChangeEnd::Cancelled, ChangeEnd::Done]);
+}
+
+#[test]
+fn a_joint_change_outlives_its_deadline_and_its_leader() {
+    let mut cluster = led_by_1(3);
+    cluster.start_joiner(10, 3);
+    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.pass(300);
+    let joint = cluster.change_until_joint(1, &[MemberChange::SetRole { id: ServerId(10), role: MemberRole::Voter }]);
+    // All servers receive the joint entry, but their acknowledgements are lost.
+    cluster.cut.extend([(2, 1), (3, 1), (10, 1)]);
+    cluster.pass(20);
+    assert_eq!(cluster.terms(10).len() as Index, joint);
+    assert!(cluster.raft(1).commit_index() < joint);
+    cluster.isolate(1);
+    cluster.pass(70_000);
+    let leader = cluster.leader().expect("the other three are a majority of the old voters and of the new");
+    assert_ne!(leader, 1);
+    assert_eq!(cluster.ends(leader), [ChangeEnd::Done]);
+    assert_eq!(cluster.voters(leader), [1, 2, 3, 10]);
+}
+
+#[test]
+fn a_joint_change_is_not_given_up_at_its_deadline() {
+    let mut cluster = led_by_1(3);
+    cluster.start_joiner(10, 3);
+    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    cluster.pass(300);
+    cluster.change_until_joint(1, &[MemberChange::SetRole { id: ServerId(10), role: MemberRole::Voter }]);
+    // The leader stays, but no other server gets the joint entry onto its disk in time.
+    for (is_stuck, milliseconds) in [(true, 61_000), (false, 400)] {
+        [2, 3, 10].iter().for_each(|id| cluster.nodes.get_mut(id).expect("a server").is_disk_stuck = is_stuck);
+        cluster.pass(milliseconds);
+    }
+    assert_eq!(cluster.ends(1), [ChangeEnd::Done; 2]);
+    assert_eq!(cluster.voters(1), [1, 2, 3, 10]);
+}
+
+#[test]
+fn a_configuration_is_in_force_as_long_as_its_entry_exists() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(1);
+    cluster.change(1, &[add(10, MemberRole::Learner)]).expect("a valid change");
+    assert!(
+        cluster.raft(1).configuration().member(ServerId(10)).is_some(),
+        "it is in force, although no other server has it"
+    );
+    cluster.elect(2);
+    cluster.propose(2, b"a conflicting entry");
+    cluster.heal();
+    cluster.pass(400);
+    assert_eq!(cluster.raft(1).configuration().member(ServerId(10)), None);
+    assert_eq!(cluster.terms(1), cluster.terms(2));
+}
+
+#[test]
+fn a_group_shrinks_to_one_member_and_grows_again() {
+    let mut cluster = led_by_1(2);
+    cluster.change(1, &[remove(2)]).expect("a valid change");
+    cluster.pass(200);
+    assert_eq!(cluster.voters(1), [1]);
+    cluster.isolate(2);
+    cluster.propose(1, b"alone");
+    assert_eq!(cluster.raft(1).commit_index(), cluster.raft(1).last().index);
+    cluster.start_joiner(10, 2);
+    cluster.change(1, &[add(10, MemberRole::Voter)]).expect("a valid change");
+    cluster.pass(300);
+    assert_eq!(cluster.voters(10), [1, 10]);
+    cluster.change(1, &[remove(1)]).expect("a valid change");
+    cluster.pass(300);
+    assert_eq!(cluster.voters(10), [10]);
+    assert!(cluster.raft(10).is_leader());
+}
+
+#[test]
+fn a_voter_becomes_a_learner_and_a_learner_a_voter() {
+    let mut cluster = led_by_1(3);
+    let set = |id, role| MemberChange::SetRole { id: ServerId(id), role };
+    cluster.change(1, &[set(3, MemberRole::Learner)]).expect("a valid change");
+    cluster.pass(200);
+    assert_eq!(cluster.voters(3), [1, 2]);
+    cluster.propose(1, b"all have it");
+    assert_eq!(cluster.terms(3), cluster.terms(1));
+    cluster.change(1, &[set(3, MemberRole::Voter), set(2, MemberRole::Learner)]).expect("a valid change");
+    cluster.pass(200);
+    assert_eq!(cluster.voters(2), [1, 3]);
+    cluster.isolate(2);
+    cluster.propose(1, b"by 1 and 3");
+    assert_eq!(cluster.raft(1).commit_index(), cluster.raft(1).last().index);
+}
+
+#[test]
+fn an_address_changes_by_one_entry() {
+    let mut cluster = led_by_1(3);
+    let moved = MemberChange::SetAddress { id: ServerId(2), address: "elsewhere:1".into() };
+    cluster.change(1, std::slice::from_ref(&moved)).expect("a valid change");
+    cluster.pass(50);
+    assert_eq!(cluster.configurations(3).len(), 1);
+    let address = cluster.raft(3).configuration().member(ServerId(2)).map(|member| member.address.clone());
+    assert_eq!(address.as_deref(), Some("elsewhere:1"));
+}
+
+impl Cluster {
+    /// Whether the group commits an entry that is proposed now.
+    fn can_commit(&mut self) -> bool {
+        let Some(leader) = self.leader() else { return false };
+        let index = self.propose(leader, b"committed?");
+        self.pass(300);
+        self.raft(leader).commit_index() >= index
+    }
+}
+
+#[test]
+fn a_change_that_leaves_no_living_majority_is_refused() {
+    let demote = MemberChange::SetRole { id: ServerId(2), role: MemberRole::Learner };
+    for change in [remove(2), demote] {
+        let mut cluster = led_by_1(3);
+        cluster.isolate(3);
+        cluster.pass(1_000);
+        let refusal = ChangeRefusal::NoMajority { voters: 2, silent: vec![ServerId(3)] };
+        assert_eq!(cluster.change(1, &[change]), Err(refusal));
+        cluster.pass(1_000);
+        assert!(cluster.can_commit(), "the group still works");
+        assert_eq!(cluster.change(1, &[remove(3)]), Ok(()), "the dead server can be removed");
+        cluster.pass(500);
+        assert_eq!(cluster.voters(1), [1, 2]);
+    }
+}
+
+/// Server 3 has just died and still counts as answering, so the change begins. It must not become joint.
+#[test]
+fn a_change_waits_for_a_majority_of_its_new_voters() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(3);
+    cluster.propose(1, b"3 lacks it");
+    cluster.change_within(1, &[remove(2)], 2_000).expect("server 3 answered a moment ago");
+    cluster.pass(1_000);
+    assert!(!cluster.raft(1).configuration().is_joint());
+    assert!(cluster.can_commit());
+    cluster.pass(1_500);
+    assert_eq!(cluster.ends(1), [ChangeEnd::GivenUp]);
+    assert_eq!(cluster.voters(1), [1, 2, 3]);
+}
+
+#[test]
+fn a_leader_that_was_demoted_before_its_election_resigns() {
+    let demote = MemberChange::SetRole { id: ServerId(2), role: MemberRole::Learner };
+    for change in [demote, remove(2)] {
+        let mut cluster = led_by_1(4);
+        cluster.begin_change(1, std::slice::from_ref(&change), 60_000).expect("a valid change");
+        // Run until server 1 has appended the target. No other server knows yet that it is committed.
+        let is_target =
+            |raft: &Raft| raft.configuration().change.is_none() && !raft.configuration().is_voter(ServerId(2));
+        cluster.carry_out(1);
+        while !is_target(&cluster.nodes[&1].raft) {
+            let (from, to, message) = cluster.wire.pop_front().expect("one exchange of messages is enough");
+            let now = cluster.now;
+            cluster.raft(to).receive(now, ServerId(from), message);
+            cluster.carry_out(to);
+        }
+        // All others receive the entry, but their acknowledgements are lost.
+        cluster.cut.extend([(2, 1), (3, 1), (4, 1)]);
+        cluster.settle();
+        assert!((2..=4).all(|id| is_target(&cluster.nodes[&id].raft)));
+        cluster.isolate(1);
+        for id in 2..=4 {
+            cluster.raft(id).leader_heard_at = None;
+        }
+        let now = cluster.now;
+        cluster.raft(2).campaign(now);
+        cluster.settle();
+        assert!(cluster.leaders.values().any(|&leader| leader == 2), "servers 3 and 4 voted for it");
+        cluster.pass(3_000);
+        assert!(cluster.raft(3).is_configuration_committed());
+        assert_ne!(cluster.leader(), Some(2), "{change:?}");
+    }
+}

@@ -1,0 +1,198 @@
+//! What a server learns of its own removal. One wrong report must not end it.
+
+use super::membership::{led_by_1, remove};
+use super::*;
+use crate::raft::Role;
+use crate::types::MemberChange;
+
+/// Whether it waits for pre-votes, also if its role does not show that.
+fn is_asking(raft: &Raft) -> bool {
+    matches!(raft.role, Role::PreCandidate { .. })
+}
+
+#[test]
+fn a_removed_server_learns_of_it_and_stops_campaigning() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(3);
+    cluster.change(1, &[remove(3)]).expect("a valid change");
+    cluster.pass(2_000);
+    let term = cluster.raft(1).hard_state().term;
+    cluster.heal();
+    cluster.pass(2_000);
+    assert!(cluster.raft(3).removed().is_some(), "it asked for pre-votes, and learned of its removal");
+    assert_eq!(cluster.raft(3).role(), RoleName::Follower);
+    assert_eq!((cluster.leader(), cluster.raft(1).hard_state().term), (Some(1), term));
+    assert_eq!(cluster.raft(1).removed(), None);
+}
+
+#[test]
+fn a_heartbeat_refutes_a_report_of_removal() {
+    let mut cluster = led_by_1(3);
+    let now = cluster.now;
+    cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 99 });
+    assert!(cluster.raft(3).removal.exist());
+    // The group writes nothing.
+    cluster.pass(200);
+    assert!(!cluster.raft(3).removal.exist());
+}
+
+#[test]
+fn only_a_committed_removal_is_reported() {
+    for (commit, is_told) in [(1, false), (2, true)] {
+        let mut raft = where_entry_2_removes_3(1, commit);
+        let last = Position { term: 1, index: 2 };
+        raft.receive(Time(5), ServerId(3), Message::PreVote { campaign_term: 2, last });
+        let reply = Message::PreVoteReply { term: 1, campaign_term: 2, granted: true };
+        let answer = if is_told { Message::Removed { index: 2 } } else { reply };
+        assert_eq!(sent(&mut raft), [(3, answer)], "entries through {commit} are committed");
+    }
+}
+
+#[test]
+fn a_wrong_removal_report_ends_when_a_leader_appends() {
+    let mut cluster = led_by_1(3);
+    let now = cluster.now;
+    cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 99 });
+    assert!(cluster.raft(3).removal.exist());
+    cluster.propose(1, b"still a member");
+    assert!(!cluster.raft(3).removal.exist());
+    cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 1 });
+    assert!(!cluster.raft(3).removal.exist(), "it knows a later configuration that names it");
+}
+
+#[test]
+fn one_wrong_removal_report_stops_no_election() {
+    let mut cluster = led_by_1(5);
+    let now = cluster.now;
+    for id in 2..=4 {
+        cluster.raft(id).receive(now, ServerId(5), Message::Removed { index: 99 });
+    }
+    cluster.isolate(1);
+    cluster.isolate(5);
+    cluster.pass(5_000);
+    assert!(
+        matches!(cluster.raft(2).leader(), Some(ServerId(2..=4))),
+        "a majority is left, and none of it was removed"
+    );
+    let leader = cluster.leader().expect("a leader");
+    assert_eq!(cluster.raft(leader).removed(), None, "a quorum voted for it");
+}
+
+#[test]
+fn wrong_removal_reports_do_not_last() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(2);
+    let now = cluster.now;
+    for from in [1, 3] {
+        cluster.raft(2).receive(now, ServerId(from), Message::Removed { index: 99 });
+    }
+    cluster.pass(1_500);
+    assert!(!is_asking(cluster.raft(2)), "no quorum would vote for it");
+    cluster.pass(6_000);
+    assert!(is_asking(cluster.raft(2)), "it asks again");
+}
+
+/// Its host would otherwise see an election every few seconds, for as long as the server runs.
+#[test]
+fn a_removed_server_asks_rarely_and_stays_a_follower() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(3);
+    cluster.change(1, &[remove(3)]).expect("a valid change");
+    cluster.pass(2_000);
+    cluster.heal();
+    cluster.pass(2_000);
+    assert!(cluster.raft(3).removed().is_some());
+    let now = cluster.now;
+    let (raft, end) = (cluster.raft(3), now + Duration::from_secs(60));
+    let (mut questions, term) = (0, raft.hard_state().term);
+    while raft.deadline() < end {
+        let now = raft.deadline();
+        raft.tick(now);
+        assert_eq!((raft.role(), raft.leader(), raft.hard_state().term), (RoleName::Follower, None, term));
+        if is_asking(raft) {
+            questions += 1;
+            [1, 2].into_iter().for_each(|from| raft.receive(now, ServerId(from), Message::Removed { index: 99 }));
+        }
+    }
+    assert!((5..=10).contains(&questions), "it asked {questions} times in a minute");
+}
+
+#[test]
+fn a_pre_candidate_that_was_removed_stops_campaigning() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(3);
+    let now = cluster.now;
+    cluster.raft(3).campaign(now);
+    assert_eq!(cluster.raft(3).role(), RoleName::PreCandidate);
+    cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 99 });
+    assert!(is_asking(cluster.raft(3)), "servers 1 and 3 would be a quorum");
+    cluster.raft(3).receive(now, ServerId(1), Message::Removed { index: 99 });
+    assert_eq!((is_asking(cluster.raft(3)), cluster.raft(3).removed()), (false, Some(99)));
+}
+
+/// Hosts end a removed server. So one wrong report must not reach them, whenever it comes.
+#[test]
+fn one_wrong_report_removes_no_server() {
+    let mut cluster = led_by_1(3);
+    let report = |cluster: &mut Cluster| {
+        let now = cluster.now;
+        cluster.raft(3).receive(now, ServerId(2), Message::Removed { index: 99 });
+        assert_eq!(cluster.raft(3).removed(), None);
+    };
+    report(&mut cluster);
+    cluster.isolate(1);
+    for _ in 0..1_000 {
+        report(&mut cluster);
+        cluster.pass(5);
+    }
+    cluster.heal();
+    cluster.pass(2_000);
+    report(&mut cluster);
+}
+
+#[test]
+fn a_removal_that_this_log_holds_needs_one_report() {
+    let mut raft = where_entry_2_removes_3(3, 1);
+    assert_eq!(raft.removed(), None, "it may not be committed");
+    raft.receive(Time(5), ServerId(1), Message::Removed { index: 2 });
+    assert_eq!(raft.removed(), Some(2));
+}
+
+/// Only one of the voters that the removed server knows is still a member.
+#[test]
+fn a_removal_that_is_reported_again_and_again_is_certain() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(3);
+    cluster.change(1, &[remove(3)]).expect("a valid change");
+    cluster.pass(2_000);
+    cluster.heal();
+    cluster.isolate(2);
+    cluster.pass(20_000);
+    assert!(cluster.raft(3).removed().is_some());
+}
+
+/// It asks for no votes, so it hears only once that it was removed.
+#[test]
+fn a_learner_that_misses_its_removal_is_told_once() {
+    let mut cluster = led_by_1(3);
+    cluster.change(1, &[MemberChange::SetRole { id: ServerId(3), role: MemberRole::Learner }]).expect("a valid change");
+    cluster.pass(1_000);
+    let now = cluster.now;
+    cluster.raft(3).receive(now, ServerId(1), Message::Removed { index: 99 });
+    assert_eq!(cluster.raft(3).removed(), None, "the leader may go on");
+    cluster.isolate(3);
+    cluster.pass(2_000);
+    assert_eq!(cluster.raft(3).removed(), Some(99));
+}
+
+#[test]
+fn a_stranger_removes_no_server() {
+    let mut cluster = led_by_1(3);
+    cluster.isolate(3);
+    for _ in 0..2_000 {
+        let now = cluster.now;
+        cluster.raft(3).receive(now, ServerId(77), Message::Removed { index: 99 });
+        cluster.pass(5);
+    }
+    assert_eq!(cluster.raft(3).removed(), None);
+}

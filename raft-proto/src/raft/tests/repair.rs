@@ -1,0 +1,100 @@
+//! A log with damaged entries.
+
+use super::snapshots::meta;
+use super::*;
+use crate::raft::FOR_REPAIR;
+use crate::raft::Offer::{Stale, Wanted};
+
+impl Cluster {
+    fn damage(&mut self, id: u64, entries: &[Index]) {
+        let now = self.now;
+        self.raft(id).note_damage(now, entries.iter().copied().collect());
+    }
+}
+
+#[test]
+fn a_server_with_damage_votes_and_does_not_campaign() {
+    let mut cluster = Cluster::with_logs(&[(1, 1, &[1, 1]), (2, 1, &[1]), (3, 1, &[1, 1])]);
+    cluster.damage(1, &[3]);
+    cluster.isolate(3);
+    cluster.pass(5_000);
+    assert_eq!(cluster.leader(), None, "server 2 lacks the damaged entry, and gets no vote");
+    cluster.heal();
+    cluster.isolate(2);
+    cluster.pass(2_000);
+    assert_eq!(cluster.leader(), Some(3));
+}
+
+#[test]
+fn a_damaged_entry_is_neither_acknowledged_nor_denied() {
+    let mut cluster = Cluster::with_logs(&[(1, 1, &[1, 1, 1]), (2, 1, &[1, 1, 1]), (3, 1, &[])]);
+    cluster.isolate(3);
+    cluster.damage(2, &[3]);
+    cluster.elect(1);
+    cluster.pass(1_000);
+    assert_eq!((cluster.raft(1).matched(ServerId(2)), cluster.raft(1).commit_index()), (Some(2), 1));
+    assert_eq!(cluster.terms(2), cluster.terms(1), "its log keeps the entry, and takes later ones");
+    cluster.damage(2, &[]);
+    cluster.pass(1_000);
+    assert_eq!(cluster.raft(1).commit_index(), 5);
+}
+
+#[test]
+fn damage_to_an_acknowledged_entry_is_no_lost_data() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    let index = cluster.propose(1, b"x");
+    cluster.damage(2, &[index]);
+    let now = cluster.now;
+    cluster.raft(1).peer_reconnected(now, ServerId(2));
+    cluster.propose(1, b"y");
+    cluster.pass(1_000);
+    assert!(!cluster.raft(1).has_lost_data(ServerId(2)));
+    assert_eq!(cluster.raft(2).delivered_index(), index - 1);
+}
+
+#[test]
+fn a_conflict_removes_a_damaged_entry() {
+    let mut cluster = Cluster::with_logs(&[(1, 2, &[1, 2]), (2, 2, &[1, 1]), (3, 2, &[1, 2])]);
+    cluster.damage(2, &[3]);
+    cluster.elect(1);
+    assert!(cluster.raft(2).damaged().is_empty());
+    assert_eq!(cluster.raft(1).matched(ServerId(2)), Some(4));
+}
+
+#[test]
+fn a_leader_with_damage_makes_way() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    let applied = cluster.propose(1, b"x");
+    cluster.damage(1, &[applied]);
+    cluster.pass(150);
+    assert!(cluster.leader().is_some_and(|leader| leader != 1));
+
+    // The only voter goes on, unless it still needs the entry.
+    let mut cluster = Cluster::new(1);
+    cluster.elect(1);
+    cluster.damage(1, &[2]);
+    let next = cluster.propose(1, b"x");
+    assert_eq!(cluster.raft(1).delivered_index(), next);
+    cluster.raft(1).propose(Time(0), vec![proposal(b"y")]).expect("it leads");
+    cluster.damage(1, &[next + 1]);
+    cluster.pass(1_000);
+    assert_eq!((cluster.leader(), cluster.raft(1).commit_index()), (None, next));
+}
+
+#[test]
+fn a_snapshot_for_a_repair_keeps_the_entries_behind_it() {
+    let restored = Restored { commit: 5, ..restored(3, 1, &[1, 1, 1, 1, 1]) };
+    let mut raft = Raft::new(ServerId(1), Options::default(), restored, 7, Time(0));
+    let offer =
+        |raft: &mut Raft, index| raft.snapshot_offered(Time(0), ServerId(2), 1, FOR_REPAIR, meta(index, 1).position);
+    assert_eq!(offer(&mut raft, 6), Stale, "nothing is damaged");
+    raft.note_damage(Time(0), [3].into());
+    assert_eq!([offer(&mut raft, 2), offer(&mut raft, 4)], [Stale, Wanted]);
+    assert!(raft.install_snapshot(Time(0), ServerId(2), 1, FOR_REPAIR, meta(4, 1)));
+    assert_eq!((raft.last().index, raft.commit_index(), raft.blocked_at(), raft.leader()), (6, 5, None, None));
+    let [Effect::Persist { mark, record: Persist::Snapshot(_) }] = raft.take_effects()[..] else { panic!() };
+    raft.persisted(Time(0), mark);
+    assert_eq!(raft.take_effects(), [Effect::Restore(meta(4, 1))]);
+}

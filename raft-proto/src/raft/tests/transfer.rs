@@ -1,0 +1,309 @@
+//! Leadership transfer (dissertation §3.10) and priorities.
+
+use super::*;
+use crate::raft::{Refusal, TransferEnd, TransferRefusal};
+use crate::types::MemberChange;
+
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+fn led_by_1() -> Cluster {
+    led_by_1_of(3)
+}
+
+fn led_by_1_of(voters: u64) -> Cluster {
+    let mut cluster = Cluster::new(voters);
+    cluster.elect(1);
+    cluster.propose(1, b"first");
+    cluster
+}
+
+/// Voters with these priorities. Server 1 leads.
+fn with_priorities<const N: usize>(priorities: [u8; N]) -> Cluster {
+    let mut cluster = led_by_1_of(N as u64);
+    let set = |(id, &priority)| MemberChange::SetPriority { id: ServerId(id), priority };
+    let changes: Vec<_> = (1..).zip(&priorities).map(set).collect();
+    let now = cluster.now;
+    cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), TIMEOUT).expect("a valid change");
+    // With the next heartbeat, the followers set their timers by the new priorities.
+    cluster.pass(150);
+    cluster
+}
+
+#[test]
+fn leadership_is_transferred_without_a_timeout() {
+    let mut cluster = led_by_1();
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).transfer(now, Some(ServerId(3)), TIMEOUT), Ok(ServerId(3)));
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(3), "at once, although the voters have just heard from server 1");
+    cluster.pass(100);
+    assert_eq!(cluster.raft(1).leader(), Some(ServerId(3)));
+}
+
+#[test]
+fn the_target_catches_up_while_proposals_are_refused() {
+    let mut cluster = led_by_1();
+    cluster.isolate(3);
+    cluster.propose(1, b"3 lacks it");
+    let now = cluster.now;
+    cluster.raft(1).transfer(now, Some(ServerId(3)), TIMEOUT).expect("a voter");
+    let refused = cluster.raft(1).propose(now, vec![proposal(b"refused")]);
+    assert_eq!(refused, Err(Refusal::Transferring));
+    assert_eq!(cluster.raft(1).transfer(now, None, TIMEOUT), Err(TransferRefusal::InProgress));
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(1), "the target is not told before it has the whole log");
+    cluster.heal();
+    cluster.pass(400);
+    assert_eq!(cluster.leader(), Some(3));
+    assert_eq!(cluster.terms(3), cluster.terms(1));
+}
+
+/// The transfers that server 1 gave up, and why.
+fn given_up(cluster: &Cluster) -> Vec<(u64, TransferEnd)> {
+    let end = |effect: &Effect| match effect {
+        Effect::TransferEnded { to, end } => Some((to.0, *end)),
+        _ => None,
+    };
+    cluster.nodes[&1].other.iter().filter_map(end).collect()
+}
+
+#[test]
+fn a_transfer_that_fails_ends_at_its_deadline() {
+    let mut cluster = led_by_1();
+    // Server 3 answers heartbeats, but its disk is stuck.
+    cluster.nodes.get_mut(&3).expect("a server").is_disk_stuck = true;
+    cluster.propose(1, b"not on the disk of server 3");
+    let now = cluster.now;
+    cluster.raft(1).transfer(now, Some(ServerId(3)), TIMEOUT).expect("a voter");
+    cluster.pass(450);
+    assert_eq!(cluster.raft(1).transferring_to(), Some(ServerId(3)));
+    cluster.pass(150);
+    assert_eq!(cluster.raft(1).transferring_to(), None);
+    assert_eq!(given_up(&cluster), [(3, TransferEnd::TimedOut)]);
+    cluster.propose(1, b"it still leads");
+}
+
+#[test]
+fn a_transfer_to_a_dead_server_ends_soon() {
+    let mut cluster = led_by_1();
+    cluster.isolate(3);
+    let now = cluster.now;
+    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::MAX).expect("it answered a moment ago");
+    cluster.pass(400);
+    assert_eq!(given_up(&cluster), [(3, TransferEnd::Silent)]);
+    cluster.propose(1, b"it still leads");
+    let now = cluster.now;
+    let again = cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::MAX);
+    assert_eq!(again, Err(TransferRefusal::Silent(ServerId(3))));
+}
+
+#[test]
+fn a_transfer_to_a_server_that_does_not_take_over_ends_soon() {
+    let mut cluster = led_by_1();
+    for (id, has_room) in [(2, true), (3, false)] {
+        cluster.raft(id).note_room(has_room);
+    }
+    let now = cluster.now;
+    // Both have the whole log. The leader does not know that the disk of server 3 is full.
+    assert_eq!(cluster.raft(1).transfer(now, None, Duration::MAX), Ok(ServerId(3)));
+    cluster.pass(4_000);
+    assert_eq!(given_up(&cluster), [(3, TransferEnd::TimedOut)]);
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).transfer(now, None, Duration::MAX), Ok(ServerId(2)), "the next one is tried");
+    cluster.pass(100);
+    assert_eq!(cluster.leader(), Some(2));
+}
+
+/// Makes the disk of a server stuck, and says so to its core.
+fn stick_disk(cluster: &mut Cluster, id: u64) {
+    cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = true;
+    let now = cluster.now;
+    cluster.raft(id).note_stuck_disk(now, true);
+}
+
+#[test]
+fn a_leader_whose_disk_is_stuck_makes_way_at_once() {
+    let mut cluster = led_by_1();
+    // The followers do not have this entry yet.
+    let now = cluster.now;
+    let index = cluster.raft(1).propose(now, vec![proposal(b"x")]).expect("it leads").start;
+    stick_disk(&mut cluster, 1);
+    cluster.settle();
+    let leader = cluster.leader().expect("no time has passed");
+    assert_ne!(leader, 1);
+    assert_eq!(cluster.raft(leader).term_at(index), Some(1), "the new leader has the entry");
+    cluster.propose(leader, b"y");
+}
+
+#[test]
+fn a_stuck_leader_steps_down_if_no_voter_takes_over() {
+    let mut cluster = led_by_1();
+    [2, 3].into_iter().for_each(|id| cluster.raft(id).note_room(false));
+    stick_disk(&mut cluster, 1);
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(1));
+    cluster.pass(2_000);
+    assert!(!cluster.raft(1).is_leader());
+}
+
+#[test]
+fn a_lone_leader_waits_for_its_stuck_disk() {
+    let mut cluster = Cluster::new(1);
+    cluster.pass(5);
+    stick_disk(&mut cluster, 1);
+    cluster.pass(5_000);
+    assert_eq!((cluster.leader(), cluster.raft(1).hard_state().term), (Some(1), 1));
+}
+
+#[test]
+fn a_transfer_to_a_server_that_loses_its_vote_ends() {
+    let mut cluster = led_by_1_of(4);
+    let now = cluster.now;
+    let demote = MemberChange::SetRole { id: ServerId(4), role: MemberRole::Learner };
+    cluster.raft(1).change_members(now, &[demote], &BTreeMap::new(), TIMEOUT).expect("a valid change");
+    // The change is not committed yet, so server 4 is still a voter. It lacks an entry.
+    cluster.cut.insert((1, 4));
+    cluster.raft(1).transfer(now, Some(ServerId(4)), Duration::MAX).expect("a voter");
+    cluster.settle();
+    cluster.pass(100);
+    assert_eq!(given_up(&cluster), [(4, TransferEnd::NotVoter)]);
+}
+
+#[test]
+fn a_transfer_can_be_cancelled() {
+    let mut cluster = led_by_1();
+    let now = cluster.now;
+    assert_eq!(cluster.raft(2).cancel_transfer(now), Err(TransferRefusal::NotLeader));
+    assert_eq!(cluster.raft(1).cancel_transfer(now), Err(TransferRefusal::NothingToCancel));
+    cluster.isolate(3);
+    cluster.propose(1, b"3 lacks it");
+    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::MAX).expect("a voter");
+    assert_eq!(cluster.raft(1).cancel_transfer(now), Ok(ServerId(3)));
+    cluster.propose(1, b"taken at once");
+    assert_eq!(given_up(&cluster), [(3, TransferEnd::Cancelled)]);
+    cluster.heal();
+    cluster.pass(500);
+    assert_eq!(cluster.leader(), Some(1), "server 3 was never told to campaign");
+}
+
+#[test]
+fn a_transfer_ends_with_the_leadership() {
+    let mut cluster = led_by_1();
+    cluster.isolate(3);
+    let now = cluster.now;
+    cluster.raft(1).transfer(now, Some(ServerId(3)), Duration::from_secs(3600)).expect("a voter");
+    cluster.elect(2);
+    cluster.elect(1);
+    cluster.propose(1, b"taken");
+}
+
+#[test]
+fn the_best_voter_has_the_highest_priority_then_longest_log() {
+    let mut cluster = with_priorities([1, 1, 2]);
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).transfer(now, None, TIMEOUT), Ok(ServerId(3)));
+    let mut cluster = led_by_1();
+    cluster.cut.insert((1, 3));
+    cluster.propose(1, b"3 lacks it");
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).transfer(now, None, TIMEOUT), Ok(ServerId(2)));
+}
+
+#[test]
+fn a_server_that_cannot_lead_is_no_target() {
+    let mut cluster = led_by_1();
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).transfer(now, Some(ServerId(1)), TIMEOUT), Err(TransferRefusal::IsLeader(ServerId(1))));
+    assert_eq!(cluster.raft(1).transfer(now, Some(ServerId(7)), TIMEOUT), Err(TransferRefusal::NotVoter(ServerId(7))));
+    assert_eq!(cluster.raft(2).transfer(now, None, TIMEOUT), Err(TransferRefusal::NotLeader));
+    cluster.isolate(1);
+    cluster.now = cluster.now + Duration::from_secs(1);
+    let now = cluster.now;
+    assert_eq!(cluster.raft(1).transfer(now, None, TIMEOUT), Err(TransferRefusal::NoTarget));
+}
+
+#[test]
+fn a_stale_timeout_now_is_ignored() {
+    let mut cluster = led_by_1();
+    let (now, term) = (cluster.now, cluster.raft(1).hard_state().term);
+    cluster.raft(2).receive(now, ServerId(3), Message::TimeoutNow { term });
+    assert_eq!(cluster.raft(2).role(), RoleName::Follower, "server 3 does not lead");
+    cluster.raft(2).receive(now, ServerId(1), Message::TimeoutNow { term: term - 1 });
+    assert_eq!(cluster.raft(2).role(), RoleName::Follower);
+}
+
+#[test]
+fn a_voter_waits_longer_for_each_higher_priority() {
+    fn check<const N: usize>(priorities: [u8; N], waits: [u32; N]) {
+        let mut cluster = with_priorities(priorities);
+        let (now, timeout) = (cluster.now, Options::default().election_timeout);
+        for (id, wait) in (1..).zip(waits).skip(1) {
+            for _ in 0..50 {
+                cluster.raft(id).reset_election_timer(now);
+                let waited = cluster.raft(id).deadline().since(now);
+                let allowed = timeout * (1 + wait)..timeout * (2 + wait);
+                assert!(allowed.contains(&waited), "{priorities:?}: server {id} waits {waited:?}, not {allowed:?}");
+            }
+        }
+    }
+    check([7, 7, 7], [0, 0, 0]);
+    check([0, 0, 0], [0, 0, 0]);
+    check([1, 1, 0], [0, 0, 4]);
+    check([9, 9, 4, 4, 2], [0, 0, 1, 1, 2]);
+    check([9, 8, 7, 6, 5], [0, 1, 2, 3, 3]);
+    check([9, 8, 7, 6, 0], [0, 1, 2, 3, 4]);
+}
+
+#[test]
+fn a_voter_of_lower_priority_campaigns_later() {
+    for _ in 0..20 {
+        let mut cluster = with_priorities([3, 2, 1]);
+        cluster.isolate(1);
+        cluster.pass(3_000);
+        assert_eq!(cluster.leader(), Some(2));
+    }
+}
+
+#[test]
+fn a_leader_of_priority_0_transfers_as_soon_as_it_can() {
+    let mut cluster = with_priorities([1, 1, 0]);
+    cluster.isolate(1);
+    cluster.pass(50);
+    // Server 2 votes but does not campaign: the test keeps resetting its timer.
+    let begun = cluster.now;
+    while !cluster.raft(3).is_leader() {
+        let now = cluster.now;
+        cluster.raft(2).reset_election_timer(now);
+        cluster.pass(5);
+        assert!(
+            cluster.now.since(begun) < Duration::from_secs(10),
+            "a group elects a leader whatever the priorities are"
+        );
+    }
+    assert!(cluster.now.since(begun) >= Options::default().election_timeout * 5 - Duration::from_millis(60));
+    cluster.pass(500);
+    assert_eq!(cluster.leader(), Some(2), "it has caught up, and its priority is higher");
+    cluster.propose(2, b"it leads");
+}
+
+#[test]
+fn a_leader_with_a_full_disk_makes_way_for_one_with_room() {
+    let mut cluster = led_by_1();
+    cluster.raft(1).note_room(false);
+    cluster.raft(2).note_room(false);
+    cluster.pass(10_000);
+    assert_eq!(cluster.leader(), Some(3));
+    // Without it, one of the others leads all the same.
+    cluster.isolate(3);
+    cluster.pass(10_000);
+    assert!(cluster.raft(1).is_leader() || cluster.raft(2).is_leader());
+}
+
+#[test]
+fn a_leader_of_priority_0_passes_over_a_full_disk() {
+    let mut cluster = with_priorities([0, 1, 1]);
+    // It would be the first choice.
+    cluster.raft(3).note_room(false);
+    cluster.pass(10_000);
+    assert_eq!(cluster.leader(), Some(2));
+}

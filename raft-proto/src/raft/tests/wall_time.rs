@@ -1,0 +1,260 @@
+//! The time of day that all replicas agree on: it follows the median of the clocks, and never goes back.
+
+use super::*;
+use crate::types::{GroupClock, MemberChange, Reading, WallTime};
+
+const SECOND: i64 = 1_000;
+const HOUR: i64 = 3_600 * SECOND;
+const DAY: i64 = 24 * HOUR;
+const YEAR: i64 = 365 * DAY;
+/// The true time of day when a test begins, in milliseconds.
+const BEGIN: i64 = 60 * YEAR;
+
+impl Cluster {
+    /// Servers whose clocks are ahead by so many milliseconds. Server 1 leads.
+    fn with_clocks(errors: &[i64]) -> Self {
+        let mut cluster = Self::new(errors.len() as u64);
+        (1..).zip(errors).for_each(|(id, &error)| cluster.set_clock(id, error));
+        cluster.elect(1);
+        cluster
+    }
+
+    fn set_clock(&mut self, id: u64, error: i64) {
+        self.raft(id).set_wall_clock(Time(0), WallTime((BEGIN + error) as u64 * 1_000_000));
+    }
+
+    fn reset_time(&mut self, leader: u64) {
+        let (now, changes) = (self.now, [MemberChange::ResetWallTime]);
+        self.raft(leader).change_members(now, &changes, &BTreeMap::new(), Duration::MAX).expect("a valid change");
+    }
+
+    /// By how many milliseconds the wall time is ahead, for a command that server `id` proposes now.
+    fn error_at(&mut self, id: u64) -> i64 {
+        self.propose(id, b"command");
+        let (mut clock, mut before) = (GroupClock::default(), LogTime(0));
+        for entry in &self.nodes[&id].log {
+            clock.pass(entry, entry.log_time.since(before));
+            before = entry.log_time;
+        }
+        (clock.shown().0 as i64 - self.now.0 as i64) / 1_000_000 - BEGIN
+    }
+}
+
+#[test]
+fn the_first_command_of_a_group_has_the_time_of_day() {
+    assert_eq!(Cluster::with_clocks(&[0]).error_at(1), 0);
+    assert_eq!(Cluster::with_clocks(&[0, 0, 0]).error_at(1), 0);
+}
+
+#[test]
+fn wall_time_follows_the_median_of_the_clocks() {
+    let mut cluster = Cluster::with_clocks(&[-HOUR, 0, YEAR, 7 * SECOND, 9 * SECOND]);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 7 * SECOND);
+    cluster.set_clock(2, HOUR);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 9 * SECOND);
+}
+
+#[test]
+fn wall_time_stays_within_a_quarter_of_a_second() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.set_clock(1, 260);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 260);
+}
+
+#[test]
+fn one_wrong_clock_does_not_move_the_wall_time() {
+    for (wrong, error) in (1..=3).flat_map(|id| [(id, YEAR), (id, -YEAR), (id, 230 * YEAR)]) {
+        let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
+        assert_eq!(cluster.error_at(1), 0);
+        cluster.set_clock(wrong, error);
+        cluster.pass(1_000);
+        assert_eq!(cluster.error_at(1), 0);
+        // Two clocks are left. If one of them is wrong, no server can tell which.
+        cluster.isolate(1);
+        cluster.elect(2);
+        assert_eq!(cluster.error_at(2), 0, "server {wrong} is off by {error}");
+        cluster.pass(20_000);
+        assert_eq!(cluster.error_at(2), 0, "server {wrong} is off by {error}");
+    }
+}
+
+#[test]
+fn a_wall_time_that_is_ahead_runs_at_half_speed() {
+    let mut cluster = Cluster::with_clocks(&[10 * SECOND; 3]);
+    assert_eq!(cluster.error_at(1), 10 * SECOND);
+    (1..=3).for_each(|id| cluster.set_clock(id, 0));
+    cluster.pass(200);
+    let ahead = cluster.error_at(1);
+    assert_eq!(ahead, 10 * SECOND - 200, "it has not gone back");
+    cluster.pass(4_000);
+    assert_eq!(cluster.error_at(1), ahead - 2 * SECOND);
+    cluster.elect(2);
+    cluster.pass(4_000);
+    assert_eq!(cluster.error_at(2), ahead - 4 * SECOND);
+    cluster.pass(20_000);
+    assert_eq!(cluster.error_at(2), 0);
+}
+
+/// Log time stands still while all servers are stopped. To the core, that is a step of all wall clocks.
+#[test]
+fn the_first_command_after_a_long_stop_has_the_time_of_day() {
+    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
+    assert_eq!(cluster.error_at(1), 0);
+    (1..=3).for_each(|id| cluster.set_clock(id, 31 * DAY));
+    cluster.elect(2);
+    assert_eq!(cluster.error_at(2), 31 * DAY);
+}
+
+#[test]
+fn a_start_with_a_clock_years_ahead_costs_nothing() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    for error in [10 * YEAR, 0] {
+        cluster.set_clock(1, error);
+        cluster.pass(1_000);
+        assert_eq!(cluster.error_at(1), 0);
+    }
+}
+
+#[test]
+fn clocks_that_stay_far_ahead_are_reached_in_steps() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.set_clock(1, 100 * DAY);
+    cluster.pass(200);
+    let errors = [(); 4].map(|()| {
+        cluster.now = cluster.now + Duration::from_secs(1_800);
+        cluster.error_at(1)
+    });
+    assert_eq!(errors, [0, 40 * DAY, 40 * DAY, 100 * DAY]);
+}
+
+#[test]
+fn clocks_that_were_never_set_are_no_reason_to_wait() {
+    let mut cluster = Cluster::with_clocks(&[YEAR - BEGIN]);
+    assert_eq!(cluster.error_at(1), YEAR - BEGIN);
+    cluster.set_clock(1, 0);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 0);
+}
+
+#[test]
+fn a_reset_sets_the_wall_time_to_the_clocks() {
+    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
+    assert_eq!(cluster.error_at(1), 0);
+    for (leader, error) in [(1, 10 * YEAR), (2, 0)] {
+        (1..=3).for_each(|id| cluster.set_clock(id, error));
+        cluster.pass(200);
+        cluster.reset_time(leader);
+        cluster.pass(400);
+        // The next reading does not undo it.
+        cluster.elect(leader + 1);
+        assert_eq!(cluster.error_at(leader + 1), error);
+    }
+}
+
+#[test]
+fn a_reset_takes_no_report_from_before_it() {
+    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
+    assert_eq!(cluster.error_at(1), 0);
+    (1..=3).for_each(|id| cluster.set_clock(id, 10 * YEAR));
+    cluster.pass(400);
+    (1..=3).for_each(|id| cluster.set_clock(id, 0));
+    cluster.reset_time(1);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.pass(400);
+    assert_eq!(cluster.error_at(1), 0);
+}
+
+#[test]
+fn jumps_have_their_limit_again_after_a_reset() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.reset_time(1);
+    cluster.pass(200);
+    cluster.set_clock(1, 10 * YEAR);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 0);
+}
+
+#[test]
+fn the_first_command_after_a_full_disk_has_the_time_of_day() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.raft(1).note_room(false);
+    cluster.set_clock(1, HOUR);
+    cluster.pass(200);
+    // Commands that have waited come before the core is told of the room.
+    assert_eq!(cluster.error_at(1), HOUR);
+}
+
+#[test]
+fn clocks_that_agree_cost_no_entry() {
+    let mut cluster = Cluster::with_clocks(&[0, 20, -20]);
+    let before = cluster.terms(1).len();
+    cluster.pass(60_000);
+    cluster.isolate(3);
+    cluster.pass(60_000);
+    assert_eq!(cluster.terms(1).len(), before);
+}
+
+#[test]
+fn late_answers_do_not_slow_the_wall_time() {
+    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
+    assert_eq!(cluster.error_at(1), 0);
+    let (before, term) = (cluster.terms(1).len(), cluster.raft(1).hard_state().term);
+    let (_, round) = cluster.raft(1).last_sent().expect("it leads");
+    let clock = WallTime(BEGIN as u64 * 1_000_000 + cluster.now.0);
+    let now = cluster.now + Duration::from_secs(5);
+    for from in [2, 3] {
+        let answer = Message::HeartbeatReply { term, round, promise: Duration::ZERO, clock };
+        cluster.raft(1).receive(now, ServerId(from), answer);
+    }
+    cluster.now = now;
+    cluster.pass(5);
+    assert_eq!((cluster.leader(), cluster.terms(1).len()), (Some(1), before));
+}
+
+#[test]
+fn a_vote_that_waited_for_the_disk_has_a_fresh_clock() {
+    let mut cluster = Cluster::new(2);
+    (1..=2).for_each(|id| cluster.set_clock(id, 0));
+    cluster.nodes.get_mut(&2).expect("a server").is_disk_stuck = true;
+    cluster.raft(1).campaign(Time(0));
+    cluster.settle();
+    cluster.now = Time(0) + Duration::from_millis(700);
+    cluster.nodes.get_mut(&2).expect("a server").is_disk_stuck = false;
+    cluster.settle();
+    assert_eq!(cluster.error_at(1), 0);
+}
+
+#[test]
+fn a_leader_that_was_paused_for_hours_reads_the_clocks() {
+    let mut cluster = Cluster::with_clocks(&[0]);
+    assert_eq!(cluster.error_at(1), 0);
+    cluster.now = cluster.now + Duration::from_secs(24 * 3600);
+    cluster.pass(200);
+    assert_eq!(cluster.error_at(1), 0);
+}
+
+/// The member leaves an entry with the greatest reading and a late log time, and votes with the greatest clock.
+#[test]
+fn a_confused_member_moves_the_wall_time_by_hours_at_most() {
+    let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
+    assert_eq!(cluster.error_at(1), 0);
+    let (now, previous, log_time) = (cluster.now, cluster.raft(2).last(), cluster.raft(2).last_log_time());
+    let next = Position { term: previous.term + 1, index: previous.index + 1 };
+    let payload = Reading { earliest: WallTime::LAST, latest: WallTime::LAST }.payload();
+    let entries = vec![Entry::new(next, log_time + crate::raft::MAX_PAUSE, EntryKind::NoOp, payload)];
+    let forged = Message::Append { term: next.term, number: 1, previous, commit: 0, entries };
+    cluster.raft(2).receive(now, ServerId(3), forged);
+    cluster.raft(3).set_wall_clock(now, WallTime(u64::MAX));
+    cluster.isolate(1);
+    cluster.elect(2);
+    assert_eq!(cluster.raft(2).term_at(next.index), Some(next.term), "the entry is committed");
+    assert_eq!(cluster.error_at(2), 2 * HOUR);
+}

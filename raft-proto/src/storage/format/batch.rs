@@ -1,0 +1,450 @@
+//! The bytes of a batch. One write to the log is one batch.
+//!
+//! ```text
+//! header (96 bytes) | displaced bytes | a row of 56 bytes for each entry | control area | payloads | zeros | copy
+//! ```
+//!
+//! Header, rows and control area are the *tables* of the batch. It ends with a copy of them, which shares no block with
+//! them and has no displaced bytes. So a lost block leaves one of the two (`recovery/salvage.rs`).
+//!
+//! The header has a CRC of itself and one of the rows and the control area. A row has the CRC of its payload. On the
+//! disk, every sector ends in a mark, which displaces the bytes there ([`super::marks`]). docs/disk-format.md has every
+//! field.
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::marks::{self, DISPLACED_AT, DISPLACED_BYTES, MARK_BYTES, Mark, SECTOR_BYTES};
+use super::segment::{BLOCK_BYTES, SegmentId, VERSION};
+use crate::types::{Entry, EntryKind, GroupId, Index, LogContent, LogData, LogTime, Revision, Term};
+
+/// The length of a batch's header in bytes. The displaced bytes follow it.
+pub(crate) const HEADER_BYTES: usize = DISPLACED_AT;
+
+/// The length of an entry's row in bytes.
+pub(crate) const ROW_BYTES: usize = 56;
+
+/// The length of a control frame's own header in bytes.
+pub(crate) const FRAME_BYTES: usize = 8;
+
+const MAGIC: [u8; 8] = *b"raftbtch";
+
+/// The length of the header in a copy of tables, in bytes. It lacks the magic, so a copy is never taken for a batch.
+const COPIED_HEADER_BYTES: usize = HEADER_BYTES - MAGIC.len();
+
+/// How many bytes of the copy a sector holds: those before its mark.
+const COPIED_SECTOR_BYTES: usize = SECTOR_BYTES - MARK_BYTES;
+
+/// The length of the shortest batch in bytes: one block for the tables, and one for their copy.
+pub(crate) const LEAST_BYTES: u64 = batch_bytes(0, 0);
+
+/// The flag of a moved copy: the entry is in the log already, and this copy replaces the other one.
+const MOVED: u8 = 1;
+
+/// What a batch is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum BatchKind {
+    /// Records.
+    Records = 1,
+    /// The state that all earlier segments result in. Always the first batch of a segment, and no other one.
+    Checkpoint = 2,
+}
+
+/// What the header of a batch says about it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct BatchHead {
+    pub(crate) kind: BatchKind,
+    /// Grows by one with each batch of the log.
+    pub(crate) sequence: u64,
+    pub(crate) segment: SegmentId,
+    /// The segment of the synced position. When the batch was written, everything before this position was durable.
+    pub(crate) synced_segment: u32,
+    /// The offset of the synced position in that segment, in bytes.
+    pub(crate) synced_offset: u64,
+    /// The incarnation that wrote it.
+    pub(crate) incarnation: u64,
+}
+
+/// An entry without its payload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Row {
+    pub(crate) group: GroupId,
+    pub(crate) index: Index,
+    pub(crate) term: Term,
+    pub(crate) log_time: LogTime,
+    pub(crate) last_revision: Revision,
+    pub(crate) count: u32,
+    pub(crate) kind: EntryKind,
+    pub(crate) is_moved: bool,
+    pub(crate) payload_bytes: u32,
+    pub(crate) payload_crc: u32,
+}
+
+impl Row {
+    /// The entry that this row and this payload make.
+    pub(crate) fn entry(&self, payload: Bytes) -> Entry {
+        Entry {
+            index: self.index,
+            term: self.term,
+            log_time: self.log_time,
+            last_revision: self.last_revision,
+            count: self.count,
+            kind: self.kind,
+            payload_crc: self.payload_crc,
+            payload,
+        }
+    }
+}
+
+/// One encoded control record. `rows_before` rows of the batch come before it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Frame {
+    pub(crate) rows_before: u32,
+    pub(crate) body: Vec<u8>,
+}
+
+/// The length in bytes of a batch with so many bytes of rows and control area, and of payloads.
+pub(crate) const fn batch_bytes(records_bytes: usize, payload_bytes: usize) -> u64 {
+    let copy_bytes = (copy_sectors(records_bytes) * SECTOR_BYTES) as u64;
+    // The copy may share a block with payloads, but not with the tables.
+    let (shared, apart) = (payload_bytes as u64 + copy_bytes, copy_bytes.next_multiple_of(BLOCK_BYTES));
+    let bytes = (HEADER_BYTES + records_bytes) as u64 + if shared > apart { shared } else { apart };
+    // Each block spends some of its bytes on displaced bytes.
+    bytes.div_ceil(BLOCK_BYTES - DISPLACED_BYTES as u64) * BLOCK_BYTES
+}
+
+/// How many sectors the copy takes in a batch with so many bytes of rows and control area.
+const fn copy_sectors(records_bytes: usize) -> usize {
+    (COPIED_HEADER_BYTES + records_bytes).div_ceil(COPIED_SECTOR_BYTES)
+}
+
+/// Where the rows begin in a batch of this length, in bytes.
+pub(crate) fn rows_at(total_bytes: u64) -> usize {
+    HEADER_BYTES + (total_bytes / BLOCK_BYTES) as usize * DISPLACED_BYTES
+}
+
+/// The tables of a batch in one piece: header, rows, control area.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Tables(Vec<u8>);
+
+impl Tables {
+    /// Puts the tables into their places in a batch without marks. Returns where they end.
+    pub(crate) fn put(&self, batch: &mut [u8]) -> usize {
+        let (header, records) = self.0.split_at(HEADER_BYTES);
+        let rows_at = rows_at(batch.len() as u64);
+        batch[..HEADER_BYTES].copy_from_slice(header);
+        batch[rows_at..][..records.len()].copy_from_slice(records);
+        rows_at + records.len()
+    }
+
+    /// Puts their copy into a batch.
+    pub(crate) fn put_copy(&self, batch: &mut [u8]) {
+        for (at, part) in self.copy_places(batch.len()) {
+            batch[at..][..part.len()].copy_from_slice(part);
+        }
+    }
+
+    /// The parts of the copy, with their offsets in a batch of this length. The copy begins in the last sector and continues
+    /// in the ones before it, so that it can be found without its length.
+    fn copy_places(&self, total_bytes: usize) -> impl Iterator<Item = (usize, &[u8])> {
+        (0..total_bytes).step_by(SECTOR_BYTES).rev().zip(self.0[MAGIC.len()..].chunks(COPIED_SECTOR_BYTES))
+    }
+
+    /// Reads the copy at the end of the batch that has this header. [`parse`] verifies it.
+    pub(crate) fn from_copy(header: &Header, batch: &[u8]) -> Self {
+        let copy = batch.rchunks_exact(SECTOR_BYTES).flat_map(|sector| &sector[..COPIED_SECTOR_BYTES]);
+        let length = HEADER_BYTES + header.rows * ROW_BYTES + header.control_bytes;
+        Self(MAGIC.iter().chain(copy).take(length).copied().collect())
+    }
+}
+
+/// A batch in parts. Its bytes are put together when it is written.
+#[derive(Debug)]
+pub(crate) struct BatchDraft {
+    mark: Mark,
+    tables: Tables,
+    payloads: Vec<Bytes>,
+    /// The length of the batch in bytes, including its padding.
+    pub(crate) total_bytes: u64,
+}
+
+impl BatchDraft {
+    /// Each entry comes with its group, and whether it is a moved copy.
+    pub(crate) fn new<'a>(
+        head: &BatchHead,
+        entries: impl Iterator<Item = (GroupId, &'a Entry, bool)>,
+        frames: &[Frame],
+    ) -> Self {
+        let most_rows = entries.size_hint().1.unwrap_or(0);
+        let control_bytes: usize = frames.iter().map(|frame| FRAME_BYTES + frame.body.len()).sum();
+        let mut tables = Vec::with_capacity(HEADER_BYTES + most_rows * ROW_BYTES + control_bytes);
+        tables.resize(HEADER_BYTES, 0);
+        let mut payloads = Vec::with_capacity(most_rows);
+        for (group, entry, is_moved) in entries {
+            tables.put_slice(&encode_row(group, entry, is_moved));
+            payloads.push(entry.payload.clone());
+        }
+        for frame in frames {
+            tables.put_u32_le(frame.rows_before);
+            tables.put_u32_le(length(frame.body.len()));
+            tables.put_slice(&frame.body);
+        }
+        let payload_bytes = payloads.iter().map(Bytes::len).sum();
+
+        let (header, records) = tables.split_at_mut(HEADER_BYTES);
+        header[8..10].copy_from_slice(&(VERSION as u16).to_le_bytes());
+        header[10..12].copy_from_slice(&(head.kind as u16).to_le_bytes());
+        header[16..20].copy_from_slice(&length(payloads.len()).to_le_bytes());
+        header[20..24].copy_from_slice(&length(control_bytes).to_le_bytes());
+        header[24..28].copy_from_slice(&length(payload_bytes).to_le_bytes());
+        header[28..32].copy_from_slice(&head.segment.number.to_le_bytes());
+        header[32..40].copy_from_slice(&head.sequence.to_le_bytes());
+        header[40..56].copy_from_slice(&head.segment.nonce);
+        header[56..64].copy_from_slice(&u64::from(head.synced_segment).to_le_bytes());
+        header[64..72].copy_from_slice(&head.synced_offset.to_le_bytes());
+        header[72..80].copy_from_slice(&head.incarnation.to_le_bytes());
+        header[80..84].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
+        header[0..8].copy_from_slice(&MAGIC);
+        let crc = crc32c::crc32c(header);
+        header[12..16].copy_from_slice(&crc.to_le_bytes());
+
+        Self {
+            mark: Mark::new(head.segment, head.sequence),
+            total_bytes: batch_bytes(tables.len() - HEADER_BYTES, payload_bytes),
+            tables: Tables(tables),
+            payloads,
+        }
+    }
+}
+
+fn encode_row(group: GroupId, entry: &Entry, is_moved: bool) -> [u8; ROW_BYTES] {
+    let mut row = [0; ROW_BYTES];
+    row[0] = entry.kind as u8;
+    row[1] = if is_moved { MOVED } else { 0 };
+    row[4..8].copy_from_slice(&length(entry.payload.len()).to_le_bytes());
+    row[8..16].copy_from_slice(&group.0.to_le_bytes());
+    row[16..24].copy_from_slice(&entry.index.to_le_bytes());
+    row[24..32].copy_from_slice(&entry.term.to_le_bytes());
+    row[32..40].copy_from_slice(&entry.log_time.0.to_le_bytes());
+    row[40..44].copy_from_slice(&entry.payload_crc.to_le_bytes());
+    row[44..48].copy_from_slice(&entry.count.to_le_bytes());
+    row[48..56].copy_from_slice(&entry.last_revision.to_le_bytes());
+    row
+}
+
+impl LogContent for BatchDraft {
+    fn length(&self) -> usize {
+        self.total_bytes as usize
+    }
+
+    fn write_to(&self, batch: &mut [u8]) {
+        let payloads_at = self.tables.put(batch);
+        let mut rest = &mut batch[payloads_at..];
+        self.payloads.iter().for_each(|payload| rest.put_slice(payload));
+        rest.fill(0);
+        self.tables.put_copy(batch);
+        // This fills the room of the displaced bytes, too.
+        self.mark.put(batch);
+    }
+}
+
+/// The bytes of a batch. Each entry comes with its group and whether it is a moved copy.
+pub(crate) fn encode<'a>(
+    head: &BatchHead,
+    entries: impl Iterator<Item = (GroupId, &'a Entry, bool)>,
+    frames: &[Frame],
+) -> Vec<u8> {
+    LogData::new(BatchDraft::new(head, entries, frames)).to_vec()
+}
+
+fn length(bytes: usize) -> u32 {
+    u32::try_from(bytes).expect("a batch is shorter than 4 GiB")
+}
+
+/// Why some bytes are not a whole batch of the segment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Fault {
+    /// The batch's header, rows or control area are missing or damaged.
+    Header(&'static str),
+    /// The payload of this entry is damaged. Everything before the payloads is intact.
+    Payload { group: GroupId, index: Index },
+    /// The batch is intact, and this version cannot read it. Has the version of its format.
+    Unknown(u32),
+}
+
+/// A header with the right checksum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Header {
+    pub(crate) head: BatchHead,
+    /// The length of the batch, including its padding.
+    pub(crate) total_bytes: u64,
+    rows: usize,
+    control_bytes: usize,
+    payload_bytes: usize,
+    /// The CRC of rows and control area.
+    records_crc: u32,
+}
+
+/// Reads the copy of the header in the last sector of a batch.
+pub(crate) fn copied_header(sector: &[u8], segment: SegmentId) -> Option<Header> {
+    header(&[&MAGIC, sector.get(..COPIED_HEADER_BYTES)?].concat(), segment).ok()
+}
+
+/// Reads the batch header at the start of `bytes`.
+pub(crate) fn header(bytes: &[u8], segment: SegmentId) -> Result<Header, Fault> {
+    let bytes = bytes.first_chunk::<HEADER_BYTES>().ok_or(Fault::Header("the segment ends"))?;
+    if bytes[..8] != MAGIC || bytes[40..56] != segment.nonce || u32_at(bytes, 28) != segment.number {
+        return Err(Fault::Header("there is no batch of this segment"));
+    }
+    let zeroed = crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &[0; 4]);
+    if crc32c::crc32c_append(zeroed, &bytes[16..]) != u32_at(bytes, 12) {
+        return Err(Fault::Header("the checksum of the batch header is wrong"));
+    }
+    let version = u32::from(u16::from_le_bytes([bytes[8], bytes[9]]));
+    if version != VERSION {
+        return Err(Fault::Unknown(version));
+    }
+    let kind = match u16::from_le_bytes([bytes[10], bytes[11]]) {
+        1 => BatchKind::Records,
+        2 => BatchKind::Checkpoint,
+        _ => return Err(Fault::Unknown(version)),
+    };
+    let [rows, control_bytes, payload_bytes] = [16, 20, 24].map(|at| u32_at(bytes, at) as usize);
+    Ok(Header {
+        head: BatchHead {
+            kind,
+            sequence: u64_at(bytes, 32),
+            segment,
+            synced_segment: u32::try_from(u64_at(bytes, 56)).unwrap_or(u32::MAX),
+            synced_offset: u64_at(bytes, 64),
+            incarnation: u64_at(bytes, 72),
+        },
+        total_bytes: batch_bytes(rows * ROW_BYTES + control_bytes, payload_bytes),
+        rows,
+        control_bytes,
+        payload_bytes,
+        records_crc: u32_at(bytes, 80),
+    })
+}
+
+/// A batch with an intact header, rows and control area. The displaced bytes are back in their places.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) head: BatchHead,
+    /// The length of the batch, including its padding.
+    pub(crate) total_bytes: u64,
+    rows: usize,
+    rows_at: usize,
+    control_end: usize,
+    bytes: Bytes,
+}
+
+/// Reads the batch at the start of `bytes`. Does not verify its payloads. Removes the marks, in a copy if anything else
+/// refers to the same memory.
+pub(crate) fn parse(bytes: Bytes, segment: SegmentId) -> Result<Batch, Fault> {
+    parse_in_place(BytesMut::from(bytes), segment)
+}
+
+/// The same, without a copy.
+pub(crate) fn parse_in_place(mut bytes: BytesMut, segment: SegmentId) -> Result<Batch, Fault> {
+    let Header { head, total_bytes, rows, control_bytes, payload_bytes, records_crc, .. } = header(&bytes, segment)?;
+    if total_bytes > bytes.len() as u64 {
+        return Err(Fault::Header("the batch is longer than the bytes that are left"));
+    }
+    bytes.truncate(total_bytes as usize);
+    marks::remove(&mut bytes);
+    let rows_at = rows_at(total_bytes);
+    let control_at = rows_at + rows * ROW_BYTES;
+    let control_end = control_at + control_bytes;
+    if crc32c::crc32c(&bytes[rows_at..control_end]) != records_crc {
+        return Err(Fault::Header("the checksum of the batch's records is wrong"));
+    }
+    let mut payloads_of_rows = 0;
+    for row in bytes[rows_at..control_at].chunks_exact(ROW_BYTES) {
+        if EntryKind::from_number(row[0]).is_none() || row[1] > MOVED {
+            return Err(Fault::Unknown(VERSION));
+        }
+        payloads_of_rows += u32_at(row, 4) as usize;
+    }
+    if payloads_of_rows != payload_bytes {
+        return Err(Fault::Unknown(VERSION));
+    }
+    Ok(Batch { head, total_bytes, rows, rows_at, control_end, bytes: bytes.freeze() })
+}
+
+impl Batch {
+    /// The rows in order, each with the range of its payload. [`Batch::verify_payloads`] checks these ranges.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (Row, std::ops::Range<usize>)> + '_ {
+        let mut end = self.control_end;
+        (0..self.rows).map(move |at| {
+            let row = self.row(at);
+            let start = end;
+            end += row.payload_bytes as usize;
+            (row, start..end)
+        })
+    }
+
+    /// Its tables.
+    pub(crate) fn tables(&self) -> Tables {
+        Tables([&self.bytes[..HEADER_BYTES], &self.bytes[self.rows_at..self.control_end]].concat())
+    }
+
+    /// Whether the copy of its tables is intact.
+    pub(crate) fn has_copy(&self) -> bool {
+        let tables = self.tables();
+        tables.copy_places(self.bytes.len()).all(|(at, part)| self.bytes[at..].starts_with(part))
+    }
+
+    /// The payload at this range.
+    pub(crate) fn payload(&self, range: std::ops::Range<usize>) -> Bytes {
+        self.bytes.slice(range)
+    }
+
+    fn row(&self, at: usize) -> Row {
+        let row = &self.bytes[self.rows_at + at * ROW_BYTES..][..ROW_BYTES];
+        Row {
+            kind: EntryKind::from_number(row[0]).expect("kinds are checked when the batch is parsed"),
+            is_moved: row[1] == MOVED,
+            payload_bytes: u32_at(row, 4),
+            group: GroupId(u64_at(row, 8)),
+            index: u64_at(row, 16),
+            term: u64_at(row, 24),
+            log_time: LogTime(u64_at(row, 32)),
+            payload_crc: u32_at(row, 40),
+            count: u32_at(row, 44),
+            last_revision: u64_at(row, 48),
+        }
+    }
+
+    /// Checks every payload against the CRC in its row.
+    pub(crate) fn verify_payloads(&self) -> Result<(), Fault> {
+        for (row, range) in self.entries() {
+            let fits = self.bytes.get(range).is_some_and(|payload| crc32c::crc32c(payload) == row.payload_crc);
+            if !fits {
+                return Err(Fault::Payload { group: row.group, index: row.index });
+            }
+        }
+        Ok(())
+    }
+
+    /// The control records, each with the number of rows before it. `Err` if the control area is malformed.
+    pub(crate) fn frames(&self) -> Result<Vec<(u32, &[u8])>, String> {
+        let mut area = &self.bytes[self.rows_at + self.rows * ROW_BYTES..self.control_end];
+        let mut frames = Vec::new();
+        while !area.is_empty() {
+            let header = area.get(..FRAME_BYTES).ok_or("a control frame is cut off")?;
+            let (rows_before, length) = (u32_at(header, 0), u32_at(header, 4) as usize);
+            let body = area.get(FRAME_BYTES..FRAME_BYTES + length).ok_or("a control frame is cut off")?;
+            frames.push((rows_before, body));
+            area = &area[FRAME_BYTES + length..];
+        }
+        Ok(frames)
+    }
+}
+
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
+}
+
+fn u64_at(bytes: &[u8], at: usize) -> u64 {
+    u64::from(u32_at(bytes, at)) | u64::from(u32_at(bytes, at + 4)) << 32
+}

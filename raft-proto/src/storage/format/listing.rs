@@ -1,0 +1,271 @@
+//! The files of a host inside a snapshot file.
+//!
+//! They take three sections. The *listing* has their names and lengths, and the length of a block. Then comes the SHA-256 of
+//! every block, and then the blocks themselves. Each file begins with a new block. So a receiver knows early which blocks it
+//! has already (`snapshots/delta.rs`), and a snapshot stays one file, which is complete or absent.
+//!
+//! A [`Listing`] exists only if all its names stay inside a folder.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::codec;
+use crate::types::SnapshotSection;
+
+/// The longest block of any section in bytes. The listing is one block.
+pub(crate) const MAX_BLOCK_BYTES: usize = 1 << 20;
+
+/// The most blocks of all files. A receiver has their hashes in memory. Longer files get longer blocks.
+const MAX_BLOCKS: u64 = 1 << 20;
+
+/// The longest name in bytes, and the longest part of it between two slashes.
+const MAX_NAME_BYTES: (usize, usize) = (1024, 255);
+
+/// A step reads so many times as much for hashes as for contents: its piece is short.
+const HASHED_STEPS: usize = 16;
+
+/// The SHA-256 of a block.
+pub(crate) type BlockHash = [u8; 32];
+
+/// One file of a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ListedFile {
+    /// Its path in the folder that is restored.
+    pub name: String,
+    /// Its length.
+    pub bytes: u64,
+}
+
+/// The files of a snapshot, in the order of their names.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Listing {
+    block_bytes: u32,
+    files: Vec<ListedFile>,
+}
+
+/// Whole blocks of one file that follow each other. Only the last block of a file may be shorter than the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Extent {
+    /// The position of the file in the listing.
+    pub file: usize,
+    /// The offset in the file, in bytes.
+    pub offset: u64,
+    /// The length in bytes.
+    pub length: usize,
+}
+
+impl Listing {
+    /// Lists files, which are in the order of their names. Blocks have `least_block_bytes`, doubled as often as necessary.
+    ///
+    /// # Errors
+    /// A name is not allowed, or the files are too many or too long.
+    pub fn new(files: Vec<ListedFile>, least_block_bytes: u32) -> Result<Self, String> {
+        let mut listing = Self { block_bytes: least_block_bytes, files };
+        if listing.encode().len() > MAX_BLOCK_BYTES {
+            let count = listing.files.len();
+            return Err(format!("the list of {count} files is longer than 1 MiB: use fewer files, or shorter names"));
+        }
+        while listing.blocks() > MAX_BLOCKS && 2 * listing.block_bytes() <= MAX_BLOCK_BYTES {
+            listing.block_bytes *= 2;
+        }
+        listing.checked()
+    }
+
+    /// Reads the section of the listing.
+    ///
+    /// # Errors
+    /// These bytes are not a listing that [`Listing::new`] would allow.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let (block_bytes, files) = codec::decode(bytes).map_err(|error| format!("the list of files: {error}"))?;
+        Self { block_bytes, files }.checked()
+    }
+
+    pub(in crate::storage) fn encode(&self) -> Bytes {
+        codec::encode(&(self.block_bytes, &self.files)).into()
+    }
+
+    fn checked(self) -> Result<Self, String> {
+        if !(1..=MAX_BLOCK_BYTES).contains(&self.block_bytes()) || self.blocks() > MAX_BLOCKS {
+            return Err("the files have too many blocks: together they may have up to 1 TiB".into());
+        }
+        self.files.iter().try_for_each(|file| Self::check_name(&file.name))?;
+        if let Some(pair) = self.files.windows(2).find(|pair| pair[0].name >= pair[1].name) {
+            return Err(format!("the name {:?} comes twice, or out of order", pair[1].name));
+        }
+        let is_file = |name: &&str| self.files.binary_search_by(|file| file.name.as_str().cmp(name)).is_ok();
+        if let Some(name) = self.files.iter().flat_map(ListedFile::folders).find(is_file) {
+            return Err(format!("{name:?} is the name of a file and of a folder"));
+        }
+        Ok(self)
+    }
+
+    /// Checks that a name leads to a file inside a folder, whichever folder that is.
+    ///
+    /// # Errors
+    /// Says which names are allowed.
+    pub fn check_name(name: &str) -> Result<(), String> {
+        let is_part = |part: &str| !matches!(part, "" | "." | "..") && part.len() <= MAX_NAME_BYTES.1;
+        if name.len() <= MAX_NAME_BYTES.0 && name.split('/').all(is_part) && !name.contains(char::is_control) {
+            return Ok(());
+        }
+        Err(format!(
+            "{:?} is not a name for a file of a snapshot: use a relative path of up to 1,024 bytes, such as \"tables/1.db\", \
+             without `.`, `..` and control characters",
+            &name[..name.floor_char_boundary(100)]
+        ))
+    }
+
+    /// The files.
+    pub fn files(&self) -> &[ListedFile] {
+        &self.files
+    }
+
+    pub(in crate::storage) fn block_bytes(&self) -> usize {
+        self.block_bytes as usize
+    }
+
+    /// How many blocks all files have.
+    pub(in crate::storage) fn blocks(&self) -> u64 {
+        self.files.iter().map(|file| file.bytes.div_ceil(self.block_bytes.into())).fold(0, u64::saturating_add)
+    }
+
+    /// The next `blocks` blocks behind `last`, or fewer at the end of a file. The first ones are behind the default extent.
+    pub(in crate::storage) fn behind(&self, last: Extent, blocks: usize) -> Option<Extent> {
+        let (mut file, mut offset) = (last.file, last.offset + last.length as u64);
+        while offset == self.files.get(file)?.bytes {
+            (file, offset) = (file + 1, 0);
+        }
+        let length = (self.files[file].bytes - offset).min((blocks * self.block_bytes()) as u64) as usize;
+        Some(Extent { file, offset, length })
+    }
+}
+
+impl ListedFile {
+    /// The folders on the way to it, from the outermost on.
+    pub fn folders(&self) -> impl Iterator<Item = &str> {
+        self.name.match_indices('/').map(|(at, _)| &self.name[..at])
+    }
+}
+
+/// Makes the three sections, piece by piece. It goes through the files twice: for the hashes, and for the contents.
+#[derive(Debug)]
+pub struct Packer {
+    listing: Listing,
+    /// The section of the next piece.
+    section: SnapshotSection,
+    /// What was read last for this section.
+    last: Extent,
+}
+
+impl Packer {
+    /// A packer for these files.
+    pub fn new(listing: Listing) -> Self {
+        Self { listing, section: SnapshotSection::Listing, last: Extent::default() }
+    }
+
+    /// Returns the next piece, of about `step_bytes` at most, and whether it is the last one. `read` returns exactly the bytes
+    /// of an extent.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn next_piece(
+        &mut self,
+        step_bytes: usize,
+        mut read: impl FnMut(Extent) -> Result<Bytes, String>,
+    ) -> Result<(SnapshotSection, Bytes, bool), String> {
+        let (section, block_bytes) = (self.section, self.listing.block_bytes());
+        let blocks = step_bytes.div_ceil(block_bytes);
+        let piece = match section {
+            SnapshotSection::Listing => {
+                self.section = SnapshotSection::Hashes;
+                self.listing.encode()
+            }
+            SnapshotSection::Hashes => {
+                let mut hashes = Vec::new();
+                for _ in 0..HASHED_STEPS {
+                    let Some(extent) = self.advance(blocks) else { break };
+                    hashes.extend(read(extent)?.chunks(block_bytes).flat_map(Sha256::digest));
+                }
+                if self.is_at_end() {
+                    (self.section, self.last) = (SnapshotSection::Contents, Extent::default());
+                }
+                hashes.into()
+            }
+            _ => self.advance(blocks).map_or(Ok(Bytes::new()), read)?,
+        };
+        Ok((section, piece, self.is_at_end()))
+    }
+
+    fn advance(&mut self, blocks: usize) -> Option<Extent> {
+        self.listing.behind(self.last, blocks).inspect(|extent| self.last = *extent)
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.listing.behind(self.last, 1).is_none()
+    }
+}
+
+/// Checks that the hashes and the contents in a snapshot file are as long as its listing says.
+#[derive(Debug)]
+pub(crate) struct Expected {
+    pub(crate) listing: Listing,
+    missing_hash_bytes: u64,
+    last: Extent,
+}
+
+impl Expected {
+    pub(crate) fn new(listing: Listing) -> Self {
+        let missing_hash_bytes = listing.blocks() * size_of::<BlockHash>() as u64;
+        Self { listing, missing_hash_bytes, last: Extent::default() }
+    }
+
+    /// Takes the next block of the snapshot file. Returns whether it may follow.
+    pub(crate) fn take(&mut self, section: SnapshotSection, length: usize) -> bool {
+        match (section, self.listing.behind(self.last, 1)) {
+            (SnapshotSection::Hashes, _) if length as u64 <= self.missing_hash_bytes => {
+                self.missing_hash_bytes -= length as u64;
+                length.is_multiple_of(size_of::<BlockHash>())
+            }
+            (SnapshotSection::Contents, Some(next)) => {
+                self.last = next;
+                length == next.length
+            }
+            _ => false,
+        }
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.missing_hash_bytes == 0 && self.listing.behind(self.last, 1).is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn files(names: &[&str], bytes: u64) -> Vec<ListedFile> {
+        names.iter().map(|name| ListedFile { name: (*name).into(), bytes }).collect()
+    }
+
+    #[test]
+    fn no_name_of_a_file_leaves_its_folder() {
+        let (long_part, long_name) = ("n".repeat(256), "n/".repeat(512) + "n");
+        let refused = ["", ".", "..", "../a", "a/../../b", "/etc/a", "a/", "a//b", "./a", "a\0", "a\n"];
+        let refused = refused.into_iter().chain([&*long_part, &*long_name]).map(|name| vec![name]);
+        for names in refused.chain([vec!["a", "a"], vec!["b", "a"], vec!["a", "a.b", "a/b"]]) {
+            assert!(Listing::new(files(&names, 1), 4096).is_err(), "{names:?} from a host");
+            assert!(Listing::decode(&codec::encode(&(4096_u32, files(&names, 1)))).is_err(), "{names:?} from a peer");
+        }
+        let listing = Listing::new(files(&["...", "..a", "a b/ä", "a/b/c", "a/d"], 1), 4096).unwrap();
+        assert_eq!(Listing::decode(&listing.encode()), Ok(listing));
+    }
+
+    #[test]
+    fn longer_files_get_longer_blocks_up_to_a_limit() {
+        let block_bytes = |bytes| Listing::new(files(&["a"], bytes), 4096).map(|listing| listing.block_bytes).ok();
+        let found = [0, 4 << 30, (4 << 30) + 1, 1 << 40, (1 << 40) + 1, u64::MAX].map(block_bytes);
+        assert_eq!(found, [Some(4096), Some(4096), Some(8192), Some(1 << 20), None, None]);
+        assert!(Listing::decode(&codec::encode(&(0_u32, files(&["a"], 1)))).is_err());
+    }
+}

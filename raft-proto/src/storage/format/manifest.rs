@@ -1,0 +1,120 @@
+//! The manifest: which server the directory belongs to, whether it is refused, and which segments are live. It is
+//! always replaced as a whole.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::names::{manifest_name, new_manifest_name};
+use super::segment::{SegmentId, SegmentNonce};
+use crate::codec;
+use crate::storage::error::corrupt;
+use crate::storage::{DirectoryKey, StorageError};
+use crate::types::{Ballot, ClusterId, DiskStep, GroupId, Identity, ServerId};
+
+const MAGIC: [u8; 8] = *b"raftmani";
+const VERSION: u32 = 1;
+const HEADER_BYTES: usize = 24;
+
+/// The content of the manifest.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub(crate) cluster: ClusterId,
+    pub(crate) server: ServerId,
+    pub(crate) identity: Identity,
+    pub(crate) key: DirectoryKey,
+    /// Why no server may open the directory, if it is refused.
+    pub(crate) refused: Option<Refused>,
+    /// An operator recovered a group in the refused directory: peers know incarnations through this number.
+    pub(crate) accepted: u64,
+    /// The groups that were recovered since. If there are any, no other group starts here.
+    pub(crate) recovered: Vec<GroupId>,
+    /// The ballot whose entry 1 this server takes as a founder (`endpoint/bootstrap/founding.rs`).
+    pub(crate) promised: Option<Ballot>,
+    /// The live segments, in order and without gaps. Writes go to the last one.
+    pub(crate) segments: Vec<LiveSegment>,
+}
+
+/// Why a directory is refused.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Refused {
+    pub(crate) reason: String,
+    /// The number of the incarnation that the directory lacks.
+    pub(crate) incarnation: u64,
+}
+
+/// A live segment.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct LiveSegment {
+    pub(crate) number: u32,
+    pub(crate) nonce: SegmentNonce,
+    /// The file's length in bytes.
+    pub(crate) bytes: u64,
+    /// The sequence number of its checkpoint.
+    pub(crate) first_sequence: u64,
+    /// Where its batches end, in bytes. `None` while more may be written to it: it is the last segment, and the log is
+    /// not closed.
+    pub(crate) end: Option<u64>,
+}
+
+impl LiveSegment {
+    /// Identifies the segment.
+    pub(crate) fn id(&self) -> SegmentId {
+        SegmentId { number: self.number, nonce: self.nonce }
+    }
+}
+
+impl Manifest {
+    /// Whether a group may start on this directory.
+    pub(crate) fn admits(&self, group: GroupId) -> bool {
+        self.refused.is_none() && (self.recovered.is_empty() || self.recovered.contains(&group))
+    }
+
+    /// The bytes of the file.
+    pub(crate) fn encode(&self) -> Bytes {
+        let body = codec::encode(self);
+        let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
+        bytes.extend_from_slice(&MAGIC);
+        bytes.extend_from_slice(&VERSION.to_le_bytes());
+        bytes.extend_from_slice(&[0; 4]);
+        bytes.extend_from_slice(&(body.len() as u64).to_le_bytes());
+        bytes.extend_from_slice(&body);
+        let crc = crc32c::crc32c(&bytes);
+        bytes[12..16].copy_from_slice(&crc.to_le_bytes());
+        bytes.into()
+    }
+
+    /// Reads the bytes of the file.
+    ///
+    /// # Errors
+    /// They are damaged, or a newer version wrote them.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StorageError> {
+        let damaged = |what: &str| corrupt(&manifest_name(), 0, what);
+        if bytes.len() < HEADER_BYTES || bytes[..8] != MAGIC {
+            return Err(damaged("this is not a manifest"));
+        }
+        let version = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
+        let crc = u32::from_le_bytes([bytes[12], bytes[13], bytes[14], bytes[15]]);
+        let with_zero =
+            crc32c::crc32c_append(crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &[0; 4]), &bytes[16..]);
+        if crc != with_zero || version == 0 {
+            return Err(damaged("the manifest's checksum is wrong"));
+        }
+        if version > VERSION {
+            return Err(StorageError::UnknownVersion { file: manifest_name(), version, known: VERSION });
+        }
+        if bytes[16..24] != ((bytes.len() - HEADER_BYTES) as u64).to_le_bytes() {
+            return Err(damaged("the manifest has another length than its header says"));
+        }
+        codec::decode_own(&bytes[HEADER_BYTES..]).map_err(|error| damaged(&error.to_string()))
+    }
+
+    /// The steps that replace the file by this manifest.
+    pub(crate) fn replace(&self) -> Vec<DiskStep> {
+        vec![
+            DiskStep::Create { file: new_manifest_name(), data: self.encode() },
+            DiskStep::Sync { file: new_manifest_name() },
+            DiskStep::Rename { from: new_manifest_name(), to: manifest_name() },
+            DiskStep::SyncDirectory,
+        ]
+    }
+}

@@ -1,0 +1,296 @@
+//! The bytes of a snapshot file: a header that describes the snapshot, blocks of the sessions, blocks of the host's
+//! state, the host's files if it has any (`listing.rs`), and a footer.
+//!
+//! Every part has its own CRC32C. So damage to a block is found before the host gets a byte of it.
+//! [`SnapshotMeta::file_crc`] covers the whole file. docs/disk-format.md has every field.
+
+use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+
+use super::listing::{Expected, Listing, MAX_BLOCK_BYTES};
+use super::record::StoredEntry;
+use crate::codec;
+use crate::storage::{SnapshotError, SnapshotHead};
+use crate::types::{
+    Configuration, Entry, GroupId, Index, Lineage, LogTime, Position, Revision, SnapshotMeta, SnapshotSection,
+};
+
+const MAGIC: [u8; 8] = *b"raftsnap";
+const VERSION: u32 = 1;
+const HEADER_BYTES: usize = 24;
+pub(crate) const BLOCK_HEADER_BYTES: usize = 12;
+pub(crate) const FOOTER_BYTES: usize = 24;
+
+/// The longest header body in bytes. It holds entry 1 and a configuration.
+const MAX_BODY_BYTES: u64 = 8 << 20;
+
+/// The content of the header.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct FileHead {
+    pub(crate) group: GroupId,
+    pub(crate) position: Position,
+    pub(crate) log_time: LogTime,
+    pub(crate) last_revision: Revision,
+    pub(crate) configuration: Configuration,
+    pub(crate) configuration_index: Index,
+    entry_one: StoredEntry,
+    pub(crate) lineage: Lineage,
+}
+
+impl FileHead {
+    /// The header of a snapshot that the host writes.
+    pub(crate) fn new(group: GroupId, head: &SnapshotHead) -> Self {
+        Self {
+            group,
+            position: head.position,
+            log_time: head.log_time,
+            last_revision: head.last_revision,
+            configuration: head.configuration.clone(),
+            configuration_index: head.configuration_index,
+            entry_one: StoredEntry::from(&head.entry_one),
+            lineage: head.lineage,
+        }
+    }
+
+    /// Describes the file with this header, this length, this CRC and this end of its hashes.
+    pub(crate) fn meta(&self, file_bytes: u64, file_crc: u32, hashes_end: u64) -> SnapshotMeta {
+        SnapshotMeta {
+            position: self.position,
+            log_time: self.log_time,
+            last_revision: self.last_revision,
+            configuration: Box::new(self.configuration.clone()),
+            configuration_index: self.configuration_index,
+            file_bytes,
+            file_crc,
+            hashes_end,
+        }
+    }
+
+    /// Entry 1; `None` if it is damaged.
+    pub(crate) fn entry_one(&self) -> Option<Entry> {
+        self.entry_one.entry()
+    }
+}
+
+/// The bytes of the header.
+pub(crate) fn encode_header(head: &FileHead) -> Bytes {
+    let body = codec::encode(head);
+    let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
+    bytes.extend_from_slice(&MAGIC);
+    bytes.extend_from_slice(&VERSION.to_le_bytes());
+    bytes.extend_from_slice(&[0; 4]);
+    bytes.extend_from_slice(&(body.len() as u64).to_le_bytes());
+    bytes.extend_from_slice(&body);
+    let crc = crc32c::crc32c(&bytes);
+    bytes[12..16].copy_from_slice(&crc.to_le_bytes());
+    bytes.into()
+}
+
+/// The blocks that hold these bytes of a section.
+pub(crate) fn encode_blocks(section: SnapshotSection, data: &[u8]) -> Bytes {
+    encode_blocks_of(MAX_BLOCK_BYTES, section, data)
+}
+
+/// As [`encode_blocks`], with blocks of at most this length.
+pub(crate) fn encode_blocks_of(block_bytes: usize, section: SnapshotSection, data: &[u8]) -> Bytes {
+    let blocks = data.len().div_ceil(block_bytes);
+    let mut bytes = Vec::with_capacity(data.len() + blocks * BLOCK_HEADER_BYTES);
+    for block in data.chunks(block_bytes) {
+        let start = bytes.len();
+        bytes.extend_from_slice(&(section as u32).to_le_bytes());
+        bytes.extend_from_slice(&(block.len() as u32).to_le_bytes());
+        let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[start..]), block);
+        bytes.extend_from_slice(&crc.to_le_bytes());
+        bytes.extend_from_slice(block);
+    }
+    bytes.into()
+}
+
+/// The footer of a file with `data_bytes` bytes of the host.
+pub(crate) fn encode_footer(data_bytes: u64) -> Bytes {
+    let mut bytes = vec![0; FOOTER_BYTES];
+    bytes[8..16].copy_from_slice(&data_bytes.to_le_bytes());
+    bytes[16..24].copy_from_slice(b"raftsend");
+    let crc = crc32c::crc32c(&bytes[8..]);
+    bytes[4..8].copy_from_slice(&crc.to_le_bytes());
+    bytes.into()
+}
+
+/// Reads the bytes of a snapshot file, in pieces of any size, and returns the bytes of its sections. Verifies the
+/// header, every block and the footer. The caller reads the file.
+#[derive(Debug)]
+pub struct SnapshotReader {
+    group: GroupId,
+    head: Option<FileHead>,
+    /// The bytes of the next part, which is not complete yet.
+    rest: BytesMut,
+    /// The section of the last block.
+    section: SnapshotSection,
+    data_bytes: u64,
+    /// How many bytes it was given.
+    pushed_bytes: u64,
+    /// The files of the host, from their listing on.
+    files: Option<Expected>,
+    hashes_end: u64,
+    is_complete: bool,
+}
+
+impl SnapshotReader {
+    /// A reader for a snapshot of this group, from its first byte on.
+    pub fn new(group: GroupId) -> Self {
+        Self {
+            group,
+            head: None,
+            rest: BytesMut::new(),
+            section: SnapshotSection::Sessions,
+            data_bytes: 0,
+            pushed_bytes: 0,
+            files: None,
+            hashes_end: 0,
+            is_complete: false,
+        }
+    }
+
+    /// Takes the next bytes of the file. Returns the blocks that they complete, without their headers.
+    ///
+    /// # Errors
+    /// Says what is damaged. The blocks of earlier calls were intact, but the snapshot is not.
+    pub fn push(&mut self, bytes: Bytes) -> Result<Vec<(SnapshotSection, Bytes)>, SnapshotError> {
+        self.rest.extend_from_slice(&bytes);
+        self.pushed_bytes += bytes.len() as u64;
+        let mut blocks = Vec::new();
+        if self.head.is_none() && !self.read_header()? {
+            return Ok(blocks);
+        }
+        while !self.is_complete {
+            let Some(kind) = self.rest.get(..4).map(|bytes| u32_at(bytes, 0)) else { break };
+            let section = match kind {
+                0 if self.rest.len() < FOOTER_BYTES => break,
+                0 => {
+                    self.read_footer()?;
+                    break;
+                }
+                1 => SnapshotSection::Sessions,
+                2 => SnapshotSection::Host,
+                3 => SnapshotSection::Listing,
+                4 => SnapshotSection::Hashes,
+                5 => SnapshotSection::Contents,
+                _ => return Err(self.damaged("a block belongs to an unknown section")),
+            };
+            if section < self.section {
+                return Err(self.damaged("its sections are out of order"));
+            }
+            self.section = section;
+            let Some(length) = self.rest.get(..8).map(|bytes| u32_at(bytes, 4) as usize) else { break };
+            if length == 0 || length > MAX_BLOCK_BYTES {
+                return Err(self.damaged("a block is empty or too long"));
+            }
+            if self.rest.len() < BLOCK_HEADER_BYTES + length {
+                break;
+            }
+            let mut block = self.rest.split_to(BLOCK_HEADER_BYTES + length).freeze();
+            let (head, crc) = (crc32c::crc32c(&block[..8]), u32_at(&block, 8));
+            block = block.slice(BLOCK_HEADER_BYTES..);
+            if crc32c::crc32c_append(head, &block) != crc {
+                return Err(self.damaged("the checksum of a block is wrong"));
+            }
+            self.note(section, &block)?;
+            blocks.push((section, block));
+        }
+        if self.is_complete && !self.rest.is_empty() {
+            return Err(self.damaged("there are bytes behind its footer"));
+        }
+        Ok(blocks)
+    }
+
+    /// Checks that the file is complete, after its last byte.
+    ///
+    /// # Errors
+    /// The footer is missing.
+    pub fn finish(&self) -> Result<(), SnapshotError> {
+        if self.is_complete { Ok(()) } else { Err(self.damaged("the file ends before its footer")) }
+    }
+
+    /// The content of the header; `None` before it is complete.
+    pub(in crate::storage) fn head(&self) -> Option<&FileHead> {
+        self.head.as_ref()
+    }
+
+    /// Describes the file, which has this length and this CRC; `None` before its header is complete.
+    pub(in crate::storage) fn meta(&self, file_bytes: u64, file_crc: u32) -> Option<SnapshotMeta> {
+        Some(self.head()?.meta(file_bytes, file_crc, self.hashes_end))
+    }
+
+    /// The files of the host; `None` before their listing is read, or if there are none.
+    pub(in crate::storage) fn listing(&self) -> Option<&Listing> {
+        self.files.as_ref().map(|files| &files.listing)
+    }
+
+    /// Checks that an intact block fits those before it.
+    fn note(&mut self, section: SnapshotSection, block: &[u8]) -> Result<(), SnapshotError> {
+        match section {
+            SnapshotSection::Sessions => {}
+            SnapshotSection::Host => self.data_bytes += block.len() as u64,
+            SnapshotSection::Listing if self.files.is_none() => {
+                self.files = Some(Expected::new(Listing::decode(block).map_err(|what| self.damaged(what))?));
+            }
+            _ if self.files.as_mut().is_some_and(|files| files.take(section, block.len())) => {}
+            _ => return Err(self.damaged("a block does not fit the list of its files")),
+        }
+        if matches!(section, SnapshotSection::Listing | SnapshotSection::Hashes) {
+            self.hashes_end = self.pushed_bytes - self.rest.len() as u64;
+        }
+        Ok(())
+    }
+
+    fn read_header(&mut self) -> Result<bool, SnapshotError> {
+        if self.rest.len() < HEADER_BYTES {
+            return Ok(false);
+        }
+        if self.rest[..8] != MAGIC {
+            return Err(self.damaged("this is not a snapshot file"));
+        }
+        if u32_at(&self.rest, 8) != VERSION {
+            return Err(self.damaged("a newer library wrote it: its format version is unknown"));
+        }
+        let body_bytes = u64::from(u32_at(&self.rest, 16)) | u64::from(u32_at(&self.rest, 20)) << 32;
+        if body_bytes > MAX_BODY_BYTES {
+            return Err(self.damaged("its header is too long"));
+        }
+        if self.rest.len() < HEADER_BYTES + body_bytes as usize {
+            return Ok(false);
+        }
+        let header = self.rest.split_to(HEADER_BYTES + body_bytes as usize);
+        let zeroed = crc32c::crc32c_append(crc32c::crc32c(&header[..12]), &[0; 4]);
+        if crc32c::crc32c_append(zeroed, &header[16..]) != u32_at(&header, 12) {
+            return Err(self.damaged("the checksum of its header is wrong"));
+        }
+        let head: FileHead = codec::decode(&header[HEADER_BYTES..]).map_err(|error| self.damaged(error))?;
+        if head.group != self.group || head.entry_one().is_none() {
+            return Err(self.damaged("it belongs to another group, or its entry 1 is damaged"));
+        }
+        self.head = Some(head);
+        Ok(true)
+    }
+
+    fn read_footer(&mut self) -> Result<(), SnapshotError> {
+        let footer = self.rest.split_to(FOOTER_BYTES);
+        let expected = encode_footer(self.data_bytes);
+        if footer[..] != expected[..] {
+            return Err(self.damaged("its footer is wrong"));
+        }
+        if self.files.as_ref().is_some_and(|files| !files.is_complete()) {
+            return Err(self.damaged("a part of its files is missing"));
+        }
+        self.is_complete = true;
+        Ok(())
+    }
+
+    fn damaged(&self, what: impl ToString) -> SnapshotError {
+        SnapshotError::Damaged { group: self.group, what: what.to_string() }
+    }
+}
+
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
+}

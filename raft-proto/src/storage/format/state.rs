@@ -1,0 +1,201 @@
+//! The state that the records of the log result in. It has no payloads, except of the few entries that must outlive the
+//! log.
+//!
+//! The writer applies a record here when it puts it into a write. Recovery applies the same records in the same order.
+//! A checkpoint is this state, encoded. So recovery can compare a checkpoint with the result of the segments before it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::outline::LogOutline;
+use super::record::{Control, StoredEntry};
+use crate::codec;
+use crate::types::{
+    Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, HardState, Identity, Incarnation, Index, Lineage,
+    QuorumRecovery, SnapshotMeta, Term,
+};
+
+/// How many incarnations of the directory are kept. If a peer returns an older one, its absence here proves nothing
+/// (docs/architecture.md, *Identity*).
+pub(crate) const KEPT_INCARNATIONS: usize = 1024;
+
+/// The state of the whole log.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct State {
+    pub(crate) server: ServerState,
+    pub(crate) groups: BTreeMap<GroupId, GroupState>,
+}
+
+/// What belongs to the server and not to a group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ServerState {
+    /// The latest incarnations, oldest first.
+    pub(crate) incarnations: Vec<Incarnation>,
+    /// The latest confirmed incarnation of each peer.
+    pub(crate) peers: BTreeMap<Identity, Incarnation>,
+}
+
+/// The state of one group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct GroupState {
+    pub(crate) hard_state: HardState,
+    pub(crate) entry_one: Option<StoredEntry>,
+    pub(crate) lineage: Option<Lineage>,
+    pub(crate) snapshot: Option<SnapshotMeta>,
+    pub(crate) outline: LogOutline,
+    /// The highest commit hint.
+    pub(crate) commit: Index,
+    /// The configuration entries behind the snapshot, ascending.
+    pub(crate) configurations: Vec<StoredEntry>,
+    /// The longest lease of any configuration that was ever in the log, truncated or not, in nanoseconds. A promise
+    /// under that lease may still bind the server when it starts.
+    pub(crate) longest_lease: u64,
+}
+
+/// How a control record changed the log of its group. The places of entries must follow ([`crate::storage::read::places`]).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LogChange {
+    /// Not at all.
+    None,
+    /// The entries from this index on are removed.
+    Truncated { group: GroupId, from: Index },
+    /// A snapshot includes the entries through this index. The entries behind it stay.
+    Marked { group: GroupId, through: Index },
+    /// A snapshot replaced the whole log.
+    Replaced { group: GroupId },
+}
+
+impl State {
+    /// Applies a record that is not an entry.
+    ///
+    /// # Errors
+    /// Says why the record does not fit the log.
+    pub(crate) fn apply(&mut self, control: &Control) -> Result<LogChange, String> {
+        match control {
+            Control::Incarnation(incarnation) => {
+                let last = self.server.incarnations.last().map_or(0, |last| last.number);
+                if incarnation.number <= last {
+                    return Err(format!("incarnation {} after {last}", incarnation.number));
+                }
+                self.server.incarnations.push(*incarnation);
+                let excess = self.server.incarnations.len().saturating_sub(KEPT_INCARNATIONS);
+                self.server.incarnations.drain(..excess);
+            }
+            Control::PeerIncarnation { identity, incarnation } => {
+                self.server.peers.insert(*identity, *incarnation);
+            }
+            Control::HardState { group, state } => self.group(*group).hard_state = *state,
+            Control::Truncate { group, from } => {
+                let state = self.group(*group);
+                state.outline.truncate(*from)?;
+                state.configurations.retain(|entry| entry.index < *from);
+                // Only the recovery of a group removes committed entries. Those that take their place are not committed yet.
+                state.commit = state.commit.min(*from - 1);
+                return Ok(LogChange::Truncated { group: *group, from: *from });
+            }
+            Control::Commit { group, index } => {
+                let state = self.group(*group);
+                state.commit = state.commit.max(*index);
+            }
+            Control::Lineage { group, lineage } => self.group(*group).lineage = Some(*lineage),
+            Control::Snapshot { group, meta, entry_one, lineage } => {
+                let state = self.group(*group);
+                let keeps = state.outline.mark(meta.position)?;
+                state.note_lease(&meta.configuration);
+                state.configurations.retain(|entry| keeps && entry.index > meta.position.index);
+                state.commit = state.commit.max(meta.position.index);
+                state.snapshot = Some(meta.clone());
+                state.entry_one = Some(entry_one.clone());
+                state.lineage = Some(*lineage);
+                return Ok(match keeps {
+                    true => LogChange::Marked { group: *group, through: meta.position.index },
+                    false => LogChange::Replaced { group: *group },
+                });
+            }
+        }
+        Ok(LogChange::None)
+    }
+
+    /// The state of a group. Adds the group if it has no record yet.
+    pub(crate) fn group(&mut self, group: GroupId) -> &mut GroupState {
+        self.groups.entry(group).or_default()
+    }
+
+    /// The frames of a checkpoint: the state of the server, then that of each group.
+    pub(crate) fn frames(&self) -> Vec<Vec<u8>> {
+        let groups = self.groups.iter().map(|(group, state)| codec::encode(&(*group, state)));
+        std::iter::once(codec::encode(&self.server)).chain(groups).collect()
+    }
+
+    /// Reads the frames of a checkpoint.
+    ///
+    /// # Errors
+    /// Says what is wrong with them.
+    pub(crate) fn from_frames<'a>(mut frames: impl Iterator<Item = &'a [u8]>) -> Result<Self, String> {
+        let server = frames.next().ok_or("the checkpoint is empty")?;
+        let server = codec::decode_own(server).map_err(|error| error.to_string())?;
+        let groups =
+            frames.map(|frame| codec::decode_own::<(GroupId, GroupState)>(frame).map_err(|error| error.to_string()));
+        Ok(Self { server, groups: groups.collect::<Result<_, _>>()? })
+    }
+}
+
+/// Whether the state holds the payload of such an entry: it names the members of its group.
+pub(crate) fn keeps_payload(index: Index, kind: EntryKind) -> bool {
+    index == FIRST_INDEX || matches!(kind, EntryKind::Configuration | EntryKind::Recovery)
+}
+
+impl GroupState {
+    /// The highest commit index that the log proves.
+    pub(crate) fn known_commit(&self) -> Index {
+        self.commit.max(self.outline.snapshot().index).min(self.outline.last())
+    }
+
+    fn note_lease(&mut self, configuration: &Configuration) {
+        let lease = u64::try_from(configuration.settings.lease.as_nanos()).unwrap_or(u64::MAX);
+        self.longest_lease = self.longest_lease.max(lease);
+    }
+
+    /// Applies an entry that continues the log. Calls `entry` only if the state keeps the whole entry.
+    ///
+    /// # Errors
+    /// Says why the entry does not fit the log.
+    pub(crate) fn apply_entry(
+        &mut self,
+        index: Index,
+        term: Term,
+        kind: EntryKind,
+        entry: impl FnOnce() -> Entry,
+    ) -> Result<(), String> {
+        self.outline.push(index, term)?;
+        if index == FIRST_INDEX {
+            self.entry_one = Some(StoredEntry::from(&entry()));
+        } else if keeps_payload(index, kind) {
+            let entry = entry();
+            let configuration = match kind {
+                EntryKind::Recovery => codec::decode(&entry.payload).map(|it: QuorumRecovery| it.configuration),
+                _ => codec::decode(&entry.payload),
+            };
+            self.note_lease(&configuration.map_err(|error| format!("configuration {index}: {error}"))?);
+            self.configurations.push(StoredEntry::from(&entry));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_of_any_length_can_be_read() {
+        let incarnation = Incarnation { number: 1, nonce: 2, mac: [3; 16] };
+        let peer = |number: u32| (Identity(std::array::from_fn(|at| number.to_le_bytes()[at % 4])), incarnation);
+        let server = ServerState { incarnations: vec![incarnation], peers: (0..400_000).map(peer).collect() };
+        let state = State { server, groups: BTreeMap::new() };
+        let frames = state.frames();
+        assert!(frames[0].len() > codec::MAX_ENCODED_BYTES);
+        assert_eq!(State::from_frames(frames.iter().map(Vec::as_slice)), Ok(state));
+    }
+}

@@ -1,0 +1,412 @@
+//! Reads entries back from the log: for followers that are far behind, and to copy live entries out of the oldest
+//! segment, so that it can be removed. Every read verifies what it reads, and notes damaged entries (`damage.rs`).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::places::{Place, Run};
+use crate::storage::format::batch::{self, Batch};
+use crate::storage::format::names::segment_name;
+use crate::storage::format::segment::SegmentId;
+use crate::storage::group::GroupLog;
+use crate::storage::work::Purpose;
+use crate::storage::write::append::Pending;
+use crate::storage::write::batches::MARK_BYTES;
+use crate::storage::{Pinned, ReadError, ReadToken, Storage, StorageError, StorageEvent};
+use crate::types::{DiskError, DiskWork, Entry, GroupId, Index};
+
+/// Neighbouring batches are read together, up to this many bytes.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// How many bytes of entries are moved at a time, about.
+const MOVE_BYTES: u64 = 1 << 20;
+/// And about as much as so many writes hold, if that is less. A vote waits behind the copies.
+const MOVE_BATCHES: u64 = 8;
+
+/// The reads that are under way.
+#[derive(Debug, Default)]
+pub(crate) struct Reads {
+    last: u64,
+    under_way: BTreeMap<u64, Read>,
+    /// The groups whose entries are being moved, and how many of them.
+    moving: BTreeMap<GroupId, usize>,
+}
+
+/// One read.
+#[derive(Debug)]
+struct Read {
+    purpose: ReadPurpose,
+    group: GroupId,
+    from: Index,
+    through: Index,
+    /// Whether some of its entries were truncated or replaced since it began.
+    is_stale: bool,
+    pieces: Vec<Piece>,
+    /// How many pieces are not read yet.
+    missing: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadPurpose {
+    /// The driver wants the entries.
+    Entries { token: ReadToken, max_bytes: usize },
+    /// The entries are to be moved.
+    Move,
+    /// The entries are only verified.
+    Scrub,
+}
+
+/// What a read found.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    /// The intact entries, ascending.
+    pub(crate) entries: Vec<(Entry, Place)>,
+    /// The others, ascending. Each comes with what its batch holds of it, unless its row cannot be read.
+    pub(crate) damaged: Vec<(Index, Place, Option<Entry>)>,
+}
+
+/// Neighbouring batches of one segment, which are read at once.
+#[derive(Debug)]
+pub(crate) struct Piece {
+    pub(crate) segment: u32,
+    pub(crate) offset: u64,
+    pub(crate) length: usize,
+    runs: Vec<Run>,
+    data: Option<Result<Bytes, DiskError>>,
+}
+
+/// The pieces that hold these runs, in the same order.
+pub(crate) fn pieces(runs: impl IntoIterator<Item = Run>) -> Vec<Piece> {
+    let mut pieces: Vec<Piece> = Vec::new();
+    for run in runs {
+        let (offset, length) = (run.place.offset(), run.place.batch_bytes());
+        if let Some(piece) = pieces.last_mut().filter(|piece| piece.segment == run.place.segment) {
+            let end = piece.offset + piece.length as u64;
+            if offset >= piece.offset && offset + length as u64 <= end {
+                piece.runs.push(run);
+                continue;
+            }
+            if offset == end && piece.length + length <= PIECE_BYTES {
+                piece.length += length;
+                piece.runs.push(run);
+                continue;
+            }
+        }
+        pieces.push(Piece { segment: run.place.segment, offset, length, runs: vec![run], data: None });
+    }
+    pieces
+}
+
+impl Piece {
+    /// Adds the entries of the piece to `found`. `data` is what was read.
+    pub(crate) fn entries(&self, group: GroupId, id: SegmentId, mut data: Bytes, found: &mut Found) {
+        let (first, held_bytes) = (found.entries.len(), data.len());
+        // The runs of one batch follow each other, so a batch is parsed once.
+        let mut last: Option<(u64, Option<Batch>)> = None;
+        for run in &self.runs {
+            let offset = run.place.offset();
+            let start = (offset - self.offset) as usize;
+            let end = start + run.place.batch_bytes();
+            let (_, batch) = match last.take_if(|(at, _)| *at == offset) {
+                Some(read) => last.insert(read),
+                None if data.len() < end => last.insert((offset, None)),
+                None => {
+                    // A long batch is the only one in its piece, and need not be copied.
+                    let is_alone = end - start == data.len();
+                    let bytes = if is_alone { std::mem::take(&mut data) } else { data.slice(start..end) };
+                    last.insert((offset, batch::parse(bytes, id).ok()))
+                }
+            };
+            let mut rows = batch.as_ref().map(|batch| (batch, batch.entries().skip(run.place.row as usize)));
+            for index in run.first..=run.last() {
+                let entry = rows.as_mut().and_then(|(batch, rows)| {
+                    let (row, range) = rows.next().filter(|(row, _)| (row.group, row.index) == (group, index))?;
+                    Some(row.entry(batch.payload(range)))
+                });
+                match entry {
+                    Some(entry) if entry.is_intact() => found.entries.push((entry, run.place_of(index))),
+                    entry => found.damaged.push((index, run.place_of(index), entry)),
+                }
+            }
+        }
+        release_unused(held_bytes, &mut found.entries[first..]);
+    }
+}
+
+/// Copies payloads if they keep much more memory than they need. The entries may stay in memory for long, and their
+/// payloads refer to everything that was read for them, `held_bytes`. One short entry in a batch would otherwise keep 8
+/// KiB.
+fn release_unused(held_bytes: usize, entries: &mut [(Entry, Place)]) {
+    let payload_bytes: usize = entries.iter().map(|(entry, _)| entry.payload.len()).sum();
+    if held_bytes <= 2 * payload_bytes {
+        return;
+    }
+    let mut payloads = Vec::with_capacity(payload_bytes);
+    entries.iter().for_each(|(entry, _)| payloads.extend_from_slice(&entry.payload));
+    let mut payloads = Bytes::from(payloads);
+    for (entry, _) in entries {
+        entry.payload = payloads.split_to(entry.payload.len());
+    }
+}
+
+impl Reads {
+    /// Whether copies of the group's entries are on their way.
+    pub(crate) fn is_moving(&self, group: GroupId) -> bool {
+        self.moving.contains_key(&group)
+    }
+
+    /// Notes that so many entries of a group are being copied.
+    pub(crate) fn begin_moving(&mut self, group: GroupId, count: usize) {
+        self.moving.extend((count > 0).then_some((group, count)));
+    }
+
+    /// Notes that the copy of one entry is durable.
+    pub(crate) fn moved(&mut self, group: GroupId) {
+        if let Some(moving) = self.moving.get_mut(&group) {
+            *moving -= 1;
+            if *moving == 0 {
+                self.moving.remove(&group);
+            }
+        }
+    }
+}
+
+impl Storage {
+    /// Reads and verifies durable entries from `from` through `through`: at least one, and as many as fit `max_bytes`.
+    /// [`StorageEvent::EntriesRead`] follows. Entries that a snapshot includes can be read until [`Storage::compact`].
+    pub fn read_entries(&mut self, token: ReadToken, group: GroupId, from: Index, through: Index, max_bytes: usize) {
+        let readable = self.groups.get(&group).filter(|log| from >= log.readable_from && from <= through);
+        let mut runs = Vec::new();
+        if let Some(log) = readable {
+            let mut bytes = 0;
+            for run in log.places.range(from, through.min(log.durable())) {
+                // If the limit is in the middle of a run, `within` drops the entries behind it.
+                bytes += run.bytes as usize;
+                runs.push(run);
+                if bytes >= max_bytes {
+                    break;
+                }
+            }
+        }
+        if runs.first().is_none_or(|run| run.first != from) {
+            let entries = Err(ReadError::NotThere { group, index: from });
+            self.events.push(StorageEvent::EntriesRead { token, group, entries });
+            return;
+        }
+        self.begin_read(ReadPurpose::Entries { token, max_bytes }, group, runs);
+    }
+
+    /// Submits the reads for these runs. There must be at least one.
+    pub(in crate::storage) fn begin_read(&mut self, purpose: ReadPurpose, group: GroupId, runs: Vec<Run>) {
+        let (from, through) = (runs[0].first, runs[runs.len() - 1].last());
+        let pieces = pieces(runs);
+        self.reads.last += 1;
+        for (at, piece) in pieces.iter().enumerate() {
+            let file = segment_name(piece.segment);
+            let is_uncached = purpose == ReadPurpose::Scrub;
+            let work = DiskWork::Read { file, offset: piece.offset, length: piece.length, is_uncached };
+            self.work.submit(work, Purpose::ReadPiece { read: self.reads.last, piece: at });
+        }
+        let missing = pieces.len();
+        self.reads
+            .under_way
+            .insert(self.reads.last, Read { purpose, group, from, through, is_stale: false, pieces, missing });
+    }
+
+    pub(in crate::storage) fn complete_read(&mut self, number: u64, piece: usize, result: Result<Bytes, DiskError>) {
+        let Some(read) = self.reads.under_way.get_mut(&number) else { return };
+        read.pieces[piece].data = Some(result);
+        read.missing -= 1;
+        if read.missing > 0 {
+            return;
+        }
+        let Some(mut read) = self.reads.under_way.remove(&number) else { return };
+        let entries = self.finish_read(&mut read);
+        match (read.purpose, entries) {
+            // The entries were moved, or their segment was removed. Read them at their new place.
+            (ReadPurpose::Entries { token, max_bytes }, None) if !read.is_stale => {
+                self.read_entries(token, read.group, read.from, read.through, max_bytes);
+            }
+            (ReadPurpose::Entries { token, max_bytes }, entries) => {
+                let entries = entries.unwrap_or(Err(ReadError::Changed { group: read.group }));
+                let entries = entries.and_then(|found| within(found, read.group, max_bytes));
+                self.events.push(StorageEvent::EntriesRead { token, group: read.group, entries });
+            }
+            (ReadPurpose::Move, entries) => self.move_entries(read.group, entries),
+            (ReadPurpose::Scrub, entries) => {
+                self.scrub.is_reading = false;
+                if let Some(Err(ReadError::Storage(StorageError::Disk(error)))) = entries {
+                    self.events.push(StorageEvent::Unreadable { error });
+                }
+            }
+        }
+    }
+
+    /// The entries that were read. `None` if the log changed in the meantime, so that they are of no use.
+    fn finish_read(&mut self, read: &mut Read) -> Option<Result<Found, ReadError>> {
+        let places = &mut self.groups.get_mut(&read.group).filter(|_| !read.is_stale)?.places;
+        // If entries are no longer there, their segment may have been removed or recycled: that is no damage.
+        let is_there = |index: Index, place: Place| places.place(index) == Some(place);
+        let mut found = Found::default();
+        for piece in &mut read.pieces {
+            let segment = self.manifest.segments.iter().find(|segment| segment.number == piece.segment)?;
+            match piece.data.take()? {
+                Ok(data) => piece.entries(read.group, segment.id(), data, &mut found),
+                Err(error) => {
+                    let are_there = piece.runs.iter().all(|run| is_there(run.first, run.place));
+                    return are_there.then(|| Err(ReadError::Storage(error.into())));
+                }
+            }
+        }
+        if !found.damaged.iter().all(|&(index, place, _)| is_there(index, place)) {
+            return None;
+        }
+        let news = found.damaged.iter().filter(|(index, _, entry)| places.damaged.insert(*index, entry.as_ref()));
+        if news.count() > 0 {
+            self.report_damage(read.group);
+        }
+        Some(Ok(found))
+    }
+
+    /// Notes that the entries from `from` on are truncated. Reads of them that are under way are of no use.
+    pub(in crate::storage) fn forget_reads(&mut self, group: GroupId, from: Index) {
+        for read in self.reads.under_way.values_mut() {
+            read.is_stale |= read.group == group && read.through >= from;
+        }
+    }
+
+    /// The size of the group's entries behind its latest snapshot, in bytes. An estimate of what its next snapshot
+    /// frees.
+    pub fn group_log_bytes(&self, group: GroupId) -> u64 {
+        self.groups.get(&group).map_or(0, |log| log.places.bytes().saturating_sub(log.kept_bytes))
+    }
+
+    /// The size of the group's entries from `from` through `through` that were put into writes, in bytes. An estimate.
+    pub fn entry_bytes(&self, group: GroupId, from: Index, through: Index) -> u64 {
+        let log = self.groups.get(&group).filter(|_| from <= through);
+        log.map_or(0, |log| log.places.range(from, through).map(|run| u64::from(run.bytes)).sum())
+    }
+
+    /// The size of the entries that the group's latest snapshot includes and that are still in the log, in bytes. An
+    /// estimate.
+    pub fn kept_bytes(&self, group: GroupId) -> u64 {
+        self.groups.get(&group).map_or(0, |log| log.kept_bytes)
+    }
+
+    /// The size of all groups' entries in the log, in bytes. An estimate.
+    pub fn live_bytes(&self) -> u64 {
+        self.groups.values().map(|log| log.places.bytes()).sum()
+    }
+
+    /// The oldest segment with live entries, unless that is the active one. The next switch removes all before it.
+    pub fn oldest_segment_in_use(&self) -> Option<u32> {
+        let mut numbers = self.manifest.segments.iter().map(|segment| segment.number);
+        numbers.find(|&number| !self.live.is_dead(number)).filter(|&number| number != self.active.id.number)
+    }
+
+    /// The length of the segments that the next switch removes, in bytes. [`Storage::log_bytes`] counts them.
+    pub fn freed_bytes(&self) -> u64 {
+        let freed = self.manifest.segments.iter().take_while(|segment| self.live.is_dead(segment.number));
+        freed.filter_map(|segment| segment.end).sum()
+    }
+
+    /// The groups with live entries in the oldest segment in use, except those whose entries are being moved. To free the
+    /// segment, take a snapshot of each group and [`Storage::compact`] it, or [`Storage::relocate`] its entries. The
+    /// call looks at the places of all groups.
+    pub fn groups_in_oldest_segment(&self) -> Vec<Pinned> {
+        let Some(oldest) = self.oldest_segment_in_use() else { return Vec::new() };
+        let pinned = |(&group, log): (&GroupId, &GroupLog)| {
+            let mut runs = log.places.runs().filter(|run| run.place.segment == oldest);
+            let first = *runs.next()?;
+            let mut pinned = Pinned { group, first: first.first, last: first.last(), bytes: u64::from(first.bytes) };
+            for run in runs {
+                pinned.last = run.last();
+                pinned.bytes += u64::from(run.bytes);
+            }
+            Some(pinned)
+        };
+        self.groups.iter().filter(|(group, _)| !self.reads.moving.contains_key(group)).filter_map(pinned).collect()
+    }
+
+    /// The number of groups whose entries are being moved.
+    pub fn moving_groups(&self) -> usize {
+        self.reads.moving.len()
+    }
+
+    /// Copies live entries of the group from the oldest segment to the end of the log, at most about 1 MiB in a call. Does
+    /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are given up unless
+    /// [`Storage::can_spare`] their length. A damaged entry is copied as it is.
+    pub fn relocate(&mut self, group: GroupId) {
+        let Some(oldest) = self.oldest_segment_in_use() else { return };
+        if self.reads.moving.contains_key(&group) {
+            return;
+        }
+        let Some(log) = self.groups.get(&group).filter(|log| !log.places.damaged.lacks_a_row()) else { return };
+        let mut runs = Vec::new();
+        let (mut bytes, mut count) = (0, 0);
+        for run in log.places.runs().filter(|run| run.place.segment == oldest) {
+            bytes += u64::from(run.bytes);
+            count += run.count as usize;
+            runs.push(*run);
+            if bytes >= MOVE_BYTES.min(MOVE_BATCHES * self.options.batch_bytes as u64) {
+                break;
+            }
+        }
+        if count > 0 {
+            self.reads.begin_moving(group, count);
+            self.begin_read(ReadPurpose::Move, group, runs);
+        }
+    }
+
+    /// Whether copies of so many bytes leave half of what the active segment has left. On a full disk, that is the reserve.
+    pub fn can_spare(&self, bytes: u64) -> bool {
+        2 * (bytes + self.pending_bytes as u64 + MARK_BYTES) <= self.active.bytes - self.active.offset
+    }
+
+    fn move_entries(&mut self, group: GroupId, entries: Option<Result<Found, ReadError>>) {
+        let bytes = |found: &Found| found.entries.iter().map(|(entry, _)| entry.cost_bytes() as u64).sum();
+        let fit = |found: &Found| !self.switching.lacks_room || self.can_spare(bytes(found));
+        match entries {
+            Some(Ok(found)) if fit(&found) && found.damaged.iter().all(|it| it.2.is_some()) => {
+                let damaged = found.damaged.into_iter().filter_map(|(_, from, entry)| Some((entry?, from)));
+                for (entry, from) in found.entries.into_iter().chain(damaged) {
+                    self.push_pending(Pending::Moved { group, entry, from });
+                }
+            }
+            Some(Err(ReadError::Storage(error))) => {
+                self.reads.moving.remove(&group);
+                self.fail(error);
+            }
+            Some(_) | None => {
+                self.reads.moving.remove(&group);
+            }
+        }
+    }
+
+    /// Forgets the copies of entries that are in no write yet, except those that repair damage.
+    pub(in crate::storage) fn give_up_moves(&mut self) {
+        let (groups, reads, pending_bytes) = (&self.groups, &mut self.reads, &mut self.pending_bytes);
+        self.pending.retain(|record| {
+            let Pending::Moved { group, entry, .. } = record else { return true };
+            if groups.get(group).is_some_and(|log| log.places.damaged.contains(entry.index)) && entry.is_intact() {
+                return true;
+            }
+            *pending_bytes -= record.cost_bytes();
+            reads.moved(*group);
+            false
+        });
+    }
+}
+
+/// The first entry, and as many others as fit `max_bytes`, up to the first damaged one.
+fn within(found: Found, group: GroupId, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
+    let end = found.damaged.first().map_or(Index::MAX, |(index, ..)| *index);
+    let mut bytes = 0;
+    let fits = found.entries.into_iter().map(|(entry, _)| entry).enumerate().take_while(|(at, entry)| {
+        bytes += entry.cost_bytes();
+        entry.index < end && (*at == 0 || bytes <= max_bytes)
+    });
+    let entries: Vec<Entry> = fits.map(|(_, entry)| entry).collect();
+    if entries.is_empty() { Err(ReadError::Damaged { group, index: end }) } else { Ok(entries) }
+}

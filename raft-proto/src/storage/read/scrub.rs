@@ -1,0 +1,138 @@
+//! Reads the entries and the snapshots of all groups again, piece by piece (*scrubbing*). So damage is found while other
+//! servers still have intact copies, and not only when the bytes are needed. A snapshot that is suspected is read at once.
+
+use bytes::Bytes;
+
+use super::entries::ReadPurpose;
+use crate::storage::format::names::snapshot_name;
+use crate::storage::work::{Purpose, SnapshotCheck};
+use crate::storage::{Storage, StorageEvent};
+use crate::types::{DiskError, DiskWork, FileName, GroupId, Index};
+
+/// How much one step reads, in bytes, about.
+const STEP_BYTES: usize = 1 << 20;
+
+/// How far a pass is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scrub {
+    /// The group that is being read. All lower ones are done.
+    group: GroupId,
+    /// Its next entry; 0 before the group is begun.
+    index: Index,
+    /// Its last entry when it was begun. A pass does not follow a log that grows.
+    last: Index,
+    snapshot: Option<SnapshotCheck>,
+    /// The read of the last step has not ended.
+    pub(crate) is_reading: bool,
+}
+
+impl Default for Scrub {
+    fn default() -> Self {
+        Self { group: GroupId(0), index: 0, last: 0, snapshot: None, is_reading: false }
+    }
+}
+
+impl Storage {
+    /// Takes the next step of a pass, unless the last one is under way. Returns `false` at the end of the pass; the next call
+    /// begins another one. What it finds is reported as [`StorageEvent::Damage`] or [`StorageEvent::SnapshotDamaged`].
+    pub fn scrub(&mut self) -> bool {
+        while !self.scrub.is_reading {
+            let Some((&group, _)) = self.state.groups.range(self.scrub.group..).next() else { break };
+            if self.scrub.index == 0 {
+                let snapshot = self.begin_check(group);
+                self.scrub = Scrub { group, index: 1, last: self.durable_index(group), snapshot, is_reading: false };
+            }
+            self.scrub.is_reading = self.scrub_snapshot() || self.scrub_entries();
+            if !self.scrub.is_reading {
+                let Some(next) = group.0.checked_add(1) else { break };
+                self.scrub = Scrub { group: GroupId(next), ..Scrub::default() };
+            }
+        }
+        if !self.scrub.is_reading {
+            self.scrub = Scrub::default();
+        }
+        self.scrub.is_reading
+    }
+
+    /// Reads the next batches with entries of the group. Returns whether there are any.
+    fn scrub_entries(&mut self) -> bool {
+        let Some(log) = self.groups.get(&self.scrub.group) else { return false };
+        let (from, through) = (self.scrub.index.max(log.readable_from), self.scrub.last.min(log.durable()));
+        let mut bytes = 0;
+        let runs = (from <= through).then(|| log.places.range(from, through)).into_iter().flatten();
+        let runs = runs.take_while(|run| {
+            let has_room = bytes < STEP_BYTES;
+            bytes += run.place.batch_bytes();
+            has_room
+        });
+        let runs: Vec<_> = runs.collect();
+        let Some(last) = runs.last() else { return false };
+        self.scrub.index = last.last() + 1;
+        self.begin_read(ReadPurpose::Scrub, self.scrub.group, runs);
+        true
+    }
+
+    /// Reads the next piece of the group's snapshot. Returns whether there is one.
+    fn scrub_snapshot(&mut self) -> bool {
+        let Some(check) = self.scrub.snapshot else { return false };
+        self.work.submit(check.next_read(), Purpose::Scrub);
+        true
+    }
+
+    pub(in crate::storage) fn complete_scrub(&mut self, result: Result<Bytes, DiskError>) {
+        self.scrub.is_reading = false;
+        self.scrub.snapshot = self.scrub.snapshot.and_then(|check| self.continue_check(check, result));
+    }
+
+    /// Reads the group's latest snapshot without pauses, because bytes that came from it were wrong.
+    /// [`StorageEvent::SnapshotDamaged`] follows if it is damaged.
+    pub fn check_snapshot(&mut self, group: GroupId) {
+        if let Some(check) = self.begin_check(group).filter(|_| self.snapshots.suspected.insert(group)) {
+            self.work.submit(check.next_read(), Purpose::CheckSnapshot(check));
+        }
+    }
+
+    pub(in crate::storage) fn complete_check(&mut self, check: SnapshotCheck, result: Result<Bytes, DiskError>) {
+        match self.continue_check(check, result) {
+            Some(check) => self.work.submit(check.next_read(), Purpose::CheckSnapshot(check)),
+            None => _ = self.snapshots.suspected.remove(&check.group),
+        }
+    }
+
+    /// The file of the group's latest snapshot, if that is known to be damaged. Then another one may have the same index.
+    pub fn damaged_snapshot(&self, group: GroupId) -> Option<FileName> {
+        let key = self.snapshots.damaged.get(&group)?;
+        self.snapshot(group).filter(|(meta, _)| *key == (*meta).into()).map(|(_, file)| file)
+    }
+
+    /// The check of the group's latest snapshot, unless that is known to be damaged.
+    fn begin_check(&self, group: GroupId) -> Option<SnapshotCheck> {
+        let (meta, _) = self.snapshot(group).filter(|_| self.damaged_snapshot(group).is_none())?;
+        Some(SnapshotCheck { group, key: meta.into(), left_bytes: meta.file_bytes, offset: 0, crc: 0 })
+    }
+
+    /// Takes the next piece of a snapshot. Returns the check, unless it is over.
+    fn continue_check(&mut self, mut check: SnapshotCheck, result: Result<Bytes, DiskError>) -> Option<SnapshotCheck> {
+        let SnapshotCheck { group, key, .. } = check;
+        let (_, file) = self.snapshot(group).filter(|(latest, _)| key == (*latest).into())?;
+        let bytes = result.unwrap_or_default();
+        check.crc = crc32c::crc32c_append(check.crc, &bytes);
+        check.offset += bytes.len() as u64;
+        check.left_bytes -= bytes.len() as u64;
+        if check.left_bytes > 0 && !bytes.is_empty() {
+            return Some(check);
+        }
+        if (check.left_bytes, check.crc) != (0, key.file_crc) {
+            self.snapshots.damaged.insert(group, key);
+            self.events.push(StorageEvent::SnapshotDamaged { group, file });
+        }
+        None
+    }
+}
+
+impl SnapshotCheck {
+    fn next_read(&self) -> DiskWork {
+        let (file, length) = (snapshot_name(self.group, self.key), self.left_bytes.min(STEP_BYTES as u64) as usize);
+        DiskWork::Read { file, offset: self.offset, length, is_uncached: true }
+    }
+}

@@ -1,0 +1,239 @@
+//! Reads a whole data directory when it is opened: the manifest, the segments, the snapshots. Writes nothing.
+//!
+//! Everything that was durable must be whole, or a batch that can be salvaged (`salvage.rs`). If it is not, recovery refuses
+//! the directory and changes no byte. Only the end of the last segment may be torn, and `torn_or_damaged.rs` decides whether
+//! it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::lost_names::{check_nameless, next_segment};
+use super::replay::{ReplayedLog, SegmentEnd, SegmentReader};
+use super::salvage::patched;
+use crate::storage::error::corrupt;
+use crate::storage::format::manifest::Manifest;
+use crate::storage::format::marks::are_all_tagged;
+use crate::storage::format::names::{
+    incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, segment_name, snapshot_name,
+};
+use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
+use crate::storage::format::state::State;
+use crate::storage::write::switch::MAX_SPARES;
+use crate::storage::{SnapshotReader, StorageError, StorageOptions, TornTail};
+use crate::types::{FileName, ReadFiles};
+
+/// What recovery found.
+#[derive(Debug)]
+pub(crate) enum Directory {
+    /// No server has used the directory yet. An interrupted creation may have left files in it.
+    New { leftovers: Vec<FileName> },
+    /// The directory of a server.
+    Known(Box<Found>),
+}
+
+/// What a directory with a manifest holds.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) manifest: Manifest,
+    pub(crate) log: ReplayedLog,
+    /// Where the log ends in the last segment, in bytes.
+    pub(crate) end: u64,
+    /// The torn writes behind the end of the log, if there are any.
+    pub(crate) torn_tail: Option<TornTail>,
+    /// The bytes of the last segment that may not be durable yet, and their offset. They end at `end`.
+    pub(crate) tail: (u64, Bytes),
+    /// Files that can become the next segments, and their lengths.
+    pub(crate) spares: Vec<(FileName, u64)>,
+    /// Files of the log that nothing refers to any more.
+    pub(crate) leftovers: Vec<FileName>,
+    /// Snapshots that were being received, and their lengths so far. A leader may continue them.
+    pub(crate) incoming: Vec<(FileName, u64)>,
+}
+
+/// Reads the directory.
+///
+/// # Errors
+/// The directory is damaged, refused, or belongs to another server, or a file cannot be read.
+pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Result<Directory, StorageError> {
+    let listed: BTreeMap<FileName, u64> = files.list()?.into_iter().filter(|(file, _)| is_ours(file)).collect();
+    let Some(&length) = listed.get(&manifest_name()) else {
+        return new_directory(files, &listed).map(|leftovers| Directory::New { leftovers });
+    };
+    let bytes = files.read(&manifest_name(), 0, length as usize)?;
+    let mut manifest = Manifest::decode(&bytes)?;
+    check_owner(&manifest, options)?;
+    if let Some(refused) = manifest.refused.as_ref().filter(|_| !options.ignores_refusal) {
+        return Err(StorageError::Refused { reason: refused.reason.clone() });
+    }
+    if manifest.segments.is_empty() {
+        return Err(corrupt(&manifest_name(), 0, "the manifest names no segment"));
+    }
+    // The disk reads ahead while the first segments are replayed.
+    files.expect(&manifest.segments.iter().map(|live| segment_name(live.number)).collect::<Vec<_>>());
+    let mut log = ReplayedLog::default();
+    let mut end = SegmentEnd::default();
+    let mut at = 0;
+    while let Some(segment) = manifest.segments.get(at).cloned() {
+        let file = segment_name(segment.number);
+        if listed.get(&file).is_none_or(|&length| length < segment.bytes) {
+            return Err(corrupt(&file, 0, "the log has this segment, and it is missing or too short"));
+        }
+        let is_last = at + 1 == manifest.segments.len();
+        let mut reader = SegmentReader::open(files, &segment, manifest.identity, &mut log)?;
+        end = reader.replay(&mut log, at == 0, is_last)?;
+        let place = (end.offset, log.next_sequence);
+        if is_last && let Some(next) = next_segment(files, &listed, manifest.identity, &segment, place)? {
+            manifest.segments[at].end = Some(end.offset);
+            manifest.segments.push(next);
+        }
+        at += 1;
+    }
+    check_nameless(files, &listed, &manifest)?;
+    let last = &manifest.segments[at - 1];
+    let SegmentEnd { offset: end, synced, torn_tail } = end;
+    let tail = files.read(&segment_name(last.number), synced, (end - synced) as usize)?;
+    let tail = patched(tail, last.number, synced, &log.patches);
+    // The tail will be written again. A block that only this read has lost must not replace the one that was verified.
+    if tail.len() as u64 != end - synced || !are_all_tagged(&tail) {
+        return Err(corrupt(&segment_name(last.number), synced, "the segment was read twice, with different results"));
+    }
+    let tail = (synced, tail.into());
+    check_complete(&log)?;
+    check_snapshots(files, &log.state, &listed)?;
+    let (spares, leftovers) = sort_out(files, &manifest, &log.state, &listed, options.segment_bytes);
+    let is_incoming = |(file, _): &(FileName, u64)| incoming(file).is_some();
+    let incoming = listed.into_iter().filter(is_incoming).collect();
+    Ok(Directory::Known(Box::new(Found { manifest, log, end, torn_tail, tail, spares, leftovers, incoming })))
+}
+
+fn check_owner(manifest: &Manifest, options: &StorageOptions) -> Result<(), StorageError> {
+    let foreign = |what, found: String, expected: String| Err(StorageError::Foreign { what, found, expected });
+    if manifest.cluster != options.cluster {
+        return foreign("cluster", manifest.cluster.to_string(), options.cluster.to_string());
+    }
+    if manifest.server != options.server {
+        return foreign("server", manifest.server.to_string(), options.server.to_string());
+    }
+    Ok(())
+}
+
+/// Checks that a directory without a manifest is new, and returns the files that an interrupted creation left. The
+/// manifest is durable before the first record is written. So a record, a second segment or a snapshot proves that the
+/// manifest was lost.
+fn new_directory(files: &mut dyn ReadFiles, listed: &BTreeMap<FileName, u64>) -> Result<Vec<FileName>, StorageError> {
+    let missing = |file: &FileName| corrupt(&manifest_name(), 0, format!("the manifest is missing beside {}", file.0));
+    let mut leftovers = Vec::new();
+    for (file, &length) in listed {
+        if is_snapshot(file) || incoming(file).is_some() {
+            return Err(missing(file));
+        }
+        if is_segment(file) {
+            if *file != segment_name(1) || has_records(files, file, length)? {
+                return Err(missing(file));
+            }
+            leftovers.push(file.clone());
+        } else if is_spare(file) || *file == new_manifest_name() {
+            leftovers.push(file.clone());
+        }
+    }
+    Ok(leftovers)
+}
+
+/// Whether the first segment holds a batch besides its checkpoint.
+fn has_records(files: &mut dyn ReadFiles, file: &FileName, length: u64) -> Result<bool, StorageError> {
+    let mut offset = 0;
+    let mut batches = 0;
+    while offset < length {
+        let piece = files.read(file, offset, PIECE_BYTES)?;
+        if piece.is_empty() {
+            break;
+        }
+        for block in piece.chunks(BLOCK_BYTES as usize) {
+            batches += usize::from(block.starts_with(b"raftbtch"));
+        }
+        offset += piece.len() as u64;
+    }
+    Ok(batches > 1)
+}
+
+/// Checks that every entry behind the snapshot of its group was found. A gap means that a segment was lost.
+fn check_complete(log: &ReplayedLog) -> Result<(), StorageError> {
+    for (group, state) in &log.state.groups {
+        let (from, through) = (state.outline.snapshot().index + 1, state.outline.last());
+        if from > through {
+            continue;
+        }
+        let gap = log.places.get(group).map_or(Some(from), |places| places.first_gap(from, through));
+        if let Some(index) = gap {
+            let what = format!("no live segment holds entry {index} of group {group}");
+            return Err(corrupt(&manifest_name(), 0, what));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the file of every marked snapshot. The log no longer needs to hold the entries that such a snapshot includes.
+fn check_snapshots(
+    files: &mut dyn ReadFiles,
+    state: &State,
+    listed: &BTreeMap<FileName, u64>,
+) -> Result<(), StorageError> {
+    for (&group, state) in &state.groups {
+        let Some(meta) = &state.snapshot else { continue };
+        let file = snapshot_name(group, meta.into());
+        if listed.get(&file) != Some(&meta.file_bytes) {
+            return Err(corrupt(&file, 0, "the log marks this snapshot, and it is missing or of another length"));
+        }
+        let mut reader = SnapshotReader::new(group);
+        let (mut offset, mut crc) = (0, 0);
+        while offset < meta.file_bytes {
+            let piece = files.read(&file, offset, PIECE_BYTES)?;
+            if piece.is_empty() {
+                break;
+            }
+            crc = crc32c::crc32c_append(crc, &piece);
+            let length = piece.len() as u64;
+            reader.push(piece).map_err(|error| corrupt(&file, offset, error))?;
+            offset += length;
+        }
+        reader.finish().map_err(|error| corrupt(&file, offset, error))?;
+        let found = reader.meta(offset, crc);
+        if found.as_ref() != Some(meta) {
+            return Err(corrupt(&file, 0, "the log marks another snapshot than the one in this file"));
+        }
+    }
+    Ok(())
+}
+
+/// Finds the spare segments, and the files that nothing refers to. A spare file without a header may not be filled: it could
+/// have zeros, which would look like damage.
+fn sort_out(
+    files: &mut dyn ReadFiles,
+    manifest: &Manifest,
+    state: &State,
+    listed: &BTreeMap<FileName, u64>,
+    spare_bytes: u64,
+) -> (Vec<(FileName, u64)>, Vec<FileName>) {
+    let mut named: BTreeSet<FileName> = manifest.segments.iter().map(|live| segment_name(live.number)).collect();
+    named.extend(
+        state.groups.iter().filter_map(|(&group, state)| Some(snapshot_name(group, state.snapshot.as_ref()?.into()))),
+    );
+    let mut spares = Vec::new();
+    let mut leftovers = Vec::new();
+    for (file, &length) in listed {
+        let mut is_filled = || {
+            let header = files.read(file, 0, BLOCK_BYTES as usize).unwrap_or_default();
+            read_header(&header, manifest.identity).is_some_and(|(_, filled)| filled == length)
+        };
+        if is_spare(file) && length == spare_bytes && spares.len() < MAX_SPARES && is_filled() {
+            spares.push((file.clone(), length));
+        } else if is_spare(file)
+            || *file == new_manifest_name()
+            || ((is_segment(file) || is_snapshot(file)) && !named.contains(file))
+        {
+            leftovers.push(file.clone());
+        }
+    }
+    (spares, leftovers)
+}

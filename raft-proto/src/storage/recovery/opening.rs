@@ -1,0 +1,343 @@
+//! Opens a directory: makes durable what recovery found, and reports it to the driver.
+
+use bytes::Bytes;
+
+use super::directory::{Directory, Found, recover};
+use super::salvage::{Patch, patched};
+use crate::storage::error::corrupt;
+use crate::storage::format::key::{DirectoryKey, draw};
+use crate::storage::format::manifest::Manifest;
+use crate::storage::format::names::{SnapshotKey, incoming, is_scratch, manifest_name, segment_name, snapshot_name};
+use crate::storage::format::record::{Control, StoredEntry};
+use crate::storage::format::segment::BLOCK_BYTES;
+use crate::storage::format::state::{GroupState, KEPT_INCARNATIONS};
+use crate::storage::group::GroupLog;
+use crate::storage::read::entries::{self, pieces};
+use crate::storage::read::places::Run;
+use crate::storage::work::Purpose;
+use crate::storage::write::switch::ActiveSegment;
+use crate::storage::{Recovered, RecoveredGroup, Storage, StorageError, StorageOptions};
+use crate::types::{
+    ClusterId, DiskError, DiskStep, DiskWork, Entry, FileName, GroupId, Identity, Incarnation, Index, LogTime,
+    ReadFiles, ServerId,
+};
+
+/// Bounds of [`StorageOptions::segment_bytes`].
+const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = (64 << 10)..=(2 << 30);
+
+/// Bounds of [`StorageOptions::batch_bytes`].
+const BATCH_BYTES: std::ops::RangeInclusive<usize> = 1..=(64 << 20);
+
+/// Recovery clears at least so many bytes behind the end of the log, which is more than writes in flight usually cover. If
+/// an earlier recovery could not clear them, the kernel may show blank bytes that the disk does not have.
+const LEAST_CLEARED_BYTES: u64 = 2 << 20;
+
+/// Which server a directory belongs to, as its manifest says.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Owner {
+    /// The cluster of the server.
+    pub cluster: ClusterId,
+    /// The server's id.
+    pub server: ServerId,
+    /// Why no server may open the directory, if it is refused.
+    pub refused: Option<String>,
+    /// The length of the shortest segment in bytes, or more if a full disk made it shorter than the setting may be. Spare
+    /// files have the same length.
+    pub segment_bytes: u64,
+}
+
+impl Storage {
+    /// Which server the data directory belongs to; `None` if it has no manifest. Writes nothing.
+    ///
+    /// # Errors
+    /// The manifest cannot be read, is damaged, or was written by a newer version.
+    pub fn owner(files: &mut dyn ReadFiles) -> Result<Option<Owner>, StorageError> {
+        let Some(manifest) = Self::manifest(files)? else { return Ok(None) };
+        let segment_bytes = manifest.segments.iter().map(|segment| segment.bytes).min();
+        let segment_bytes = segment_bytes.unwrap_or_default().max(*SEGMENT_BYTES.start());
+        let refused = manifest.refused.map(|refused| refused.reason);
+        Ok(Some(Owner { cluster: manifest.cluster, server: manifest.server, refused, segment_bytes }))
+    }
+
+    /// A group was recovered. If the directory is a copy, returns the work that lets servers open it, and start this group.
+    /// Writes nothing itself. From `entropy` comes a new key, so that no incarnation of the original proves anything any more.
+    ///
+    /// # Errors
+    /// As for [`Storage::owner`].
+    pub fn admit_group(
+        files: &mut dyn ReadFiles,
+        group: GroupId,
+        entropy: [u8; 32],
+    ) -> Result<Option<DiskWork>, StorageError> {
+        let Some(mut manifest) = Self::manifest(files)?.filter(|manifest| !manifest.admits(group)) else {
+            return Ok(None);
+        };
+        if let Some(refused) = manifest.refused.take() {
+            manifest.accepted = manifest.accepted.max(refused.incarnation);
+            manifest.key = DirectoryKey::new(entropy);
+            manifest.recovered.clear();
+        }
+        manifest.recovered.push(group);
+        Ok(Some(DiskWork::Job(manifest.replace())))
+    }
+
+    /// Whether a group may start. In a copy of a directory, only those may that were recovered there.
+    pub fn admits(&self, group: GroupId) -> bool {
+        self.manifest.admits(group)
+    }
+
+    fn manifest(files: &mut dyn ReadFiles) -> Result<Option<Manifest>, StorageError> {
+        let listed = files.list()?;
+        let Some((file, length)) = listed.iter().find(|(file, _)| *file == manifest_name()) else { return Ok(None) };
+        Manifest::decode(&files.read(file, 0, *length as usize)?).map(Some)
+    }
+
+    /// Opens a data directory. Recovers the log in it; an empty directory becomes that of a new server. Blocks while it
+    /// reads, and queues as work what must be written. `entropy` must be fresh random bytes: the directory's identity,
+    /// the incarnation's nonce and the identities of segments come from it.
+    ///
+    /// # Errors
+    /// The directory cannot be read, is damaged or refused, or belongs to another server or a newer version. No byte of
+    /// it was changed.
+    pub fn open(
+        options: StorageOptions,
+        files: &mut dyn ReadFiles,
+        entropy: [u8; 32],
+    ) -> Result<(Self, Recovered), StorageError> {
+        check(&options)?;
+        let identity = draw(entropy, "identity");
+        let [seed, nonce] = ["segments", "nonce"]
+            .map(|purpose| draw(entropy, purpose))
+            .map(|drawn| u64::from_le_bytes(std::array::from_fn(|at| drawn[at])));
+        let random = fastrand::Rng::with_seed(seed);
+        let found = match recover(files, &options)? {
+            Directory::Known(found) => found,
+            Directory::New { leftovers } => {
+                let manifest = Manifest {
+                    cluster: options.cluster.clone(),
+                    server: options.server,
+                    identity: Identity(std::array::from_fn(|at| identity[at])),
+                    key: DirectoryKey::new(entropy),
+                    refused: None,
+                    accepted: 0,
+                    recovered: Vec::new(),
+                    promised: None,
+                    segments: Vec::new(),
+                };
+                let mut storage = Self::new(options, random, manifest);
+                storage.work.remove(leftovers);
+                let incarnation = storage.begin_incarnation(nonce);
+                storage.create_first_segment();
+                let recovered = storage.report(files, incarnation, &[])?;
+                return Ok((storage, recovered));
+            }
+        };
+        let Found { manifest, log, end, torn_tail, tail, spares, mut leftovers, incoming: received } = *found;
+        let mut storage = Self::new(options, random, manifest);
+        storage.state = log.state;
+        storage.live = log.live;
+        storage.next_sequence = log.next_sequence;
+        let mut places = log.places;
+        for (&group, state) in &storage.state.groups {
+            let places = places.remove(&group).unwrap_or_default();
+            let marked = state.snapshot.as_ref().map(SnapshotKey::from);
+            storage.groups.insert(group, GroupLog::recovered(state.outline.clone(), places, marked));
+            marked.into_iter().for_each(|key| storage.snapshots.found(group, key));
+        }
+        let Some(last) = storage.manifest.segments.last_mut() else {
+            unreachable!("recovery refuses a manifest without segments");
+        };
+        // The log continues behind its recorded end. The manifest that says so is durable before the first batch is
+        // written.
+        last.end = None;
+        let (id, bytes) = (last.id(), last.bytes);
+        storage.active = ActiveSegment { id, bytes, offset: end, synced: end, named: tail.0, content_end: end };
+        for (file, bytes) in spares {
+            storage.switching.adopt_spare(file, bytes);
+        }
+        for (file, bytes) in received {
+            let has_use = |(group, index): &(GroupId, Index)| {
+                storage.state.groups.get(group).is_some_and(|state| *index > state.known_commit())
+            };
+            let other = match incoming(&file).filter(has_use) {
+                Some((group, _)) => storage.snapshots.found_interrupted(group, file, bytes),
+                None => Some(file),
+            };
+            leftovers.extend(other);
+        }
+        // On a full disk, what follows may need their room.
+        storage.work.remove(leftovers.extract_if(.., |file| is_scratch(file)));
+        let incarnation = storage.begin_incarnation(nonce);
+        let torn_bytes = torn_tail.as_ref().map_or(0, |torn| torn.bytes);
+        storage.submit_recovery(&log.patches, tail, torn_bytes, leftovers);
+        let recovered = storage.report(files, incarnation, &log.patches)?;
+        Ok((storage, Recovered { torn_tail, damaged_tables: log.damaged_tables, ..recovered }))
+    }
+
+    /// Appends the record of this open. It is the first record of the incarnation. Its number is higher than any that the
+    /// peers know, also if the directory was an old copy and is accepted now.
+    fn begin_incarnation(&mut self, nonce: u64) -> Incarnation {
+        let last = self.state.server.incarnations.last().map_or(0, |last| last.number);
+        let last = last.max(self.manifest.accepted);
+        let incarnation = self.manifest.key.incarnation(last + 1, nonce);
+        self.incarnation = incarnation.number;
+        self.append_control(Control::Incarnation(incarnation));
+        incarnation
+    }
+
+    /// Makes durable what recovery kept: some of it may only be in the system's cache. Writes the patches and the tail in
+    /// place, clears the `torn_bytes` behind it, and syncs the file and the directory. A crash on the way does no
+    /// harm: the next open does the same again.
+    ///
+    /// Batches that a crash interrupted must not stay: the next ones have the same sequence numbers, and may end right
+    /// before them. Nothing else behind the end can be taken for a batch of this segment, so the rest stays as it is.
+    fn submit_recovery(
+        &mut self,
+        patches: &[Patch],
+        (from, tail): (u64, Bytes),
+        torn_bytes: u64,
+        leftovers: Vec<FileName>,
+    ) {
+        let mut steps = Vec::new();
+        for patches in patches.chunk_by(|one, other| one.segment == other.segment) {
+            let file = segment_name(patches[0].segment);
+            let write = |it: &Patch| DiskStep::Write { file: file.clone(), offset: it.offset, data: it.block.clone() };
+            steps.extend(patches.iter().map(write));
+            steps.push(DiskStep::Sync { file });
+        }
+        let file = segment_name(self.active.id.number);
+        if !tail.is_empty() {
+            steps.push(DiskStep::Write { file: file.clone(), offset: from, data: tail });
+        }
+        let offset = self.active.offset;
+        let length = torn_bytes.max(LEAST_CLEARED_BYTES).next_multiple_of(BLOCK_BYTES).min(self.active.bytes - offset);
+        if length > 0 {
+            steps.push(DiskStep::WriteBlank { file: file.clone(), offset, length });
+        }
+        steps.push(DiskStep::Sync { file });
+        steps.push(DiskStep::SyncDirectory);
+        self.work.submit(DiskWork::Job(steps), Purpose::Recovery);
+        self.leftovers = leftovers;
+    }
+
+    pub(in crate::storage) fn complete_recovery(&mut self, result: Result<(), DiskError>) {
+        if let Err(error) = result {
+            return self.fail(error.into());
+        }
+        let leftovers = std::mem::take(&mut self.leftovers);
+        self.recovered(leftovers);
+    }
+
+    fn report(
+        &self,
+        files: &mut dyn ReadFiles,
+        incarnation: Incarnation,
+        patches: &[Patch],
+    ) -> Result<Recovered, StorageError> {
+        let mut history = self.state.server.incarnations.clone();
+        history.push(incarnation);
+        history.drain(..history.len().saturating_sub(KEPT_INCARNATIONS));
+        let budget = self.options.tail_bytes / self.state.groups.len().max(1);
+        let mut groups = Vec::with_capacity(self.state.groups.len());
+        for (&group, state) in &self.state.groups {
+            groups.push(self.report_group(group, state, self.read_tail(files, group, budget, patches)?)?);
+        }
+        Ok(Recovered {
+            identity: self.manifest.identity,
+            incarnation,
+            history,
+            key: self.manifest.key.clone(),
+            is_copy: !self.manifest.recovered.is_empty(),
+            peers: self.state.server.peers.clone(),
+            groups,
+            torn_tail: None,
+            damaged_tables: Vec::new(),
+        })
+    }
+
+    fn report_group(
+        &self,
+        group: GroupId,
+        state: &GroupState,
+        mut tail: Vec<Entry>,
+    ) -> Result<RecoveredGroup, StorageError> {
+        let snapshot = state.snapshot.as_ref();
+        let last = state.outline.last_position();
+        let (last_log_time, last_revision) = match (tail.last(), snapshot) {
+            (Some(entry), _) => (entry.log_time, entry.last_revision),
+            (None, Some(meta)) => (meta.log_time, meta.last_revision),
+            (None, None) => (LogTime(0), 0),
+        };
+        let last_damaged = self.damaged(group).last().unwrap_or(0);
+        tail.retain(|entry| entry.index > last_damaged);
+        let entries = |stored: &StoredEntry| {
+            let what = format!("entry {} of group {group} in the checkpoint is damaged", stored.index);
+            stored.entry().ok_or_else(|| corrupt(&segment_name(self.active.id.number), BLOCK_BYTES, what))
+        };
+        Ok(RecoveredGroup {
+            group,
+            hard_state: state.hard_state,
+            entry_one: state.entry_one.as_ref().map(entries).transpose()?,
+            lineage: state.lineage,
+            snapshot: snapshot.map(|meta| (meta.clone(), snapshot_name(group, meta.into()))),
+            term_runs: state.outline.runs().to_vec(),
+            last,
+            last_log_time,
+            last_revision,
+            commit: state.known_commit(),
+            configurations: state.configurations.iter().map(entries).collect::<Result<_, _>>()?,
+            longest_lease: std::time::Duration::from_nanos(state.longest_lease),
+            tail,
+        })
+    }
+
+    /// The latest entries of a group: at least one if the log has any, and as many as fit `budget` bytes. Those that
+    /// recovery found damaged are among them.
+    fn read_tail(
+        &self,
+        files: &mut dyn ReadFiles,
+        group: GroupId,
+        budget: usize,
+        patches: &[Patch],
+    ) -> Result<Vec<Entry>, StorageError> {
+        let Some(log) = self.groups.get(&group) else { return Ok(Vec::new()) };
+        let mut runs: Vec<Run> = Vec::new();
+        let mut bytes = 0;
+        for run in log.places.runs().rev() {
+            if bytes + run.bytes as usize > budget && !runs.is_empty() {
+                break;
+            }
+            bytes += run.bytes as usize;
+            runs.push(*run);
+        }
+        runs.reverse();
+        let mut found = entries::Found::default();
+        for piece in pieces(runs) {
+            let file = segment_name(piece.segment);
+            let id = self.manifest.segments.iter().find(|segment| segment.number == piece.segment);
+            let Some(id) = id.map(|segment| segment.id()) else { continue };
+            let data = files.read(&file, piece.offset, piece.length)?;
+            piece.entries(group, id, patched(data, piece.segment, piece.offset, patches).into(), &mut found);
+        }
+        let mut entries: Vec<Entry> = found.entries.into_iter().map(|(entry, _)| entry).collect();
+        for (index, place, entry) in found.damaged {
+            let what = format!("entry {index} of group {group} was read twice, with different results");
+            let entry = entry.filter(|_| log.places.damaged.contains(index));
+            entries.push(entry.ok_or_else(|| corrupt(&segment_name(place.segment), place.offset(), what))?);
+        }
+        entries.sort_by_key(|entry| entry.index);
+        Ok(entries)
+    }
+}
+
+fn check(options: &StorageOptions) -> Result<(), StorageError> {
+    let refuse = |option, message: String| Err(StorageError::Option { option, message });
+    if !SEGMENT_BYTES.contains(&options.segment_bytes) || !options.segment_bytes.is_multiple_of(BLOCK_BYTES) {
+        let message = format!("{} is not a multiple of 4 KiB from 64 KiB to 2 GiB", options.segment_bytes);
+        return refuse("segment_bytes", message);
+    }
+    if !BATCH_BYTES.contains(&options.batch_bytes) {
+        return refuse("batch_bytes", format!("{} is not from 1 byte to 64 MiB", options.batch_bytes));
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! The end of the log after a crash: is it torn, or is it damaged?
+//!
+//! Recovery reads one batch after the other, until it comes to an offset without a whole batch of the next sequence
+//! number. There are two explanations:
+//!
+//! - The log is *torn*. The server died before it wrote a batch there, or while it wrote it. That batch was never
+//!   acknowledged, so the log ends here, and the server may start.
+//! - The log is *damaged*. The batch was written, and the disk changed it later. It may hold entries that were
+//!   acknowledged, so it is never cut. It is salvaged (`salvage.rs`), or the server does not start.
+//!
+//! A failed checksum does not tell one from the other. The sectors do: a crash leaves what was there before, and that is
+//! never zeros or noise (`marks.rs`). So **the log is cut only where a block shows that the write did not reach it.**
+//! docs/disk-format.md explains the bytes (*Marks*, *The end of the log*).
+
+use crate::storage::format::marks::{Mark, SECTOR_BYTES, Sector};
+use crate::storage::format::segment::BLOCK_BYTES;
+
+/// Whether these blocks show that the batch with this mark was never written as a whole. They must belong to that batch.
+///
+/// A block with a lost sector shows nothing: the rest of it may be noise that looks unwritten by chance.
+pub(crate) fn is_torn(blocks: &[u8], mark: Mark) -> bool {
+    blocks.chunks_exact(BLOCK_BYTES as usize).any(|block| {
+        let has = |state| block.chunks_exact(SECTOR_BYTES).any(|sector| mark.judge(sector) == state);
+        has(Sector::Unwritten) && !has(Sector::Lost)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::format::segment::SegmentId;
+    use crate::types::BLANK;
+
+    /// Two blocks. A sector is written (`w`), blank (`b`), of an older batch (`o`), zeros (`0`) or noise (`?`).
+    const TABLE: [(&str, bool, &str); 10] = [
+        ("bbbbbbbb bbbbbbbb", true, "the usual end: nothing was written here"),
+        ("oooooooo oooobbbb", true, "the same in a recycled file"),
+        ("wwwwwwww wwwwwwwb", true, "the crash came before the last sector"),
+        ("owwwwwww wwwwwwww", true, "a disk writes sectors in any order"),
+        ("00000000 bbbbbbbb", true, "the disk lost a block behind the end: a batch has at least two"),
+        ("wwwwwwww wwwwwwww", false, "every byte was written, and some have changed"),
+        ("00000000 wwwwwwww", false, "no crash leaves zeros"),
+        ("wwwwwwww www?wwww", false, "nor noise"),
+        ("????o??? wwwwwwww", false, "noise may look like a mark"),
+        ("00000000 00000000", false, "a whole batch may have been here"),
+    ];
+
+    #[test]
+    fn only_an_unwritten_block_shows_a_torn_write() {
+        let segment = SegmentId { number: 1, nonce: [7; 16] };
+        let marked = |sequence| {
+            let mut sector = vec![1; SECTOR_BYTES];
+            Mark::new(segment, sequence).put(&mut sector);
+            sector
+        };
+        for (sectors, verdict, why) in TABLE {
+            let bytes = sectors.chars().flat_map(|sector| match sector {
+                'w' => marked(9),
+                'o' => marked(8),
+                'b' => vec![BLANK; SECTOR_BYTES],
+                '0' => vec![0; SECTOR_BYTES],
+                '?' => vec![0x3C; SECTOR_BYTES],
+                _ => Vec::new(),
+            });
+            assert_eq!(is_torn(&bytes.collect::<Vec<_>>(), Mark::new(segment, 9)), verdict, "{sectors}: {why}");
+        }
+    }
+}

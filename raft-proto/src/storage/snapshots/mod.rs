@@ -1,0 +1,483 @@
+//! Stores snapshots that the host writes or a leader sends.
+//!
+//! A snapshot is written to a temporary file. What is synced is read back and verified, while the next bytes are written. When
+//! all of it is synced and verified, the file is renamed. After that the
+//! driver appends its mark ([`super::Record::Snapshot`]) to the log, and when the mark is durable, it compacts the log.
+//! A snapshot that fails never fails the log.
+
+mod delta;
+mod verify;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use self::delta::Delta;
+use super::format::listing::Listing;
+use super::format::names::{SnapshotKey, incoming, incoming_name, new_snapshot_name, snapshot_name};
+use super::format::segment::BLOCK_BYTES;
+use super::format::snapshot_file::{FileHead, encode_blocks, encode_blocks_of, encode_footer, encode_header};
+use super::work::{Purpose, StoringStep};
+use super::{ReadError, ReadToken, SnapshotError, SnapshotHead, SnapshotOrigin, SnapshotReader, Storage, StorageEvent};
+use crate::types::{DiskError, DiskStep, DiskWork, FileName, GroupId, Index, Position, SnapshotMeta, SnapshotSection};
+
+/// The most that is read back at once, in bytes. Commands wait while it is verified.
+const VERIFY_BYTES: u64 = 256 << 10;
+
+/// A snapshot is synced whenever so many more bytes were written. One sync of a long file would hold up the next segment of
+/// the log for seconds.
+const SYNC_BYTES: u64 = 8 << 20;
+
+/// The most bytes of a received snapshot that wait for the disk. It is more than the window of a sender.
+const MOST_UNWRITTEN_BYTES: u64 = 40 << 20;
+
+/// The snapshots of all groups.
+#[derive(Debug, Default)]
+pub(super) struct Snapshots {
+    last_attempt: u64,
+    storing: BTreeMap<(GroupId, SnapshotOrigin), Storing>,
+    /// The snapshots that have their final name, marked or not.
+    stored: BTreeMap<GroupId, BTreeSet<SnapshotKey>>,
+    /// Snapshots of a leader that an earlier incarnation received in part: the file and its length in bytes.
+    interrupted: BTreeMap<GroupId, (FileName, u64)>,
+    /// Snapshots that are no base for a [`Delta`] any more, because one has failed.
+    doubted: BTreeMap<GroupId, SnapshotKey>,
+    /// The groups whose latest snapshot [`Storage::check_snapshot`] is reading.
+    pub(super) suspected: BTreeSet<GroupId>,
+    /// The last snapshot of each group that was found damaged.
+    pub(super) damaged: BTreeMap<GroupId, SnapshotKey>,
+}
+
+/// One snapshot that is being stored.
+#[derive(Debug)]
+struct Storing {
+    attempt: u64,
+    temporary: FileName,
+    /// The leader's description of the file; `None` if the host writes it.
+    announced: Option<SnapshotMeta>,
+    /// The length of the file so far, in bytes.
+    file_bytes: u64,
+    /// How many of these bytes are written. The others wait in memory.
+    written_bytes: u64,
+    /// How many of those were written before the last sync. Only they are read back: a write of the others may still fail.
+    synced_bytes: u64,
+    /// The CRC of the file so far, if the host writes it.
+    crc: u32,
+    /// How many of the bytes are the host's.
+    data_bytes: u64,
+    /// If the host writes it and has named files, the length of their blocks.
+    block_bytes: Option<usize>,
+    /// If it is received, what it has in common with this server's latest snapshot.
+    delta: Option<Box<Delta>>,
+    /// How many of the bytes an earlier incarnation received. They are written again, because a sync of them may have
+    /// failed. The system then still has them in its cache, but takes them for written and never writes them.
+    found_bytes: u64,
+    is_finished: bool,
+    /// The whole file is written and synced.
+    is_synced: bool,
+    verified: Verification,
+}
+
+/// The part of the file that was read back and verified.
+#[derive(Debug)]
+struct Verification {
+    reader: SnapshotReader,
+    offset: u64,
+    crc: u32,
+    /// A piece is being read, or written again.
+    is_busy: bool,
+}
+
+impl Snapshots {
+    /// Whether a snapshot is being stored.
+    pub(super) fn is_storing(&self) -> bool {
+        !self.storing.is_empty()
+    }
+
+    /// Notes a snapshot that recovery found partly received. Returns an earlier one of the group, which is to be
+    /// removed.
+    pub(super) fn found_interrupted(&mut self, group: GroupId, file: FileName, bytes: u64) -> Option<FileName> {
+        self.interrupted.insert(group, (file, bytes)).map(|(other, _)| other)
+    }
+
+    /// Notes a snapshot that is verified and has its final name.
+    pub(super) fn found(&mut self, group: GroupId, key: SnapshotKey) {
+        self.stored.entry(group).or_default().insert(key);
+    }
+}
+
+impl Storage {
+    /// Starts to store a snapshot that the host writes. Drops an earlier one that is not finished.
+    /// [`StorageEvent::SnapshotProgress`] follows, or [`StorageEvent::SnapshotFailed`] if the log has an intact snapshot
+    /// that is as recent.
+    pub fn begin_snapshot(&mut self, group: GroupId, head: SnapshotHead) {
+        let header = encode_header(&FileHead::new(group, &head));
+        self.begin_storing(group, SnapshotOrigin::Host, head.position, None, header);
+    }
+
+    /// Adds bytes to the host's snapshot, section by section. [`StorageEvent::SnapshotProgress`] follows each call.
+    /// Does nothing if the host's snapshot is no longer being stored.
+    pub fn snapshot_chunk(&mut self, group: GroupId, section: SnapshotSection, bytes: Bytes) {
+        let Some(storing) = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Host)) else { return };
+        match (section, storing.block_bytes) {
+            (SnapshotSection::Host, _) => storing.data_bytes += bytes.len() as u64,
+            (SnapshotSection::Listing, _) => {
+                storing.block_bytes = Listing::decode(&bytes).ok().map(|it| it.block_bytes())
+            }
+            (SnapshotSection::Contents, Some(block_bytes)) => {
+                return self.store(group, SnapshotOrigin::Host, encode_blocks_of(block_bytes, section, &bytes));
+            }
+            _ => {}
+        }
+        self.store(group, SnapshotOrigin::Host, encode_blocks(section, &bytes));
+    }
+
+    /// Finishes the host's snapshot. [`StorageEvent::SnapshotStored`] follows.
+    pub fn finish_snapshot(&mut self, group: GroupId) {
+        let Some(storing) = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Host)) else { return };
+        storing.is_finished = true;
+        let footer = encode_footer(storing.data_bytes);
+        self.store(group, SnapshotOrigin::Host, footer);
+    }
+
+    /// Starts to receive the snapshot file that a leader describes by `meta`. If a part of it was received before, the
+    /// transfer continues there ([`Storage::received_bytes`]). Drops another snapshot that is not finished.
+    pub fn begin_receive(&mut self, group: GroupId, meta: SnapshotMeta) {
+        if self.received_bytes(group, &meta).is_some() {
+            return;
+        }
+        let name = incoming_name(group, &meta);
+        match self.snapshots.interrupted.remove(&group) {
+            Some((file, bytes)) if file == name && bytes <= meta.file_bytes => {
+                return self.resume_receive(group, bytes, meta);
+            }
+            Some((file, _)) => self.work.remove([file]),
+            None => {}
+        }
+        self.begin_storing(group, SnapshotOrigin::Peer, meta.position, Some(meta), Bytes::new());
+    }
+
+    /// Continues a snapshot that an earlier incarnation received in part. The whole file is verified at the end, so the
+    /// part need not be verified here.
+    fn resume_receive(&mut self, group: GroupId, bytes: u64, meta: SnapshotMeta) {
+        let is_finished = bytes == meta.file_bytes;
+        let temporary = incoming_name(group, &meta);
+        self.insert_storing(group, SnapshotOrigin::Peer, temporary, Some(meta), (bytes, 0));
+        if let Some(storing) = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Peer)) {
+            (storing.found_bytes, storing.written_bytes) = (bytes, bytes);
+            storing.is_finished = is_finished;
+        }
+        if is_finished {
+            self.store(group, SnapshotOrigin::Peer, Bytes::new());
+        }
+        self.advance_delta(group);
+    }
+
+    /// Takes the next bytes of the file, with their CRC32C. [`StorageEvent::SnapshotProgress`] follows, or, after the
+    /// last chunk, [`StorageEvent::SnapshotStored`].
+    ///
+    /// # Errors
+    /// No snapshot is being received, the chunk does not continue it or is damaged, or too much waits for the disk.
+    /// Nothing was written.
+    pub fn receive_chunk(&mut self, group: GroupId, offset: u64, bytes: Bytes, crc: u32) -> Result<(), SnapshotError> {
+        self.copy_until(group, offset);
+        let storing = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Peer));
+        let Some((storing, announced)) = storing
+            .and_then(|storing| storing.announced.as_ref().map(|meta| meta.file_bytes).map(|all| (storing, all)))
+        else {
+            return Err(SnapshotError::NotBegun { group });
+        };
+        if storing.file_bytes - storing.written_bytes > MOST_UNWRITTEN_BYTES {
+            return Err(SnapshotError::Behind { group });
+        }
+        if offset != storing.file_bytes || storing.is_finished {
+            return Err(SnapshotError::OutOfOrder { group, expected: storing.file_bytes, offset });
+        }
+        if bytes.len() as u64 > announced - offset || crc32c::crc32c(&bytes) != crc {
+            return Err(SnapshotError::Damaged {
+                group,
+                what: format!("the chunk at {offset} is damaged or too long"),
+            });
+        }
+        storing.is_finished = offset + bytes.len() as u64 == announced;
+        self.store(group, SnapshotOrigin::Peer, bytes);
+        Ok(())
+    }
+
+    /// How many bytes of this snapshot were received, which is where its sender continues. `None` if it is not being
+    /// received.
+    pub fn received_bytes(&self, group: GroupId, meta: &SnapshotMeta) -> Option<u64> {
+        let storing = self.snapshots.storing.get(&(group, SnapshotOrigin::Peer))?;
+        (storing.announced.as_ref() == Some(meta)).then_some(storing.file_bytes)
+    }
+
+    /// Drops a snapshot that is not finished, if there is one. No event follows.
+    pub fn abort_snapshot(&mut self, group: GroupId, origin: SnapshotOrigin) {
+        if let Some(storing) = self.snapshots.storing.remove(&(group, origin)) {
+            self.work.remove([storing.temporary]);
+        }
+    }
+
+    /// Reads bytes of a stored snapshot file, to send them. [`StorageEvent::SnapshotRead`] follows. `meta` is what
+    /// [`Storage::snapshot`] returned when the transfer began. If [`Storage::compact`] has removed the file, the result
+    /// is [`ReadError::Changed`].
+    pub fn read_snapshot(&mut self, token: ReadToken, group: GroupId, meta: &SnapshotMeta, offset: u64, length: usize) {
+        let key = SnapshotKey::from(meta);
+        if !self.is_stored(group, key) {
+            let bytes = Err(ReadError::Changed { group });
+            self.events.push(StorageEvent::SnapshotRead { token, group, offset, bytes });
+            return;
+        }
+        let purpose = Purpose::SnapshotRead { token, group, key, offset };
+        self.work
+            .submit(DiskWork::Read { file: snapshot_name(group, key), offset, length, is_uncached: false }, purpose);
+    }
+
+    /// The group's latest snapshot whose mark was put into a write, and its file.
+    pub fn snapshot(&self, group: GroupId) -> Option<(&SnapshotMeta, FileName)> {
+        let meta = self.state.groups.get(&group)?.snapshot.as_ref()?;
+        Some((meta, snapshot_name(group, meta.into())))
+    }
+
+    /// Removes the entries through `through` from the log, but only those that the group's latest durable snapshot
+    /// includes. Removes older snapshot files, except those in `kept`. The next open removes all entries and files that
+    /// the snapshot replaces.
+    pub fn compact(&mut self, group: GroupId, through: Index, kept: &[SnapshotMeta]) {
+        let Some(log) = self.groups.get_mut(&group) else { return };
+        let Some(marked) = log.marked else { return };
+        let through = through.min(marked.index);
+        log.places.compact(through, &mut self.live);
+        log.readable_from = log.readable_from.max(through + 1);
+        log.kept_bytes = log.places.range(0, marked.index).map(|run| u64::from(run.bytes)).sum();
+        if let Some(stored) = self.snapshots.stored.get_mut(&group) {
+            let kept: Vec<_> = kept.iter().map(SnapshotKey::from).collect();
+            let is_old = |key: &SnapshotKey| key.index <= marked.index && *key != marked && !kept.contains(key);
+            self.work.remove(stored.iter().filter(|key| is_old(key)).map(|&key| snapshot_name(group, key)));
+            stored.retain(|key| !is_old(key));
+        }
+        self.drop_outdated(group, marked.index);
+    }
+
+    /// Drops what a leader sent in part of a snapshot that includes no entry behind `through`.
+    fn drop_outdated(&mut self, group: GroupId, through: Index) {
+        let storing = self.snapshots.storing.get(&(group, SnapshotOrigin::Peer));
+        if storing.and_then(|it| it.announced.as_ref()).is_some_and(|meta| meta.position.index <= through) {
+            self.abort_snapshot(group, SnapshotOrigin::Peer);
+        }
+        let interrupted = self.snapshots.interrupted.get(&group).and_then(|(file, _)| incoming(file));
+        if interrupted.is_some_and(|(_, index)| index <= through)
+            && let Some((file, _)) = self.snapshots.interrupted.remove(&group)
+        {
+            self.work.remove([file]);
+        }
+    }
+
+    /// Whether this snapshot is complete and verified, and its file has not been removed since.
+    pub fn holds_snapshot(&self, group: GroupId, meta: &SnapshotMeta) -> bool {
+        self.is_stored(group, SnapshotKey::from(meta))
+    }
+
+    fn is_stored(&self, group: GroupId, key: SnapshotKey) -> bool {
+        self.snapshots.stored.get(&group).is_some_and(|stored| stored.contains(&key))
+    }
+
+    fn begin_storing(
+        &mut self,
+        group: GroupId,
+        origin: SnapshotOrigin,
+        position: Position,
+        announced: Option<SnapshotMeta>,
+        header: Bytes,
+    ) {
+        self.abort_snapshot(group, origin);
+        let marked = self.snapshot(group).map_or(0, |(meta, _)| meta.position.index);
+        if position.index < marked || (position.index == marked && self.damaged_snapshot(group).is_none()) {
+            let what = format!("it ends at {}, and the log has one that ends at {marked}", position.index);
+            let error = SnapshotError::Damaged { group, what };
+            self.events.push(StorageEvent::SnapshotFailed { group, origin, error });
+            return;
+        }
+        let temporary = match &announced {
+            Some(meta) => incoming_name(group, meta),
+            None => new_snapshot_name(self.incarnation, self.snapshots.last_attempt + 1),
+        };
+        let begun = (header.len() as u64, crc32c::crc32c(&header));
+        let attempt = self.insert_storing(group, origin, temporary.clone(), announced, begun);
+        let create = DiskStep::Create { file: temporary, data: header };
+        let purpose = Purpose::Storing { group, origin, attempt, step: StoringStep::Write { end: begun.0 } };
+        self.work.submit(DiskWork::Job(vec![create]), purpose);
+    }
+
+    /// Notes a snapshot that is being stored, its length so far and the CRC of that part. Returns the number of the
+    /// attempt.
+    fn insert_storing(
+        &mut self,
+        group: GroupId,
+        origin: SnapshotOrigin,
+        temporary: FileName,
+        announced: Option<SnapshotMeta>,
+        (file_bytes, crc): (u64, u32),
+    ) -> u64 {
+        if self.switching.lacks_room {
+            self.give_way();
+        }
+        self.snapshots.last_attempt += 1;
+        let attempt = self.snapshots.last_attempt;
+        let verified = Verification { reader: SnapshotReader::new(group), offset: 0, crc: 0, is_busy: false };
+        let storing = Storing {
+            attempt,
+            temporary,
+            block_bytes: None,
+            delta: announced.as_ref().and_then(|meta| self.delta_for(group, meta)),
+            announced,
+            file_bytes,
+            crc,
+            data_bytes: 0,
+            found_bytes: 0,
+            written_bytes: 0,
+            synced_bytes: 0,
+            is_finished: false,
+            is_synced: false,
+            verified,
+        };
+        self.snapshots.storing.insert((group, origin), storing);
+        attempt
+    }
+
+    /// Appends bytes to the temporary file. Syncs it if they are the last ones.
+    fn store(&mut self, group: GroupId, origin: SnapshotOrigin, data: Bytes) {
+        let Some(storing) = self.snapshots.storing.get_mut(&(group, origin)) else { return };
+        let (file, offset) = (storing.temporary.clone(), storing.file_bytes);
+        if origin == SnapshotOrigin::Host {
+            storing.crc = crc32c::crc32c_append(storing.crc, &data);
+        }
+        self.extend(
+            group,
+            origin,
+            data.len() as u64,
+            (!data.is_empty()).then_some(DiskStep::Write { file, offset, data }),
+        );
+    }
+
+    /// Submits the step that appends `length` bytes to the temporary file, and a sync if one is due.
+    fn extend(&mut self, group: GroupId, origin: SnapshotOrigin, length: u64, write: Option<DiskStep>) {
+        let Some(storing) = self.snapshots.storing.get_mut(&(group, origin)) else { return };
+        let (file, offset) = (storing.temporary.clone(), storing.file_bytes);
+        storing.file_bytes += length;
+        let attempt = storing.attempt;
+        let is_sync_due = is_sync_due(offset, storing.file_bytes, self.options.batch_bytes);
+        let step = if storing.is_finished { StoringStep::Sync } else { StoringStep::Write { end: storing.file_bytes } };
+        let mut steps = Vec::from_iter(write);
+        if storing.is_finished || is_sync_due {
+            steps.push(DiskStep::Sync { file });
+        }
+        self.work.submit(DiskWork::Job(steps), Purpose::Storing { group, origin, attempt, step });
+    }
+
+    pub(super) fn complete_storing(
+        &mut self,
+        group: GroupId,
+        origin: SnapshotOrigin,
+        attempt: u64,
+        step: StoringStep,
+        result: Result<Bytes, DiskError>,
+    ) {
+        let key = (group, origin);
+        let piece_bytes = self.piece_bytes(VERIFY_BYTES);
+        let Some(storing) = self.snapshots.storing.get_mut(&key).filter(|storing| storing.attempt == attempt) else {
+            return;
+        };
+        let checked = match (step, result) {
+            (StoringStep::Compare, _) if storing.is_finished => return,
+            (_, Err(error)) => Err(error.into()),
+            (StoringStep::Compare, Ok(bytes)) => {
+                self.events.push(StorageEvent::SnapshotProgress { group, origin, file_bytes: storing.written_bytes });
+                storing.delta.as_mut().map_or(Ok(()), |delta| delta.compare(group, bytes))
+            }
+            (StoringStep::Write { end }, Ok(_)) => {
+                if is_sync_due(std::mem::replace(&mut storing.written_bytes, end), end, self.options.batch_bytes) {
+                    storing.synced_bytes = end;
+                }
+                self.events.push(StorageEvent::SnapshotProgress { group, origin, file_bytes: end });
+                Ok(())
+            }
+            (StoringStep::Sync, Ok(_)) => {
+                (storing.synced_bytes, storing.is_synced) = (storing.file_bytes, true);
+                Ok(())
+            }
+            (StoringStep::Verify, Ok(bytes)) => {
+                let (file, offset) = (storing.temporary.clone(), storing.verified.offset);
+                storing.verified.is_busy = offset < storing.found_bytes;
+                if storing.verified.is_busy {
+                    let write = DiskStep::Write { file, offset, data: bytes.clone() };
+                    let purpose = Purpose::Storing { group, origin, attempt, step: StoringStep::Rewrite };
+                    self.work.submit(DiskWork::Job(vec![write]), purpose);
+                }
+                storing.verify(group, bytes)
+            }
+            (StoringStep::Rewrite, Ok(_)) => {
+                storing.verified.is_busy = false;
+                Ok(())
+            }
+            (StoringStep::Rename, Ok(_)) => return self.stored(group, origin),
+        };
+        match checked.and_then(|()| storing.next_work(group, piece_bytes)) {
+            Ok(None) => {}
+            Ok(Some((work, step))) => self.work.submit(work, Purpose::Storing { group, origin, attempt, step }),
+            Err(error) => {
+                // After a restart, the part from before is the more likely cause.
+                let base = storing.delta.as_ref().filter(|_| storing.found_bytes == 0).map(|delta| delta.base);
+                if let Some(base) = base {
+                    self.snapshots.doubted.insert(group, base);
+                    self.check_snapshot(group);
+                }
+                self.abort_snapshot(group, origin);
+                self.events.push(StorageEvent::SnapshotFailed { group, origin, error });
+            }
+        }
+        self.advance_delta(group);
+    }
+
+    /// How much of a snapshot to read or copy in one step: as much as a log write has, from one block up to `most_bytes`.
+    fn piece_bytes(&self, most_bytes: u64) -> u64 {
+        (self.options.batch_bytes as u64).clamp(BLOCK_BYTES, most_bytes)
+    }
+
+    fn stored(&mut self, group: GroupId, origin: SnapshotOrigin) {
+        let Some(storing) = self.snapshots.storing.remove(&(group, origin)) else { return };
+        let Some(head) = storing.verified.reader.head() else { return };
+        let Some(entry_one) = head.entry_one() else { return };
+        let Some(meta) = storing.verified.reader.meta(storing.file_bytes, storing.expected_crc()) else { return };
+        let key = SnapshotKey::from(&meta);
+        let lineage = head.lineage;
+        self.snapshots.found(group, key);
+        // A file with the right bytes has taken the name of the damaged one.
+        if self.snapshots.damaged.get(&group) == Some(&key) {
+            self.snapshots.damaged.remove(&group);
+        }
+        let file = snapshot_name(group, key);
+        self.events.push(StorageEvent::SnapshotStored { group, origin, meta, entry_one, lineage, file });
+    }
+
+    pub(super) fn complete_snapshot_read(
+        &mut self,
+        token: ReadToken,
+        group: GroupId,
+        key: SnapshotKey,
+        offset: u64,
+        result: Result<Bytes, DiskError>,
+    ) {
+        let bytes = match result {
+            Ok(bytes) => Ok(bytes),
+            Err(_) if !self.is_stored(group, key) => Err(ReadError::Changed { group }),
+            Err(error) => Err(ReadError::Storage(error.into())),
+        };
+        self.events.push(StorageEvent::SnapshotRead { token, group, offset, bytes });
+    }
+}
+
+/// Whether a sync follows the write between these offsets. With short log writes, as in the simulator, syncs come sooner.
+fn is_sync_due(begin: u64, end: u64, batch_bytes: usize) -> bool {
+    let every_bytes = SYNC_BYTES.min(16 * batch_bytes as u64);
+    begin / every_bytes != end / every_bytes
+}

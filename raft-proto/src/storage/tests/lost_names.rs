@@ -1,0 +1,124 @@
+//! File systems that do not sync directories: after a power cut, the names are older than the bytes.
+
+use super::rules::{GROUP, file, last_of, ready, refused, write};
+use super::world::{Crash, World};
+use crate::memory_disk::Disk;
+use crate::storage::format::manifest::Manifest;
+use crate::types::{FileName, Index};
+
+/// The directory as it is after a power cut, if the manifest and the rest of the names are those of `before`.
+fn with_manifest_of(before: &Disk, mut now: Disk) -> Disk {
+    let old = before.content(&file("manifest")).unwrap().to_vec();
+    now.damage(&file("manifest"), |bytes| *bytes = old);
+    now
+}
+
+/// Writes until the log is in this segment, and some more.
+fn write_until(world: &mut World, segment: u32) -> Index {
+    let mut last = world.storage.last_index(GROUP);
+    while world.storage.active.id.number < segment {
+        last += 1;
+        write(world, last, last, 1, 1_500);
+    }
+    write(world, last + 1, last + 5, 1, 100);
+    last + 5
+}
+
+#[test]
+fn an_older_manifest_loses_no_segment() {
+    let mut world = ready(Disk::default(), 1);
+    write_until(&mut world, 2);
+    let before = world.disk.clone();
+    for segment in 3..6 {
+        let last = write_until(&mut world, segment);
+        let disk = with_manifest_of(&before, world.disk.clone());
+        let mut found = World::open(disk, 2).unwrap();
+        assert_eq!(last_of(&found), last, "segment {segment}");
+        found.settle();
+        write(&mut found, last + 1, last + 100, 1, 1_500);
+        let (disk, ..) = found.crash(Crash::PowerCut, &mut fastrand::Rng::with_seed(3));
+        assert_eq!(last_of(&World::open(disk, 3).unwrap()), last + 100);
+    }
+}
+
+#[test]
+fn an_older_manifest_of_a_closed_log_loses_nothing() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 5, 1, 100);
+    world.storage.close();
+    world.settle();
+    let before = world.disk.clone();
+    let recorded = Manifest::decode(before.content(&file("manifest")).unwrap()).unwrap();
+    assert!(recorded.segments[0].end.is_some());
+    let mut world = ready(world.disk, 2);
+    write(&mut world, 6, 9, 1, 100);
+    assert_eq!(last_of(&World::open(with_manifest_of(&before, world.disk.clone()), 3).unwrap()), 9);
+    let last = write_until(&mut world, 2);
+    assert_eq!(last_of(&World::open(with_manifest_of(&before, world.disk), 3).unwrap()), last);
+}
+
+/// Whether this file is the third segment.
+fn is_third(disk: &Disk, name: &FileName) -> bool {
+    let content = disk.content(name).unwrap();
+    content.starts_with(b"raftsegm") && content[16..24] == 3_u64.to_le_bytes()
+}
+
+#[test]
+fn a_segment_that_lost_its_name_is_never_dropped() {
+    let mut world = ready(Disk::default(), 1);
+    write_until(&mut world, 2);
+    world.disk.forgets_names = true;
+    let last = write_until(&mut world, 3);
+    let mut renamed = 0;
+    for seed in 0..100 {
+        let mut disk = world.disk.clone();
+        disk.power_cut(&mut fastrand::Rng::with_seed(seed));
+        disk.forgets_names = false;
+        match World::open(disk.clone(), 2) {
+            Ok(found) if last_of(&found) == last => {}
+            // The file has no name at all any more.
+            Ok(_) => assert!(!disk.names().iter().any(|name| is_third(&disk, name)), "seed {seed}"),
+            Err(error) => {
+                let (name, segment) = (refused(&disk).0, file("segment-0000000003"));
+                if !error.to_string().contains(&format!("this is {} of the log", segment.0)) {
+                    continue;
+                }
+                disk.rename(&name, &segment);
+                assert_eq!(last_of(&World::open(disk, 2).unwrap()), last);
+                renamed += 1;
+            }
+        }
+    }
+    assert!(renamed > 0);
+}
+
+#[test]
+fn an_unnamed_segment_is_found_by_the_copy_of_its_checkpoint() {
+    let mut world = ready(Disk::default(), 1);
+    let manifest = world.disk.content(&file("manifest")).unwrap().to_vec();
+    write_until(&mut world, 2);
+    let last = world.storage.last_index(GROUP);
+    world.disk.damage(&file("manifest"), |bytes| *bytes = manifest);
+    world.disk.damage(&file("segment-0000000002"), |bytes| bytes[4096..8192].fill(0));
+    assert_eq!(last_of(&World::open(world.disk, 2).unwrap()), last);
+}
+
+#[test]
+fn an_interrupted_switch_that_the_log_left_behind_is_ignored() {
+    let mut world = ready(Disk::default(), 1);
+    write_until(&mut world, 2);
+    // The next segment as a crash left it, in a directory whose log has grown since.
+    let mut next = World::open(world.disk.clone(), 2).unwrap();
+    next.settle();
+    while next.storage.active.id.number < 3 {
+        next.storage.begin_switch(4096);
+        next.settle();
+    }
+    let name = file("segment-0000000003");
+    let left = next.disk.content(&name).unwrap().to_vec();
+    let last = world.storage.last_index(GROUP) + 1;
+    (last..last + 5).for_each(|index| write(&mut world, index, index, 1, 100));
+    world.disk.step(&crate::types::DiskStep::Create { file: name, data: left.into() }).unwrap();
+    let found = World::open(world.disk, 3).unwrap();
+    assert_eq!(last_of(&found), last + 4);
+}

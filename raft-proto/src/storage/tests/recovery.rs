@@ -1,0 +1,478 @@
+//! Opening a directory: which server it belongs to, what is torn, what is damaged, and which files are not used any
+//! more.
+
+use bytes::Bytes;
+
+use super::rules::{
+    FIRST, GROUP, MANY_TERMS, append, batch_offsets, file, last_of, long_log, ready, refused, short_log, write,
+};
+use super::world::{Crash, World, entry, is_explained, options};
+use crate::memory_disk::Disk;
+use crate::storage::format::batch::ROW_BYTES;
+use crate::storage::format::manifest::Manifest;
+use crate::storage::format::marks::{self, Mark};
+use crate::storage::format::segment::{SegmentId, encode_header};
+use crate::storage::recovery::directory::{Directory, recover};
+use crate::storage::{ReadToken, Record, Storage, StorageError, StorageEvent, StorageOptions, TornTail};
+use crate::types::{BLANK, ClusterId, DiskStep, DiskWork, Entry, FileName, Identity, Incarnation, ServerId};
+
+/// The offset of the rows in a batch of two blocks. The control area begins there if the batch has no rows.
+const ROWS: usize = 96 + 128;
+
+/// Changes the batch at this offset, and corrects its checksums and marks. The batch must be two blocks long.
+fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: impl FnOnce(&mut [u8])) {
+    disk.damage(name, |bytes| {
+        let batch = &mut bytes[offset..offset + 8192];
+        marks::remove(batch);
+        change(batch);
+        let length = |at: usize| u32::from_le_bytes(batch[at..at + 4].try_into().unwrap()) as usize;
+        let crc = crc32c::crc32c(&batch[ROWS..ROWS + ROW_BYTES * length(16) + length(20)]);
+        batch[80..84].copy_from_slice(&crc.to_le_bytes());
+        batch[12..16].fill(0);
+        let crc = crc32c::crc32c(&batch[..96]);
+        batch[12..16].copy_from_slice(&crc.to_le_bytes());
+        let number = u32::from_le_bytes(batch[28..32].try_into().unwrap());
+        let segment = SegmentId { number, nonce: batch[40..56].try_into().unwrap() };
+        Mark::new(segment, u64::from_le_bytes(batch[32..40].try_into().unwrap())).put(batch);
+    });
+}
+
+/// Changes the manifest.
+fn forge_manifest(disk: &mut Disk, change: impl FnOnce(&mut Manifest)) {
+    disk.damage(&file("manifest"), |bytes| {
+        let mut manifest = Manifest::decode(bytes).unwrap();
+        change(&mut manifest);
+        *bytes = manifest.encode().to_vec();
+    });
+}
+
+/// A log of three entries, and the offsets of its batches: checkpoint, incarnation, and one for each entry.
+pub(super) fn three_entries() -> (World, Vec<usize>) {
+    let mut world = ready(Disk::default(), 1);
+    for index in 1..=3 {
+        write(&mut world, index, index, 1, 100);
+    }
+    let offsets = batch_offsets(&world.disk, &file(FIRST));
+    assert_eq!(offsets.len(), 5);
+    (world, offsets)
+}
+
+#[test]
+fn a_torn_tail_is_removed_and_never_comes_back() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 1, 1, 100);
+    append(&mut world, 2, 2, 1, 100);
+    world.storage.write_next().unwrap();
+    append(&mut world, 3, 3, 1, 100);
+    world.storage.write_next().unwrap();
+    let writes = world.take_writes();
+    assert_eq!(writes.len(), 2);
+    // Only the second write reached the disk.
+    world.carry_out(&writes[1].1);
+    let mut random = fastrand::Rng::with_seed(1);
+    let (disk, history, written) = world.crash(Crash::PowerCut, &mut random);
+    let mut world = World::open(disk, 2).unwrap();
+    assert_eq!(last_of(&world), 1);
+    let DiskWork::WriteLog { offset, .. } = &writes[0].1 else { panic!() };
+    assert_eq!(world.recovered.torn_tail, Some(TornTail { file: file(FIRST), offset: *offset, bytes: 16_384 }));
+    assert!(is_explained(&world.recovered, &history, written));
+    world.settle();
+    // The new batch is as long as the lost one. If the torn tail were still there, it would continue the log.
+    write(&mut world, 2, 2, 2, 100);
+    let (disk, ..) = world.crash(Crash::PowerCut, &mut random);
+    let world = World::open(disk, 3).unwrap();
+    assert_eq!(world.recovered.groups[0].last, entry(2, 2, 0).position());
+    assert_eq!(world.recovered.torn_tail, None);
+}
+
+#[test]
+fn cached_writes_of_a_killed_server_are_synced_first() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 1, 1, 100);
+    append(&mut world, 2, 2, 1, 100);
+    world.storage.write_next().unwrap();
+    let writes = world.take_writes();
+    let DiskWork::WriteLog { file, offset, data } = &writes[0].1 else { panic!() };
+    world.disk.write(file, *offset, &data.to_vec()).unwrap();
+    let mut random = fastrand::Rng::with_seed(1);
+    let (disk, ..) = world.crash(Crash::Kill, &mut random);
+    let mut world = World::open(disk, 2).unwrap();
+    assert_eq!(last_of(&world), 2);
+    world.settle();
+    for seed in 0..20 {
+        let mut disk = world.disk.clone();
+        disk.power_cut(&mut fastrand::Rng::with_seed(seed));
+        assert_eq!(last_of(&World::open(disk, 3).unwrap()), 2);
+    }
+}
+
+#[test]
+fn recovery_rewrites_unsynced_bytes_and_clears_the_rest() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 1, 1, 100);
+    write(&mut world, 2, 2, 1, 100);
+    append(&mut world, 3, 3, 1, 100);
+    world.storage.write_next().unwrap();
+    let writes = world.take_writes();
+    let DiskWork::WriteLog { file: segment, offset, data } = &writes[0].1 else { panic!() };
+    world.disk.write(segment, *offset, &data.to_vec()).unwrap();
+    let (disk, ..) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1));
+    let end = *offset + data.length() as u64;
+    let length = disk.content(segment).unwrap().len() as u64 - end;
+    let mut world = World::open(disk, 2).unwrap();
+    let DiskWork::Job(steps) = &world.storage.take_work()[0].1 else { panic!() };
+    // If a sync of these bytes failed, the kernel may take them for written. Another sync then does nothing.
+    let again = DiskStep::Write { file: segment.clone(), offset: *offset, data: data.to_vec().into() };
+    let cleared = DiskStep::WriteBlank { file: segment.clone(), offset: end, length };
+    assert_eq!(steps[..], [again, cleared, DiskStep::Sync { file: segment.clone() }, DiskStep::SyncDirectory]);
+}
+
+#[test]
+fn a_batch_that_an_earlier_incarnation_left_is_refused() {
+    let (world, _) = three_entries();
+    let mut world = ready(world.disk, 2);
+    write(&mut world, 4, 4, 1, 100);
+    let last = *batch_offsets(&world.disk, &file(FIRST)).last().unwrap();
+    assert_eq!(last_of(&World::open(world.disk.clone(), 3).unwrap()), 4);
+    forge(&mut world.disk, &file(FIRST), last, |batch| batch[72..80].copy_from_slice(&1_u64.to_le_bytes()));
+    assert_eq!(refused(&world.disk), (file(FIRST), last as u64));
+}
+
+#[test]
+fn recovery_leaves_alone_what_no_interrupted_write_has_touched() {
+    let options = StorageOptions { segment_bytes: 16 << 20, ..options() };
+    let mut world = World::open_with(Disk::default(), 1, options.clone()).unwrap();
+    world.settle();
+    write(&mut world, 1, 1, 1, 100);
+    let cleared_after_a_crash = |world: &World| {
+        let mut world = World::open_with(world.disk.clone(), 2, options.clone()).unwrap();
+        let work = world.storage.take_work();
+        let cleared = work.iter().find_map(|(_, work)| match work {
+            DiskWork::Job(steps) => steps.iter().find_map(|step| match step {
+                DiskStep::WriteBlank { offset, length, .. } => Some((*offset, *length)),
+                _ => None,
+            }),
+            _ => None,
+        });
+        cleared.unwrap()
+    };
+    let (end, length) = cleared_after_a_crash(&world);
+    assert_eq!(length, 2 << 20);
+    // One sector of a long write has reached the disk, and the beginning of it has not.
+    append(&mut world, 2, 2, 1, 5 << 20);
+    world.storage.write_next().unwrap();
+    let writes = world.take_writes();
+    let DiskWork::WriteLog { file, offset, data } = &writes[0].1 else { panic!() };
+    assert_eq!(*offset, end);
+    let last = data.length() - 512;
+    world.disk.write(file, offset + last as u64, &data.to_vec()[last..]).unwrap();
+    assert_eq!(cleared_after_a_crash(&world), (end, data.length() as u64));
+}
+
+#[test]
+fn missing_damaged_and_swapped_files_are_refused() {
+    let world = long_log(1);
+    for number in 1..=3 {
+        let name = file(&format!("segment-000000000{number}"));
+        let mut disk = world.disk.clone();
+        disk.remove(&name);
+        assert_eq!(refused(&disk), (name.clone(), 0));
+        let mut disk = world.disk.clone();
+        disk.damage(&name, |bytes| bytes.truncate(bytes.len() - 4096));
+        assert_eq!(refused(&disk), (name.clone(), 0));
+        let mut disk = world.disk.clone();
+        disk.damage(&name, |bytes| bytes.resize(bytes.len() + 4096, 0));
+        assert_eq!(last_of(&World::open(disk, 2).unwrap()), 120, "bytes behind the end of the segment are ignored");
+    }
+    let mut disk = world.disk.clone();
+    disk.rename(&file(FIRST), &file("other"));
+    disk.rename(&file("segment-0000000002"), &file(FIRST));
+    disk.rename(&file("other"), &file("segment-0000000002"));
+    assert_eq!(refused(&disk), (file(FIRST), 0));
+    // Only the last segment can be torn.
+    let mut disk = world.disk.clone();
+    let last = *batch_offsets(&disk, &file(FIRST)).last().unwrap();
+    disk.damage(&file(FIRST), |bytes| bytes[last..last + 512].fill(BLANK));
+    let opened = World::open(disk, 2).unwrap();
+    assert_eq!((last_of(&opened), opened.recovered.damaged_tables), (120, vec![(file(FIRST), last as u64)]));
+    let mut disk = world.disk.clone();
+    disk.remove(&file("manifest"));
+    assert_eq!(refused(&disk), (file("manifest"), 0));
+    let mut disk = world.disk.clone();
+    disk.damage(&file("manifest"), |bytes| *bytes.last_mut().unwrap() ^= 1);
+    assert_eq!(refused(&disk), (file("manifest"), 0));
+}
+
+#[test]
+fn an_entry_that_no_segment_holds_is_reported() {
+    let world = short_log(1);
+    let mut disk = world.disk.clone();
+    // As if the segment had been removed too early: the checkpoint behind it knows entry 1, but no segment holds it.
+    forge_manifest(&mut disk, |manifest| {
+        manifest.segments.remove(0);
+    });
+    assert_eq!(refused(&disk), (file("manifest"), 0));
+}
+
+#[test]
+fn each_reason_to_refuse_a_directory_has_its_own_error() {
+    let mut world = ready(Disk::default(), 1);
+    let open = |disk: &Disk, change: fn(&mut crate::storage::StorageOptions)| {
+        let mut options = options();
+        change(&mut options);
+        World::open_with(disk.clone(), 2, options).map(|_| ())
+    };
+    let other = open(&world.disk, |options| options.server = ServerId(2));
+    assert!(matches!(other, Err(StorageError::Foreign { what: "server", .. })), "{other:?}");
+    let other = open(&world.disk, |options| options.cluster = ClusterId::new("other").unwrap());
+    assert!(matches!(other, Err(StorageError::Foreign { what: "cluster", .. })), "{other:?}");
+    let other = open(&world.disk, |options| options.segment_bytes = 5000);
+    assert!(matches!(other, Err(StorageError::Option { .. })), "{other:?}");
+    for (name, length) in [("manifest", usize::MAX), (FIRST, 4096)] {
+        let mut newer = world.disk.clone();
+        newer.damage(&file(name), |bytes| bytes[8] = 2);
+        assert!(!matches!(open(&newer, |_| ()), Err(StorageError::UnknownVersion { .. })), "that is only damage");
+        newer.damage(&file(name), |bytes| {
+            bytes[12..16].fill(0);
+            let crc = crc32c::crc32c(&bytes[..length.min(bytes.len())]);
+            bytes[12..16].copy_from_slice(&crc.to_le_bytes());
+        });
+        assert!(matches!(open(&newer, |_| ()), Err(StorageError::UnknownVersion { version: 2, .. })));
+    }
+
+    world.storage.refuse_directory("it is a copy".into(), 7);
+    world.settle();
+    assert!(world.events.contains(&StorageEvent::DirectoryRefused));
+    let (disk, ..) = world.crash(Crash::PowerCut, &mut fastrand::Rng::with_seed(1));
+    assert_eq!(open(&disk, |_| ()), Err(StorageError::Refused { reason: "it is a copy".into() }));
+}
+
+#[test]
+fn a_reopened_directory_gets_a_new_incarnation_number() {
+    let mut world = ready(Disk::default(), 1);
+    // The peers know incarnation 7 of the directory from which this one was copied.
+    world.storage.refuse_directory("it is a copy".into(), 7);
+    world.settle();
+    let mut disk = world.disk;
+    let work =
+        Storage::admit_group(&mut disk, crate::types::GroupId(1), [1; 32]).unwrap().expect("the directory is refused");
+    disk.perform(work).unwrap();
+    for number in [8, 9] {
+        let world = ready(disk, number);
+        assert_eq!(world.recovered.incarnation.number, number);
+        disk = world.disk;
+    }
+}
+
+#[test]
+fn a_directory_with_records_but_no_manifest_is_refused() {
+    let empty = |length: usize| {
+        let mut content = vec![0; length];
+        content[4096..4104].copy_from_slice(b"raftbtch");
+        content
+    };
+    let with = |name: &str, content: Vec<u8>| {
+        let mut disk = Disk::default();
+        for (name, content) in
+            [("spare-77", vec![0; 4096]), ("manifest.new", vec![1]), ("notes", vec![2]), (name, content)]
+        {
+            disk.step(&DiskStep::Create { file: file(name), data: content.into() }).unwrap();
+        }
+        disk
+    };
+    // The files of an interrupted creation are removed, and another program's file stays.
+    let mut world = World::open(with(FIRST, empty(65_536)), 1).unwrap();
+    world.settle();
+    assert!(world.is_ready);
+    let names = world.disk.names();
+    assert!(names.contains(&file("notes")), "{names:?}");
+    assert!(!names.contains(&file("manifest.new")) && !names.contains(&file("spare-77")), "{names:?}");
+
+    // A second batch holds records, wherever it is.
+    for (length, at) in [(65_536, 8_192), (65_536, 61_440), (5 << 20, (5 << 20) - 4096)] {
+        let mut content = empty(length);
+        content[at..at + 8].copy_from_slice(b"raftbtch");
+        assert_eq!(refused(&with(FIRST, content)), (file("manifest"), 0), "a batch at {at}");
+    }
+    for name in ["segment-0000000002", "snapshot-1-7-3-0000abcd", "incoming-1-3-7-4096-0000abcd"] {
+        assert_eq!(refused(&with(name, vec![0; 4096])), (file("manifest"), 0), "{name}");
+    }
+}
+
+#[test]
+fn identity_incarnations_and_peers_survive_a_restart() {
+    let mut disk = Disk::default();
+    let mut history = Vec::new();
+    let peer = Identity([9; 16]);
+    let mut identity = None;
+    for number in 1..=5 {
+        let mut world = ready(disk, number);
+        assert_eq!(*identity.get_or_insert(world.recovered.identity), world.recovered.identity);
+        history.push(world.recovered.incarnation);
+        assert_eq!(world.recovered.incarnation.number, number);
+        assert_eq!(world.recovered.history, history);
+        let remembered = Incarnation { number: number - 1, nonce: 3, mac: [4; 16] };
+        assert_eq!(world.recovered.peers.get(&peer), Some(&remembered).filter(|_| number > 1));
+        let incarnation = Incarnation { number, nonce: 3, mac: [4; 16] };
+        world.append(Record::PeerIncarnation { identity: peer, incarnation });
+        world.settle_all();
+        disk = world.crash(Crash::PowerCut, &mut fastrand::Rng::with_seed(number)).0;
+    }
+}
+
+#[test]
+fn unused_files_of_the_log_are_removed_and_others_stay() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 5, 1, 100);
+    world.begin_snapshot(GROUP, 5, b"never marked");
+    world.settle();
+    let mut disk = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1)).0;
+    for name in ["lock", "manifest.new", "segment-0000000009", "snapshot-new-1-1"] {
+        disk.step(&DiskStep::Create { file: file(name), data: Bytes::from_static(b"x") }).unwrap();
+    }
+    let world = ready(disk, 2);
+    let names: Vec<String> = world.disk.names().into_iter().map(|name| name.0).collect();
+    assert_eq!(
+        names.iter().filter(|name| !name.starts_with("spare-")).collect::<Vec<_>>(),
+        ["lock", "manifest", FIRST]
+    );
+}
+
+#[test]
+fn an_intact_batch_of_an_unknown_kind_is_never_dropped() {
+    let (world, offsets) = three_entries();
+    let opened = |change: &dyn Fn(&mut Disk)| {
+        let mut disk = world.disk.clone();
+        change(&mut disk);
+        World::open(disk, 2).map(|_| ())
+    };
+    // Also at the end of the log: an intact batch is not torn.
+    for &at in &offsets[2..5] {
+        let forged =
+            |from: usize, number: u8| opened(&|disk| forge(disk, &file(FIRST), at, |batch| batch[from] = number));
+        let newer = forged(8, 2);
+        assert!(matches!(newer, Err(StorageError::UnknownVersion { version: 2, known: 1, .. })), "{newer:?}");
+        for (from, number) in [(10, 3), (ROWS, 200), (ROWS + 1, 2), (ROWS + 4, 99)] {
+            let Err(StorageError::Damaged { offset, what, .. }) = forged(from, number) else { panic!("{from}") };
+            assert_eq!(offset, at as u64);
+            assert_eq!(
+                what, "the checksums of the batch are right, and its content is impossible",
+                "byte {from} of the batch at {at}"
+            );
+        }
+    }
+    // Also behind a batch that looks torn: a newer version may have acknowledged what it wrote there.
+    let behind = opened(&|disk| {
+        forge(disk, &file(FIRST), offsets[4], |batch| batch[8] = 2);
+        disk.damage(&file(FIRST), |bytes| bytes[offsets[3]..][..512].fill(BLANK));
+    });
+    assert!(matches!(behind, Err(StorageError::UnknownVersion { version: 2, .. })), "{behind:?}");
+}
+
+#[test]
+fn only_the_first_batch_of_a_segment_is_a_checkpoint() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 1, 1, 100);
+    let offsets = batch_offsets(&world.disk, &file(FIRST));
+    for (at, kind) in [(0, 1), (2, 2)] {
+        let mut disk = world.disk.clone();
+        forge(&mut disk, &file(FIRST), offsets[at], |batch| batch[10] = kind);
+        let Err(StorageError::Damaged { offset, what, .. }) = World::open(disk, 2).map(|_| ()) else { panic!("{at}") };
+        assert!(offset == offsets[at] as u64 && what.contains("checkpoint"), "{offset}: {what}");
+    }
+}
+
+#[test]
+fn a_checkpoint_must_equal_the_replay_of_earlier_segments() {
+    let world = short_log(1);
+    let second = file("segment-0000000002");
+    let checkpoint = batch_offsets(&world.disk, &second)[0];
+    // The checkpoint has another term than the last record before it.
+    let mut disk = world.disk.clone();
+    forge(&mut disk, &second, checkpoint, |batch| {
+        let control = u32::from_le_bytes(batch[20..24].try_into().unwrap()) as usize;
+        let mut terms = MANY_TERMS..MANY_TERMS + 1_000;
+        let place = |term: u64| batch[ROWS..ROWS + control].windows(8).position(|bytes| bytes == term.to_le_bytes());
+        let at = terms.find_map(place).unwrap();
+        batch[ROWS + at] ^= 1;
+    });
+    assert_eq!(refused(&disk), (second.clone(), checkpoint as u64));
+    // The checkpoint and the manifest have another sequence number than the next one.
+    let mut disk = world.disk.clone();
+    forge_manifest(&mut disk, |manifest| manifest.segments[1].first_sequence += 1);
+    forge(&mut disk, &second, checkpoint, |batch| batch[32] += 1);
+    assert_eq!(refused(&disk), (second.clone(), checkpoint as u64));
+}
+
+#[test]
+fn filled_spare_files_of_the_right_length_are_used_again() {
+    let World { mut disk, recovered, .. } = ready(Disk::default(), 1);
+    let names: Vec<_> = disk.names().into_iter().filter(|name| name.0.starts_with("spare-")).collect();
+    names.iter().for_each(|name| disk.remove(name));
+    let length = options().segment_bytes as usize;
+    let (short, long) = ("spare-10", "spare-30");
+    let right: Vec<String> = (20..26).map(|number| format!("spare-{number}")).collect();
+    let lengths = right.iter().map(|name| (name.as_str(), length)).chain([
+        (short, length - 4096),
+        (long, length + 4096),
+        ("manifest.new", 1),
+        ("notes", 1),
+    ]);
+    for (name, length) in lengths {
+        let mut data = encode_header(SegmentId::NONE, recovered.identity, length as u64);
+        data.resize(length, BLANK);
+        disk.step(&DiskStep::Create { file: file(name), data: data.into() }).unwrap();
+    }
+    let unfinished = "spare-11";
+    disk.step(&DiskStep::CreateBlank { file: file(unfinished), length: length as u64 }).unwrap();
+    let Directory::Known(found) = recover(&mut disk, &options()).unwrap() else { panic!("a manifest is there") };
+    let spares: Vec<_> = found.spares.iter().map(|(file, length)| (file.0.as_str(), *length as usize)).collect();
+    assert_eq!(spares, right[..4].iter().map(|name| (name.as_str(), length)).collect::<Vec<_>>());
+    let mut leftovers: Vec<_> = found.leftovers.iter().map(|file| file.0.as_str()).collect();
+    leftovers.sort_unstable();
+    assert_eq!(leftovers, ["manifest.new", short, unfinished, right[4].as_str(), right[5].as_str(), long]);
+}
+
+#[test]
+fn files_of_other_programs_are_left_alone() {
+    let names = ["snapshot-of-monday.tar", "segment-0000000001.bak", "segment-1", "spare-parts", "incoming-7-mails"];
+    let mut disk = Disk::default();
+    for name in names {
+        disk.step(&DiskStep::Create { file: file(name), data: Bytes::from_static(b"another program's") }).unwrap();
+    }
+    // First in a new directory, then in one that holds a log.
+    for seed in [1, 2] {
+        let mut world = ready(disk, seed);
+        world.settle();
+        for name in names {
+            assert_eq!(world.disk.content(&file(name)), Some(&b"another program's"[..]), "{name}");
+        }
+        disk = world.disk;
+    }
+}
+
+#[test]
+fn entries_read_back_keep_no_more_memory_than_they_need() {
+    let mut world = ready(Disk::default(), 1);
+    for index in 1..=10 {
+        write(&mut world, index, index, 1, 100);
+    }
+    // The payloads lie in one piece of memory, without other parts of their batches between them.
+    let held_bytes = |entries: &[Entry]| {
+        let starts = entries.iter().map(|entry| entry.payload.as_ptr() as usize);
+        let ends = entries.iter().map(|entry| entry.payload.as_ptr() as usize + entry.payload.len());
+        ends.max().unwrap() - starts.min().unwrap()
+    };
+    let payload_bytes = |entries: &[Entry]| entries.iter().map(|entry| entry.payload.len()).sum::<usize>();
+    world.storage.read_entries(ReadToken(1), GROUP, 1, 10, usize::MAX);
+    world.settle();
+    let read = world.events.iter().find_map(|event| match event {
+        StorageEvent::EntriesRead { entries, .. } => Some(entries.clone().unwrap()),
+        _ => None,
+    });
+    let read = read.unwrap();
+    assert_eq!((read.len(), held_bytes(&read)), (10, payload_bytes(&read)));
+    let world = World::open(world.disk, 2).unwrap();
+    let tail = &world.recovered.groups[0].tail;
+    assert_eq!((tail.len(), held_bytes(tail)), (10, payload_bytes(tail)));
+}

@@ -1,0 +1,122 @@
+//! The purpose of each submission to the disk. It tells [`super::Storage::complete`] what a result belongs to.
+
+use std::collections::BTreeMap;
+
+use super::format::names::SnapshotKey;
+use super::{ReadToken, SnapshotOrigin, WriteNumber};
+use crate::types::{DiskStep, DiskWork, DiskWorkId, FileName, GroupId};
+
+/// The part of a snapshot file that was read, only to verify it (`scrub.rs`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct SnapshotCheck {
+    pub(super) group: GroupId,
+    pub(super) key: SnapshotKey,
+    pub(super) left_bytes: u64,
+    pub(super) offset: u64,
+    pub(super) crc: u32,
+}
+
+/// Why work was submitted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Purpose {
+    /// A write to the log.
+    Write(WriteNumber),
+    /// Makes everything durable that recovery kept.
+    Recovery,
+    /// Creates the next segment with its checkpoint.
+    Segment,
+    /// Replaces the manifest.
+    Manifest,
+    /// Fills the next piece of a spare segment with zeros.
+    Fill,
+    /// Turns dead segments into spare ones.
+    Recycle,
+    /// Removes files that nothing refers to. If that fails, the next open removes them.
+    CleanUp,
+    /// One piece of a read of entries.
+    ReadPiece { read: u64, piece: usize },
+    /// Reads bytes of a stored snapshot.
+    SnapshotRead { token: ReadToken, group: GroupId, key: SnapshotKey, offset: u64 },
+    /// Reads bytes of a stored snapshot, only to verify them.
+    Scrub,
+    /// The same for a snapshot that is suspected.
+    CheckSnapshot(SnapshotCheck),
+    /// A step of a snapshot that is being stored.
+    Storing { group: GroupId, origin: SnapshotOrigin, attempt: u64, step: StoringStep },
+}
+
+impl Purpose {
+    /// Whether the work may be done after work that was submitted later. A write to a snapshot may not: the sync behind
+    /// it would not include it. Nor may a removal: by then another file may have the name.
+    pub(super) fn may_wait(&self) -> bool {
+        !matches!(
+            self,
+            Self::CleanUp
+                | Self::Storing { step: StoringStep::Write { .. } | StoringStep::Rewrite | StoringStep::Sync, .. }
+        )
+    }
+}
+
+/// A step of storing a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum StoringStep {
+    /// Writes bytes to the file, up to this offset.
+    Write { end: u64 },
+    /// Writes the last bytes and syncs the file.
+    Sync,
+    /// Reads a piece back to verify it.
+    Verify,
+    /// Reads hashes, to find the blocks that need not be sent.
+    Compare,
+    /// Writes a piece again that an earlier incarnation received.
+    Rewrite,
+    /// Gives the file its final name.
+    Rename,
+}
+
+/// Work that is queued or submitted.
+#[derive(Debug, Default)]
+pub(super) struct WorkQueue {
+    last: u64,
+    queued: Vec<(DiskWorkId, DiskWork)>,
+    purposes: BTreeMap<DiskWorkId, Purpose>,
+}
+
+impl WorkQueue {
+    /// Queues work.
+    pub(super) fn submit(&mut self, work: DiskWork, purpose: Purpose) {
+        self.last += 1;
+        let id = DiskWorkId(self.last);
+        self.queued.push((id, work));
+        self.purposes.insert(id, purpose);
+    }
+
+    /// Queues the removal of files. Nothing waits for it.
+    pub(super) fn remove(&mut self, files: impl IntoIterator<Item = FileName>) {
+        let mut steps: Vec<DiskStep> = files.into_iter().map(|file| DiskStep::Remove { file }).collect();
+        if !steps.is_empty() {
+            steps.push(DiskStep::SyncDirectory);
+            self.submit(DiskWork::Job(steps), Purpose::CleanUp);
+        }
+    }
+
+    /// The work queued since the last call.
+    pub(super) fn take(&mut self) -> Vec<(DiskWorkId, DiskWork)> {
+        std::mem::take(&mut self.queued)
+    }
+
+    /// Whether work was submitted that writes on in the same snapshot.
+    pub(super) fn continues(&self, purpose: &Purpose) -> bool {
+        let snapshot = |purpose: &Purpose| match purpose {
+            Purpose::Storing { step: StoringStep::Verify | StoringStep::Compare, .. } => None,
+            Purpose::Storing { attempt, .. } => Some(*attempt),
+            _ => None,
+        };
+        snapshot(purpose).is_some() && self.purposes.values().any(|other| snapshot(other) == snapshot(purpose))
+    }
+
+    /// The purpose of work that is done; `None` if its result came before.
+    pub(super) fn finish(&mut self, id: DiskWorkId) -> Option<Purpose> {
+        self.purposes.remove(&id)
+    }
+}

@@ -1,0 +1,114 @@
+//! Records that the driver appends. They gather here until a write takes them (`batches.rs`).
+
+use crate::storage::format::record::{Control, StoredEntry};
+use crate::storage::read::places::Place;
+use crate::storage::{Record, RecordNumber, Storage};
+use crate::types::{Entry, GroupId};
+
+/// A record that is in no write yet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Pending {
+    Entry {
+        group: GroupId,
+        entry: Entry,
+    },
+    /// Boxed, because some are large and entries are many.
+    Control(Box<Control>),
+    /// A copy of a live entry, whose present copy is at `from`.
+    Moved {
+        group: GroupId,
+        entry: Entry,
+        from: Place,
+    },
+}
+
+impl Pending {
+    /// What the record takes in a batch, in bytes. An estimate for a control record.
+    pub(crate) fn cost_bytes(&self) -> usize {
+        match self {
+            Self::Entry { entry, .. } | Self::Moved { entry, .. } => entry.cost_bytes(),
+            Self::Control(control) => match **control {
+                Control::Snapshot { .. } => 1024,
+                _ => 64,
+            },
+        }
+    }
+
+    /// The entry of the record, and whether it is a moved copy. `None` for a control record.
+    pub(crate) fn row(&self) -> Option<(GroupId, &Entry, bool)> {
+        match self {
+            Self::Entry { group, entry } => Some((*group, entry, false)),
+            Self::Moved { group, entry, .. } => Some((*group, entry, true)),
+            Self::Control(_) => None,
+        }
+    }
+}
+
+impl Storage {
+    /// Queues a record behind all earlier ones and returns its number. Entries get consecutive numbers, and the number
+    /// of the last one is returned.
+    ///
+    /// # Panics
+    /// The record does not fit the group's log. That is a defect of the caller, which must not reach the disk.
+    pub fn append(&mut self, record: Record) -> RecordNumber {
+        let control = match record {
+            Record::Entries { group, entries } => return self.append_entries(group, entries),
+            Record::HardState { group, state } => Control::HardState { group, state },
+            Record::Truncate { group, from } => Control::Truncate { group, from },
+            Record::Commit { group, index } => Control::Commit { group, index },
+            Record::Lineage { group, lineage } => Control::Lineage { group, lineage },
+            Record::Snapshot { group, meta, entry_one, lineage } => {
+                Control::Snapshot { group, meta, entry_one: StoredEntry::from(&entry_one), lineage }
+            }
+            Record::PeerIncarnation { identity, incarnation } => Control::PeerIncarnation { identity, incarnation },
+        };
+        self.append_control(control)
+    }
+
+    pub(in crate::storage) fn append_control(&mut self, control: Control) -> RecordNumber {
+        self.last_record.0 += 1;
+        let number = self.last_record;
+        let fits = match &control {
+            Control::Truncate { group, from } => {
+                self.forget_reads(*group, *from);
+                self.groups.get_or_default(*group).truncate(*from)
+            }
+            Control::Snapshot { group, meta, .. } => {
+                let kept = self.groups.get_or_default(*group).mark(meta.position, number);
+                if kept == Ok(false) {
+                    self.forget_reads(*group, 0);
+                }
+                kept.map(drop)
+            }
+            _ => Ok(()),
+        };
+        if let Err(what) = fits {
+            panic!("this record does not fit the log: {what}");
+        }
+        self.push_pending(Pending::Control(Box::new(control)));
+        number
+    }
+
+    fn append_entries(&mut self, group: GroupId, entries: Vec<Entry>) -> RecordNumber {
+        assert!(!entries.is_empty(), "group {group} appends no entry");
+        self.last_record.0 += entries.len() as u64;
+        let log = self.groups.get_or_default(group);
+        if let Err(what) = log.append(&entries, self.last_record) {
+            panic!("these entries do not fit the log of group {group}: {what}");
+        }
+        for entry in entries {
+            self.push_pending(Pending::Entry { group, entry });
+        }
+        self.last_record
+    }
+
+    pub(in crate::storage) fn push_pending(&mut self, pending: Pending) {
+        self.pending_bytes += pending.cost_bytes();
+        self.pending.push_back(pending);
+    }
+
+    /// The size of the records that are in no write yet, in bytes. An estimate.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes
+    }
+}

@@ -1,0 +1,338 @@
+//! One write to the log: which pending records fit, the batch that holds them, and its completion.
+//!
+//! A write is durable only when every earlier one is, too. So it is reported in the order of submission, however the
+//! disk completes it.
+
+use std::collections::BTreeSet;
+
+use super::append::Pending;
+use crate::codec;
+use crate::storage::format::batch::{self, BatchDraft, BatchHead, BatchKind, Frame};
+use crate::storage::format::names::{SnapshotKey, segment_name};
+use crate::storage::format::record::Control;
+use crate::storage::format::segment::BLOCK_BYTES;
+use crate::storage::format::state::LogChange;
+use crate::storage::read::places::{Place, Run};
+use crate::storage::work::Purpose;
+use crate::storage::{RecordNumber, Storage, StorageEvent, WriteNumber};
+use crate::types::{DiskError, DiskWork, Entry, GroupId, Index, LogData};
+
+/// A write with the mark of a snapshot takes about so many bytes.
+pub(crate) const MARK_BYTES: u64 = 2 * batch::LEAST_BYTES;
+
+/// A write that was submitted and not yet reported as durable.
+#[derive(Debug)]
+pub(crate) struct WriteInFlight {
+    number: WriteNumber,
+    /// The last record in it.
+    through: RecordNumber,
+    /// Where it ends in the segment, in bytes.
+    end: u64,
+    /// The groups whose durable index may change with it.
+    groups: BTreeSet<GroupId>,
+    moved: Vec<Move>,
+    /// The snapshot marks in it.
+    marks: Vec<(GroupId, SnapshotKey)>,
+    is_done: bool,
+}
+
+/// A moved copy of an entry. Once it is durable it becomes the present copy, if the entry is still where it was copied
+/// from.
+#[derive(Clone, Debug)]
+struct Move {
+    group: GroupId,
+    index: Index,
+    from: Place,
+    to: Place,
+    bytes: u32,
+    /// The copy, if it is as damaged as the entry.
+    damaged: Option<Entry>,
+}
+
+/// Which records fit the next write.
+pub(crate) struct Plan {
+    /// How many pending records, from the first one on.
+    pub(crate) records: usize,
+    pub(crate) frames: Vec<Frame>,
+    /// The length of the batch in bytes.
+    pub(crate) total_bytes: u64,
+}
+
+impl Plan {
+    /// A write without records. It only names the synced position.
+    pub(crate) fn watermark() -> Self {
+        Self { records: 0, frames: Vec::new(), total_bytes: batch::LEAST_BYTES }
+    }
+}
+
+impl Storage {
+    /// Makes the next write of pending records and queues it. `None` if no record is pending, or if recovery, a switch
+    /// of segments, a full disk or a failure prevents it. Records then continue to gather. The caller limits the writes
+    /// in flight.
+    pub fn write_next(&mut self) -> Option<WriteNumber> {
+        if !self.is_open() || self.pending.is_empty() {
+            return None;
+        }
+        let plan = self.plan(self.room_for_records());
+        let left_bytes = self.active.bytes - self.active.offset;
+        if left_bytes >= MARK_BYTES && left_bytes < MARK_BYTES + plan.total_bytes && self.keeps_room_for_mark() {
+            return None;
+        }
+        if plan.total_bytes > left_bytes {
+            self.begin_switch(plan.total_bytes);
+            return None;
+        }
+        Some(self.write(plan))
+    }
+
+    /// How many bytes the next write may have. On a full disk, it takes only what the active segment has left, so that it needs
+    /// no other one.
+    pub(in crate::storage) fn room_for_records(&self) -> u64 {
+        match self.switching.lacks_room {
+            true if self.keeps_room_for_mark() => (self.active.bytes - self.active.offset).saturating_sub(MARK_BYTES),
+            true => self.active.bytes - self.active.offset,
+            false => u64::MAX,
+        }
+    }
+
+    /// Whether the last room of the active segment is for the mark of a snapshot, which frees some. If the mark waits already,
+    /// the records before it come first. If a part of a spare file can give way, there is room for a short segment. Before
+    /// the first part is written, the disk may already be full.
+    pub(in crate::storage) fn keeps_room_for_mark(&self) -> bool {
+        let is_mark = |record: &Pending| match record {
+            Pending::Control(control) => matches!(**control, Control::Snapshot { .. }),
+            Pending::Entry { .. } | Pending::Moved { .. } => false,
+        };
+        self.is_ready && !self.switching.has_spare_bytes() && !self.pending.iter().any(is_mark)
+    }
+
+    /// How many writes are submitted and not yet reported as [`StorageEvent::Written`].
+    pub fn writes_in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    /// Whether the log is idle, and no batch yet names its last records as synced. The driver then calls
+    /// [`Storage::write_watermark`], so that recovery never cuts these records, even if the disk goes back to older bytes.
+    pub fn watermark_due(&self) -> bool {
+        self.is_open()
+            && !self.switching.lacks_room
+            && self.pending.is_empty()
+            && self.in_flight.is_empty()
+            && self.active.named < self.active.content_end
+    }
+
+    /// Queues an empty batch that names the synced position, if one is due.
+    pub fn write_watermark(&mut self) -> Option<WriteNumber> {
+        if !self.watermark_due() {
+            return None;
+        }
+        let plan = Plan::watermark();
+        if plan.total_bytes > self.active.bytes - self.active.offset {
+            // The checkpoint of the next segment names the synced position as well.
+            self.begin_switch(plan.total_bytes);
+            return None;
+        }
+        Some(self.write(plan))
+    }
+
+    /// As many pending records as fit one write of `room_bytes`, and at least one.
+    pub(in crate::storage) fn plan(&self, room_bytes: u64) -> Plan {
+        let mut plan = Plan::watermark();
+        let (mut rows, mut records_bytes, mut payload_bytes) = (0, 0, 0);
+        for pending in &self.pending {
+            let frame = match pending {
+                Pending::Control(control) => Some(codec::encode(&**control)),
+                Pending::Entry { .. } | Pending::Moved { .. } => None,
+            };
+            records_bytes += frame.as_ref().map_or(batch::ROW_BYTES, |body| batch::FRAME_BYTES + body.len());
+            payload_bytes += pending.row().map_or(0, |(_, entry, _)| entry.payload.len());
+            let total_bytes = batch::batch_bytes(records_bytes, payload_bytes);
+            if plan.records > 0
+                && (records_bytes + payload_bytes > self.options.batch_bytes || total_bytes > room_bytes)
+            {
+                break;
+            }
+            match frame {
+                Some(body) => plan.frames.push(Frame { rows_before: rows, body }),
+                None => rows += 1,
+            }
+            (plan.records, plan.total_bytes) = (plan.records + 1, total_bytes);
+        }
+        plan
+    }
+
+    /// Queues the write that a plan describes.
+    pub(in crate::storage) fn write(&mut self, plan: Plan) -> WriteNumber {
+        let head = BatchHead {
+            kind: BatchKind::Records,
+            sequence: self.next_sequence,
+            segment: self.active.id,
+            synced_segment: self.active.id.number,
+            synced_offset: self.active.synced,
+            incarnation: self.incarnation,
+        };
+        let total_bytes = plan.total_bytes;
+        let rows = self.pending.range(..plan.records).filter_map(Pending::row);
+        let batch = BatchDraft::new(&head, rows, &plan.frames);
+        assert_eq!(batch.total_bytes, total_bytes, "the batch does not have the planned length");
+        let offset = self.active.offset;
+        self.next_sequence += 1;
+        self.last_write.0 += 1;
+        self.active.offset += total_bytes;
+        self.continue_filling();
+        self.active.named = self.active.synced;
+        if plan.records > 0 {
+            self.active.content_end = self.active.offset;
+        }
+        let mut write = WriteInFlight {
+            number: self.last_write,
+            through: self.cut_record,
+            end: self.active.offset,
+            groups: BTreeSet::new(),
+            moved: Vec::new(),
+            marks: Vec::new(),
+            is_done: false,
+        };
+        let block = (offset / BLOCK_BYTES) as u32;
+        let blocks = (total_bytes / BLOCK_BYTES) as u32;
+        let mut place = Place { segment: self.active.id.number, block, blocks, row: 0 };
+        let mut left = plan.records;
+        while left > 0 {
+            left -= self.apply_next(left, &mut place, &mut write);
+        }
+        self.cut_record = write.through;
+        let file = segment_name(self.active.id.number);
+        let data = LogData::new(batch);
+        self.work.submit(DiskWork::WriteLog { file, offset, data }, Purpose::Write(self.last_write));
+        self.in_flight.push_back(write);
+        self.last_write
+    }
+
+    /// Applies the next pending records, at most `most`, to the state and the places. Returns how many.
+    fn apply_next(&mut self, most: usize, place: &mut Place, write: &mut WriteInFlight) -> usize {
+        if let Some(Pending::Entry { group, .. }) = self.pending.front() {
+            return self.apply_entries(*group, most, place, write);
+        }
+        let record = self.pending.pop_front().expect("a planned record is pending");
+        self.pending_bytes -= record.cost_bytes();
+        self.apply(&record, place, write);
+        1
+    }
+
+    /// Applies consecutive entries of one group, so that the group is looked up once and not for each entry.
+    fn apply_entries(&mut self, group: GroupId, most: usize, place: &mut Place, write: &mut WriteInFlight) -> usize {
+        let state = self.state.group(group);
+        let mut run: Option<Run> = None;
+        let mut count = 0;
+        let is_next = |pending: &mut Pending| matches!(pending, Pending::Entry { group: of, .. } if *of == group);
+        while count < most
+            && let Some(Pending::Entry { entry, .. }) = self.pending.pop_front_if(is_next)
+        {
+            let bytes = cost(&entry);
+            self.pending_bytes -= entry.cost_bytes();
+            let (index, term, kind) = (entry.index, entry.term, entry.kind);
+            let applied = state.apply_entry(index, term, kind, || entry);
+            assert_eq!(applied, Ok(()), "the entry was checked when it was appended");
+            let run = run.get_or_insert(Run { first: index, count: 0, place: *place, bytes: 0 });
+            run.count += 1;
+            run.bytes = run.bytes.saturating_add(bytes);
+            count += 1;
+        }
+        if let Some(run) = run {
+            place.row += run.count;
+            write.through.0 += u64::from(run.count);
+            write.groups.insert(group);
+            self.groups.get_or_default(group).places.push(run, &mut self.live);
+        }
+        count
+    }
+
+    /// Applies one control record or moved copy to the state and the places.
+    fn apply(&mut self, record: &Pending, place: &mut Place, write: &mut WriteInFlight) {
+        match record {
+            Pending::Entry { .. } => unreachable!("`apply_entries` takes these"),
+            Pending::Moved { group, entry, from } => {
+                write.moved.push(Move {
+                    group: *group,
+                    index: entry.index,
+                    from: *from,
+                    to: *place,
+                    bytes: cost(entry),
+                    damaged: (!entry.is_intact()).then(|| entry.clone()),
+                });
+                place.row += 1;
+            }
+            Pending::Control(control) => {
+                write.through.0 += 1;
+                match self.state.apply(control) {
+                    Err(what) => panic!("a record that was checked when it was appended does not fit: {what}"),
+                    Ok(LogChange::None) => {}
+                    Ok(LogChange::Truncated { group, from }) => {
+                        self.groups.get_or_default(group).places.truncate(from, &mut self.live);
+                        write.groups.insert(group);
+                    }
+                    // The entries before the mark stay readable until the driver calls `compact`.
+                    Ok(LogChange::Marked { group, .. }) => {
+                        write.groups.insert(group);
+                    }
+                    Ok(LogChange::Replaced { group }) => {
+                        self.groups.get_or_default(group).places.truncate(0, &mut self.live);
+                        write.groups.insert(group);
+                    }
+                }
+                if let Control::Snapshot { group, meta, .. } = &**control {
+                    write.marks.push((*group, SnapshotKey::from(meta)));
+                }
+            }
+        }
+    }
+
+    /// Reports every finished write that has no unfinished one before it.
+    pub(in crate::storage) fn complete_write(&mut self, number: WriteNumber, result: Result<(), DiskError>) {
+        if let Err(error) = result {
+            return self.fail(error.into());
+        }
+        if self.failure.is_some() {
+            return;
+        }
+        if let Some(write) = self.in_flight.iter_mut().find(|write| write.number == number) {
+            write.is_done = true;
+        }
+        while let Some(write) = self.in_flight.pop_front_if(|write| write.is_done) {
+            self.written(write);
+        }
+        self.advance_switch();
+    }
+
+    fn written(&mut self, write: WriteInFlight) {
+        self.active.synced = write.end;
+        for (group, key) in write.marks {
+            self.groups.get_or_default(group).marked = Some(key);
+        }
+        for copy in write.moved {
+            let log = self.groups.get_or_default(copy.group);
+            if log.places.place(copy.index) == Some(copy.from) {
+                log.places.set(copy.index, copy.to, copy.bytes, &mut self.live);
+                if log.places.damaged.note_copy(copy.index, copy.damaged.as_ref()) {
+                    self.report_damage(copy.group);
+                }
+            }
+            self.reads.moved(copy.group);
+        }
+        let mut groups = Vec::with_capacity(write.groups.len());
+        for group in write.groups {
+            let log = self.groups.get_or_default(group);
+            log.written(write.through);
+            groups.push((group, log.durable()));
+        }
+        if !self.is_ready && write.through >= RecordNumber(1) {
+            self.is_ready = true;
+            self.events.push(StorageEvent::Ready);
+        }
+        self.events.push(StorageEvent::Written { number: write.number, through: write.through, groups });
+    }
+}
+
+fn cost(entry: &Entry) -> u32 {
+    u32::try_from(entry.cost_bytes()).unwrap_or(u32::MAX)
+}

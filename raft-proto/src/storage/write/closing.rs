@@ -1,0 +1,59 @@
+//! Closing the log. The manifest then records where the log ends, so that the next open knows that everything before
+//! this end was durable (docs/disk-format.md, *Closing*).
+
+use super::batches::Plan;
+use crate::storage::Storage;
+use crate::storage::work::Purpose;
+
+/// The stages of closing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Closing {
+    /// The log is open.
+    #[default]
+    No,
+    /// The log takes no more writes. It waits for those in flight, and for a change of the manifest.
+    Begun,
+    /// The manifest that records the end is being written.
+    Recording,
+    /// The end is recorded.
+    Done,
+}
+
+impl Storage {
+    /// Closes the log. Drops records that are in no write yet, waits for the writes in flight, and records the end of
+    /// the log. The driver continues with the work until [`Storage::is_closed`].
+    pub fn close(&mut self) {
+        if self.closing == Closing::No {
+            self.closing = Closing::Begun;
+            self.pending.clear();
+            self.pending_bytes = 0;
+            self.advance_close();
+        }
+    }
+
+    /// Whether closing is done. If the log is still being recovered, has failed, or cannot write because the system
+    /// lacks something, closing ends without recording an end. The next open then recovers the log as after a crash.
+    pub fn is_closed(&self) -> bool {
+        let is_needed = |purpose: &Purpose| matches!(purpose, Purpose::Write(_) | Purpose::Segment | Purpose::Manifest);
+        let cannot_end = self.failure.is_some() || self.switching.is_opening() || self.retries.has_undone(is_needed);
+        self.closing == Closing::Done || (self.closing != Closing::No && cannot_end)
+    }
+
+    /// Takes the next step of closing, unless the log waits for something.
+    pub(in crate::storage) fn advance_close(&mut self) {
+        if self.closing != Closing::Begun || !self.in_flight.is_empty() || self.is_closed() {
+            return;
+        }
+        if !self.switching.may_end() {
+            return;
+        }
+        let watermark = Plan::watermark();
+        let has_room = watermark.total_bytes <= self.active.bytes - self.active.offset;
+        if self.active.named < self.active.content_end && has_room {
+            self.write(watermark);
+            return;
+        }
+        self.closing = Closing::Recording;
+        self.record_end();
+    }
+}

@@ -1,0 +1,653 @@
+//! The switch to the next segment, the spare files that it needs, and the manifest.
+//!
+//! A switch takes these steps. Each waits until the one before it is durable.
+//!
+//! 1. Stop writing, and wait for all writes in flight. New records continue to gather.
+//! 2. Write the header and the checkpoint of the next segment into a spare file, and give it its name.
+//! 3. Write a manifest that names the next segment, and no longer names old segments without live entries.
+//! 4. Write again. Turn the old segments into spare files, or remove them.
+
+use std::collections::VecDeque;
+
+use super::batches::MARK_BYTES;
+use super::closing::Closing;
+use crate::storage::format::batch::{self, BatchHead, BatchKind, Frame};
+use crate::storage::format::manifest::{LiveSegment, Refused};
+use crate::storage::format::names::{segment_name, spare_name};
+use crate::storage::format::segment::{BLOCK_BYTES, SegmentId, encode_header};
+use crate::storage::work::Purpose;
+use crate::storage::{Storage, StorageEvent};
+use crate::types::{DiskError, DiskStep, DiskWork, FileName, Identity, Lack, Lacking};
+
+/// A spare file is filled in pieces of this many bytes, so that log writes and other jobs need not wait long
+/// for the disk.
+const FILL_BYTES: u64 = 256 << 10;
+
+/// The spare file is full when the log has used this part of what was left of the active segment. So an idle log leaves the
+/// disk alone, also after a restart.
+const FULL_AFTER: (u64, u64) = (4, 5);
+
+/// The length of the next segment in bytes, about, if the disk has no room for a whole one. Records that need little room
+/// fit it, such as votes and the marks of snapshots.
+const SHORT_BYTES: u64 = 48 << 10;
+
+/// The most spare files. A snapshot frees several segments at once. Each one that is used again saves filling a new
+/// file, which would double what a busy log writes.
+pub(crate) const MAX_SPARES: usize = 4;
+
+/// The segment that writes go to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ActiveSegment {
+    pub(crate) id: SegmentId,
+    /// Its length in bytes.
+    pub(crate) bytes: u64,
+    /// Where the next batch goes.
+    pub(crate) offset: u64,
+    /// Everything below this offset is durable.
+    pub(crate) synced: u64,
+    /// The highest synced offset that a batch names.
+    pub(crate) named: u64,
+    /// Where the last batch that is not a watermark ends.
+    pub(crate) content_end: u64,
+}
+
+impl ActiveSegment {
+    /// Before the first segment is made: takes no batch.
+    pub(crate) fn none() -> Self {
+        Self { id: SegmentId::NONE, bytes: 0, offset: 0, synced: 0, named: 0, content_end: 0 }
+    }
+}
+
+/// The switch, the spare files and the manifest that are under way.
+#[derive(Debug, Default)]
+pub(crate) struct Switching {
+    stage: Stage,
+    /// Spare files that are ready to become the next segment, and their lengths.
+    ready: VecDeque<(FileName, u64)>,
+    /// The spare file that is being filled.
+    filling: Option<Filling>,
+    /// Dead segments that are being renamed to spare files.
+    recycling: Vec<(FileName, u64)>,
+    next_spare: u64,
+    /// The disk had no room for something, and there were not enough spare files since. So it is not certain that there is a
+    /// next segment. Until then, the spare files give way to all other work, and entries leave the rest of the active
+    /// segment to votes and to records that free room.
+    pub(crate) lacks_room: bool,
+    /// What to do when the next manifest is durable.
+    goals: Vec<Goal>,
+    /// What to do when the manifest that is being written is durable.
+    goals_under_way: Option<Vec<Goal>>,
+    /// Whether the segments that the manifest names are durable. No manifest may be written before.
+    is_recovered: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Stage {
+    /// The directory is being recovered or created.
+    #[default]
+    Opening,
+    /// The log takes writes.
+    Idle,
+    /// The segment is full. The switch waits for writes in flight or for a spare file. The next batch needs `need`
+    /// bytes.
+    Draining { need: u64 },
+    /// The next segment is being written. Its first batch goes to `offset`.
+    Segment { next: LiveSegment, offset: u64 },
+    /// The manifest that names the next segment is being written.
+    Manifest,
+}
+
+#[derive(Debug)]
+struct Filling {
+    file: FileName,
+    filled: u64,
+    bytes: u64,
+    /// Where the log was in the active segment when this began.
+    since: u64,
+    /// The next piece is being written.
+    is_under_way: bool,
+    /// The file is removed once that piece is written.
+    is_given_up: bool,
+}
+
+impl Filling {
+    /// How many bytes should be filled by now, plus one piece.
+    fn goal(&mut self, active: &ActiveSegment) -> u64 {
+        // The log may be in the next segment now.
+        self.since = self.since.min(active.offset);
+        let (written, left) = (active.offset - self.since, active.bytes - self.since);
+        FILL_BYTES + self.bytes * written / left.max(1) * FULL_AFTER.1 / FULL_AFTER.0
+    }
+
+    fn next_piece(&self, directory: Identity) -> DiskWork {
+        let (file, offset) = (self.file.clone(), self.filled);
+        let length = (self.bytes - offset).min(FILL_BYTES);
+        let mut steps = vec![match offset {
+            0 => DiskStep::CreateBlank { file: file.clone(), length },
+            _ => DiskStep::WriteBlank { file: file.clone(), offset, length },
+        }];
+        // One sync at the end is enough, and each one would hold up the writes to the log. The header then tells the next
+        // open that the file is filled.
+        if offset + length == self.bytes {
+            let data = encode_header(SegmentId::NONE, directory, self.bytes).into();
+            steps.extend([DiskStep::Sync { file: file.clone() }, DiskStep::Write { file, offset: 0, data }]);
+        }
+        DiskWork::Job(steps)
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Goal {
+    /// What recovery kept is durable. Remove these files, and start to write.
+    Recovered { leftovers: Vec<FileName> },
+    /// The switch is done. Recycle these dead segments, and start to write.
+    Switched { dead: Vec<LiveSegment> },
+    /// The disk was full, and these segments are dead. Recycle them.
+    Released { dead: Vec<LiveSegment> },
+    /// The directory is refused. Report it.
+    Refused,
+    /// A promise is recorded. Report it.
+    Promise,
+    /// The end of the log is recorded. The log is closed.
+    Closed,
+}
+
+impl Switching {
+    /// Whether the log takes writes.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.stage == Stage::Idle
+    }
+
+    /// Whether the directory is still being recovered or created.
+    pub(crate) fn is_opening(&self) -> bool {
+        self.stage == Stage::Opening
+    }
+
+    /// Whether the end of the log can be recorded: no next segment is being written.
+    pub(crate) fn may_end(&self) -> bool {
+        matches!(self.stage, Stage::Idle | Stage::Draining { .. })
+    }
+
+    /// Whether spare files take room, which they can give to other work.
+    pub(crate) fn has_spare_bytes(&self) -> bool {
+        !self.ready.is_empty() || self.filling.as_ref().is_some_and(|filling| filling.filled > 0)
+    }
+
+    /// Whether dead segments become spare files.
+    fn is_recycling(&self) -> bool {
+        let is_released = |goal: &Goal| matches!(goal, Goal::Released { .. });
+        !self.recycling.is_empty() || self.goals.iter().chain(self.goals_under_way.iter().flatten()).any(is_released)
+    }
+
+    /// Forgets a spare file that was given up while a piece of it was written. Returns whether there was one.
+    pub(crate) fn drop_given_up(&mut self) -> bool {
+        self.filling.take_if(|filling| filling.is_given_up).is_some()
+    }
+
+    /// Takes over a spare file that recovery found.
+    pub(crate) fn adopt_spare(&mut self, file: FileName, bytes: u64) {
+        let number = file.0.strip_prefix("spare-").and_then(|number| number.parse::<u64>().ok());
+        self.next_spare = self.next_spare.max(number.map_or(0, |number| number.saturating_add(1)));
+        self.ready.push_back((file, bytes));
+    }
+}
+
+impl Storage {
+    /// Creates the first segment of a new directory.
+    pub(in crate::storage) fn create_first_segment(&mut self) {
+        let (file, bytes) = (self.next_spare_name(), self.options.segment_bytes);
+        self.submit_segment(0, file, bytes, true);
+    }
+
+    /// Writes the manifest, now that what recovery kept is durable.
+    pub(in crate::storage) fn recovered(&mut self, leftovers: Vec<FileName>) {
+        self.switching.is_recovered = true;
+        self.switching.goals.push(Goal::Recovered { leftovers });
+        self.pump_manifest();
+    }
+
+    /// Starts a switch, because the active segment has no room for a batch of `need` bytes.
+    pub(in crate::storage) fn begin_switch(&mut self, need: u64) {
+        self.switching.stage = Stage::Draining { need };
+        self.ensure_spare();
+        self.advance_switch();
+    }
+
+    /// Continues a switch, unless it waits for something.
+    pub(in crate::storage) fn advance_switch(&mut self) {
+        let Stage::Draining { need } = self.switching.stage else { return };
+        if self.closing != Closing::No || self.failure.is_some() || !self.in_flight.is_empty() {
+            return;
+        }
+        if self.has_enough_spares()
+            && let Some((file, bytes)) = self.switching.ready.pop_front()
+        {
+            self.submit_segment(need, file, bytes, false);
+            return;
+        }
+        self.release_dead_segments();
+        if self.switching.lacks_room && !self.switching.is_recycling() {
+            if self.can_continue() {
+                self.switching.stage = Stage::Idle;
+                return;
+            }
+            self.give_way();
+            let (file, bytes) = (self.next_spare_name(), self.options.segment_bytes.min(SHORT_BYTES));
+            self.submit_segment(need, file, bytes, true);
+        }
+    }
+
+    /// Whether the active segment has room for some of the records that wait, though not for all of a write. Copies of
+    /// entries that needed the next segment may have given way.
+    fn can_continue(&self) -> bool {
+        self.plan(self.room_for_records()).total_bytes <= self.active.bytes - self.active.offset
+    }
+
+    /// The disk has no room for something. Copies of entries, which would free the oldest segment, give way: a snapshot frees
+    /// more, and its mark would wait behind them.
+    fn lack_room(&mut self) {
+        self.switching.lacks_room = true;
+        self.give_up_moves();
+    }
+
+    /// Removes the spare files, so that other work has their room. Returns whether there were any.
+    pub(in crate::storage) fn give_way(&mut self) -> bool {
+        self.lack_room();
+        let switching = &mut self.switching;
+        let mut files: Vec<FileName> = switching.ready.drain(..).map(|(file, _)| file).collect();
+        let is_waiting = self.retries.cancel(&Purpose::Fill);
+        if let Some(filling) = switching.filling.take_if(|filling| is_waiting || !filling.is_under_way) {
+            // A first piece that waits may have created the file.
+            files.extend(Some(filling.file).filter(|_| filling.filled > 0 || is_waiting));
+        } else if let Some(filling) = switching.filling.as_mut().filter(|filling| !filling.is_given_up) {
+            filling.is_given_up = true;
+            files.push(filling.file.clone());
+        }
+        let has_any = !files.is_empty();
+        self.work.remove(files);
+        has_any
+    }
+
+    /// Writes the next segment's header and checkpoint into `file` and gives it its name.
+    fn submit_segment(&mut self, need: u64, file: FileName, file_bytes: u64, is_new: bool) {
+        let mut nonce = [0; 16];
+        self.random.fill(&mut nonce);
+        let number = self.active.id.number.checked_add(1).expect("the log never needs 2^32 segments");
+        let id = SegmentId { number, nonce };
+        let frames: Vec<Frame> = self.state.frames().into_iter().map(|body| Frame { rows_before: 0, body }).collect();
+        let head = BatchHead {
+            kind: BatchKind::Checkpoint,
+            sequence: self.next_sequence,
+            segment: id,
+            synced_segment: self.active.id.number,
+            synced_offset: self.active.synced,
+            incarnation: self.incarnation,
+        };
+        let checkpoint = batch::encode(&head, std::iter::empty(), &frames);
+        let offset = BLOCK_BYTES + checkpoint.len() as u64;
+        let bytes = file_bytes.max(offset + need).next_multiple_of(BLOCK_BYTES);
+        let mut data = encode_header(id, self.manifest.identity, bytes);
+        data.extend_from_slice(checkpoint.as_slice());
+
+        let mut steps = Vec::new();
+        if is_new {
+            steps.push(DiskStep::CreateBlank { file: file.clone(), length: bytes });
+        } else if bytes > file_bytes {
+            let length = bytes - file_bytes;
+            steps.push(DiskStep::WriteBlank { file: file.clone(), offset: file_bytes, length });
+        }
+        if !steps.is_empty() {
+            // The header says that the file is filled.
+            steps.push(DiskStep::Sync { file: file.clone() });
+        }
+        steps.push(DiskStep::Write { file: file.clone(), offset: 0, data: data.into() });
+        steps.push(DiskStep::Sync { file: file.clone() });
+        steps.push(DiskStep::Rename { from: file.clone(), to: segment_name(number) });
+        steps.push(DiskStep::SyncDirectory);
+        self.work.submit(DiskWork::Job(steps), Purpose::Segment);
+        let next = LiveSegment { number, nonce, bytes, first_sequence: self.next_sequence, end: None };
+        self.switching.stage = Stage::Segment { next, offset };
+    }
+
+    /// The disk has no room for the next segment. If that is long because many records wait, makes one for the first of them
+    /// only. The others may free some room, such as the mark of a snapshot. Returns whether it does.
+    pub(in crate::storage) fn shorten_segment(&mut self, lacking: &Lacking) -> bool {
+        let (Stage::Segment { next, offset }, DiskWork::Job(steps)) = (&self.switching.stage, &lacking.rest) else {
+            return false;
+        };
+        let (file, file_bytes, is_new) = match steps.first() {
+            Some(DiskStep::WriteBlank { file, offset, .. }) => (file.clone(), *offset, false),
+            Some(DiskStep::CreateBlank { file, .. }) => (file.clone(), 0, true),
+            _ => return false,
+        };
+        let need = self.plan(0).total_bytes + if self.keeps_room_for_mark() { MARK_BYTES } else { 0 };
+        if lacking.what != Lack::Room || next.bytes <= file_bytes.max(offset + need) {
+            return false;
+        }
+        self.submit_segment(need, file, file_bytes, is_new);
+        true
+    }
+
+    pub(in crate::storage) fn complete_segment(&mut self, result: Result<(), DiskError>) {
+        let Stage::Segment { next, offset } = std::mem::take(&mut self.switching.stage) else { return };
+        if let Err(error) = result {
+            return self.fail(error.into());
+        }
+        if let Some(closed) = self.manifest.segments.last_mut() {
+            closed.end = Some(self.active.offset);
+        }
+        self.active = ActiveSegment {
+            id: next.id(),
+            bytes: next.bytes,
+            offset,
+            synced: offset,
+            named: offset,
+            content_end: offset,
+        };
+        self.next_sequence += 1;
+        self.manifest.segments.push(next);
+        let dead = self.take_dead();
+        self.switching.is_recovered = true;
+        self.switching.stage = Stage::Manifest;
+        self.switching.goals.push(Goal::Switched { dead });
+        self.pump_manifest();
+    }
+
+    /// Takes the oldest segments out of the manifest, as far as they have no live entries. No write may be in flight: if a
+    /// crash lost the record that made an entry dead, the log would still need the entry.
+    fn take_dead(&mut self) -> Vec<LiveSegment> {
+        assert!(self.in_flight.is_empty(), "a write is in flight");
+        let (active, live) = (self.active.id.number, &self.live);
+        let is_dead = |segment: &&LiveSegment| segment.number != active && live.is_dead(segment.number);
+        let count = self.manifest.segments.iter().take_while(is_dead).count();
+        self.manifest.segments.drain(..count).collect()
+    }
+
+    /// If the disk has no room for a spare file or for the next segment, uses dead segments at once. They would else wait for
+    /// the next switch, which waits for that room.
+    pub(in crate::storage) fn release_dead_segments(&mut self) {
+        let has_no_room = match self.switching.stage {
+            Stage::Idle | Stage::Draining { .. } => {
+                self.switching.lacks_room || self.retries.waits_for_room(&Purpose::Fill)
+            }
+            Stage::Segment { .. } => self.retries.waits_for_room(&Purpose::Segment),
+            Stage::Opening | Stage::Manifest => false,
+        };
+        if !has_no_room || self.closing != Closing::No || !self.in_flight.is_empty() {
+            return;
+        }
+        let dead = self.take_dead();
+        if dead.is_empty() {
+            return;
+        }
+        // What is filled of the spare file may be the room that the manifest needs.
+        self.give_way();
+        self.switching.goals.push(Goal::Released { dead });
+        self.pump_manifest();
+    }
+
+    fn pump_manifest(&mut self) {
+        let switching = &mut self.switching;
+        if !switching.is_recovered || switching.goals_under_way.is_some() || switching.goals.is_empty() {
+            return;
+        }
+        switching.goals_under_way = Some(std::mem::take(&mut switching.goals));
+        self.work.submit(DiskWork::Job(self.manifest.replace()), Purpose::Manifest);
+    }
+
+    pub(in crate::storage) fn complete_manifest(&mut self, result: Result<(), DiskError>) {
+        if let Err(error) = result {
+            return self.fail(error.into());
+        }
+        for goal in self.switching.goals_under_way.take().unwrap_or_default() {
+            match goal {
+                Goal::Recovered { leftovers } => {
+                    self.work.remove(leftovers);
+                    self.resume();
+                }
+                Goal::Switched { dead } => {
+                    self.recycle(dead);
+                    self.resume();
+                }
+                Goal::Released { dead } => {
+                    self.recycle(dead);
+                    // If none of them has the length of a spare file, there is room for one now. The next segment comes first.
+                    if !matches!(self.switching.stage, Stage::Segment { .. }) {
+                        self.ensure_spare();
+                    }
+                }
+                Goal::Refused => self.events.push(StorageEvent::DirectoryRefused),
+                Goal::Promise => self.events.push(StorageEvent::Promised),
+                Goal::Closed => self.closing = Closing::Done,
+            }
+        }
+        self.pump_manifest();
+    }
+
+    /// Takes writes again. The first write after an open makes its incarnation durable.
+    fn resume(&mut self) {
+        self.switching.stage = Stage::Idle;
+        self.ensure_spare();
+        if !self.is_ready && self.in_flight.is_empty() {
+            self.write_next();
+        }
+    }
+
+    /// Turns dead segments into spare files, or removes them if there are enough. No manifest names them any more.
+    fn recycle(&mut self, dead: Vec<LiveSegment>) {
+        let mut steps = Vec::new();
+        let mut purpose = Purpose::CleanUp;
+        for segment in dead {
+            let file = segment_name(segment.number);
+            let spares = self.switching.ready.len() + self.switching.recycling.len();
+            if spares < MAX_SPARES && segment.bytes == self.options.segment_bytes {
+                let to = self.next_spare_name();
+                self.switching.recycling.push((to.clone(), segment.bytes));
+                purpose = Purpose::Recycle;
+                steps.push(DiskStep::Rename { from: file, to });
+            } else {
+                steps.push(DiskStep::Remove { file });
+            }
+        }
+        if !steps.is_empty() {
+            steps.push(DiskStep::SyncDirectory);
+            self.work.submit(DiskWork::Job(steps), purpose);
+        }
+    }
+
+    pub(in crate::storage) fn complete_recycle(&mut self, result: Result<(), DiskError>) {
+        let recycled = std::mem::take(&mut self.switching.recycling);
+        // If it failed, another spare file is filled, and the next open removes what is left.
+        if result.is_ok() {
+            self.switching.ready.extend(recycled);
+        }
+        self.ensure_spare();
+        self.advance_switch();
+    }
+
+    /// Whether a spare file is ready to become the next segment. A log that is longer than planned needs a second one, which
+    /// stays. Else the next segment could take the last room of the disk, and no file could give way to a snapshot.
+    fn has_enough_spares(&self) -> bool {
+        let bytes: u64 = self.manifest.segments.iter().map(|segment| segment.bytes).sum();
+        self.switching.ready.len() > usize::from(bytes > self.options.planned_bytes)
+    }
+
+    /// Starts to fill a spare file if there are not enough. If there are, the log has room.
+    fn ensure_spare(&mut self) {
+        let is_coming = self.switching.filling.is_some() || self.switching.is_recycling();
+        if self.has_enough_spares() {
+            self.switching.lacks_room = false;
+        } else if !is_coming && self.failure.is_none() {
+            self.switching.filling = Some(self.new_filling());
+        }
+        self.continue_filling();
+    }
+
+    /// After a lack of room: fills a spare file again, unless a snapshot needs the room.
+    pub(in crate::storage) fn fill_again(&mut self) {
+        let may_fill = matches!(self.switching.stage, Stage::Idle | Stage::Draining { .. });
+        if self.switching.lacks_room && may_fill && self.closing == Closing::No {
+            self.ensure_spare();
+        }
+    }
+
+    /// Writes the next piece of the spare file if the log has come far enough, or waits for the file.
+    pub(in crate::storage) fn continue_filling(&mut self) {
+        if self.switching.lacks_room && self.snapshots.is_storing() {
+            return;
+        }
+        let is_awaited = matches!(self.switching.stage, Stage::Draining { .. }) || self.switching.lacks_room;
+        let Some(filling) = &mut self.switching.filling else { return };
+        if !filling.is_under_way && (is_awaited || filling.filled < filling.goal(&self.active)) {
+            filling.is_under_way = true;
+            self.work.submit(filling.next_piece(self.manifest.identity), Purpose::Fill);
+        }
+    }
+
+    pub(in crate::storage) fn complete_fill(&mut self, result: Result<(), DiskError>) {
+        if self.closing != Closing::No || self.switching.drop_given_up() {
+            return;
+        }
+        let Some(filling) = &mut self.switching.filling else { return };
+        if let Err(error) = result {
+            // A spare file holds nothing, so the failure does not matter. Try another file later.
+            self.work.remove([filling.file.clone()]);
+            let filling = Filling { is_under_way: true, ..self.new_filling() };
+            let rest = filling.next_piece(self.manifest.identity);
+            self.switching.filling = Some(filling);
+            return self.fill_later(Lacking { what: Lack::Spare, error, rest });
+        }
+        filling.filled += (filling.bytes - filling.filled).min(FILL_BYTES);
+        filling.is_under_way = false;
+        if filling.filled < filling.bytes {
+            return self.continue_filling();
+        }
+        if let Some(Filling { file, bytes, .. }) = self.switching.filling.take() {
+            self.switching.ready.push_back((file, bytes));
+        }
+        self.ensure_spare();
+        self.advance_switch();
+    }
+
+    /// The next piece of the spare file cannot be written now.
+    pub(in crate::storage) fn fill_later(&mut self, lacking: Lacking) {
+        if self.switching.drop_given_up() {
+            return self.retries.ended(&Purpose::Fill);
+        }
+        let has_no_room = matches!(lacking.what, Lack::Room | Lack::Length);
+        if has_no_room && !self.has_enough_spares() {
+            self.lack_room();
+        }
+        self.postpone(lacking, Purpose::Fill);
+        self.advance_switch();
+    }
+
+    fn new_filling(&mut self) -> Filling {
+        let file = self.next_spare_name();
+        let (bytes, since) = (self.options.segment_bytes, self.active.offset);
+        Filling { file, filled: 0, bytes, since, is_under_way: false, is_given_up: false }
+    }
+
+    fn next_spare_name(&mut self) -> FileName {
+        self.switching.next_spare += 1;
+        spare_name(self.switching.next_spare)
+    }
+
+    /// Refuses the directory: every later open fails with this reason, until an operator accepts the risk
+    /// ([`Storage::admit_group`]). `incarnation` is the number of the one that the directory lacks.
+    /// [`StorageEvent::DirectoryRefused`] follows when that is durable.
+    pub fn refuse_directory(&mut self, reason: String, incarnation: u64) {
+        self.manifest.refused = Some(Refused { reason, incarnation });
+        self.switching.goals.push(Goal::Refused);
+        self.pump_manifest();
+    }
+
+    pub(in crate::storage) fn record_promise(&mut self) {
+        self.switching.goals.push(Goal::Promise);
+        self.pump_manifest();
+    }
+
+    /// Whether every call of [`Storage::promise`] is durable.
+    pub fn is_promise_durable(&self) -> bool {
+        !self
+            .switching
+            .goals
+            .iter()
+            .chain(self.switching.goals_under_way.iter().flatten())
+            .any(|goal| *goal == Goal::Promise)
+    }
+
+    /// Whether the directory is refused.
+    pub fn is_directory_refused(&self) -> bool {
+        self.manifest.refused.is_some()
+    }
+
+    /// Records the end of the log in the manifest. Nothing may be written behind it any more.
+    pub(in crate::storage) fn record_end(&mut self) {
+        if let Some(last) = self.manifest.segments.last_mut() {
+            last.end = Some(self.active.offset);
+        }
+        self.switching.goals.push(Goal::Closed);
+        self.pump_manifest();
+    }
+
+    /// The length of all batches in live segments, in bytes.
+    pub fn log_bytes(&self) -> u64 {
+        self.manifest.segments.iter().map(|segment| segment.end.unwrap_or(self.active.offset)).sum()
+    }
+
+    /// Whether the log has room for entries. `false` while a full disk prevents a write, or the next segment. The rest of the
+    /// active one is then for votes, truncations and the marks of snapshots. Storage tries again by itself
+    /// ([`Storage::tick`]).
+    pub fn has_room(&self) -> bool {
+        let is_near_end = self.active.bytes - self.active.offset < self.options.segment_bytes / 4;
+        let is_needed = |purpose: &Purpose| match purpose {
+            // Writing a spare file failed for another cause than room. The log continues in the active segment until that ends.
+            Purpose::Fill => is_near_end,
+            Purpose::Write(_) | Purpose::Recovery | Purpose::Segment | Purpose::Manifest => true,
+            _ => false,
+        };
+        !self.switching.lacks_room && !self.retries.lack_room(is_needed)
+    }
+
+    /// Whether storage is finding out if a full disk has room again: it fills a spare file. A snapshot that begins ends that.
+    pub fn is_probing_room(&self) -> bool {
+        let is_written = |filling: &Filling| filling.is_under_way && !filling.is_given_up;
+        self.switching.lacks_room
+            && self.switching.filling.as_ref().is_some_and(is_written)
+            && !self.retries.has_undone(|purpose| *purpose == Purpose::Fill)
+    }
+
+    /// Reports a change of [`Storage::has_room`].
+    pub(in crate::storage) fn note_room(&mut self) {
+        let has_room = self.has_room();
+        if has_room != self.has_room {
+            self.has_room = has_room;
+            self.events.push(StorageEvent::Room { has_room });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_spare_file_is_filled_as_fast_as_the_log_grows() {
+        const SEGMENT: u64 = 64 << 20;
+        let id = SegmentId { number: 1, nonce: [1; 16] };
+        let at = |offset| ActiveSegment { id, bytes: SEGMENT, offset, synced: 0, named: 0, content_end: 0 };
+        for since in [4096, SEGMENT / 2, SEGMENT - (1 << 20), SEGMENT] {
+            let file = spare_name(1);
+            let mut filling =
+                Filling { file, filled: 0, bytes: SEGMENT, since, is_under_way: false, is_given_up: false };
+            assert_eq!(filling.goal(&at(since)), FILL_BYTES, "an idle log needs one piece");
+            let half = since + (SEGMENT - since) / 2;
+            assert!((SEGMENT / 2..SEGMENT).contains(&filling.goal(&at(half))) || since == SEGMENT);
+            assert!(filling.goal(&at(SEGMENT)) > SEGMENT || since == SEGMENT);
+            // The log continues in the next segment, and needs another one at its end.
+            assert_eq!(filling.goal(&at(4096)), FILL_BYTES);
+            assert!(filling.goal(&at(SEGMENT)) > SEGMENT);
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! The commands of one entry: their bytes one after another, then a table of their lengths.
+//!
+//! An entry holds many commands, and every one of them has a *revision*. The commands are put together once, when a host
+//! proposes them, and taken apart once, before the state machine applies them. Between the two, everything works on
+//! entries.
+//!
+//! ```text
+//! | command | command | ... | length (u32) | length (u32) | ... | how many (u32) |
+//! ```
+//!
+//! All numbers are little-endian. If the highest bit of a length is set, the command belongs to a session, and begins
+//! with its [`SessionKey`], which the length includes.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::types::SessionKey;
+
+/// The bit in a length that says that the command begins with a session key.
+const IN_SESSION: u32 = 1 << 31;
+
+/// The bytes of a length, and of the count.
+const WORD_BYTES: usize = 4;
+
+/// Commands that gather for one entry.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CommandsBuilder {
+    bytes: Vec<u8>,
+    lengths: Vec<u32>,
+}
+
+impl CommandsBuilder {
+    /// The most bytes of an entry that holds several commands. It fits one frame. A longer command has an entry of its
+    /// own.
+    pub const MOST_BYTES: usize = 96 << 10;
+
+    /// What a command adds to an entry, in bytes.
+    pub fn cost_bytes(key: Option<&SessionKey>, command: &[u8]) -> usize {
+        let key_bytes = if key.is_some() { SessionKey::BYTES } else { 0 };
+        key_bytes + command.len() + WORD_BYTES
+    }
+
+    /// Whether this many bytes of further commands fit. Any command fits an empty entry.
+    pub fn has_room(&self, more_bytes: usize) -> bool {
+        self.lengths.is_empty() || self.payload_bytes() + more_bytes <= Self::MOST_BYTES
+    }
+
+    /// Whether the last command has a session like this one, or has none either.
+    pub fn accepts(&self, key: Option<&SessionKey>) -> bool {
+        self.lengths.last().is_none_or(|last| (last & IN_SESSION != 0) == key.is_some())
+    }
+
+    /// Reserves memory for `more` commands that cost this many bytes together.
+    pub fn reserve(&mut self, more: usize, more_bytes: usize) {
+        self.bytes.reserve(more_bytes + WORD_BYTES);
+        self.lengths.reserve(more);
+    }
+
+    /// Adds a command. Copies it.
+    ///
+    /// # Panics
+    /// If the command is longer than 2 GiB. The limit for commands is far below.
+    #[inline]
+    pub fn push(&mut self, key: Option<&SessionKey>, command: &[u8]) {
+        let start = self.bytes.len();
+        if let Some(key) = key {
+            key.write(&mut self.bytes);
+        }
+        self.bytes.extend_from_slice(command);
+        let length = u32::try_from(self.bytes.len() - start).ok().filter(|length| length & IN_SESSION == 0);
+        let length = length.expect("a command is shorter than 2 GiB");
+        self.lengths.push(if key.is_some() { length | IN_SESSION } else { length });
+    }
+
+    /// How many commands there are.
+    pub fn count(&self) -> u32 {
+        u32::try_from(self.lengths.len()).expect("a command takes memory, and there is less than that")
+    }
+
+    /// The length of the payload, in bytes.
+    pub fn payload_bytes(&self) -> usize {
+        self.bytes.len() + (self.lengths.len() + 1) * WORD_BYTES
+    }
+
+    /// The payload of the entry.
+    pub fn into_payload(mut self) -> Bytes {
+        let count = self.count();
+        self.bytes.reserve_exact((self.lengths.len() + 1) * WORD_BYTES);
+        for word in self.lengths.iter().chain(&[count]) {
+            self.bytes.extend_from_slice(&word.to_le_bytes());
+        }
+        // The payload stays in memory until it is applied everywhere.
+        if self.bytes.capacity() > self.bytes.len() + self.bytes.len() / 4 {
+            self.bytes.shrink_to_fit();
+        }
+        self.bytes.into()
+    }
+}
+
+/// One command in a payload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PackedCommand {
+    /// The key, if the command belongs to a session.
+    pub key: Option<SessionKey>,
+    /// Where the bytes of the command are in the payload, without the key.
+    pub range: Range<usize>,
+}
+
+/// The commands in a payload whose table is right.
+#[derive(Clone, Copy, Debug)]
+pub struct Commands<'a> {
+    payload: &'a [u8],
+    /// The lengths.
+    table: &'a [[u8; WORD_BYTES]],
+}
+
+impl<'a> Commands<'a> {
+    /// Reads the table of a payload; `None` if the lengths do not add up to the payload, or if there is no command.
+    pub fn read(payload: &'a [u8]) -> Option<Self> {
+        let (rest, count) = payload.split_last_chunk::<WORD_BYTES>()?;
+        let table_bytes = (u32::from_le_bytes(*count) as usize).checked_mul(WORD_BYTES).filter(|&bytes| bytes > 0)?;
+        let (commands, table) = rest.split_at_checked(rest.len().checked_sub(table_bytes)?)?;
+        let (table, _) = table.as_chunks::<WORD_BYTES>();
+        let mut total = 0;
+        for word in table {
+            let word = u32::from_le_bytes(*word);
+            let length = (word & !IN_SESSION) as usize;
+            if word & IN_SESSION != 0 && length < SessionKey::BYTES {
+                return None;
+            }
+            total += length;
+        }
+        (total == commands.len()).then_some(Self { payload, table })
+    }
+
+    /// Whether all commands in a payload belong to sessions. Its table must be right.
+    pub fn are_in_sessions(payload: &[u8]) -> bool {
+        let Some((rest, count)) = payload.split_last_chunk::<WORD_BYTES>() else { return false };
+        let table = rest.rchunks_exact(WORD_BYTES).take(u32::from_le_bytes(*count) as usize);
+        let mut words = table.map(|word| u32::from_le_bytes(word.try_into().expect("a word")));
+        words.all(|word| word & IN_SESSION != 0)
+    }
+
+    /// How many commands there are; at least 1.
+    pub fn count(&self) -> u32 {
+        u32::try_from(self.table.len()).expect("the count was read from 32 bits")
+    }
+
+    /// Whether a command belongs to a session.
+    pub fn has_session(&self) -> bool {
+        self.table.iter().any(|word| u32::from_le_bytes(*word) & IN_SESSION != 0)
+    }
+
+    /// The commands in order.
+    pub fn iter(&self) -> impl Iterator<Item = PackedCommand> + use<'a> {
+        let (payload, mut end) = (self.payload, 0);
+        self.table.iter().map(move |word| {
+            let word = u32::from_le_bytes(*word);
+            let start = end;
+            end += (word & !IN_SESSION) as usize;
+            let is_in_session = word & IN_SESSION != 0;
+            let key = is_in_session.then(|| SessionKey::read(&payload[start..end])).flatten();
+            let start = if is_in_session { start + SessionKey::BYTES } else { start };
+            PackedCommand { key, range: start..end }
+        })
+    }
+
+    /// The length of the longest command, in bytes.
+    pub fn longest_bytes(&self) -> usize {
+        self.iter().map(|command| command.range.len()).max().unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::SessionId;
+
+    const KEY: SessionKey = SessionKey { session: SessionId(9), sequence: 7, lowest_outstanding: 5 };
+
+    fn packed(commands: &[(Option<&SessionKey>, &[u8])]) -> Bytes {
+        let mut builder = CommandsBuilder::default();
+        let mut cost_bytes = WORD_BYTES;
+        for (key, command) in commands {
+            builder.push(*key, command);
+            cost_bytes += CommandsBuilder::cost_bytes(*key, command);
+        }
+        let payload_bytes = builder.payload_bytes();
+        let payload = builder.into_payload();
+        assert_eq!((payload.len(), payload.len()), (payload_bytes, cost_bytes));
+        payload
+    }
+
+    #[test]
+    fn commands_are_read_back_in_order() {
+        let payload = packed(&[(None, b"one"), (Some(&KEY), b"two"), (None, b""), (Some(&KEY), b"")]);
+        let commands = Commands::read(&payload).unwrap();
+        let read: Vec<_> = commands.iter().map(|it| (it.key, &payload[it.range])).collect();
+        assert_eq!(read, [(None, &b"one"[..]), (Some(KEY), b"two"), (None, b""), (Some(KEY), b"")]);
+        assert_eq!((commands.count(), commands.has_session(), commands.longest_bytes()), (4, true, 3));
+        assert!(!Commands::read(&packed(&[(None, b"one")])).unwrap().has_session());
+    }
+
+    #[test]
+    fn the_bytes_of_a_payload_are_pinned() {
+        let payload = packed(&[(None, b"ab"), (None, b"c")]);
+        assert_eq!(payload[..], [b'a', b'b', b'c', 2, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_wrong_table_is_refused() {
+        let payload = packed(&[(None, b"ab"), (Some(&KEY), b"c")]);
+        for length in 0..payload.len() {
+            assert!(Commands::read(&payload[..length]).is_none(), "cut at {length}");
+            assert!(Commands::read(&payload[payload.len() - length..]).is_none(), "the last {length} bytes");
+        }
+        for at in payload.len() - 3 * WORD_BYTES..payload.len() {
+            for bit in 0..8 {
+                let mut damaged = payload.to_vec();
+                damaged[at] ^= 1 << bit;
+                // Only the bit of the session leaves the lengths as they are.
+                let is_session_bit = (at + 1) % WORD_BYTES == payload.len() % WORD_BYTES && bit == 7;
+                assert!(Commands::read(&damaged).is_none() || is_session_bit, "bit {bit} of byte {at}");
+            }
+        }
+        let no_command = [0; WORD_BYTES];
+        assert!(Commands::read(&no_command).is_none());
+        let short_key = [&[1, 2][..], &(2 | IN_SESSION).to_le_bytes(), &1u32.to_le_bytes()].concat();
+        assert!(Commands::read(&short_key).is_none());
+    }
+
+    #[test]
+    fn an_entry_takes_commands_until_it_is_full() {
+        let mut builder = CommandsBuilder::default();
+        assert!(builder.has_room(CommandsBuilder::MOST_BYTES * 2), "a long command goes alone");
+        builder.push(None, &[0; 1000]);
+        let left = CommandsBuilder::MOST_BYTES - builder.payload_bytes();
+        assert_eq!((builder.has_room(left), builder.has_room(left + 1)), (true, false));
+    }
+}

@@ -1,0 +1,10 @@
+//! What a log holds, and places in it.
+
+pub(super) mod beginning;
+pub(super) mod commands;
+pub(super) mod entry;
+pub(super) mod group_clock;
+pub(super) mod position;
+pub(super) mod reached;
+pub(super) mod recovery;
+pub(super) mod snapshot;

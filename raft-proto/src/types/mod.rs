@@ -1,0 +1,44 @@
+//! The types that all layers share: identifiers, time, entries, configurations, messages, statuses, disk work.
+//!
+//! They have no behaviour beyond their own fields, and know no other layer.
+
+mod configuration;
+mod digest;
+mod disk;
+mod group_map;
+mod id;
+mod log;
+mod message;
+mod name;
+mod observed;
+mod outcome;
+mod session;
+mod status;
+mod text;
+mod time;
+
+pub(crate) use configuration::nanoseconds;
+pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
+pub use digest::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, HostDigest, StateDigest};
+pub use disk::{
+    BLANK, DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lack, Lacking, LogContent, LogData, ReadFiles,
+};
+pub use group_map::GroupMap;
+pub use id::{ClusterId, GroupId, Identity, Incarnation, Lineage, ServerId};
+pub use log::beginning::{MAX_REVISION_FLOOR, first_revision};
+pub use log::commands::{Commands, CommandsBuilder, PackedCommand};
+pub use log::entry::{Entry, EntryKind, NewEntry, Reading};
+pub use log::group_clock::GroupClock;
+pub use log::position::{FIRST_INDEX, HardState, Index, MAX_INDEX, MAX_STEP, MAX_TERM, Position, Revision, Term};
+pub use log::reached::{Reached, ReadPoint};
+pub use log::recovery::{QuorumRecovery, RecoveryOptions, TERMS_PER_AGE};
+pub use log::snapshot::{SnapshotMeta, SnapshotSection};
+pub use message::{AppendOutcome, Message};
+pub use name::{Ballot, ServerName, Subject};
+pub use observed::{Election, ElectionReason, EventKind, EventReport, LogLevel, PeerLink, ServerHealth};
+pub use outcome::{NotApplied, Outcome, Unknown};
+pub use session::{PortableSession, SessionId, SessionKey, SessionKeyError};
+pub use status::{GroupStatus, GroupSummary, Role, ServerStatus};
+pub use text::is_plain;
+pub(crate) use text::to_plain;
+pub use time::{LeaderContact, LogTime, Time, WallTime};

@@ -1,0 +1,20 @@
+//! Texts that others choose, and that people read in logs and on terminals.
+
+/// Whether a text fits into a line as it is: it has no character that ends the line, controls a terminal, or changes the order
+/// of what stands around it.
+pub fn is_plain(text: &str) -> bool {
+    !text.contains(is_deceptive)
+}
+
+/// Replaces the characters that [`is_plain`] forbids.
+pub(crate) fn to_plain(text: String) -> String {
+    if is_plain(&text) { text } else { text.replace(is_deceptive, "\u{fffd}") }
+}
+
+/// All servers must agree on this, so it does not depend on the version of Unicode.
+fn is_deceptive(character: char) -> bool {
+    let is_separator = matches!(character, '\u{2028}' | '\u{2029}');
+    let changes_order =
+        matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    character.is_control() || is_separator || changes_order
+}

@@ -1,0 +1,340 @@
+//! Checks whether a history is linearizable: whether there is an order of all operations in which each takes effect
+//! between its begin and its end, and in which a single object that never fails would give the same answers.
+//!
+//! The search is that of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993), with Lowe's cache of failed
+//! states ("Testing for Linearizability", 2017). A history is linearizable if the history of each of its keys is
+//! (Herlihy and Wing, 1990), so each key is checked alone, and the histories stay short.
+//!
+//! The caller can name an expected order. The search tries it first, and then needs one step for each operation of a
+//! history that has this order. A wrong expected order costs time, never correctness. The verdict is exact, or missing
+//! if the search needs too many steps, which counts as a failure. The limit is in steps, not in seconds, so that the
+//! verdict is always the same.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// A point in time: the value of one counter that all clients share.
+pub type Tick = u64;
+
+/// The end of an operation with an unknown outcome. It can take effect at any time after its begin, or never.
+pub const NEVER: Tick = Tick::MAX;
+
+/// One operation of a client.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Operation<A> {
+    /// When it began.
+    pub invoked: Tick,
+    /// When its answer came. [`NEVER`] if no answer said whether it was done.
+    pub returned: Tick,
+    /// Its position in the expected order.
+    pub expected: u64,
+    /// What it did, and the answer.
+    pub action: A,
+}
+
+/// What can be done to an object, with its answer.
+pub trait Action: Copy + fmt::Debug {
+    /// The state of the object.
+    type State: Copy + Ord + fmt::Debug;
+
+    /// Returns the state after this action on `state`. `None` if the object would have given another answer.
+    fn step(&self, state: Self::State) -> Option<Self::State>;
+
+    /// Whether it changes no state.
+    fn is_read(&self) -> bool;
+}
+
+/// The result of the search.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    /// There is such an order.
+    Linearizable,
+    /// There is no such order. The text says how far the search came.
+    Not(String),
+    /// No decision within the limit of steps.
+    Undecided,
+}
+
+/// A place in the order that is being built.
+struct Frame<S> {
+    /// The state of the object at this place.
+    state: S,
+    /// Where its candidates begin in the list of all candidates.
+    first: usize,
+    /// The next candidate to try.
+    next: usize,
+    /// The operation at this place.
+    taken: Option<usize>,
+}
+
+/// The operations that have no place in the order yet, sorted by their begin.
+struct Left {
+    /// After operation `n - 1` comes `next[n]`; `next[0]` is the first.
+    next: Vec<usize>,
+    previous: Vec<usize>,
+    /// How many of them have an end.
+    ended: usize,
+    /// A bit for each operation that has a place in the order.
+    taken: Vec<u64>,
+}
+
+impl Left {
+    fn new<A>(operations: &[Operation<A>]) -> Self {
+        let count = operations.len();
+        Self {
+            next: (1..=count + 1).collect(),
+            previous: (0..=count + 1).map(|at| at.saturating_sub(1)).collect(),
+            ended: operations.iter().filter(|operation| operation.returned != NEVER).count(),
+            taken: vec![0; count.div_ceil(64)],
+        }
+    }
+
+    fn take<A>(&mut self, at: usize, operations: &[Operation<A>]) {
+        let (previous, next) = (self.previous[at + 1], self.next[at + 1]);
+        self.next[previous] = next;
+        self.previous[next] = previous;
+        self.taken[at / 64] |= 1 << (at % 64);
+        self.ended -= usize::from(operations[at].returned != NEVER);
+    }
+
+    fn put_back<A>(&mut self, at: usize, operations: &[Operation<A>]) {
+        let (previous, next) = (self.previous[at + 1], self.next[at + 1]);
+        self.next[previous] = at + 1;
+        self.previous[next] = at + 1;
+        self.taken[at / 64] &= !(1 << (at % 64));
+        self.ended += usize::from(operations[at].returned != NEVER);
+    }
+
+    /// Adds the operations that can come next: those that began before any other remaining operation ended. If one is a
+    /// read that fits the state, it is the only candidate: it changes nothing, so taking it first is always right.
+    fn candidates<A: Action>(&self, operations: &[Operation<A>], state: A::State, pile: &mut Vec<usize>) {
+        let first = pile.len();
+        let mut first_return = NEVER;
+        let mut at = self.next[0];
+        while let Some(operation) = operations.get(at - 1).filter(|operation| operation.invoked < first_return) {
+            if operation.action.step(state).is_some() {
+                if operation.action.is_read() {
+                    pile.truncate(first);
+                    return pile.push(at - 1);
+                }
+                pile.push(at - 1);
+            }
+            first_return = first_return.min(operation.returned);
+            at = self.next[at];
+        }
+        pile[first..].sort_by_key(|&at| operations[at].expected);
+    }
+}
+
+/// Looks for an order of `operations` on one object whose first state is `initial`, within a limit of steps.
+pub fn check<A: Action>(operations: &[Operation<A>], initial: A::State, most_steps: u64) -> Verdict {
+    let mut sorted = operations.to_vec();
+    sorted.sort_by_key(|operation| operation.invoked);
+    let operations = &sorted[..];
+    let mut left = Left::new(operations);
+    let mut pile = Vec::new();
+    left.candidates(operations, initial, &mut pile);
+    let mut frames = vec![Frame { state: initial, first: 0, next: 0, taken: None }];
+    // Pairs of a state and the remaining operations from which no order exists.
+    let mut failed: BTreeSet<(A::State, Vec<u64>)> = BTreeSet::new();
+    let (mut steps, mut deepest) = (0, (0, initial));
+    while left.ended > 0 {
+        let depth = frames.len();
+        let Some(frame) = frames.last_mut() else {
+            let (depth, state) = deepest;
+            return Verdict::Not(format!("after {depth} of {} operations, no other fits {state:?}", operations.len()));
+        };
+        let Some(&at) = pile.get(frame.next) else {
+            failed.insert((frame.state, left.taken.clone()));
+            pile.truncate(frame.first);
+            frames.pop();
+            if let Some(taken) = frames.last_mut().and_then(|frame| frame.taken.take()) {
+                left.put_back(taken, operations);
+            }
+            continue;
+        };
+        frame.next += 1;
+        let Some(state) = operations[at].action.step(frame.state) else { continue };
+        steps += 1;
+        if steps > most_steps {
+            return Verdict::Undecided;
+        }
+        left.take(at, operations);
+        // A history in the expected order has no failed state.
+        if !failed.is_empty() && failed.contains(&(state, left.taken.clone())) {
+            left.put_back(at, operations);
+            continue;
+        }
+        frame.taken = Some(at);
+        let first = pile.len();
+        left.candidates(operations, state, &mut pile);
+        frames.push(Frame { state, first, next: first, taken: None });
+        if depth > deepest.0 {
+            deepest = (depth, state);
+        }
+    }
+    Verdict::Linearizable
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::operations::{Cell, Change};
+    use super::*;
+    use crate::random::Rng;
+    const WRITE: fn(u64) -> Cell = |value| Cell::Changed(Change::Write(value), None);
+    const READ: fn(Option<u64>) -> Cell = Cell::Read;
+
+    fn add(made: impl Into<Option<u64>>) -> Cell {
+        Cell::Changed(Change::Add(1), made.into())
+    }
+
+    fn verdict(history: &[(Tick, Tick, Cell)]) -> Verdict {
+        let operations: Vec<_> = (history.iter())
+            .map(|&(invoked, returned, action)| Operation { invoked, returned, expected: invoked, action })
+            .collect();
+        check(&operations, None, 10_000)
+    }
+
+    #[track_caller]
+    fn holds(history: &[(Tick, Tick, Cell)]) {
+        assert_eq!(verdict(history), Verdict::Linearizable);
+    }
+
+    #[track_caller]
+    fn is_caught(history: &[(Tick, Tick, Cell)]) {
+        assert!(matches!(verdict(history), Verdict::Not(_)), "{:?}", verdict(history));
+    }
+
+    #[test]
+    fn a_sequential_history_is_linearizable() {
+        holds(&[]);
+        holds(&[(1, 2, READ(None)), (3, 4, WRITE(7)), (5, 6, READ(Some(7))), (7, 8, add(8)), (9, 10, READ(Some(8)))]);
+    }
+
+    #[test]
+    fn overlapping_writes_have_one_order_for_all_readers() {
+        let history = [(1, 20, WRITE(1)), (2, 21, WRITE(2)), (3, 4, READ(Some(2))), (5, 6, READ(Some(1)))];
+        holds(&history);
+        is_caught(&[&history[..], &[(7, 8, READ(Some(2)))]].concat());
+    }
+
+    #[test]
+    fn a_stale_read_is_caught() {
+        is_caught(&[(1, 2, WRITE(1)), (3, 4, WRITE(2)), (5, 6, READ(Some(1)))]);
+        is_caught(&[(1, 2, WRITE(1)), (3, 4, READ(None))]);
+    }
+
+    #[test]
+    fn a_read_that_goes_back_is_caught() {
+        let history = [(1, 9, WRITE(1)), (2, 3, READ(Some(1))), (4, 5, READ(None))];
+        is_caught(&history);
+        holds(&history[..2]);
+    }
+
+    #[test]
+    fn a_lost_write_is_caught() {
+        is_caught(&[(1, 2, add(1)), (3, 4, add(2)), (5, 6, add(2))]);
+        is_caught(&[(1, 2, WRITE(1)), (3, 4, WRITE(2)), (5, 6, add(2)), (7, 8, READ(Some(2)))]);
+    }
+
+    #[test]
+    fn a_command_applied_twice_is_caught() {
+        is_caught(&[(1, 2, add(1)), (3, 4, READ(Some(2)))]);
+        is_caught(&[(1, NEVER, add(None)), (3, 4, READ(Some(2)))]);
+        is_caught(&[(1, 2, WRITE(1)), (3, 4, WRITE(2)), (5, 6, READ(Some(2))), (7, 8, READ(Some(1)))]);
+    }
+
+    #[test]
+    fn an_unknown_command_is_applied_late_or_never_and_once() {
+        holds(&[(1, NEVER, WRITE(1)), (2, 3, READ(None)), (4, 5, READ(Some(1)))]);
+        holds(&[(1, NEVER, WRITE(1)), (2, 3, READ(None)), (4, 5, READ(None))]);
+        holds(&[(1, 2, add(1)), (3, NEVER, add(None)), (4, 5, add(2)), (6, 7, add(4))]);
+        is_caught(&[(1, NEVER, WRITE(1)), (2, 3, READ(Some(1))), (4, 5, READ(None))]);
+        is_caught(&[(1, 2, READ(Some(1))), (3, NEVER, WRITE(1))]);
+    }
+
+    #[test]
+    fn the_answer_of_a_compare_and_set_is_checked() {
+        let set = |expected, done| Cell::Changed(Change::CompareAndSet { expected, value: 8 }, Some(done));
+        holds(&[(1, 2, WRITE(5)), (3, 4, set(1, 1)), (5, 6, READ(Some(8))), (7, 8, set(1, 0))]);
+        is_caught(&[(1, 2, WRITE(5)), (3, 4, set(1, 0))]);
+        is_caught(&[(1, 2, WRITE(5)), (3, 4, set(1, 1)), (5, 6, READ(Some(5)))]);
+    }
+
+    #[test]
+    fn too_many_steps_give_no_verdict() {
+        // Writes of unknown outcome, and a read that none of them explains.
+        let mut history: Vec<_> = (1..=12).map(|value| (value, NEVER, WRITE(value))).collect();
+        history.push((20, 21, READ(Some(99))));
+        assert_eq!(verdict(&history), Verdict::Undecided);
+    }
+
+    #[test]
+    fn a_history_in_the_expected_order_takes_one_step_each() {
+        let mut operations = Vec::new();
+        for at in 0..1_000 {
+            let (invoked, action) = (2 * at, Cell::Changed(Change::Add(1), (at % 3 != 0).then_some(at + 1)));
+            let returned = if at % 3 == 0 { NEVER } else { invoked + 15 };
+            operations.push(Operation { invoked, returned, expected: at, action });
+        }
+        assert_eq!(check(&operations, None, 1_000), Verdict::Linearizable);
+    }
+
+    /// Tries every order.
+    fn search(left: &[Operation<Cell>], state: Option<u64>) -> bool {
+        if left.iter().all(|operation| operation.returned == NEVER) {
+            return true;
+        }
+        let first_return = left.iter().map(|operation| operation.returned).min().expect("not empty");
+        (0..left.len()).filter(|&at| left[at].invoked < first_return).any(|at| {
+            let mut rest = left.to_vec();
+            let operation = rest.remove(at);
+            operation.action.step(state).is_some_and(|state| search(&rest, state))
+        })
+    }
+
+    #[test]
+    fn the_verdict_equals_that_of_a_full_search() {
+        let mut rng = Rng::with_seed(1);
+        let mut verdicts = [0_u32; 2];
+        for _ in 0..30_000 {
+            let count = rng.usize(2..8);
+            let mut ticks: Vec<Tick> = (1..=2 * count as Tick).collect();
+            // Mostly short intervals, so that not all operations overlap.
+            for at in 0..ticks.len() - 1 {
+                if rng.u8(..3) == 0 {
+                    ticks.swap(at, at + 1);
+                }
+            }
+            let operations: Vec<_> = ticks
+                .chunks(2)
+                .map(|pair| {
+                    let (invoked, mut returned) = (pair[0].min(pair[1]), pair[0].max(pair[1]));
+                    let small = |rng: &mut Rng| rng.u64(1..4);
+                    let change = match rng.u8(..3) {
+                        0 => Change::Write(small(&mut rng)),
+                        1 => Change::Add(1),
+                        _ => Change::CompareAndSet { expected: rng.u64(..2), value: small(&mut rng) },
+                    };
+                    let is_unknown = rng.u8(..5) == 0;
+                    let action = match (rng.u8(..3), change) {
+                        (0, _) => Cell::Read(Some(small(&mut rng)).filter(|value| *value < 3)),
+                        (_, Change::Write(_)) => Cell::Changed(change, None),
+                        _ if is_unknown => Cell::Changed(change, None),
+                        (_, Change::Add(_)) => Cell::Changed(change, Some(small(&mut rng))),
+                        (_, Change::CompareAndSet { .. }) => Cell::Changed(change, Some(rng.u64(..2))),
+                    };
+                    if is_unknown && !action.is_read() {
+                        returned = NEVER;
+                    }
+                    Operation { invoked, returned, expected: rng.u64(..10), action }
+                })
+                .collect();
+            let is_linearizable = search(&operations, None);
+            verdicts[usize::from(is_linearizable)] += 1;
+            let verdict = check(&operations, None, 100_000);
+            assert_eq!(verdict == Verdict::Linearizable, is_linearizable, "{operations:?}: {verdict:?}");
+        }
+        assert!(verdicts.iter().all(|&count| count > 3_000), "{verdicts:?}");
+    }
+}

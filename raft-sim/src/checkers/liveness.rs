@@ -1,0 +1,391 @@
+//! The end of a run. Faults end, and within a bounded time all servers that take part have the same log and state, and
+//! every request has ended.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_proto::endpoint::Role;
+use raft_proto::types::{Configuration, Index, Member, ServerId, Time};
+
+use super::invariants::at as server_at;
+use super::invariants::is_quorum;
+use super::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World, group_id, server_id};
+use crate::exemptions::Exemption;
+use crate::faults::moments::Shape;
+use crate::network::Masks;
+use crate::run::trace::Kind;
+use crate::scenarios::remedies;
+
+/// A connected majority has a leader within this time: ten times the longest election timeout, and the time to connect.
+const LEADER_WITHIN: Duration = Duration::from_secs(8);
+/// A server that reaches a majority through a partial partition leads and commits within this time. Two elections may
+/// be needed.
+const STALLED_AT_MOST: Duration = Duration::from_secs(12);
+/// A group that an operator's mistake can stop has stopped after this time.
+const MISTAKE_TAKES: Duration = Duration::from_millis(2_500);
+/// All servers have converged within this time.
+const CONVERGED_WITHIN: Duration = Duration::from_secs(30);
+/// After the end of faults, a host takes at most this long for a batch.
+const QUICK_HOST: Duration = Duration::from_micros(500);
+
+impl World {
+    /// Repairs everything, and starts the servers that are down.
+    pub(crate) fn faults_end(&mut self) {
+        self.note(None, Kind::Liveness, []);
+        self.dials_since_faults = 0;
+        self.phase = Phase::Liveness { since: self.queue.now() };
+        self.heal();
+        self.end_the_unplaced();
+        if self.exemptions.grant(Exemption::SlowStateMachine, self.profile.host_latency > QUICK_HOST) {
+            self.profile.host_latency = QUICK_HOST;
+        }
+        let profile = &mut self.network.profile;
+        (profile.loss_permille, profile.double_permille, profile.late_permille) = (0, 0, 0);
+        for server in 0..self.profile.servers {
+            self.disk_heals(server);
+            let is_full =
+                self.servers[server].disk.room().is_some_and(|room| room < self.profile.settings.segment_bytes);
+            self.coverage.disks_full_after_faults += u64::from(is_full);
+            let this = &mut self.servers[server];
+            this.paused_until = self.queue.now();
+            this.has_other_members = false;
+            let epoch = this.epoch;
+            let may_stop = this.process.as_ref().is_some_and(|process| !process.expected_stops.is_empty());
+            if may_stop || self.exemptions.grant(Exemption::OtherArguments, self.profile.other_members) {
+                self.kill(server);
+            }
+            self.queue.after(Duration::from_millis(1), Scheduled::Start { server, epoch });
+        }
+        self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+    }
+
+    /// From now on, all servers must converge once more.
+    pub(crate) fn expect_convergence(&mut self) {
+        self.phase = Phase::Liveness { since: self.queue.now() };
+        self.dials_since_faults = 0;
+        self.leader_seen.fill(Duration::ZERO);
+        self.proofs.fill(None);
+    }
+
+    /// Checks whether all servers have converged, and schedules the next check if not.
+    pub(crate) fn check_convergence(&mut self) -> Checked {
+        if let Phase::Stalled { since, masks, may_depose } = self.phase {
+            return self.check_stall(since, &masks, may_depose);
+        }
+        if let Phase::Lagging(laggard) = self.phase {
+            return self.check_laggard(laggard);
+        }
+        if let Phase::Limiting { before, proposed_at } = self.phase {
+            return self.check_long_command(before, proposed_at);
+        }
+        if let Phase::SlowLinks(command) = self.phase {
+            return self.check_slow_links(command);
+        }
+        if let Phase::FullVoter(full) = self.phase {
+            return self.check_full_voter(full);
+        }
+        if let Phase::Exhausting { until } = self.phase {
+            return self.check_exhaustion(until);
+        }
+        if let Phase::Resting(cut) = self.phase {
+            return self.check_rest(cut);
+        }
+        let Phase::Liveness { since } = self.phase else { return Ok(()) };
+        let passed = self.queue.now().since(since);
+        // A running peer is connected, or refuses and is seldom dialled again. Servers that keep dialling each other
+        // are a defect.
+        let pairs = self.profile.servers * self.profile.servers;
+        let most_dials = pairs as u64 * (20 + passed.as_millis() as u64 / 20);
+        if self.dials_since_faults > most_dials {
+            let what = format!("{} dials in {passed:?}", self.dials_since_faults);
+            return Err(Violation::new("after faults end, connections come to rest", what));
+        }
+        self.enlarge_exhausted_disks(passed);
+        let mut missing = None;
+        for group in 0..self.profile.groups {
+            // The operator may have restarted all servers for an earlier group.
+            if self.phase == (Phase::Liveness { since })
+                && let Err(why) = self.converged(group, passed)?
+            {
+                missing.get_or_insert(why);
+            }
+        }
+        let Some(missing) = missing else {
+            self.is_not_deposed()?;
+            if self.restart_damaged() {
+                self.expect_convergence();
+                self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+                return Ok(());
+            }
+            if self.fill_one_disk()
+                || self.misuse_names()?
+                || self.leave_behind()
+                || self.stall()
+                || self.let_rest()
+                || self.begin_mistake()
+                || self.slow_links()?
+                || self.change_limits()
+                || self.exhaust()
+            {
+                return Ok(());
+            }
+            self.phase = Phase::Done;
+            return (0..self.profile.groups).try_for_each(|group| self.judge_operations(group));
+        };
+        // A group that cannot form is excused only at the limit. A slow stream may end a leadership just then.
+        let is_unformed = self.invariants[..self.profile.groups].iter().any(|group| !group.is_formed());
+        if passed > CONVERGED_WITHIN + if is_unformed { LEADER_WITHIN } else { Duration::ZERO } {
+            return Err(Violation::new("after faults end, all servers converge in bounded time", missing));
+        }
+        self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+        Ok(())
+    }
+
+    /// All servers have converged. If this run has a partial partition under which some servers still reach a majority,
+    /// starts it and lets it stay. Returns whether this run has one.
+    fn stall(&mut self) -> bool {
+        let Some(shape) = self.profile.attacks.stall.take() else { return false };
+        let group = 0;
+        let Some((leader, mut voters)) = self.leader_and_voters() else { return false };
+        let is_fit = match shape {
+            Shape::Star => voters.len() >= 3,
+            Shape::Chain => (3..=5).contains(&voters.len()),
+        };
+        if !is_fit {
+            return false;
+        }
+        self.attack_rng.shuffle(&mut voters);
+        // The leader gets the place from which it reaches the fewest servers.
+        voters.sort_by_key(|&voter| voter == leader);
+        let others = (0..self.profile.servers).filter(|server| !voters.contains(server));
+        let order: Vec<usize> = voters.iter().copied().chain(others).collect();
+        let masks = shape.masks(&order);
+        self.note(None, Kind::Stall, []);
+        self.coverage.stalls += 1;
+        self.network.profile.slow_permille = 0;
+        self.block(masks);
+        self.proofs[group] = Some(self.history.acknowledged(group));
+        self.phase = Phase::Stalled { since: self.queue.now(), masks, may_depose: false };
+        self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+        true
+    }
+
+    /// The leader and the voters of the only group, if all members take part and can lead.
+    pub(crate) fn leader_and_voters(&self) -> Option<(usize, Vec<usize>)> {
+        let group = 0;
+        let leader = self.leader(group)?;
+        let configuration = self.at_rest(group, leader).ok()?;
+        let can_lead = |member: &Member| {
+            let server = server_at(member.id);
+            member.priority > 0 && self.invariants[group].takes_part(server) && !self.has_diverged(server, group)
+        };
+        let is_fit = self.profile.groups == 1 && configuration.members.iter().all(can_lead);
+        is_fit.then(|| (leader, configuration.voters().map(server_at).collect()))
+    }
+
+    /// A server that reaches a majority must lead and commit soon. Then the partition heals.
+    fn check_stall(&mut self, since: Time, masks: &Masks, may_depose: bool) -> Checked {
+        let group = 0;
+        let passed = self.queue.now().since(since);
+        self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+        let reaches = |one: usize, other: usize| masks[one] >> other & 1 == 0 && masks[other] >> one & 1 == 0;
+        let leader = self.leader(group).filter(|&leader| {
+            let configuration = self.servers[leader]
+                .process
+                .as_ref()
+                .and_then(|process| process.driver.group_status(group_id(group))?.configuration);
+            configuration.is_some_and(|it| is_quorum(&it, |id| reaches(leader, server_at(id))))
+        });
+        let acknowledged = self.history.acknowledged(group);
+        if passed >= MISTAKE_TAKES {
+            self.proofs[group].get_or_insert(acknowledged);
+        }
+        let is_done = self.proofs[group].is_some_and(|before| acknowledged > before);
+        match leader {
+            Some(leader) if is_done => {
+                let term = self.term(leader, group);
+                // A server may be in a later term: it got pre-votes from a majority that then kept its leader.
+                let servers = (0..self.profile.servers).filter(|&server| self.invariants[group].takes_part(server));
+                let is_latest = servers.map(|server| self.term(server, group)).all(|other| other <= term);
+                // A step of a slow disk takes up to three seconds. A leader whose log waits for it resigns.
+                let lanes = &self.servers[leader].lanes;
+                let is_slow = lanes.has_job() || lanes.is_writing_log();
+                let may_depose = may_depose
+                    || self.exemptions.grant(Exemption::LaterTermDeposes, !is_latest)
+                    || self.exemptions.grant(Exemption::StalledDiskDeposes, is_slow);
+                self.led_through_partition = (!may_depose).then_some((leader, term));
+                self.expect_convergence();
+                self.heal();
+                Ok(())
+            }
+            _ if passed > STALLED_AT_MOST => Err(Violation::new(
+                "a partial partition stalls no server that reaches a majority",
+                format!("after {passed:?}, {leader:?} leads, and nothing new is committed"),
+            )),
+            Some(leader) => self.propose(leader, group, 1),
+            None => Ok(()),
+        }
+    }
+
+    /// The leader during a partial partition must still lead when the partition has healed and all servers have
+    /// converged.
+    fn is_not_deposed(&mut self) -> Checked {
+        let Some((leader, term)) = self.led_through_partition.take() else { return Ok(()) };
+        let now = self.leader(0).map(|leader| (leader, self.term(leader, 0)));
+        if now == Some((leader, term)) {
+            return Ok(());
+        }
+        Err(Violation::new(
+            "a server that comes back deposes no leader",
+            format!("server {leader} led term {term} when the partition healed, and now {now:?} leads"),
+        ))
+    }
+
+    /// The leader of the group. If several servers believe that they lead, the one in the highest term.
+    pub(crate) fn leader(&self, group: usize) -> Option<usize> {
+        let leads = |&server: &usize| {
+            self.invariants[group].takes_part(server)
+                && self.invariants[group].view(server).is_some_and(|view| view.role == Role::Leader)
+        };
+        (0..self.profile.servers).filter(leads).max_by_key(|&server| self.term(server, group))
+    }
+
+    /// Checks whether the answers to a group's clients so far are linearizable.
+    pub(crate) fn judge_operations(&mut self, group: usize) -> Checked {
+        let checked = self.operations[group].judge(&self.history)?;
+        self.coverage.operations_judged += checked.operations;
+        self.coverage.operations_unknown += checked.unknown;
+        self.coverage.keys_judged += checked.keys;
+        Ok(())
+    }
+
+    /// Checks whether a group has converged, and returns the reason if not. Proposes a command until one is applied.
+    fn converged(&mut self, group: usize, passed: Duration) -> Checked<Result<(), String>> {
+        let takes_part: Vec<usize> =
+            (0..self.profile.servers).filter(|&server| self.invariants[group].takes_part(server)).collect();
+        if self.rebuild_diverged(group) {
+            return Ok(Err(format!("group {group}: a replica that differs is restarted")));
+        }
+        if self.remedies.given_up.contains(&group)
+            || self.lost_its_majority(group)
+            || self.needs_a_person(group, passed)
+        {
+            return Ok(Ok(()));
+        }
+        if !self.invariants[group].is_formed() {
+            // Wipes can leave two versions of entry 1, each with a minority. Then the group must not form. And a server
+            // that was wiped after another group had formed with it is refused by all others, so its unformed groups
+            // never form.
+            let is_split = self.invariants[group].first_entries() > 1 && self.coverage.wipes_while_forming > 0;
+            let is_out = |server| self.invariants.iter().any(|other| other.is_formed() && !other.takes_part(server));
+            let is_hopeless = (is_split || (0..self.profile.servers).any(is_out)) && self.volumes.is_none();
+            if self.exemptions.grant(Exemption::WipedWhileForming, is_hopeless && passed > CONVERGED_WITHIN) {
+                return Ok(Ok(()));
+            }
+            return Ok(Err(format!("group {group} is not formed")));
+        }
+        let Some(leader) = self.leader(group) else {
+            // A slow stream can end a leadership at any time. The next leader has the same time as the first.
+            if passed > self.leader_seen[group] + LEADER_WITHIN {
+                let what = format!("group {group} has no leader for {:?}", passed - self.leader_seen[group]);
+                return Err(Violation::new("a connected majority has a leader within ten election timeouts", what));
+            }
+            if passed > self.leader_seen[group] + remedies::WAIT {
+                self.recover_if_stuck(group)?;
+            }
+            return Ok(Err(format!("group {group} has no leader")));
+        };
+        self.leader_seen[group] = passed;
+        let configuration = match self.at_rest(group, leader) {
+            Ok(configuration) => configuration,
+            Err(why) => return Ok(Err(why)),
+        };
+        if self.replace_refused(leader, group, &configuration)? {
+            return Ok(Err(format!("group {group} has a member that does not start")));
+        }
+        let is_recovered = self.exemptions.grant(Exemption::OldGroup, self.remedies.recovered.contains(&group));
+        if !is_recovered && let Err(why) = self.are_all_placed(group, &configuration) {
+            return Ok(Err(why));
+        }
+        let takes_part: Vec<usize> = (takes_part.into_iter())
+            .filter(|&server| configuration.member(self.id_of(server)).is_some())
+            .filter(|&server| !self.exemptions.grant(Exemption::DivergedReplica, self.has_diverged(server, group)))
+            .collect();
+        if let Some(why) = takes_part.iter().find_map(|&server| self.unrepaired(server, group)) {
+            return Ok(Err(why));
+        }
+        if self.proofs[group].is_none() {
+            let acknowledged = self.history.acknowledged(group);
+            self.proofs[group] = Some(acknowledged);
+        }
+        if self.proofs[group].is_some_and(|before| self.history.acknowledged(group) <= before) {
+            self.propose(leader, group, 1)?;
+            return Ok(Err(format!("group {group} applies nothing new")));
+        }
+        let may_differ = match self.last_comparison(leader, group)? {
+            Ok(may_differ) => may_differ,
+            Err(why) => return Ok(Err(why)),
+        };
+        let (last, digest) = self.state(leader, group);
+        for &server in &takes_part {
+            let (applied, other) = self.state(server, group);
+            let view = self.invariants[group].view(server);
+            let is_equal = view.is_some_and(|view| view.last.index == last && view.commit == last) && applied == last;
+            if !is_equal {
+                return Ok(Err(format!("group {group}: server {server} is at {applied} of {last}: {view:?}")));
+            }
+            if digest != other && !may_differ {
+                let what = format!("servers {leader} and {server} differ at {applied}");
+                return Err(Violation::new("equal logs make equal states", what));
+            }
+            let epoch = self.servers[server].epoch;
+            // Only members must answer: a removed server can wait for ever.
+            if let Some(open) = self.history.first_open(server, epoch, Some(group)) {
+                return Ok(Err(format!("{open:?} at server {server} has no answer")));
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// The configuration of the group, if it does not change, and if every removed server that would campaign knows
+    /// that it was removed.
+    pub(crate) fn at_rest(&self, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
+        let status = |server: usize| {
+            let process = self.servers[server].process.as_ref()?;
+            process.driver.group_status(group_id(group))
+        };
+        let of_leader = status(leader).ok_or_else(|| format!("server {leader} is down"))?;
+        let configuration = of_leader.configuration.ok_or_else(|| format!("group {group} is not formed"))?;
+        if configuration.change.is_some() || of_leader.transferring_to.is_some() {
+            return Err(format!("group {group}: a change is under way"));
+        }
+        for server in 0..self.profile.servers {
+            let Some(status) = status(server).filter(|_| configuration.member(server_id(server)).is_none()) else {
+                continue;
+            };
+            // A removed server learns it only from members, and asks only voters. If no voter that it knows is a member
+            // any more, it asks for votes for ever.
+            let is_member = |id: ServerId| configuration.member(id).is_some();
+            let Some(own) = status.configuration.filter(|own| own.member(server_id(server)).is_some()) else {
+                continue;
+            };
+            let is_unaware = self.invariants[group].takes_part(server) && status.removed.is_none();
+            let can_learn = own.is_voter(server_id(server)) && own.voters().any(is_member);
+            if is_unaware && !self.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
+                return Err(format!("group {group}: server {server} does not know that it was removed"));
+            }
+        }
+        Ok(configuration)
+    }
+
+    pub(crate) fn term(&self, server: usize, group: usize) -> u64 {
+        self.invariants[group].view(server).map_or(0, |view| view.term)
+    }
+
+    pub(crate) fn state(&self, server: usize, group: usize) -> (Index, u64) {
+        let state = self.servers[server].process.as_ref().map(|process| &process.hosts[group].state);
+        state.map_or((0, 0), |state| (state.applied, state.digest()))
+    }
+}

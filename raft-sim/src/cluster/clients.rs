@@ -1,0 +1,231 @@
+//! Clients: they propose commands, which are all different, read, and sometimes ask for a snapshot.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::{Consistency, Event, Request as Wish, Role, Ticket};
+use raft_proto::types::{CommandsBuilder, NewEntry, SessionKey, Time};
+
+use super::{Checked, Phase, Scheduled, World, group_id};
+use crate::calls::OWN_BYTES;
+use crate::checkers::history::Request;
+use crate::checkers::operations::Command;
+use crate::cluster::tickets::ticket;
+use crate::run::trace::Kind;
+
+/// The origin of proposals to a server that does not lead.
+pub(crate) const FORWARDED: u64 = 4;
+
+/// The bits that encode a command of a session. They are the same in every retry.
+pub(crate) type Said = (u64, u8);
+
+/// A command to draw for an entry.
+pub(crate) enum Wanted {
+    /// A command without a session.
+    Plain,
+    /// A command of a session: a new one, or a retry of the one with these bits.
+    InSession(SessionKey, Option<Said>),
+    /// The first command of the entry once more, with the same key.
+    Again,
+    /// A command of this length in bytes, without a session.
+    Long(usize),
+    /// A command of a workload: these bytes follow those that the simulator reads.
+    Carrying(Vec<u8>),
+}
+
+/// Random commands in one entry, ready to be proposed.
+pub(crate) struct Drawn {
+    pub(crate) proposed: NewEntry,
+    pub(crate) payload_crc: u32,
+    pub(crate) commands: Vec<(Command, Said)>,
+}
+
+impl World {
+    /// A client sends a request to some server, and the next one is scheduled.
+    pub(crate) fn request(&mut self) -> Checked {
+        let mean = u64::try_from(self.profile.request_interval.as_micros()).unwrap_or(u64::MAX);
+        let micros = match self.rng.u8(..8) {
+            0 => self.rng.u64(..mean / 10),
+            1 => self.rng.u64(..mean * 6),
+            _ => self.rng.u64(..mean * 3 / 2),
+        };
+        if self.phase == Phase::Faults {
+            self.queue.after(Duration::from_micros(micros), Scheduled::Request);
+        }
+        let group = self.rng.usize(..self.profile.groups);
+        let likely = self.leaders[group].filter(|_| self.rng.u8(..8) > 2);
+        let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
+        match self.rng.u8(..64) {
+            0 => self.ask_snapshot(server, group),
+            1..10 => self.read(server, group),
+            _ => {
+                let count = self.rng.usize(1..=self.profile.max_batch);
+                self.propose(server, group, count)
+            }
+        }
+    }
+
+    pub(crate) fn is_up(&self, server: usize, group: usize) -> bool {
+        self.servers[server].process.as_ref().is_some_and(|process| process.started[group])
+    }
+
+    /// Proposes `count` commands at once.
+    pub(crate) fn propose(&mut self, server: usize, group: usize, count: usize) -> Checked {
+        if !self.is_up(server, group) {
+            return Ok(());
+        }
+        let origin = self.origin(server, group);
+        let mut proposals = Vec::with_capacity(count);
+        let (first_tag, mut total, mut left) = (self.history.next_tag(), 0, count);
+        while left > 0 {
+            let together = if self.rng.bool() { 1 } else { self.rng.usize(1..=left) };
+            left -= together;
+            let wanted: Vec<_> = std::iter::repeat_with(|| Wanted::Plain).take(together).collect();
+            let (ticket, proposed) = self.entry(server, group, origin, &wanted);
+            self.coverage.entries_of_many_commands += u64::from(together > 1);
+            total += proposed.payload.len() as u64;
+            proposals.push((ticket, proposed));
+        }
+        self.note(server, Kind::Propose, [count as u64, first_tag, group as u64 + 1, total]);
+        // Some have one attempt, among others that are tried again.
+        let deadline = self.deadline(server).filter(|_| !first_tag.is_multiple_of(8));
+        self.feed(server, Event::Propose { group: group_id(group), entries: proposals, deadline })
+    }
+
+    /// Until when a server tries a request again that it gets now, by its own clock.
+    pub(crate) fn deadline(&self, server: usize) -> Option<Time> {
+        let process = self.servers[server].process.as_ref()?;
+        self.profile.attacks.deadline.map(|after| process.clock(self.queue.now()) + after)
+    }
+
+    /// Proposes one command of this length.
+    pub(crate) fn propose_long(&mut self, server: usize, group: usize, bytes: usize) -> Checked {
+        self.note(server, Kind::Propose, [1, self.history.next_tag(), group as u64 + 1, bytes as u64]);
+        let entries = vec![self.entry(server, group, self.origin(server, group), &[Wanted::Long(bytes)])];
+        self.feed(server, Event::Propose { group: group_id(group), entries, deadline: None })
+    }
+
+    /// What the tickets of a server's proposals say: whether it forwards them.
+    pub(crate) fn origin(&self, server: usize, group: usize) -> u64 {
+        let process = self.servers[server].process.as_ref();
+        let observed = process.and_then(|process| process.driver.observe(group_id(group)));
+        if observed.is_some_and(|it| it.role == Role::Leader) { 0 } else { FORWARDED }
+    }
+
+    /// An entry with these commands, which have no session, and the requests for them.
+    pub(crate) fn entry(&mut self, server: usize, group: usize, origin: u64, wanted: &[Wanted]) -> (Ticket, NewEntry) {
+        let Drawn { proposed, payload_crc, commands } = self.draw(group, wanted);
+        let tag = self.begin_entry(server, group, payload_crc, wanted.len());
+        for (tag, (command, _)) in (tag..).zip(commands) {
+            self.operations[group].asks(tag, command, false);
+        }
+        (ticket(origin, tag), proposed)
+    }
+
+    /// Begins a request for each command of an entry. Returns the tag of the first one; the others follow it.
+    pub(crate) fn begin_entry(&mut self, server: usize, group: usize, payload_crc: u32, count: usize) -> u64 {
+        let epoch = self.servers[server].epoch;
+        self.wall_clocks.proposed.insert(payload_crc, self.queue.now());
+        let first = self.history.begin(group, server, epoch, Request::Propose { payload_crc });
+        for _ in 1..count {
+            self.history.begin(group, server, epoch, Request::Joins);
+        }
+        first
+    }
+
+    /// Draws the commands of an entry, so that the CRC of its payload differs from that of all others: the log then
+    /// shows which requests an entry belongs to. This holds for retries, too. A retry encodes the same command as the
+    /// first try.
+    pub(crate) fn draw(&mut self, group: usize, wanted: &[Wanted]) -> Drawn {
+        loop {
+            let mut commands = CommandsBuilder::default();
+            let mut drawn = Vec::with_capacity(wanted.len());
+            for wanted in wanted {
+                let (key, said) = match wanted {
+                    Wanted::Plain | Wanted::Long(_) | Wanted::Carrying(_) => (None, None),
+                    Wanted::InSession(key, said) => (Some(*key), *said),
+                    Wanted::Again => drawn.first().map_or((None, None), |&(key, _, said)| (key, Some(said))),
+                };
+                let length = match wanted {
+                    Wanted::Long(bytes) => *bytes,
+                    Wanted::Carrying(_) => OWN_BYTES,
+                    _ => self.command_bytes(drawn.is_empty()),
+                };
+                let (mut data, command, said) = self.command(group, said, length);
+                if let Wanted::Carrying(carried) = wanted {
+                    data.extend(carried);
+                }
+                commands.push(key.as_ref(), &data);
+                drawn.push((key, command, said));
+            }
+            let proposed = NewEntry::commands(commands);
+            let payload_crc = crc32c::crc32c(&proposed.payload);
+            if self.history.is_new(payload_crc) {
+                let commands = drawn.into_iter().map(|(_, command, said)| (command, said)).collect();
+                return Drawn { proposed, payload_crc, commands };
+            }
+        }
+    }
+
+    /// Draws the length of a command. Only the first one of an entry may be long.
+    fn command_bytes(&mut self, may_be_long: bool) -> usize {
+        let most = self.profile.max_command_bytes;
+        let is_long = may_be_long && self.rng.u8(..if most > 100_000 { 24 } else { 4 }) == 0;
+        9 + self.rng.usize(..=if is_long { most - 9 } else { most.min(200) - 9 })
+    }
+
+    /// Draws the bytes of a command.
+    fn command(&mut self, group: usize, said: Option<Said>, length: usize) -> (Vec<u8>, Command, Said) {
+        let generation = self.operations[group].generation();
+        self.coverage.large_entries += u64::from(length > 128 << 10);
+        let mut data = vec![self.rng.u8(..); length];
+        data[..8].copy_from_slice(&self.rng.u64(..).to_le_bytes());
+        data[8] = self.rng.u8(..);
+        let said = Command::write(&mut data, generation, said);
+        let command = Command::read(&data);
+        (data, command, said)
+    }
+
+    fn read(&mut self, server: usize, group: usize) -> Checked {
+        if !self.is_up(server, group) {
+            return Ok(());
+        }
+        let acknowledged = self.history.acknowledged(group);
+        let (request, consistency, number, floor) = if self.rng.u8(..3) == 0 {
+            let floor = self.draw_revision(group);
+            (Request::ReadAtLeast { floor }, Consistency::AtLeast(floor), 1, floor)
+        } else if !self.profile.group_settings.lease.is_zero() && self.rng.bool() {
+            (Request::ReadByLease { floor: acknowledged }, Consistency::Lease, 2, acknowledged)
+        } else {
+            (Request::ReadLinearizable { floor: acknowledged }, Consistency::Linearizable, 0, acknowledged)
+        };
+        let epoch = self.servers[server].epoch;
+        let tag = self.history.begin(group, server, epoch, request);
+        self.note(server, Kind::Read, [tag, group as u64 + 1, number, floor]);
+        if !matches!(request, Request::ReadAtLeast { .. }) {
+            let operations = &mut self.operations[group];
+            operations.reads(tag, operations.key_of_read(tag));
+        }
+        if consistency == Consistency::Lease {
+            self.count_lease(server, group);
+        }
+        let ticket = ticket(1, tag);
+        self.feed(
+            server,
+            Event::Request {
+                group: group_id(group),
+                ticket,
+                request: Wish::Read { consistency, deadline: self.deadline(server) },
+            },
+        )
+    }
+
+    pub(crate) fn ask_snapshot(&mut self, server: usize, group: usize) -> Checked {
+        if !self.is_up(server, group) {
+            return Ok(());
+        }
+        let epoch = self.servers[server].epoch;
+        let tag = self.history.begin(group, server, epoch, Request::Snapshot);
+        self.note(server, Kind::AskSnapshot, [tag, group as u64 + 1]);
+        self.feed(server, Event::Request { group: group_id(group), ticket: ticket(2, tag), request: Wish::Snapshot })
+    }
+}

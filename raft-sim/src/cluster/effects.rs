@@ -1,0 +1,444 @@
+//! Carries out the effects of drivers: on the disk, the network and the host.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use raft_proto::endpoint::{ConnectionId, Effect, Event, Frame, NotApplied, Notice, Outcome, Role, Ticket};
+use raft_proto::memory_disk::Lane;
+use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint};
+
+use super::host::{Quick, Task};
+use super::{Checked, Scheduled, World, group_at, group_id, server_at};
+use crate::checkers::history::{Ended, Request};
+use crate::checkers::invariants::Invariants;
+use crate::checkers::violation::Violation;
+use crate::cluster::tickets::{self, origin_of, tag_of};
+use crate::faults::moments::Moment;
+use crate::network::{Place, Sending};
+use crate::run::trace::Kind;
+
+impl World {
+    /// Carries out effects in order. A crash can come between any two.
+    pub(crate) fn carry_out(&mut self, server: usize, effects: Vec<Effect>) -> Checked {
+        if effects.is_empty() {
+            return Ok(());
+        }
+        let dies_after = self.servers[server].process.as_mut().and_then(|process| process.dies_after.take());
+        for (done, effect) in effects.into_iter().enumerate() {
+            if dies_after.is_some_and(|dies_after| done >= dies_after) {
+                self.coverage.crashes_inside_a_turn += 1;
+                if self.rng.bool() {
+                    self.kill(server);
+                } else {
+                    self.power_cut(server);
+                }
+                return Ok(());
+            }
+            self.effect(server, effect)?;
+        }
+        if dies_after.is_some() {
+            self.kill(server);
+        }
+        Ok(())
+    }
+
+    fn effect(&mut self, server: usize, effect: Effect) -> Checked {
+        match effect {
+            Effect::Disk { id, work } => self.submit(server, id, work),
+            Effect::Dial { connection, address, .. } => self.dial(server, connection, &address),
+            Effect::Send { connection, frame } => return self.send(server, connection, &frame),
+            Effect::Close { connection } => {
+                self.note(server, Kind::CloseConnection, [connection.0]);
+                if let Some(process) = &mut self.servers[server].process {
+                    process.dialling.remove(&connection);
+                    process.sent.remove(&connection);
+                }
+                self.network.close(server, connection, &mut self.queue, &mut self.rng);
+            }
+            Effect::Apply { group, entries, tickets } => {
+                let (first, last) = match (entries.first(), entries.last()) {
+                    (Some(first), Some(last)) => (first.index, last.index),
+                    _ => return Err(Violation::new("a batch of entries is never empty", "an empty batch".into())),
+                };
+                self.note(server, Kind::Apply, [group.0, first, last, tickets.len() as u64]);
+                let process = self.servers[server].process.as_ref();
+                let held = process.map_or(0, |process| process.hosts[group_at(group)].held.index);
+                let known = entries.partition_point(|entry| entry.index <= held);
+                self.invariants[group_at(group)].handed(server, &entries[known..])?;
+                let (entries, tickets) = (VecDeque::from(entries), VecDeque::from(tickets));
+                return self.host_task(server, group, Task::Apply { entries, tickets, done: 0 });
+            }
+            Effect::Complete { group, tickets, outcome } => {
+                for ticket in tickets {
+                    self.complete(server, group, ticket, &outcome)?;
+                }
+            }
+            // Only session objects need to know.
+            Effect::Repeating { .. } => {}
+            Effect::ReadReady { group, ticket, after } => {
+                let (ReadPoint::Index(numbered) | ReadPoint::Revision(numbered)) = after;
+                self.note(server, Kind::ReadReady, [group.0, tag_of(ticket), numbered]);
+                return self.host_task(server, group, Task::Quick(Quick::Read { after, ticket }));
+            }
+            Effect::EndReads { group, reason } => {
+                return self.host_task(server, group, Task::Quick(Quick::EndReads { reason }));
+            }
+            Effect::BeginSnapshot { group, index } => {
+                self.note(server, Kind::BeginSnapshot, [group.0, index]);
+                self.host_task(server, group, Task::BeginSnapshot { index })?;
+                self.moment(server, group_at(group), Moment::SnapshotBegun);
+            }
+            Effect::SnapshotMore { group } => {
+                self.note(server, Kind::SnapshotMore, [group.0]);
+                return self.host_task(server, group, Task::SnapshotMore);
+            }
+            Effect::ReleaseSnapshot { group } => {
+                self.note(server, Kind::ReleaseSnapshot, [group.0]);
+                return self.host_task(server, group, Task::ReleaseSnapshot);
+            }
+            Effect::Restore { group, file, meta } => {
+                self.note(server, Kind::Restore, [group.0, meta.position.index]);
+                self.invariants[group_at(group)].restoring(server, meta.position.index)?;
+                return self.host_task(server, group, Task::Restore { file, meta, with_host: true });
+            }
+            Effect::RestoreSessions { group, file, meta } => {
+                self.note(server, Kind::RestoreSessions, [group.0, meta.position.index]);
+                self.invariants[group_at(group)].has_state(server, meta.position.index);
+                return self.host_task(server, group, Task::Restore { file, meta, with_host: false });
+            }
+            Effect::Started { group, result } => return self.started(server, group, result),
+            Effect::Ask { .. } => unreachable!("no operator connects to a simulated server"),
+            Effect::Notice(notice) => return self.notice(server, notice),
+        }
+        Ok(())
+    }
+
+    fn submit(&mut self, server: usize, id: DiskWorkId, mut work: DiskWork) {
+        match &mut work {
+            DiskWork::WriteLog { offset, data, .. } => {
+                let bytes = data.to_vec();
+                let crc = u64::from(crc32c::crc32c(&bytes));
+                self.note(server, Kind::SubmitLog, [id.0, *offset, bytes.len() as u64, crc]);
+                *data = LogData::new(bytes);
+            }
+            DiskWork::Job(steps) => self.note(server, Kind::SubmitJob, [id.0, steps.len() as u64]),
+            DiskWork::Read { file, offset, length, is_uncached } => {
+                if !*is_uncached {
+                    self.damage_before_read(server, file, *offset as usize..*offset as usize + *length);
+                }
+                self.note(server, Kind::SubmitRead, [id.0, *offset, *length as u64]);
+            }
+        }
+        let delay = self.disk_delay(server);
+        let now = self.queue.now();
+        let this = &mut self.servers[server];
+        let epoch = this.epoch;
+        match this.lanes.submit(&this.disk, id, work) {
+            Lane::Log => {
+                // Log writes complete in the order of their submission. A later one that is done earlier is not
+                // reported earlier.
+                let at = (now + delay).max(this.last_log_at);
+                this.last_log_at = at;
+                self.queue.at(at, Scheduled::DiskLog { server, epoch });
+            }
+            Lane::Job { was_idle: true } => self.queue.after(delay, Scheduled::DiskStep { server, epoch }),
+            Lane::Job { was_idle: false } => {}
+            Lane::Read => self.queue.after(delay, Scheduled::DiskRead { server, epoch, id }),
+        }
+    }
+
+    /// Counts and records a step of a job.
+    pub(crate) fn count_step(&mut self, server: usize, id: DiskWorkId, step: &DiskStep, has_failed: bool) {
+        let (number, file) = match step {
+            DiskStep::CreateBlank { file, .. } => (0, Some(file)),
+            DiskStep::Create { file, .. } => (1, Some(file)),
+            DiskStep::Write { file, .. } => (2, Some(file)),
+            DiskStep::WriteBlank { file, .. } => (3, Some(file)),
+            DiskStep::Sync { file } => (4, Some(file)),
+            DiskStep::Rename { to, .. } => (5, Some(to)),
+            DiskStep::Remove { file } => (6, Some(file)),
+            DiskStep::SyncDirectory => (7, None),
+            DiskStep::Copy { file, .. } => (8, Some(file)),
+        };
+        self.coverage.snapshot_blocks_copied += u64::from(number == 8);
+        self.coverage.segments_made += u64::from(number == 0);
+        self.coverage.files_renamed += u64::from(number == 5);
+        self.note(server, Kind::DoneStep, [id.0, number, u64::from(has_failed)]);
+        if let Some(file) = file.filter(|_| self.trace.is_read()) {
+            let text = format!("    {}", file.0);
+            self.trace.comment(self.queue.now(), server, text);
+        }
+    }
+
+    fn dial(&mut self, server: usize, connection: ConnectionId, address: &str) {
+        let this = &mut self.servers[server];
+        let from = Place { server, epoch: this.epoch, connection };
+        if let Some(process) = &mut this.process {
+            process.dialling.insert(connection);
+        }
+        // Every port leads to the server, so that a server can change its address.
+        let to = address.strip_prefix('s').and_then(|rest| rest.split_once(':')).and_then(|(to, _)| to.parse().ok());
+        let delay = self.network.latency(&mut self.rng);
+        let to = self.volumes.as_ref().map_or(to, |volumes| self.clone_at(to?).or(volumes.holder(to?)));
+        match to.filter(|&to: &usize| to < self.profile.servers) {
+            Some(to) => {
+                self.note(server, Kind::Dial, [to as u64 + 1, connection.0]);
+                self.dials_since_faults += 1;
+                self.queue.after(delay, Scheduled::DialArrives { from, to });
+            }
+            None => self.queue.after(delay, Scheduled::DialFails { from, is_refused: false }),
+        }
+    }
+
+    pub(crate) fn dial_arrives(&mut self, from: Place, to: usize) -> Checked {
+        let is_wanted = |process: &mut super::Process| process.dialling.contains(&from.connection);
+        if !self.process(from.server, from.epoch).is_some_and(is_wanted) {
+            return Ok(());
+        }
+        if self.network.is_blocked(from.server, to) || self.network.is_blocked(to, from.server) {
+            // The system retries for a while.
+            let (delay, what) = if self.rng.u8(..4) == 0 {
+                (self.rng.u64(..1_000), Scheduled::DialFails { from, is_refused: false })
+            } else {
+                (self.rng.u64(50..500), Scheduled::DialArrives { from, to })
+            };
+            self.queue.after(Duration::from_millis(delay), what);
+            return Ok(());
+        }
+        let delay = self.network.latency(&mut self.rng);
+        let this = &mut self.servers[to];
+        let epoch = this.epoch;
+        let Some(process) = &mut this.process else {
+            self.queue.after(delay, Scheduled::DialFails { from, is_refused: true });
+            return Ok(());
+        };
+        let accepted = ConnectionId(process.next_accepted);
+        process.next_accepted += 2;
+        let stream = self.network.connect(from, Place { server: to, epoch, connection: accepted });
+        self.note(to, Kind::Accepted, [accepted.0, stream as u64]);
+        self.note(from.server, Kind::Dialled, [from.connection.0]);
+        if let Some(process) = self.process(from.server, from.epoch) {
+            process.dialling.remove(&from.connection);
+        }
+        self.feed(from.server, Event::Dialled { connection: from.connection, authenticated: None })?;
+        self.feed(to, Event::Accepted { connection: accepted, authenticated: None })
+    }
+
+    pub(crate) fn dial_fails(&mut self, from: Place, is_refused: bool) -> Checked {
+        let connection = from.connection;
+        if !self.process(from.server, from.epoch).is_some_and(|process| process.dialling.remove(&connection)) {
+            return Ok(());
+        }
+        self.note(from.server, Kind::DialFailed, [connection.0, u64::from(is_refused)]);
+        self.feed(from.server, Event::Closed { connection, refused: is_refused })
+    }
+
+    fn send(&mut self, server: usize, connection: ConnectionId, frame: &Frame) -> Checked {
+        let Some(to) = self.network.peer(server, connection) else { return Ok(()) };
+        let bytes = frame.to_bytes();
+        let crc = u64::from(crc32c::crc32c(&frame.head));
+        self.note(server, Kind::SendFrame, [connection.0, to as u64 + 1, bytes.len() as u64, crc]);
+        let core = raft_proto::endpoint::core_messages(frame);
+        for (group, message) in &core {
+            self.judge_message(server, to, group_at(*group), message)?;
+        }
+        let is_core = !core.is_empty();
+        if self.profile.attacks.intrusion_interval.is_some() {
+            self.overheard.note((server, self.servers[server].epoch, connection), &bytes, is_core);
+        }
+        let length = bytes.len();
+        let sending = match &self.wire {
+            Some(wire) if wire.loses(&self.network, (server, to), &core) => Sending::Lost,
+            _ => self.network.send(server, connection, bytes, is_core, &mut self.queue, &mut self.rng),
+        };
+        if let Some(wire) = &mut self.wire {
+            wire.sent(self.queue.now(), &self.network, (server, to), (frame, &core), sending);
+        }
+        match sending {
+            Sending::OnItsWay => {}
+            Sending::Lost => {
+                self.coverage.frames_lost += u64::from(is_core);
+                self.note(server, Kind::Lost, [length as u64, to as u64 + 1]);
+            }
+            Sending::Doubled => {
+                self.coverage.frames_doubled += 1;
+                self.note(server, Kind::Doubled, [to as u64 + 1]);
+            }
+            Sending::Late => self.coverage.frames_late += 1,
+        }
+        let delay = Duration::from_nanos(self.rng.u64(..1_000_000));
+        let this = &mut self.servers[server];
+        let epoch = this.epoch;
+        let Some(process) = &mut this.process else { return Ok(()) };
+        *process.sent.entry(connection).or_default() += length;
+        if !std::mem::replace(&mut process.is_sent_scheduled, true) {
+            self.queue.after(delay, Scheduled::Sent { server, epoch });
+        }
+        Ok(())
+    }
+
+    /// The system has sent bytes. Over a blocked link it takes no more than a socket buffer holds.
+    pub(crate) fn sent(&mut self, server: usize, epoch: u32) -> Checked {
+        let Some(process) = self.process(server, epoch) else { return Ok(()) };
+        process.is_sent_scheduled = false;
+        let (mut is_stuck, mut is_slow) = (false, false);
+        for (connection, bytes) in std::mem::take(&mut process.sent) {
+            let Some(to) = self.network.peer(server, connection) else { continue };
+            let is_blocked = self.network.is_blocked(server, to);
+            let untaken = self.network.untaken_bytes(server, connection, self.queue.now()).min(bytes);
+            let Some(process) = self.process(server, epoch) else { return Ok(()) };
+            if is_blocked && bytes > 16_000 {
+                // The server may have sent more meanwhile.
+                *process.sent.entry(connection).or_default() += bytes;
+                is_stuck = true;
+                continue;
+            }
+            if untaken > 0 {
+                *process.sent.entry(connection).or_default() += untaken;
+                is_slow = true;
+            }
+            let bytes = bytes - untaken;
+            if bytes == 0 {
+                continue;
+            }
+            self.note(server, Kind::Sent, [connection.0, bytes as u64]);
+            self.feed(server, Event::Sent { connection, bytes })?;
+        }
+        let Some(process) = self.process(server, epoch) else { return Ok(()) };
+        if (is_stuck || is_slow) && !std::mem::replace(&mut process.is_sent_scheduled, true) {
+            let delay = Duration::from_millis(if is_slow { 1 } else { 20 });
+            self.queue.after(delay, Scheduled::Sent { server, epoch });
+        }
+        Ok(())
+    }
+
+    fn complete(&mut self, server: usize, group: GroupId, ticket: Ticket, outcome: &Outcome) -> Checked {
+        let ended = match outcome {
+            Outcome::NotApplied(reason) => {
+                self.coverage.proposals_overloaded += u64::from(*reason == NotApplied::Overloaded);
+                self.coverage.proposals_disk_full += u64::from(*reason == NotApplied::DiskFull);
+                self.count_refusal(tag_of(ticket), reason);
+                Ended::NotApplied
+            }
+            Outcome::Unknown(_) => Ended::Unknown,
+            Outcome::SnapshotTaken { revision, .. } => Ended::Applied(*revision),
+            Outcome::MembersChanged { index } | Outcome::ChangeCancelled { index } => Ended::Applied(*index),
+            Outcome::LeadershipTransferred { .. } | Outcome::TransferCancelled { .. } => Ended::Applied(0),
+            Outcome::DigestsChecked(check) => {
+                self.compared(group_at(group), tag_of(ticket), check)?;
+                Ended::Applied(check.index)
+            }
+        };
+        self.end_ticket(server, group, ticket, ended)
+    }
+
+    /// A request ends; if it was an entry, with all commands in it.
+    pub(crate) fn end_ticket(&mut self, server: usize, group: GroupId, ticket: Ticket, ended: Ended) -> Checked {
+        let first = tag_of(ticket);
+        let tags = first..first + self.history.count_with(first);
+        tags.map(|tag| tickets::ticket(origin_of(ticket), tag))
+            .try_for_each(|ticket| self.end_request(server, group, ticket, ended))
+    }
+
+    /// Counts why an operator's request was not carried out.
+    fn count_refusal(&mut self, tag: u64, reason: &NotApplied) {
+        let marks = &mut self.coverage;
+        match (self.history.request(tag), reason) {
+            (Some(Request::Change), NotApplied::Cancelled) => marks.changes_cancelled += 1,
+            (Some(Request::Change), NotApplied::GivenUp(why)) if why.contains("catch up") => {
+                marks.changes_without_catching_up += 1
+            }
+            (Some(Request::Change), NotApplied::GivenUp(_)) => marks.changes_without_connection += 1,
+            (Some(Request::Change), NotApplied::Invalid(why)) if why.contains("joint phase") => {
+                marks.cancellations_too_late += 1;
+            }
+            (Some(Request::Transfer), NotApplied::GivenUp(why)) if why.contains("in time") => {
+                marks.transfers_timed_out += 1;
+            }
+            (_, NotApplied::Transferring) => marks.proposals_transferring += 1,
+            _ => {}
+        }
+    }
+
+    /// A request of a client ends.
+    pub(crate) fn end_request(&mut self, server: usize, group: GroupId, ticket: Ticket, ended: Ended) -> Checked {
+        let outcome = match ended {
+            Ended::Applied(index) => index,
+            Ended::NotApplied => u64::MAX,
+            Ended::Unknown => u64::MAX - 1,
+        };
+        self.note(server, Kind::Complete, [group.0, tag_of(ticket), origin_of(ticket), outcome]);
+        self.count_outcome(ticket, ended);
+        if ended == Ended::NotApplied {
+            self.operations[group_at(group)].not_applied(tag_of(ticket));
+        }
+        let epoch = self.servers[server].epoch;
+        self.history.end(group_at(group), server, epoch, tag_of(ticket), ended)
+    }
+
+    fn notice(&mut self, server: usize, notice: Notice) -> Checked {
+        let now = self.queue.now();
+        match &notice {
+            Notice::Role { group, role, term, leader, .. } => {
+                let numbers = [group.0, *role as u64, *term, leader.map_or(0, |leader| leader.0)];
+                self.note(server, Kind::Role, numbers);
+                if *role == Role::Leader {
+                    self.leaders[group_at(*group)] = Some(server);
+                }
+                return Ok(());
+            }
+            Notice::Refused { .. } => {
+                self.coverage.refusals += 1;
+                let is_old = self.invariants[0].was_left_behind(server);
+                self.coverage.refusals_of_old_groups += u64::from(is_old);
+            }
+            Notice::ServerStopped { .. } | Notice::GroupStopped { .. } => self.coverage.server_stops += 1,
+            Notice::Removed { group, index } => {
+                self.coverage.removals += 1;
+                let committed = self.invariants[group_at(*group)].committed();
+                // The old group commits by itself, after a recovery from the loss of its quorum.
+                if *index > committed && !self.invariants[group_at(*group)].was_left_behind(server) {
+                    let what = format!("server {server} is told of entry {index}, and {committed} is committed");
+                    return Err(Violation::new("only a committed entry removes a server", what));
+                }
+            }
+            Notice::Formed { .. } => self.coverage.joins += u64::from(server >= self.profile.initial),
+            Notice::Diverged { group, check } => self.judge_difference(group_at(*group), check)?,
+            Notice::Configuration { .. } | Notice::Snapshot { .. } | Notice::Warning { .. } | Notice::Room => {}
+        }
+        if self.trace.is_read() {
+            self.trace.comment(now, server, format!("notice: {notice:?}"));
+        }
+        match &notice {
+            Notice::Removed { group, .. } => self.host_task(server, *group, Task::Quick(Quick::Removed))?,
+            Notice::GroupStopped { group, .. } => self.host_task(server, *group, Task::Quick(Quick::Stopped))?,
+            Notice::ServerStopped { .. } => (0..self.profile.groups)
+                .try_for_each(|group| self.host_task(server, group_id(group), Task::Quick(Quick::Stopped)))?,
+            _ => {}
+        }
+        match notice {
+            Notice::ServerStopped { reason } => self.stopped(server, None, &reason)?,
+            Notice::GroupStopped { group, reason } => self.stopped(server, Some(group_at(group)), &reason)?,
+            Notice::Refused { reason, peer, identity, .. } if !self.may_be_refusal(server, identity) => {
+                let what = format!("server {server} and {:?}: {reason}", peer.map(server_at));
+                return Err(Violation::new("no server is refused without a reason", what));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Whether a refusal between a server and this peer can be right. Two directories that belong to all groups never refuse each
+    /// other, unless their arguments differ or an intruder poses as one of them.
+    fn may_be_refusal(&self, server: usize, peer: Option<Identity>) -> bool {
+        if self.profile.other_members || self.profile.attacks.intrusion_interval.is_some() {
+            return true;
+        }
+        let belongs = |server: usize| {
+            let is_in = |group: &Invariants| group.has_entry_one(server) && !group.was_left_behind(server);
+            !self.servers[server].is_gone && self.invariants.iter().all(is_in)
+        };
+        let other = peer.and_then(|identity| self.servers.iter().rposition(|it| it.identity == Some(identity)));
+        (self.may_refuse || self.volumes.is_some()) && !(belongs(server) && other.is_some_and(belongs))
+    }
+}

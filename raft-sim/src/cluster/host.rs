@@ -1,0 +1,331 @@
+//! The program that embeds the engine: for each group a deterministic state machine, the thread that applies entries,
+//! and the group's sessions, which that thread keeps as in a real server.
+//!
+//! The state is a digest of all payloads applied, and a small map. So equal states mean equal histories. What the
+//! engine hands to the host waits in order, as for a real apply thread, and is done one piece at a time.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use raft_proto::apply::{Applier, CommandEnd, Completion, FrozenSessions, Outcome, Results};
+use raft_proto::endpoint::{Extent, ListedFile, Listing, NotApplied, Packer, Ticket};
+use raft_proto::types::{
+    Entry, FileName, Index, Reached, ReadPoint, Revision, ServerId, SnapshotMeta, SnapshotSection,
+};
+
+use crate::checkers::operations::Command;
+use crate::random::Rng;
+
+/// A key that no command touches.
+const UNTOUCHED: u16 = u16::MAX;
+
+/// The state of a state machine.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct State {
+    /// The last entry applied as a whole.
+    pub(crate) applied: Index,
+    /// The last command applied. It may belong to the next entry.
+    pub(crate) revision: Revision,
+    /// A digest of all payloads of commands, in order.
+    chain: u64,
+    values: BTreeMap<u16, u64>,
+    /// The sum of the digests of all values.
+    sum: u64,
+}
+
+/// One thing that the engine asks of the host. The host does them in order.
+#[derive(Debug)]
+pub(crate) enum Task {
+    Apply {
+        entries: VecDeque<Entry>,
+        tickets: VecDeque<(u32, Ticket)>,
+        done: u32,
+    },
+    Restore {
+        file: FileName,
+        meta: SnapshotMeta,
+        with_host: bool,
+    },
+    BeginSnapshot {
+        index: Index,
+    },
+    SnapshotMore,
+    ReleaseSnapshot,
+    /// These take no time.
+    Quick(Quick),
+}
+
+/// A task that takes a host no time.
+#[derive(Debug)]
+pub(crate) enum Quick {
+    /// Answer a read once this is applied.
+    Read { after: ReadPoint, ticket: Ticket },
+    /// End the reads that wait.
+    EndReads { reason: NotApplied },
+    /// The server was removed from the group.
+    Removed,
+    /// The group or the server has stopped.
+    Stopped,
+}
+
+/// A snapshot while it is written.
+#[derive(Debug)]
+pub(crate) struct Source {
+    /// The sessions, which are written first.
+    sessions: Option<FrozenSessions>,
+    bytes: Bytes,
+    /// Its name, if the run records calls.
+    name: Option<usize>,
+    /// Its files, which come last, and the entry that they stand for.
+    files: Option<(Packer, Index)>,
+}
+
+/// The length of a block of a host's files, in bytes.
+const BLOCK_BYTES: usize = 64;
+
+/// The files of a host at an entry, and their contents. Some blocks change with every entry, some seldom, and some are equal.
+pub(crate) fn files_at(index: Index) -> (Listing, [Bytes; 3]) {
+    let block = |number: u64| {
+        let word = if number.is_multiple_of(7) { 0 } else { mix(number, index >> (number % 24)) };
+        word.to_le_bytes().repeat(BLOCK_BYTES / 8)
+    };
+    let (growing, table) = (vec![9; index as usize % 300], (0..48).flat_map(block).collect());
+    let contents = [Vec::new(), growing, table].map(Bytes::from);
+    let names = ["empty", "logs/growing", "table"].into_iter().zip(&contents);
+    let files = names.map(|(name, content)| ListedFile { name: name.into(), bytes: content.len() as u64 });
+    (Listing::new(files.collect(), BLOCK_BYTES as u32).expect("these names are allowed"), contents)
+}
+
+/// One group's state machine in one process, with the applier that decides for it.
+#[derive(Debug)]
+pub(crate) struct Host {
+    pub(crate) state: State,
+    pub(crate) applier: Applier<Ticket>,
+    /// Of the present batch.
+    pub(crate) results: Results,
+    /// What the host's own durable state held at the start.
+    pub(crate) held: Reached,
+    pub(crate) tasks: VecDeque<Task>,
+    pub(crate) source: Option<Source>,
+    /// The reads that it was given and that have not ended.
+    pub(crate) reads: BTreeSet<Ticket>,
+    /// Whether a turn of the apply thread is scheduled.
+    pub(crate) is_scheduled: bool,
+    /// The state machine failed or differs from the majority, or the engine said that the group has stopped.
+    pub(crate) has_stopped: bool,
+    /// The server is being closed.
+    pub(crate) is_closing: bool,
+}
+
+/// The longest result that a client gets, in bytes.
+const MOST_RESULT_BYTES: usize = 1 << 20;
+
+impl Host {
+    /// A host whose own durable state is `state`.
+    pub(crate) fn new(me: ServerId, state: State) -> Self {
+        let held = state.reached();
+        Self {
+            state,
+            applier: Applier::new(me, held.revision),
+            results: Results::new(MOST_RESULT_BYTES),
+            held,
+            tasks: VecDeque::new(),
+            source: None,
+            reads: BTreeSet::new(),
+            is_scheduled: false,
+            has_stopped: false,
+            is_closing: false,
+        }
+    }
+
+    /// Whether a snapshot waits to replace the state, or is replacing it.
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.tasks.iter().any(|task| matches!(task, Task::Restore { .. }))
+    }
+}
+
+/// How the state machine ends a command with this answer. It rejects some.
+pub(crate) fn end_with(answer: &[u8]) -> CommandEnd {
+    if answer.len() % 8 == 7 { CommandEnd::Rejected(answer.len() as i32) } else { CommandEnd::Applied }
+}
+
+/// Whether a completion says how the state machine ended the command.
+pub(crate) fn is_right_end(Completion { outcome, result, .. }: &Completion) -> bool {
+    match (outcome, end_with(result)) {
+        // The state machine always answers something.
+        _ if result.is_empty() => false,
+        (Outcome::Applied, CommandEnd::Applied) => true,
+        (Outcome::Rejected { code }, CommandEnd::Rejected(given)) => *code == given,
+        _ => false,
+    }
+}
+
+impl State {
+    /// Applies one command. The answer identifies this effect, and its length varies.
+    pub(crate) fn apply(&mut self, revision: Revision, data: &[u8]) -> Vec<u8> {
+        self.revision = revision;
+        let crc = crc32c::crc32c(data);
+        self.chain = (self.chain.rotate_left(7) ^ u64::from(crc)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let Command { key, change } = Command::read(data);
+        let held = self.values.get(&key).copied();
+        let (holds, answered) = change.apply(held);
+        if let Some(holds) = holds {
+            self.sum = self.sum.wrapping_sub(held.map_or(0, |held| mix(u64::from(key), held)));
+            self.sum = self.sum.wrapping_add(mix(u64::from(key), holds));
+            self.values.insert(key, holds);
+        }
+        let mut answer = self.chain.to_le_bytes().to_vec();
+        answer.extend_from_slice(&answered.to_le_bytes());
+        answer.resize(16 + crc as usize % 32, key as u8);
+        answer
+    }
+
+    /// The same state, for an index between which and `applied` there is no command.
+    pub(crate) fn at(&self, applied: Index) -> Self {
+        Self { applied, ..self.clone() }
+    }
+
+    /// How far the state is.
+    pub(crate) fn reached(&self) -> Reached {
+        Reached { index: self.applied, revision: self.revision }
+    }
+
+    /// The part of an answer that comes from the key.
+    pub(crate) fn answered(answer: &[u8]) -> Option<u64> {
+        Some(u64::from_le_bytes(answer.get(8..16)?.try_into().ok()?))
+    }
+
+    /// The value of a key.
+    pub(crate) fn value(&self, key: u16) -> Option<u64> {
+        self.values.get(&key).copied()
+    }
+
+    /// Corrupts the state, at a key that no command touches, so that no answer changes.
+    pub(crate) fn corrupt(&mut self, rng: &mut Rng) {
+        let value = rng.u64(..);
+        if self.values.insert(UNTOUCHED, value).is_none() {
+            self.sum = self.sum.wrapping_add(mix(u64::from(UNTOUCHED), value));
+        }
+    }
+
+    /// A digest of the state.
+    pub(crate) fn digest(&self) -> u64 {
+        mix(mix(mix(self.chain, self.applied), self.revision), self.sum)
+    }
+
+    /// Encodes the state. The padding depends on the state, so that snapshots have many sizes.
+    fn to_bytes(&self, padding: usize) -> Bytes {
+        let mut bytes = Vec::with_capacity(40 + 10 * self.values.len() + padding);
+        bytes.extend_from_slice(&self.applied.to_le_bytes());
+        bytes.extend_from_slice(&self.revision.to_le_bytes());
+        bytes.extend_from_slice(&self.chain.to_le_bytes());
+        bytes.extend_from_slice(&u16::try_from(self.values.len()).expect("keys have 16 bits").to_le_bytes());
+        for (&key, &value) in &self.values {
+            bytes.extend_from_slice(&key.to_le_bytes());
+            bytes.extend_from_slice(&value.to_le_bytes());
+        }
+        bytes.resize(bytes.len() + padding, self.applied.to_le_bytes()[0]);
+        bytes.into()
+    }
+
+    /// Decodes a state.
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let word = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
+        let half = |at: usize| Some(u16::from_le_bytes(bytes.get(at..at + 2)?.try_into().ok()?));
+        let mut state = Self { applied: word(0)?, revision: word(8)?, chain: word(16)?, ..Self::default() };
+        for row in 0..usize::from(half(24)?) {
+            let (key, value) = (half(26 + 10 * row)?, word(28 + 10 * row)?);
+            state.sum = state.sum.wrapping_add(mix(u64::from(key), value));
+            state.values.insert(key, value);
+        }
+        Some(state)
+    }
+}
+
+fn mix(digest: u64, word: u64) -> u64 {
+    (digest.rotate_left(9) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95)
+}
+
+impl Source {
+    /// Takes a snapshot of a state and its sessions. The state takes at least `least_bytes`.
+    pub(crate) fn new(state: &State, sessions: FrozenSessions, least_bytes: usize, rng: &mut Rng) -> Self {
+        let padding = match rng.u8(..32) {
+            0 => rng.usize(..150_000),
+            1..6 => rng.usize(..10_000),
+            6..10 => 0,
+            _ => rng.usize(..1_000),
+        };
+        Self { sessions: Some(sessions), bytes: state.to_bytes(padding.max(least_bytes)), name: None, files: None }
+    }
+
+    /// Adds the files of the state at this entry.
+    pub(crate) fn add_files(&mut self, index: Index) {
+        self.files = Some((Packer::new(files_at(index).0), index));
+    }
+
+    /// Gives the snapshot a name, which is at the end of its bytes.
+    pub(crate) fn set_name(&mut self, name: usize) {
+        self.name = Some(name);
+        self.bytes = [&self.bytes[..], &(name as u64).to_le_bytes()].concat().into();
+    }
+
+    /// The name of the snapshot, if it has one.
+    pub(crate) fn name(&self) -> Option<usize> {
+        self.name
+    }
+
+    /// The name of the snapshot with these bytes, which has one.
+    pub(crate) fn name_in(bytes: &[u8]) -> Option<usize> {
+        usize::try_from(u64::from_le_bytes(*bytes.last_chunk()?)).ok()
+    }
+
+    /// Returns the next piece, and whether it is the last.
+    pub(crate) fn next(&mut self, rng: &mut Rng) -> (SnapshotSection, Bytes, bool) {
+        if let Some(sessions) = &mut self.sessions {
+            // The length depends on the rest of the host's bytes, so that this draws no random number.
+            let (piece, has_ended) = sessions.next_piece(1 + self.bytes.len() % 300);
+            self.sessions.take_if(|_| has_ended);
+            return (SnapshotSection::Sessions, piece, false);
+        }
+        if let Some((packer, index)) = self.files.as_mut().filter(|_| self.bytes.is_empty()) {
+            let contents = files_at(*index).1;
+            let read = |it: Extent| Ok(contents[it.file].slice(it.offset as usize..it.offset as usize + it.length));
+            return packer.next_piece(rng.usize(1..8_000), read).expect("no read fails");
+        }
+        let length = match rng.u8(..4) {
+            0 => self.bytes.len(),
+            1 => rng.usize(..=self.bytes.len()),
+            _ => self.bytes.len().min(rng.usize(1..64_000)),
+        };
+        let piece = self.bytes.split_to(length);
+        (SnapshotSection::Host, piece, self.bytes.is_empty() && self.files.is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_restores_the_state_it_was_taken_from() {
+        let mut rng = Rng::with_seed(3);
+        let mut state = State::default();
+        for revision in 1..200 {
+            state.apply(revision, &[u8::try_from(revision).unwrap(); 20]); // Many keys.
+            let mut source = Source::new(&state, raft_proto::apply::Sessions::default().freeze(), 0, &mut rng);
+            let mut bytes = Vec::new();
+            loop {
+                let (section, piece, is_last) = source.next(&mut rng);
+                if section == SnapshotSection::Host {
+                    bytes.extend_from_slice(&piece);
+                }
+                if is_last {
+                    break;
+                }
+            }
+            let restored = State::from_bytes(&bytes).unwrap();
+            assert_eq!(restored, state);
+            assert_eq!(restored.digest(), state.digest());
+        }
+    }
+}

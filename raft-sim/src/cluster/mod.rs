@@ -1,0 +1,577 @@
+//! The world: the servers with their disks, hosts and clients, and the network between them. It moves them event by
+//! event.
+//!
+//! Everything happens in one thread, in an order that the seed decides. The world moves bytes and keeps the record. The
+//! drivers decide what servers send and write.
+
+pub(crate) mod clients;
+mod effects;
+pub(crate) mod host;
+mod hosts;
+mod process;
+pub(crate) mod scheduled;
+mod sessions;
+pub(crate) mod tickets;
+mod workload;
+
+use self::scheduled::Scheduled;
+use self::sessions::Client;
+pub(crate) use self::workload::Guest;
+use crate::checkers::stops::ExpectedStop;
+use crate::faults::full_disks::FullVoter;
+use crate::faults::strangers::Overheard;
+use crate::faults::wall_clocks::WallClocks;
+use crate::interactive::Wire;
+use crate::scenarios::digests::Comparing;
+use crate::scenarios::laggard::Laggard;
+use crate::scenarios::limits::memory_limits;
+use crate::scenarios::lineages::{Lineages, Sequel};
+use crate::scenarios::slow_links::LongCommand;
+use crate::scenarios::volumes::Volumes;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use self::host::{Host, State};
+use crate::calls::{Call, Calls};
+use crate::checkers::history::History;
+use crate::checkers::invariants::{Invariants, at as server_at};
+use crate::checkers::operations::Operations;
+use crate::checkers::violation::Violation;
+use crate::exemptions::{Exemption, Exemptions};
+use crate::network::{Arrival, Masks, Network, Place};
+use crate::queue::Queue;
+use crate::random::Rng;
+use crate::run::coverage::Coverage;
+use crate::run::options::Options;
+use crate::run::panics::caught_panic;
+use crate::run::profile::{Profile, Scale};
+use crate::run::shrink::Reduction;
+use crate::run::trace::{Kind, Trace};
+use raft_proto::endpoint::{ConnectionId, Driver, Event, ForwardCounts, RareCounts};
+use raft_proto::memory_disk::{Disk, Lanes};
+use raft_proto::types::{GroupId, Identity, Index, Revision, ServerId, Term, Time};
+
+/// A running process.
+pub(crate) struct Process {
+    pub(crate) driver: Driver,
+    /// What its clock showed at time 0.
+    pub(crate) clock_offset: u64,
+    /// The rate of its clock. 1,024 is the correct rate.
+    pub(crate) clock_rate: u64,
+    pub(crate) hosts: Vec<Host>,
+    pub(crate) started: Vec<bool>,
+    pub(crate) is_ready: bool,
+    /// When the next [`Scheduled::Wake`] comes.
+    pub(crate) wake_at: Time,
+    /// The driver has taken events, and its turn has not ended.
+    pub(crate) is_turn_open: bool,
+    /// Dials under way.
+    pub(crate) dialling: std::collections::BTreeSet<ConnectionId>,
+    /// Bytes that the system has sent and that were not reported to the driver yet, by connection.
+    pub(crate) sent: BTreeMap<ConnectionId, usize>,
+    pub(crate) is_sent_scheduled: bool,
+    pub(crate) next_accepted: u64,
+    /// The suspicions counted so far.
+    pub(crate) suspicions: u64,
+    /// The forwards counted so far.
+    pub(crate) forwards: ForwardCounts,
+    /// The rare events counted so far.
+    pub(crate) rare: RareCounts,
+    /// It dies in its next turn, after this many effects.
+    pub(crate) dies_after: Option<usize>,
+    /// Why it may stop.
+    pub(crate) expected_stops: Vec<ExpectedStop>,
+    /// Its disk was damaged while it ran.
+    pub(crate) may_have_damage: bool,
+}
+
+/// One server, running or not.
+pub(crate) struct Server {
+    pub(crate) epoch: u32,
+    pub(crate) process: Option<Process>,
+    pub(crate) disk: Disk,
+    /// Work that the process submitted to the disk and that is not done.
+    pub(crate) lanes: Lanes,
+    pub(crate) slow_times: u32,
+    pub(crate) paused_until: Time,
+    /// Until then, its hosts do nothing.
+    pub(crate) hosts_stand_until: Time,
+    pub(crate) last_log_at: Time,
+    /// The durable state of the hosts, by group.
+    pub(crate) saved: Vec<State>,
+    /// It is started with another list of members than the rest.
+    pub(crate) has_other_members: bool,
+    pub(crate) was_wiped: bool,
+    /// It never starts again.
+    pub(crate) is_gone: bool,
+    /// The last process was killed. What it did not sync may still be visible.
+    pub(crate) was_killed: bool,
+    /// All damage that its directory has got.
+    pub(crate) injuries: Vec<crate::faults::damage::Injury>,
+    /// The identity of its directory, once a process has opened it.
+    pub(crate) identity: Option<Identity>,
+    /// The highest term found in its synced bytes, by group.
+    pub(crate) synced_terms: Vec<u64>,
+}
+
+impl Server {
+    pub(crate) fn new(profile: &Profile) -> Self {
+        Self {
+            epoch: 0,
+            process: None,
+            disk: Disk::default(),
+            lanes: Lanes::new(profile.direct_disk),
+            slow_times: 1,
+            paused_until: Time(0),
+            hosts_stand_until: Time(0),
+            last_log_at: Time(0),
+            saved: vec![State::default(); profile.groups],
+            has_other_members: false,
+            was_wiped: false,
+            is_gone: false,
+            was_killed: false,
+            injuries: Vec::new(),
+            identity: None,
+            synced_terms: vec![0; profile.groups],
+        }
+    }
+}
+
+/// A whole run.
+pub(crate) struct World {
+    pub(crate) profile: Profile,
+    pub(crate) rng: Rng,
+    /// The random stream of attacks.
+    pub(crate) attack_rng: Rng,
+    /// The random stream of flipped bits.
+    pub(crate) damage_rng: Rng,
+    pub(crate) remedies: crate::scenarios::remedies::Remedies,
+    /// The random stream of the confused member and of strangers.
+    pub(crate) stranger_rng: Rng,
+    /// The random stream of changed limits.
+    pub(crate) limit_rng: Rng,
+    /// Which limits the servers have.
+    pub(crate) limits: crate::scenarios::limits::Change,
+    pub(crate) overheard: Overheard,
+    pub(crate) wall_clocks: WallClocks,
+    /// The places of named servers, if this run has them.
+    pub(crate) volumes: Option<Volumes>,
+    pub(crate) queue: Queue<Scheduled>,
+    pub(crate) trace: Trace,
+    pub(crate) coverage: Coverage,
+    pub(crate) exemptions: Exemptions,
+    pub(crate) steps: u64,
+    pub(crate) network: Network,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) invariants: Vec<Invariants>,
+    pub(crate) history: History,
+    /// The operations of clients on keys, by group.
+    pub(crate) operations: Vec<Operations>,
+    /// Clients with sessions.
+    pub(crate) clients: Vec<Client>,
+    pub(crate) lineages: Lineages,
+    /// The client with a session that sent a request, by the request's tag.
+    pub(crate) asked: BTreeMap<u64, usize>,
+    /// The last known leader of each group.
+    pub(crate) leaders: Vec<Option<usize>>,
+    pub(crate) phase: Phase,
+    /// The last acknowledged index of each group when faults had ended and it had a leader. A higher one proves that
+    /// the group makes progress.
+    pub(crate) proofs: Vec<Option<Index>>,
+    /// Dials since faults ended.
+    pub(crate) dials_since_faults: u64,
+    /// How long after the end of faults a leader was last seen, by group.
+    pub(crate) leader_seen: Vec<Duration>,
+    /// This run has already left a server behind.
+    pub(crate) has_left_behind: bool,
+    /// This run has already had slow links.
+    pub(crate) has_slowed_links: bool,
+    /// This run has already had the greatest values.
+    pub(crate) has_exhausted: bool,
+    /// The leader and its term when a partial partition healed.
+    pub(crate) led_through_partition: Option<(usize, Term)>,
+    /// A group was recovered on this server from the loss of its quorum, and the operator did not learn that it was
+    /// done.
+    pub(crate) recovering: Option<usize>,
+    /// Servers may be refused in this run: a directory was wiped, or a server was started with other members.
+    pub(crate) may_refuse: bool,
+    /// What is known of the states of each group's hosts.
+    pub(crate) comparing: Vec<Comparing>,
+    /// What the state machines of the first group are called with, if this run records it.
+    pub(crate) calls: Option<Calls>,
+    /// The messages on their way, if a person watches this run.
+    pub(crate) wire: Option<Wire>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Phase {
+    Faults,
+    /// All faults have ended. The groups must converge.
+    Liveness {
+        since: Time,
+    },
+    /// All servers had converged, and a partial partition stays.
+    Stalled {
+        since: Time,
+        masks: Masks,
+        /// Another server may lead after the partition has healed.
+        may_depose: bool,
+    },
+    /// All servers had converged, and one is left behind.
+    Lagging(Laggard),
+    /// All servers had converged, and one is away while the others accept a long command.
+    Limiting {
+        /// The last acknowledged command before it.
+        before: Revision,
+        /// When it was last proposed.
+        proposed_at: Option<Time>,
+    },
+    /// All servers had converged, and links are slow.
+    SlowLinks(LongCommand),
+    /// All servers had converged, and the disk of one stays full.
+    FullVoter(FullVoter),
+    /// All servers had converged, and the greatest values come.
+    Exhausting {
+        until: Time,
+    },
+    /// All servers had converged, and the leader is cut off when it rests.
+    Resting(crate::scenarios::rest::Cut),
+    Done,
+}
+
+pub(crate) type Checked<T = ()> = Result<T, Violation>;
+
+/// The most steps of a run. No run that ends comes near this.
+pub(crate) const MAX_STEPS: u64 = 400_000;
+
+impl World {
+    /// The world of a seed, before anything happens.
+    pub(crate) fn new(options: &Options, keep: usize) -> Self {
+        let mut rng = Rng::with_seed(options.seed);
+        let mut attack_rng = Rng::with_seed(options.seed ^ 0x6174_7461_636b);
+        let mut profile = Profile::new(&mut rng).with_attacks(&mut attack_rng);
+        profile = profile.with_digests(&mut Rng::with_seed(options.seed ^ 0x6469_6765_7374));
+        profile = profile.with_laggard(&mut Rng::with_seed(options.seed ^ 0x6c61_6767_6172));
+        let mut damage_rng = Rng::with_seed(options.seed ^ 0x666c_6970);
+        profile = profile.with_flipped_bits(&mut damage_rng);
+        profile = profile.with_slow_links(&mut Rng::with_seed(options.seed ^ 0x736c_6f77));
+        let mut stranger_rng = Rng::with_seed(options.seed ^ 0x7374_7261_6e67);
+        profile = profile.with_strangers(&mut stranger_rng);
+        let mut limit_rng = Rng::with_seed(options.seed ^ 0x6c69_6d69_7473);
+        profile = profile.with_changed_limits(&mut limit_rng);
+        profile = profile.with_failing_commands(&mut Rng::with_seed(options.seed ^ 0x6661_696c));
+        profile = profile.with_deadlines(&mut Rng::with_seed(options.seed ^ 0x6465_6164));
+        profile = profile.with_files(&mut Rng::with_seed(options.seed ^ 0x66_696c_6573));
+        profile = profile.with_rests(&mut Rng::with_seed(options.seed ^ 0x7265_7374));
+        profile = profile.at_scale(options.scale, &mut Rng::with_seed(options.seed ^ 0x73_6361_6c65));
+        profile = profile.with_rot(&mut damage_rng);
+        if options.clocks_beyond_bound {
+            profile = profile.with_clocks_beyond_the_bound();
+        }
+        if options.links_beyond_bound {
+            profile.attacks.link_rate = profile.attacks.link_rate.map(|rate| rate / 16);
+        }
+        if options.records_calls {
+            profile = profile.for_a_state_machine();
+        }
+        if options.has_workload && options.seed % 2 == 1 {
+            profile.attacks.quorum_loss_at = Some(profile.faults_end / 2);
+        }
+        let mut volume_rng = Rng::with_seed(options.seed ^ 0x766f_6c75_6d65);
+        let is_usual = options.scale == Scale::Usual && !options.clocks_beyond_bound && !options.links_beyond_bound;
+        if is_usual && !options.records_calls && !options.reductions.contains(&Reduction::LostVolumes) {
+            profile = profile.with_lost_volumes(&mut volume_rng);
+        }
+        if is_usual && !options.records_calls {
+            profile = profile.with_small_disks(&mut Rng::with_seed(options.seed ^ 0x73_6d61_6c6c));
+        }
+        if let Some(servers) = options.by_hand {
+            profile = Profile::by_hand(servers);
+        }
+        options.reductions.iter().for_each(|reduction| reduction.apply(&mut profile));
+        profile.settings.revision_floor = Sequel::of(options).revision_floor();
+        let limits = memory_limits(&profile);
+        let mut world = Self {
+            network: Network::new(profile.network.clone()),
+            servers: (0..profile.servers).map(|_| Server::new(&profile)).collect(),
+            invariants: (0..profile.groups)
+                .map(|_| Invariants::new(profile.servers, profile.initial, limits))
+                .collect(),
+            history: History::default(),
+            operations: (0..profile.groups).map(|_| Operations::default()).collect(),
+            clients: (0..profile.session_clients).map(|client| Client::new(client % profile.groups)).collect(),
+            lineages: Lineages::default(),
+            asked: BTreeMap::new(),
+            leaders: vec![None; profile.groups],
+            phase: Phase::Faults,
+            proofs: vec![None; profile.groups],
+            dials_since_faults: 0,
+            leader_seen: vec![Duration::ZERO; profile.groups],
+            has_left_behind: false,
+            has_slowed_links: false,
+            has_exhausted: false,
+            led_through_partition: None,
+            recovering: None,
+            may_refuse: profile.other_members,
+            comparing: (0..profile.groups).map(|_| Comparing::new(profile.servers)).collect(),
+            calls: options.records_calls.then(Calls::default),
+            wire: None,
+            queue: Queue::new(),
+            trace: Trace::new(keep, options.trace),
+            coverage: Coverage::default(),
+            exemptions: Exemptions::default(),
+            steps: 0,
+            rng,
+            attack_rng,
+            damage_rng,
+            remedies: Default::default(),
+            stranger_rng,
+            limit_rng,
+            limits: crate::scenarios::limits::Change::Usual,
+            overheard: Overheard::default(),
+            volumes: profile.attacks.volume_interval.map(|_| Volumes::new(profile.initial, volume_rng)),
+            wall_clocks: WallClocks::new(options.seed ^ 0x7761_6c6c, &profile, options.records_calls),
+            profile,
+        };
+        if options.by_hand.is_none() {
+            world.begin();
+        }
+        world
+    }
+
+    pub(crate) fn begin(&mut self) {
+        if self.volumes.is_some() {
+            // The other servers come when volumes are lost.
+            self.profile.servers = self.profile.initial;
+            self.invariants.iter_mut().for_each(Invariants::let_any_server_found);
+        }
+        for server in 0..self.profile.servers {
+            let delay = Duration::from_micros(self.rng.u64(..300_000));
+            self.queue.after(delay, Scheduled::Start { server, epoch: 0 });
+        }
+        if self.profile.other_members {
+            let server = self.rng.usize(..self.profile.initial);
+            self.servers[server].has_other_members = true;
+        }
+        let first_fault = self.profile.fault_interval;
+        self.queue.after(first_fault, Scheduled::Fault);
+        self.queue.after(Duration::from_millis(200), Scheduled::Request);
+        if self.profile.has_operator() {
+            self.queue.after(Duration::from_millis(500), Scheduled::Operate);
+        }
+        if !self.clients.is_empty() {
+            self.queue.after(Duration::from_millis(250), Scheduled::SessionRequest);
+        }
+        let attacks = &self.profile.attacks;
+        for (at, what) in [
+            (attacks.shape_interval, Scheduled::Shape),
+            (attacks.lease_interval, Scheduled::ProbeLease),
+            (attacks.quorum_loss_at, Scheduled::QuorumLoss),
+            (attacks.intrusion_interval, Scheduled::Intrude),
+            (attacks.small_disks.map(|disks| disks.first_at), Scheduled::FillDisks),
+            (attacks.volume_interval.map(|interval| interval / 2), Scheduled::LoseVolume),
+            (self.profile.digest_interval, Scheduled::CheckDigests),
+            (self.profile.corrupt_at, Scheduled::Corrupt),
+        ] {
+            if let Some(at) = at {
+                self.queue.after(at, what);
+            }
+        }
+        self.exemptions.grant(Exemption::ClockRates, !self.profile.group_settings.lease.is_zero());
+        self.exemptions.grant(Exemption::MembersThatLie, attacks.intrusion_interval.is_some());
+        self.exemptions.grant(Exemption::RepliesOfDurableHosts, self.profile.durable_host && !self.clients.is_empty());
+        self.schedule_damage();
+        self.queue.after(self.profile.faults_end, Scheduled::FaultsEnd);
+    }
+
+    /// Runs until all servers have converged.
+    pub(crate) fn run(&mut self, mut guest: Option<Guest<'_>>) -> Checked {
+        while self.phase != Phase::Done {
+            let Some(what) = self.queue.pop() else { break };
+            self.counted_step(what)?;
+            if let Some(guest) = &mut guest {
+                self.serve_guest(guest)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A step of a run that must end.
+    pub(crate) fn counted_step(&mut self, what: Scheduled) -> Checked {
+        self.steps += 1;
+        let checked = self.step(what);
+        // A driver catches the panics of its cores. Whatever else is wrong may follow from one.
+        if let Some(panic) = caught_panic() {
+            return Err(Violation::new("nothing panics", panic));
+        }
+        checked?;
+        if self.steps > MAX_STEPS * self.profile.groups.div_ceil(20) as u64 {
+            return Err(Violation::new("a run ends", format!("no end after {} steps", self.steps)));
+        }
+        Ok(())
+    }
+
+    /// Adds a record to the trace.
+    pub(crate) fn note<const N: usize>(&mut self, server: impl Into<Option<usize>>, kind: Kind, numbers: [u64; N]) {
+        self.trace.add(self.queue.now(), server.into(), kind, numbers);
+    }
+
+    /// Records a call of a server's state machine, if this run records them.
+    pub(crate) fn called(&mut self, server: usize, call: Call) {
+        if let Some(calls) = &mut self.calls {
+            calls.call(self.steps, server, call);
+        }
+    }
+
+    /// The running process of `server`, if it is that of this epoch.
+    pub(crate) fn process(&mut self, server: usize, epoch: u32) -> Option<&mut Process> {
+        let server = &mut self.servers[server];
+        if server.epoch == epoch { server.process.as_mut() } else { None }
+    }
+
+    pub(crate) fn step(&mut self, what: Scheduled) -> Checked {
+        let Some(what) = self.unless_paused(what) else { return Ok(()) };
+        match what {
+            Scheduled::Wake { server, epoch } => self.wake(server, epoch),
+            Scheduled::EndTurn { server, epoch } => match self.process(server, epoch) {
+                Some(_) => self.end_turn(server),
+                None => Ok(()),
+            },
+            Scheduled::DiskLog { server, epoch } => self.disk_log(server, epoch),
+            Scheduled::DiskStep { server, epoch } => self.disk_step(server, epoch),
+            Scheduled::DiskRead { server, epoch, id } => self.disk_read(server, epoch, id),
+            Scheduled::DialArrives { from, to } => self.dial_arrives(from, to),
+            Scheduled::DialFails { from, is_refused } => self.dial_fails(from, is_refused),
+            Scheduled::Stream(event) => {
+                let arrivals = self.network.happen(event, &mut self.queue, &mut self.rng);
+                arrivals.into_iter().try_for_each(|(place, arrival)| self.arrive(place, arrival))
+            }
+            Scheduled::Sent { server, epoch } => self.sent(server, epoch),
+            Scheduled::Host { server, epoch, group } => self.host_turn(server, epoch, group),
+            Scheduled::StartGroup { server, epoch, group } => self.start_group(server, epoch, group),
+            Scheduled::Start { server, epoch } => self.start(server, epoch),
+            Scheduled::PowerCut { server } => {
+                self.power_cut(server);
+                Ok(())
+            }
+            Scheduled::Restart { server, epoch } => {
+                if self.process(server, epoch).is_some() {
+                    self.kill(server);
+                }
+                Ok(())
+            }
+            Scheduled::DiskHeals { server } => {
+                // The end of faults heals all disks.
+                if self.phase == Phase::Faults {
+                    self.disk_heals(server);
+                }
+                Ok(())
+            }
+            Scheduled::FillDisks => {
+                self.fill_disks();
+                Ok(())
+            }
+            Scheduled::Heal => {
+                // The partition that stays after the faults is not healed by the end of an earlier one.
+                if !matches!(self.phase, Phase::Stalled { .. } | Phase::Resting(_)) {
+                    self.heal();
+                }
+                Ok(())
+            }
+            Scheduled::Request | Scheduled::SessionRequest if let Some(left) = self.pause_of_clients() => {
+                self.queue.after(left, what);
+                Ok(())
+            }
+            Scheduled::Request => self.request(),
+            Scheduled::Operate => self.operate(),
+            Scheduled::SessionRequest => self.session_request(),
+            Scheduled::CheckDigests => self.ask_to_compare(),
+            Scheduled::Corrupt => {
+                self.corrupt();
+                Ok(())
+            }
+            Scheduled::Fault => self.fault(),
+            Scheduled::Ambush { server, epoch, group, ambush } => self.ambush(server, epoch, group, ambush),
+            Scheduled::Shape => self.shape(),
+            Scheduled::Mistake { mistake, living, dead } => self.make_mistake(mistake, living, dead),
+            Scheduled::Reshape { masks } => {
+                if self.phase == Phase::Faults {
+                    self.block(masks);
+                }
+                Ok(())
+            }
+            Scheduled::ProbeLease => self.probe_lease(),
+            Scheduled::QuorumLoss => self.lose_quorum(),
+            Scheduled::LoseVolume => {
+                self.lose_volume();
+                Ok(())
+            }
+            Scheduled::Intrude => self.intrude(),
+            Scheduled::Damage => {
+                self.rot();
+                Ok(())
+            }
+            Scheduled::FaultsEnd => {
+                self.faults_end();
+                Ok(())
+            }
+            Scheduled::CheckConvergence => self.check_convergence(),
+        }
+    }
+
+    /// Postpones an event of a paused process.
+    pub(crate) fn unless_paused(&mut self, what: Scheduled) -> Option<Scheduled> {
+        let server = match what {
+            Scheduled::Wake { server, .. }
+            | Scheduled::EndTurn { server, .. }
+            | Scheduled::DiskLog { server, .. }
+            | Scheduled::DiskStep { server, .. }
+            | Scheduled::DiskRead { server, .. }
+            | Scheduled::Sent { server, .. }
+            | Scheduled::Host { server, .. }
+            | Scheduled::StartGroup { server, .. }
+            | Scheduled::DialArrives { to: server, .. }
+            | Scheduled::DialFails { from: Place { server, .. }, .. } => server,
+            Scheduled::Stream(event) => self.network.receiver(event)?,
+            _ => return Some(what),
+        };
+        let until = self.servers[server].paused_until;
+        if until <= self.queue.now() {
+            return Some(what);
+        }
+        self.queue.at(until, what);
+        None
+    }
+
+    pub(crate) fn arrive(&mut self, place: Place, arrival: Arrival) -> Checked {
+        if self.process(place.server, place.epoch).is_none() {
+            return Ok(());
+        }
+        let connection = place.connection;
+        match arrival {
+            Arrival::Bytes(bytes) => {
+                self.note(place.server, Kind::Received, [bytes.len() as u64, connection.0]);
+                self.feed(place.server, Event::Received { connection, bytes })
+            }
+            Arrival::Closed => {
+                self.note(place.server, Kind::Closed, [connection.0]);
+                self.feed(place.server, Event::Closed { connection, refused: false })
+            }
+        }
+    }
+}
+
+/// The id of a server, by its number in the world.
+pub(crate) fn server_id(server: usize) -> ServerId {
+    ServerId(server as u64 + 1)
+}
+
+/// The id of a group, by its number in the world.
+pub(crate) fn group_id(group: usize) -> GroupId {
+    GroupId(group as u64 + 1)
+}
+
+/// The number in the world of a group.
+pub(crate) fn group_at(id: GroupId) -> usize {
+    usize::try_from(id.0 - 1).expect("ids are small")
+}

@@ -1,0 +1,288 @@
+//! Clients with sessions. They retry a command at any server until they know its outcome, and have several commands
+//! outstanding at once. They give up only with an expired session.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_proto::apply::{Completion, Outcome, Unknown};
+use raft_proto::endpoint::{Event, NotApplied};
+use raft_proto::types::{Commands, Entry, EntryKind, NewEntry, PortableSession, Revision, SessionId, SessionKey};
+
+use super::clients::{Drawn, Said, Wanted};
+use super::{Checked, Phase, Scheduled, World, group_id};
+use crate::checkers::history::Request;
+use crate::cluster::tickets::ticket;
+use crate::run::trace::Kind;
+
+/// The most commands of a client that wait for their answers.
+const MOST_OUTSTANDING: usize = 3;
+
+/// A command without an answer.
+#[derive(Clone, Copy, Debug)]
+struct Outstanding {
+    key: SessionKey,
+    /// The tag of its first request, and the bits that encode it. `None` before the first try.
+    first: Option<(u64, Said)>,
+}
+
+/// A client.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) group: usize,
+    session: Option<PortableSession>,
+    /// Commands without an answer, by sequence.
+    outstanding: BTreeMap<u64, Outstanding>,
+    /// A command that a careless client has abandoned.
+    abandoned: Option<Outstanding>,
+}
+
+impl Client {
+    /// A client of a group. It has no session yet.
+    pub(crate) fn new(group: usize) -> Self {
+        Self { group, session: None, outstanding: BTreeMap::new(), abandoned: None }
+    }
+
+    /// The client goes on in another world, which knows none of its requests.
+    pub(crate) fn forget_requests(&mut self) {
+        self.outstanding.values_mut().chain(&mut self.abandoned).for_each(|command| command.first = None);
+    }
+
+    /// The client got an answer for a command.
+    fn answered(&mut self, key: SessionKey) {
+        let Some(session) = self.session.as_mut().filter(|session| session.id == key.session) else { return };
+        self.outstanding.remove(&key.sequence);
+        let lowest = self.outstanding.first_key_value().map_or(session.next_sequence, |(&sequence, _)| sequence);
+        session.answered(lowest - 1);
+    }
+
+    /// The client learned that its session has expired.
+    fn gone(&mut self, id: SessionId) {
+        if self.session.take_if(|session| session.id == id).is_some() {
+            self.outstanding.clear();
+            self.abandoned = None;
+        }
+    }
+
+    /// Tells the server that all commands are answered, although some are not. Remembers one of these, or one that was
+    /// never proposed.
+    fn abandon(&mut self, is_proposed: bool) {
+        let Some(session) = &mut self.session else { return };
+        let command = match self.outstanding.pop_first() {
+            Some((_, command)) if is_proposed => command,
+            _ => Outstanding { key: session.next_key(), first: None },
+        };
+        session.answered(session.next_sequence - 1);
+        self.abandoned = Some(command);
+        self.outstanding.clear();
+    }
+
+    /// A command that can be proposed again: an abandoned one or one without an answer.
+    fn command(&mut self, sequence: u64) -> Option<&mut Outstanding> {
+        let abandoned = self.abandoned.as_mut().filter(|command| command.key.sequence == sequence);
+        abandoned.or(self.outstanding.get_mut(&sequence))
+    }
+}
+
+impl World {
+    /// A client sends a request of its session, or opens one, and the next request is scheduled.
+    pub(crate) fn session_request(&mut self) -> Checked {
+        let mean = u64::try_from(self.profile.request_interval.as_micros()).unwrap_or(u64::MAX);
+        let micros = self.rng.u64(..mean * 4);
+        if self.phase == Phase::Faults {
+            self.queue.after(Duration::from_micros(micros), Scheduled::SessionRequest);
+        }
+        let at = self.rng.usize(..self.clients.len());
+        let group = self.clients[at].group;
+        let likely = self.leaders[group].filter(|_| self.rng.u8(..6) != 0);
+        let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
+        if !self.is_up(server, group) {
+            return Ok(());
+        }
+        let draw = self.rng.u8(..32);
+        let client = &mut self.clients[at];
+        let Some(session) = &mut client.session else {
+            return self.ask_about_session(server, at, NewEntry::session_open());
+        };
+        let id = session.id;
+        match draw {
+            0 => {
+                client.gone(id);
+                return self.ask_about_session(server, at, NewEntry::session_close(id));
+            }
+            1..3 => {
+                return self.ask_about_session(server, at, NewEntry::session_renewal(id));
+            }
+            _ => {}
+        }
+        if self.profile.attacks.careless_clients && self.attack_rng.u8(..8) == 0 {
+            let session = *session;
+            return self.ask_carelessly(server, at, session);
+        }
+        let mut next = *session;
+        let is_full = client.outstanding.len() >= MOST_OUTSTANDING || next.next_key().check().is_err();
+        let mut first = None;
+        let key = if is_full || (draw < 24 && !client.outstanding.is_empty()) {
+            let which = self.rng.usize(..client.outstanding.len());
+            let Outstanding { key, first: tried } = *client.outstanding.values().nth(which).expect("one of them");
+            first = tried;
+            self.coverage.session_retries += 1;
+            // With the first value, or with what the client knows by now.
+            let lowest_outstanding =
+                if self.rng.bool() { key.lowest_outstanding } else { session.lowest_outstanding.min(key.sequence) };
+            SessionKey { lowest_outstanding, ..key }
+        } else {
+            let key = session.next_key();
+            client.outstanding.insert(key.sequence, Outstanding { key, first: None });
+            key
+        };
+        self.ask_command(server, at, key, first)
+    }
+
+    /// Proposes a command of a session: a new one, or a retry of the one with this first request. Sometimes the entry
+    /// has other commands, too, and one of them can be another try of the same command.
+    fn ask_command(&mut self, server: usize, at: usize, key: SessionKey, first: Option<(u64, Said)>) -> Checked {
+        let group = self.clients[at].group;
+        let mut wanted = vec![Wanted::InSession(key, first.map(|(_, said)| said))];
+        match self.rng.u8(..8) {
+            0 => wanted.push(Wanted::Again),
+            1 => wanted.extend([Wanted::Plain, Wanted::Again]),
+            2 => wanted.push(Wanted::Plain),
+            _ => {}
+        }
+        let Drawn { proposed, payload_crc, commands } = self.draw(group, &wanted);
+        let tag = self.begin_entry(server, group, payload_crc, wanted.len());
+        let said = commands[0].1;
+        let first = match first {
+            Some((first, _)) => {
+                self.operations[group].asks_again(tag, first);
+                first
+            }
+            None => {
+                self.operations[group].asks(tag, commands[0].0, true);
+                if let Some(command) = self.clients[at].command(key.sequence) {
+                    command.first = Some((tag, said));
+                }
+                tag
+            }
+        };
+        self.asked.insert(tag, at);
+        for ((tag, wanted), (command, _)) in (tag..).zip(&wanted).zip(commands).skip(1) {
+            if matches!(wanted, Wanted::Plain) {
+                self.operations[group].asks(tag, command, false);
+            } else {
+                self.operations[group].asks_again(tag, first);
+                self.asked.insert(tag, at);
+            }
+        }
+        self.propose_in_session(server, group, tag, proposed)
+    }
+
+    /// A client breaks the rules of its session. This bypasses the server's check of keys: whatever a log holds, all
+    /// servers must decide alike.
+    fn ask_carelessly(&mut self, server: usize, at: usize, mut session: PortableSession) -> Checked {
+        let client = &mut self.clients[at];
+        let key = match self.attack_rng.u8(..8) {
+            0..2 => {
+                client.abandon(self.attack_rng.bool());
+                return Ok(());
+            }
+            2..5 => {
+                let Some(Outstanding { key, first }) = client.abandoned else { return Ok(()) };
+                return self.ask_command(server, at, key, first);
+            }
+            5 => {
+                // A client may leave out sequences, as long as it stays in the window.
+                let last = session.lowest_outstanding + SessionKey::WINDOW - 1;
+                session.next_sequence += self.attack_rng.u64(..=last.saturating_sub(session.next_sequence));
+                client.session = Some(session);
+                return Ok(());
+            }
+            6 => SessionKey { sequence: 0, ..session.next_key() },
+            _ => SessionKey { sequence: u64::MAX, ..session.next_key() },
+        };
+        self.ask_command(server, at, key, None)
+    }
+
+    /// Proposes an entry that opens, renews or closes a session.
+    fn ask_about_session(&mut self, server: usize, client: usize, proposed: NewEntry) -> Checked {
+        let epoch = self.servers[server].epoch;
+        let group = self.clients[client].group;
+        let tag = self.history.begin(group, server, epoch, Request::Session);
+        self.asked.insert(tag, client);
+        self.propose_in_session(server, group, tag, proposed)
+    }
+
+    fn propose_in_session(&mut self, server: usize, group: usize, tag: u64, proposed: NewEntry) -> Checked {
+        self.note(server, Kind::Propose, [1, tag, group as u64 + 1, proposed.payload.len() as u64]);
+        let deadline = self.deadline(server);
+        let may_repeat = deadline.is_some() && Commands::are_in_sessions(&proposed.payload);
+        if may_repeat {
+            self.history.may_repeat(tag);
+        }
+        let (group, entries) = (group_id(group), vec![(ticket(3, tag), proposed)]);
+        let event = match deadline {
+            // As a session object does.
+            Some(deadline) if may_repeat && tag.is_multiple_of(2) => {
+                Event::ProposePersistently { group, entries, deadline }
+            }
+            _ => Event::Propose { group, entries, deadline },
+        };
+        self.feed(server, event)
+    }
+
+    /// A client with a session gets the answer to its request: its entry, its revision, and its key if it is a command.
+    pub(crate) fn answer_session(
+        &mut self,
+        server: usize,
+        group: usize,
+        tag: u64,
+        (entry, revision, key): (&Entry, Revision, Option<SessionKey>),
+        completion: &Completion,
+    ) -> Checked {
+        let Some(client) = self.asked.remove(&tag) else { return Ok(()) };
+        let client = &mut self.clients[client];
+        let coverage = &mut self.coverage;
+        let is_applied = matches!(completion.outcome, Outcome::Applied | Outcome::Rejected { .. });
+        let is_expired = completion.outcome == Outcome::Unknown(Unknown::SessionExpired);
+        match completion.outcome {
+            _ if is_applied => coverage.session_repeats += u64::from(completion.revision != revision),
+            Outcome::ReplyForgotten => coverage.session_forgotten += 1,
+            Outcome::NotApplied(NotApplied::Abandoned) => coverage.session_abandoned += 1,
+            Outcome::Unknown(Unknown::Abandoned) => coverage.session_ignored += 1,
+            Outcome::Unknown(Unknown::SessionExpired) => coverage.session_gone += 1,
+            // The group stopped, or the server is closed. The client tries again.
+            _ => return Ok(()),
+        }
+        match entry.kind {
+            EntryKind::SessionOpen if is_applied => {
+                coverage.sessions_opened += 1;
+                let id = SessionId::read(&completion.result).expect("an opening returns the id");
+                client.session.get_or_insert_with(|| PortableSession::new(id));
+                self.judge_opening(server, group, id)?;
+            }
+            EntryKind::Commands => {
+                let Some(key) = key else { return Ok(()) };
+                match is_expired {
+                    true => client.gone(key.session),
+                    false => client.answered(key),
+                }
+                let invariants = &mut self.invariants[group];
+                match completion.outcome {
+                    _ if is_applied => invariants.answered(server, key, completion.revision, &completion.result)?,
+                    Outcome::ReplyForgotten => invariants.forgotten(server, key)?,
+                    Outcome::NotApplied(NotApplied::Abandoned) => invariants.abandoned(server, key, revision)?,
+                    _ => {}
+                }
+            }
+            EntryKind::SessionRenewal => {
+                if let Some(id) = SessionId::read(&entry.payload).filter(|_| is_expired) {
+                    client.gone(id);
+                }
+            }
+            _ => {}
+        }
+        let renewed = SessionId::read(&entry.payload).filter(|_| entry.kind == EntryKind::SessionRenewal);
+        let used = key.map(|key| key.session).or(renewed);
+        used.map_or(Ok(()), |id| self.judge_use(server, group, id, &completion.outcome))
+    }
+}

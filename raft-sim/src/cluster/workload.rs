@@ -1,0 +1,100 @@
+//! Runs a [`Workload`] beside the world. It gets the calls that the world records, after each step.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::{Event, Role};
+use raft_proto::types::{Revision, Time};
+
+use super::clients::Wanted;
+use super::{Checked, Phase, World, group_id, server_id};
+use crate::calls::{CARRIES, Call, Called};
+use crate::workload::{Turn, Workload};
+
+/// The least time between two turns of a process.
+const TURN_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A workload, and how far it is.
+pub(crate) struct Guest<'a> {
+    workload: &'a mut dyn Workload,
+    /// How many of the recorded calls it has got.
+    calls: usize,
+    /// How many recoveries it has heard of.
+    recoveries: usize,
+    /// The revision that each of its processes has reached.
+    reached: Vec<Revision>,
+    /// The revision of each snapshot.
+    snapshots: Vec<Revision>,
+    turn_at: Time,
+}
+
+impl<'a> Guest<'a> {
+    pub(crate) fn new(workload: &'a mut dyn Workload) -> Self {
+        Self { workload, calls: 0, recoveries: 0, reached: Vec::new(), snapshots: Vec::new(), turn_at: Time(0) }
+    }
+}
+
+impl World {
+    /// The world has made a step.
+    pub(crate) fn serve_guest(&mut self, guest: &mut Guest<'_>) -> Checked {
+        let now = self.queue.now();
+        if now < guest.turn_at || self.phase != Phase::Faults {
+            self.tell_guest(guest);
+            return Ok(());
+        }
+        guest.turn_at = now + TURN_INTERVAL;
+        for server in 0..self.servers.len() {
+            self.tell_guest(guest);
+            let this = &self.servers[server];
+            let Some(running) = this.process.as_ref().filter(|it| it.started[0] && this.paused_until <= now) else {
+                continue;
+            };
+            let Some(process) = self.calls.as_ref().and_then(|calls| calls.machine_of(server)) else { continue };
+            if self.invariants[0].was_left_behind(server) {
+                continue;
+            }
+            let status = running.driver.group_status(group_id(0));
+            let turn = Turn {
+                lineage: status.and_then(|status| status.lineage.zip(status.may_have_old_holders)),
+                is_leader: running.driver.observe(group_id(0)).is_some_and(|it| it.role == Role::Leader),
+                heard: running.driver.heard_peers(running.clock(now)),
+                dead: running.driver.dead_peers().collect(),
+            };
+            for data in guest.workload.turn(now.since(Time(0)), process, &turn) {
+                if self.is_up(server, 0) {
+                    let wanted = [Wanted::Carrying([&CARRIES[..], &data].concat())];
+                    let entries = vec![self.entry(server, 0, self.origin(server, 0), &wanted)];
+                    self.feed(server, Event::Propose { group: group_id(0), entries, deadline: None })?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes on the calls that were recorded since the last time.
+    fn tell_guest(&self, guest: &mut Guest<'_>) {
+        let Some(calls) = &self.calls else { return };
+        let now = self.queue.now().since(Time(0));
+        for (process, &server) in calls.servers.iter().enumerate().skip(guest.reached.len()) {
+            guest.workload.start(process, server_id(server));
+            guest.reached.push(0);
+        }
+        for &Called { machine: process, call, .. } in &calls.calls[guest.calls..] {
+            match call {
+                Call::Apply { through } => {
+                    let from = std::mem::replace(&mut guest.reached[process], through) + 1;
+                    for (command, data) in calls.carried.range(from..through + 1).map(|(_, carried)| carried) {
+                        guest.workload.apply(now, process, *command, data);
+                    }
+                    continue;
+                }
+                Call::BeginSnapshot { at, .. } => guest.snapshots.push(at),
+                Call::Restore { snapshot } => guest.reached[process] = guest.snapshots[snapshot],
+                Call::WriteSnapshot { .. } | Call::End { .. } => {}
+            }
+            guest.workload.call(now, process, call);
+        }
+        guest.calls = calls.calls.len();
+        calls.recoveries[guest.recoveries..].iter().for_each(|&through| guest.workload.recovered(through));
+        guest.recoveries = calls.recoveries.len();
+    }
+}

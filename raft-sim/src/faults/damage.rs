@@ -1,0 +1,307 @@
+//! Bad disks: bits flip and blocks are lost, in any file before a start, and in the log and the snapshots while a server runs.
+//!
+//! All damage stays. A server must still have everything that was durable (`invariants/copy.rs`), and must repair its files by
+//! itself. It may refuse to start only for the damage that docs/disk-format.md names. Then, and if no member has an intact
+//! copy of an entry, the operator helps (`remedies.rs`).
+
+use std::ops::Range;
+use std::time::Duration;
+
+use raft_proto::endpoint::{Effect, Event, OpenError, inspect};
+use raft_proto::memory_disk::SyncedFiles;
+use raft_proto::types::{AppendOutcome, FileName, Index, Message, ReadFiles};
+
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World, group_id};
+use crate::exemptions::Exemption;
+use crate::run::trace::Kind;
+
+const BLOCK_BYTES: usize = 4096;
+const SECTOR_BYTES: usize = 512;
+
+/// How often a running server may get damage.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Bytes of a file that were damaged.
+pub(crate) struct Injury {
+    file: FileName,
+    range: Range<usize>,
+    /// The batch to which they belonged.
+    batch: Option<Batch>,
+}
+
+/// A batch of the log, as its header describes it.
+struct Batch {
+    file: FileName,
+    range: Range<usize>,
+    /// Where its tables end, where its payloads end, and where the copy of the tables begins.
+    tables_end: usize,
+    payloads_end: usize,
+    copy_start: usize,
+    /// It has entry 1, a configuration or a recovery.
+    names_members: bool,
+    /// Some of its sectors are not written.
+    is_torn: bool,
+}
+
+/// Whether the disk format allows a server to refuse its directory, because of what it finds at this place.
+fn may_be_refused(injuries: &[Injury], file: &str, offset: usize) -> bool {
+    let in_file = || injuries.iter().filter(|injury| injury.file.0 == file);
+    if file == "manifest" || is_snapshot(file) {
+        return in_file().next().is_some();
+    }
+    let is_hit = |part: Range<usize>| in_file().any(|it| it.range.start < part.end && part.start < it.range.end);
+    in_file().filter_map(|injury| injury.batch.as_ref()).filter(|batch| batch.range.start == offset).any(|batch| {
+        let lacks_tables = is_hit(offset..batch.tables_end) && is_hit(batch.copy_start..batch.range.end);
+        batch.is_torn || lacks_tables || (batch.names_members && is_hit(offset..batch.payloads_end))
+    })
+}
+
+fn is_snapshot(file: &str) -> bool {
+    file.starts_with("snapshot-") && !file.starts_with("snapshot-new")
+}
+
+/// The byte of a batch at this offset, also if a mark has displaced it.
+fn unmarked(batch: &[u8], at: usize) -> u8 {
+    match (at % SECTOR_BYTES).checked_sub(SECTOR_BYTES - 8) {
+        Some(within) => unmarked(batch, 96 + 8 * (at / SECTOR_BYTES) + within),
+        None => batch[at],
+    }
+}
+
+/// The batches of all segments, in order. This reads the format independently of the engine.
+fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
+    let mut batches: Vec<Batch> = Vec::new();
+    let listed = files.list().unwrap_or_default();
+    for (file, length) in listed.into_iter().filter(|(file, _)| file.0.starts_with("segment-")) {
+        let content = files.read(&file, 0, length as usize).unwrap_or_default();
+        for (block, at) in content.chunks_exact(BLOCK_BYTES).zip((0..).step_by(BLOCK_BYTES)) {
+            let number = |at: usize| u32::from_le_bytes(std::array::from_fn(|byte| block[at + byte]));
+            let is_header = block.starts_with(b"raftbtch")
+                && block[40..56] == content[32..48]
+                && crc32c::crc32c(&[&block[..12], &[0; 4], &block[16..96]].concat()) == number(12);
+            if !is_header {
+                continue;
+            }
+            let records_bytes = (56 * number(16) + number(20)) as usize;
+            let (payload_bytes, copy_bytes) = (number(24) as usize, (88 + records_bytes).div_ceil(504) * 512);
+            let behind_tables = (payload_bytes + copy_bytes).max(copy_bytes.next_multiple_of(BLOCK_BYTES));
+            let blocks = (96 + records_bytes + behind_tables).div_ceil(BLOCK_BYTES - 64);
+            let (range, rows_start) = (at..at + blocks * BLOCK_BYTES, 96 + 64 * blocks);
+            let Some(bytes) = content.get(range.clone()) else { continue };
+            let mut kinds = (0..number(16) as usize).map(|row| unmarked(bytes, rows_start + 56 * row));
+            let mut marks = bytes.chunks_exact(SECTOR_BYTES).map(|sector| &sector[SECTOR_BYTES - 8..]);
+            batches.push(Batch {
+                file: file.clone(),
+                tables_end: at + rows_start + records_bytes,
+                payloads_end: at + rows_start + records_bytes + payload_bytes,
+                copy_start: range.end - copy_bytes,
+                names_members: kinds.any(|kind| matches!(kind, 1 | 3 | 8)),
+                is_torn: marks.any(|mark| mark != &block[SECTOR_BYTES - 8..SECTOR_BYTES] && mark.ends_with(&[0xb1; 2])),
+                range,
+            });
+        }
+    }
+    batches
+}
+
+impl World {
+    /// In some runs, damages the disk of a server that is about to start.
+    pub(crate) fn damage_before_start(&mut self, server: usize) {
+        // A recovery from the loss of a quorum that was not reported may be torn, and was already checked.
+        let is_recovering = self.recovering == Some(server);
+        if self.phase == Phase::Faults && !is_recovering && self.damage_rng.u8(..16) < self.profile.flipped_bits {
+            (0..self.damage_rng.u8(1..=3)).for_each(|_| self.damage_disk(server));
+        }
+    }
+
+    /// Schedules the next damage to a running server.
+    pub(crate) fn schedule_damage(&mut self) {
+        if self.profile.rots && self.phase == Phase::Faults {
+            self.queue.after(INTERVAL, Scheduled::Damage);
+        }
+    }
+
+    /// In some runs, damages the disk of a running server.
+    pub(crate) fn rot(&mut self) {
+        self.schedule_damage();
+        let server = self.damage_rng.usize(..self.profile.servers);
+        let is_ready = self.servers[server].process.as_ref().is_some_and(|process| process.is_ready);
+        if self.phase == Phase::Faults && is_ready && self.damage_rng.u8(..24) < self.profile.flipped_bits {
+            self.damage_disk(server);
+        }
+    }
+
+    /// A server reads a part of a file to use it. If that is a snapshot, it may turn out to be damaged.
+    pub(crate) fn damage_before_read(&mut self, server: usize, file: &FileName, part: Range<usize>) {
+        let is_due = self.profile.damaged_reads > 0 && self.volumes.is_none() && is_snapshot(&file.0);
+        if is_due && !part.is_empty() && self.damage_rng.u8(..4) == 0 {
+            self.profile.damaged_reads -= 1;
+            let offset = self.damage_rng.usize(part);
+            self.injure(server, Injury { file: file.clone(), range: offset..offset + 1, batch: None }, &[1]);
+        }
+    }
+
+    /// Damages a disk once. Most runs must keep a quorum, so damage that may cost a directory is seldom. Named servers lose
+    /// theirs in `volumes.rs`.
+    fn damage_disk(&mut self, server: usize) {
+        let Some((injury, bits)) = self.draw_injury(server) else { return };
+        let (file, offset) = (injury.file.clone(), injury.batch.as_ref().map_or(0, |batch| batch.range.start));
+        let injuries = &mut self.servers[server].injuries;
+        injuries.push(injury);
+        let is_grave = may_be_refused(injuries, &file.0, offset);
+        let injury = injuries.pop().expect("it was pushed");
+        let one_in = if self.remedies.has_lost_a_server() { 32 } else { 4 };
+        if !is_grave || (self.volumes.is_none() && self.damage_rng.u8(..one_in) == 0) {
+            self.injure(server, injury, &bits);
+        }
+    }
+
+    fn injure(&mut self, server: usize, injury: Injury, bits: &[u8]) {
+        self.note(server, Kind::Damage, [injury.range.start as u64, bits.len() as u64]);
+        if self.trace.is_read() {
+            self.trace.comment(self.queue.now(), server, format!("    {}", injury.file.0));
+        }
+        let this = &mut self.servers[server];
+        this.disk.flip_bits(&injury.file, injury.range.start as u64, bits);
+        this.injuries.push(injury);
+        let count = match &mut this.process {
+            Some(process) => {
+                process.may_have_damage = true;
+                &mut self.coverage.damage_while_running
+            }
+            None if bits.len() > 1 => &mut self.coverage.starts_with_a_lost_block,
+            None => &mut self.coverage.starts_with_a_flipped_bit,
+        };
+        *count += 1;
+    }
+
+    /// Draws a bit or a block: mostly of a batch, and often of one of the last ones. Returns it with the bits that flip.
+    fn draw_injury(&mut self, server: usize) -> Option<(Injury, Vec<u8>)> {
+        let (this, rng) = (&mut self.servers[server], &mut self.damage_rng);
+        let loses_block = rng.u8(..3) == 0;
+        let batches = if loses_block { batches(&mut SyncedFiles(&this.disk)) } else { batches(&mut this.disk) };
+        let (file, offset) = if rng.u8(..8) == 0 {
+            let mut files = this.disk.list().ok()?;
+            files.retain(|(file, _)| this.process.is_none() || is_snapshot(&file.0));
+            let (file, length) = files.get(rng.usize(..files.len().max(1)))?.clone();
+            (file, rng.u64(..length.max(1)) as usize)
+        } else {
+            let among = if rng.bool() { batches.len().min(3) } else { batches.len() };
+            let Batch { file, range, payloads_end, .. } = batches.iter().nth_back(rng.usize(..among.max(1)))?;
+            let offset = match rng.u8(..8) {
+                0 | 1 => range.start + rng.usize(..SECTOR_BYTES),
+                2 => range.end - 1 - rng.usize(..SECTOR_BYTES),
+                _ => rng.usize(range.start..*payloads_end),
+            };
+            (file.clone(), offset)
+        };
+        let batch = batches.into_iter().find(|batch| batch.file == file && batch.range.contains(&offset));
+        if !loses_block {
+            return Some((Injury { file, range: offset..offset + 1, batch }, vec![1 << rng.u8(..8)]));
+        }
+        let offset = offset - offset % BLOCK_BYTES;
+        let (block, is_zeroed) = (this.disk.read(&file, offset as u64, BLOCK_BYTES).ok()?, rng.bool());
+        let bits = block.iter().map(|&byte| if is_zeroed { byte } else { rng.u8(..) }).collect();
+        Some((Injury { file, range: offset..offset + block.len(), batch }, bits))
+    }
+
+    /// Whether the directory of a server is refused for damage that it has, and that the disk format lets it refuse.
+    pub(crate) fn is_rightly_refused(&self, server: usize, error: &OpenError) -> bool {
+        let text = error.beyond_repair().unwrap_or_default();
+        let Some((file, rest)) = text.split_once(" at offset ") else { return false };
+        let offset = rest.split(':').next().and_then(|offset| offset.parse().ok());
+        offset.is_some_and(|offset| may_be_refused(&self.servers[server].injuries, file, offset))
+    }
+
+    /// Whether this snapshot was damaged after its server had verified it.
+    pub(crate) fn has_rotted(&self, server: usize, file: &FileName, crc: u32) -> bool {
+        let this = &self.servers[server];
+        let is_hit = this.injuries.iter().any(|injury| injury.file == *file);
+        is_hit && this.disk.content(file).is_some_and(|bytes| crc32c::crc32c(bytes) != crc)
+    }
+
+    /// A server with damage does not campaign, and acknowledges nothing from the entry on that blocks it. A message may be
+    /// older than damage that came while the server ran.
+    pub(crate) fn judge_damaged(&self, server: usize, group: usize, message: &Message) -> Checked {
+        let process = self.servers[server].process.as_ref().filter(|process| !process.may_have_damage);
+        let Some((damaged, blocked)) = process.and_then(|it| it.driver.observe_damage(group_id(group))) else {
+            return Ok(());
+        };
+        let is_wrong = match *message {
+            Message::PreVote { .. } | Message::Vote { .. } => !damaged.is_empty(),
+            Message::AppendReply { outcome: AppendOutcome::Matched { through }, .. } => {
+                blocked.is_some_and(|blocked: Index| through >= blocked)
+            }
+            _ => false,
+        };
+        let what = || format!("server {server} sends {message:?}, and the entries {damaged:?} are damaged");
+        if is_wrong { Err(Violation::new("a server with damage does not lead or acknowledge", what())) } else { Ok(()) }
+    }
+
+    /// A member must repair by itself all damage that it knows of. If it reads its files again, it must find all damaged
+    /// entries and snapshots. Returns why that is not over.
+    pub(crate) fn unrepaired(&mut self, server: usize, group: usize) -> Option<String> {
+        let (this, id) = (&mut self.servers[server], group_id(group));
+        let process = this.process.as_ref()?;
+        if let Some(damage) = process.driver.group_status(id)?.damage {
+            return Some(format!("group {group}: {damage}"));
+        }
+        if !process.may_have_damage || !self.profile.rots {
+            return None;
+        }
+        let is_left = match inspect(&mut this.disk) {
+            Ok(report) => report.groups.iter().any(|it| it.group == id && it.behind_damage > 0),
+            Err(refusal) => refusal.to_string().contains(&format!("snapshot-{id}-")),
+        };
+        is_left.then(|| format!("group {group}: server {server} has not found its damage"))
+    }
+
+    /// No more damage comes. Restarts the servers that were damaged while they ran: a start repairs tables, and finds what cannot
+    /// be repaired. Returns whether there are any.
+    pub(crate) fn restart_damaged(&mut self) -> bool {
+        self.profile.damaged_reads = 0;
+        let is_damaged = |server: &usize| self.servers[*server].process.as_ref().is_some_and(|it| it.may_have_damage);
+        let damaged = Vec::from_iter((0..self.profile.servers).filter(is_damaged));
+        damaged.iter().for_each(|&server| self.kill(server));
+        self.exemptions.grant(Exemption::TablesRepairedAtStart, !damaged.is_empty())
+    }
+
+    /// Carries out the disk work that a closed server still has, to the end or, sometimes, until the process is killed.
+    pub(crate) fn close_log(&mut self, server: usize) -> Checked {
+        let mut left = if self.damage_rng.u8(..4) == 0 { self.damage_rng.u32(..8) } else { u32::MAX };
+        let now = self.queue.now();
+        loop {
+            let this = &mut self.servers[server];
+            let Some(process) = &mut this.process else { return Ok(()) };
+            if process.driver.is_log_closed() {
+                self.coverage.logs_closed += 1;
+                return Ok(());
+            }
+            if left == 0 {
+                return Ok(());
+            }
+            left -= 1;
+            let completed = match this.lanes.complete_log_write(&mut this.disk, &mut self.damage_rng) {
+                Some(completed) => Some(completed),
+                None => match this.lanes.step_job(&mut this.disk) {
+                    Some((id, _, end)) => end.map(|result| (id, result)),
+                    None => {
+                        let what = format!("server {server}: its disk has no more work, and its log is not closed");
+                        return Err(Violation::new("a close ends", what));
+                    }
+                },
+            };
+            let Some((id, result)) = completed else { continue };
+            let clock = process.clock(now);
+            process.driver.handle(clock, Event::Disk { id, result });
+            process.driver.flush(clock);
+            for effect in process.driver.take_effects() {
+                if let Effect::Disk { id, work } = effect {
+                    this.lanes.submit(&this.disk, id, work);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Disks of the size that docs/operations.md plans. While faults last, and clients and the operator go on, these disks fill:
+//! with the log, because hosts stand still, or with other files. Afterwards the hosts go on and the other files are removed.
+//! Then all servers must converge, without more room.
+//!
+//! At last, other files fill the disk of one voter and stay. The group must continue to serve.
+
+use std::time::Duration;
+
+use raft_proto::types::{Revision, Time};
+
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World};
+use crate::exemptions::Exemption;
+use crate::run::profile::SAFE_SEGMENT_BYTES;
+use crate::run::trace::Kind;
+
+const GROUP: usize = 0;
+/// The time between two requests while one disk stays full.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
+/// A log that reuses its files may never notice the full disk. It gets this time.
+const NOTICED_WITHIN: Duration = Duration::from_secs(2);
+/// A leader with room commits within this time. It may take a transfer of leadership that fails, and an election.
+const SERVES_WITHIN: Duration = Duration::from_secs(12);
+
+/// An operator looks at full disks so long after the faults.
+const OPERATOR_AFTER: Duration = Duration::from_secs(3);
+
+/// The voter whose disk stays full.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct FullVoter {
+    server: usize,
+    since: Time,
+    /// The last acknowledged command when the server first lacked room.
+    noticed_at: Option<Revision>,
+}
+
+impl World {
+    /// Gives a disk the size and the file system that it has in this run, without other files.
+    pub(crate) fn mount(&mut self, server: usize) {
+        let disk = &mut self.servers[server].disk;
+        disk.capacity_bytes = self.profile.attacks.small_disks.map(|_| self.profile.planned_disk_bytes());
+        disk.copies_on_write = self.profile.attacks.small_disks.is_some_and(|disks| disks.copy_on_write);
+    }
+
+    /// Other files take all but so many bytes of a disk.
+    pub(crate) fn leave_room(&mut self, server: usize, room_bytes: u64) {
+        self.note(server, Kind::FullDisk, [room_bytes]);
+        let disk = &mut self.servers[server].disk;
+        disk.set_room(Some(room_bytes.min(disk.room().unwrap_or(u64::MAX))));
+    }
+
+    /// One disk or all of them begin to fill, and the next time is scheduled.
+    pub(crate) fn fill_disks(&mut self) {
+        if self.phase != Phase::Faults {
+            return;
+        }
+        let rng = &mut self.attack_rng;
+        self.queue.after(Duration::from_millis(rng.u64(..5_000)), Scheduled::FillDisks);
+        let (lasts, are_other_files) = (Duration::from_millis(rng.u64(500..8_000)), rng.bool());
+        let one = rng.usize(..self.profile.servers);
+        for server in if rng.u8(..3) == 0 { 0..self.profile.servers } else { one..one + 1 } {
+            if are_other_files {
+                let room_bytes = self.attack_rng.u64(..2 * self.profile.settings.segment_bytes);
+                self.leave_room(server, room_bytes);
+                self.queue.after(lasts, Scheduled::DiskHeals { server });
+            } else {
+                self.note(server, Kind::Standstill, [lasts.as_millis() as u64]);
+                self.coverage.standstills += 1;
+                let faults_end = Time(0) + self.profile.faults_end;
+                self.servers[server].hosts_stand_until = faults_end.min(self.queue.now() + lasts);
+            }
+        }
+    }
+
+    /// The reserve of a log with short segments lasts for few writes. If it is used up, the operator makes room.
+    pub(crate) fn enlarge_exhausted_disks(&mut self, passed: Duration) {
+        let segment_bytes = self.profile.settings.segment_bytes;
+        if passed < OPERATOR_AFTER || segment_bytes >= SAFE_SEGMENT_BYTES {
+            return;
+        }
+        for disk in self.servers.iter_mut().map(|server| &mut server.disk) {
+            let is_exhausted = disk.room().is_some_and(|room| room < segment_bytes);
+            if self.exemptions.grant(Exemption::ShortSegments, is_exhausted) {
+                disk.set_room(Some(2 * segment_bytes));
+            }
+        }
+    }
+
+    /// All servers have converged. If this run has small disks, that is over: what follows needs more room. If the group
+    /// can do without a voter, fills the disk of one. Returns whether it does.
+    pub(crate) fn fill_one_disk(&mut self) -> bool {
+        if self.profile.attacks.small_disks.take().is_none() {
+            return false;
+        }
+        (0..self.profile.servers).for_each(|server| self.mount(server));
+        let Some((leader, voters)) = self.leader_and_voters().filter(|(_, voters)| voters.len() >= 3) else {
+            return false;
+        };
+        let server = if self.attack_rng.bool() { leader } else { voters[self.attack_rng.usize(..voters.len())] };
+        self.network.profile.slow_permille = 0;
+        self.leave_room(server, 0);
+        self.phase = Phase::FullVoter(FullVoter { server, since: self.queue.now(), noticed_at: None });
+        self.queue.after(REQUEST_INTERVAL, Scheduled::CheckConvergence);
+        true
+    }
+
+    /// Clients go on until a leader with room has committed more. Then the disk gets room again.
+    pub(crate) fn check_full_voter(&mut self, mut full: FullVoter) -> Checked {
+        self.queue.after(REQUEST_INTERVAL, Scheduled::CheckConvergence);
+        let has_room = |server: usize| self.servers[server].process.as_ref().map(|it| it.driver.has_room_on_disk());
+        let (passed, acknowledged) = (self.queue.now().since(full.since), self.history.acknowledged(GROUP));
+        if has_room(full.server) == Some(false) {
+            full.noticed_at.get_or_insert(acknowledged);
+        }
+        let leader = self.leader(GROUP);
+        let serves =
+            leader.and_then(has_room) == Some(true) && full.noticed_at.is_some_and(|at| acknowledged > at + 100);
+        if serves || (full.noticed_at.is_none() && passed > NOTICED_WITHIN) {
+            self.coverage.full_voters += u64::from(serves);
+            self.disk_heals(full.server);
+            self.expect_convergence();
+            return Ok(());
+        }
+        if passed > SERVES_WITHIN {
+            let what = format!("the disk of server {} is full for {passed:?}, and {leader:?} leads", full.server);
+            return Err(Violation::new("a group serves while the disk of one voter is full", what));
+        }
+        self.phase = Phase::FullVoter(full);
+        self.request()
+    }
+}

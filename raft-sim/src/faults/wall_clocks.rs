@@ -1,0 +1,194 @@
+//! The wall clocks of the servers, and the wall time that their state machines get.
+//!
+//! What a clock shows depends on the seed, the server and the time only. So clocks take nothing from the other random
+//! streams, and need no events.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_proto::apply::Batch;
+use raft_proto::endpoint::Ticket;
+use raft_proto::types::{Entry, Revision, Term, Time, WallTime};
+
+use super::moments::Clocks;
+use crate::checkers::invariants::at as server_at;
+use crate::checkers::violation::Violation;
+use crate::cluster::{Checked, World, group_id};
+use crate::exemptions::Exemption;
+use crate::random::Rng;
+use crate::run::profile::Profile;
+
+const HOUR: u64 = 3_600_000_000_000;
+/// The true time of day when a run begins: in January 2030.
+const BEGIN: WallTime = WallTime(526_000 * HOUR);
+/// A wrong clock jumps so often, until the faults end.
+const JUMP_INTERVAL: Duration = Duration::from_secs(3);
+/// Right clocks differ by up to so many nanoseconds.
+const SKEW: u64 = 40_000_000;
+/// The wall time differs from the true time by at most so many nanoseconds: a quarter of a second, what right clocks differ by,
+/// and the time that the report of a clock takes.
+const ACCURACY: u64 = 250_000_000 + SKEW + 110_000_000;
+
+/// Which clocks are wrong in a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Wrong {
+    None,
+    /// This one, by anything. It may lead.
+    One(usize),
+    /// All of them, by up to an hour.
+    All,
+}
+
+pub(crate) struct WallClocks {
+    seed: u64,
+    /// The true time of day when the world begins.
+    begin: WallTime,
+    wrong: Wrong,
+    were_right: bool,
+    faults_end: Time,
+    /// The wall times that commands had, by group, term and revision.
+    seen: BTreeMap<(usize, Term, Revision), WallTime>,
+    /// When entries with commands were proposed, by the CRC of their payload, until a server applies them.
+    pub(crate) proposed: BTreeMap<u32, Time>,
+    /// The groups in which the server with the wrong clock was the only voter.
+    misled: BTreeSet<usize>,
+}
+
+impl WallClocks {
+    /// `is_trial`: a program's own state machine gets the times.
+    pub(crate) fn new(seed: u64, profile: &Profile, is_trial: bool) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        // A confused member has a wrong clock, too.
+        let allows_one = profile.initial > 1 && profile.attacks.intrusion_interval.is_none() && !is_trial;
+        let wrong = match rng.u8(..4) {
+            0 => Wrong::All,
+            1 | 2 if allows_one => Wrong::One(rng.usize(..profile.initial)),
+            _ => Wrong::None,
+        };
+        let faults_end = Time(0) + profile.faults_end;
+        Self {
+            seed,
+            begin: BEGIN,
+            wrong,
+            were_right: wrong == Wrong::None,
+            faults_end,
+            seen: BTreeMap::new(),
+            proposed: BTreeMap::new(),
+            misled: BTreeSet::new(),
+        }
+    }
+
+    /// This world begins so long after another one began, and its clocks are right.
+    pub(crate) fn follow(&mut self, earlier: &Self, after: Duration) {
+        (self.begin, self.wrong) = (earlier.begin + after, Wrong::None);
+    }
+
+    /// Whether no clock was ever wrong.
+    pub(crate) fn were_right(&self) -> bool {
+        self.were_right
+    }
+
+    /// No clock is wrong from now on.
+    pub(crate) fn set_right(&mut self) {
+        self.wrong = Wrong::None;
+    }
+
+    /// What the wall clock of a server shows.
+    pub(crate) fn read(&self, server: usize, now: Time) -> WallTime {
+        let jump = now.min(self.faults_end).next_multiple(JUMP_INTERVAL).0;
+        let mut rng = Rng::with_seed(self.seed ^ (jump + server as u64));
+        let right = self.begin.0 + now.0 + rng.u64(..SKEW);
+        WallTime(match self.wrong {
+            Wrong::All => right - HOUR + rng.u64(..2 * HOUR),
+            Wrong::One(wrong) if wrong == server => {
+                [right, right + HOUR, right - HOUR, 2 * right, now.0, u64::MAX][rng.usize(..6)]
+            }
+            _ => right,
+        })
+    }
+
+    /// The true time of day.
+    fn right(&self, now: Time) -> u64 {
+        self.begin.0 + now.0
+    }
+
+    /// Whether one clock was behind at some time since shortly before `from`.
+    fn was_one_behind(&self, from: Time, to: Time) -> bool {
+        let (Wrong::One(wrong), interval) = (self.wrong, JUMP_INTERVAL.as_nanos() as u64) else { return false };
+        let mut times = (from.0.saturating_sub(interval)..to.0).step_by(interval as usize).map(Time).chain([to]);
+        times.any(|at| self.read(wrong, at).0 < self.right(at))
+    }
+}
+
+impl World {
+    /// Checks the wall times of a batch. `before` is that of the last command in the server's state.
+    pub(crate) fn judge_wall_times(
+        &mut self,
+        (server, group): (usize, usize),
+        mut before: WallTime,
+        (entries, batch): (&[Entry], &Batch<Ticket>),
+    ) -> Checked {
+        let clocks = &mut self.wall_clocks;
+        if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {
+            let configurations = process.driver.observe_configurations(group_id(group));
+            if configurations.iter().any(|(_, it)| it.voters().map(server_at).eq([wrong])) {
+                clocks.misled.insert(group);
+            }
+        }
+        if !self.invariants[group].takes_part(server) {
+            return Ok(());
+        }
+        // Monotonic clocks may be fast, and forged heartbeats move the log time by hours.
+        let (now, has_intruders) = (self.queue.now().0, self.profile.attacks.intrusion_interval.is_some());
+        let latest = WallTime(clocks.begin.0 + 2 * now + if has_intruders { 400 * HOUR } else { 2 * SKEW });
+        let has_right_quorum = clocks.wrong != Wrong::All && !clocks.misled.contains(&group);
+        for command in (0..batch.len()).map(|at| batch.command(at)) {
+            let time = command.wall_time;
+            let first = *clocks.seen.entry((group, command.term, command.revision)).or_insert(time);
+            let rule = match () {
+                () if time != first => "a command has the same wall time on every server",
+                () if time < before => "the wall time never goes back",
+                () if has_right_quorum && time > latest => "one wrong clock does not move the wall time ahead",
+                () if clocks.wrong == Wrong::None && !has_intruders && time < clocks.begin => {
+                    "the wall time follows the clocks"
+                }
+                () => {
+                    before = time;
+                    continue;
+                }
+            };
+            let what = format!("server {server}: command {} has {time:?} after {before:?}", command.revision);
+            return Err(Violation::new(rule, format!("{what}, and had {first:?}; wrong clocks: {:?}", clocks.wrong)));
+        }
+        self.coverage.wall_times_ahead += u64::from(before > latest);
+        if !has_right_quorum || has_intruders {
+            return Ok(());
+        }
+        let commands = (0..batch.len()).map(|at| batch.command(at));
+        let mut of_entries = commands.filter_map(|command| {
+            Some((entries.get(entries.partition_point(|it| it.last_revision < command.revision))?, command.wall_time))
+        });
+        of_entries.try_for_each(|(entry, time)| self.judge_accuracy(entry, time))
+    }
+
+    /// An entry was appended after it was proposed, and before a server first applies it. Its wall time is one between the two.
+    fn judge_accuracy(&mut self, entry: &Entry, time: WallTime) -> Checked {
+        let Some(proposed_at) = self.wall_clocks.proposed.remove(&entry.payload_crc) else { return Ok(()) };
+        let (clocks, now) = (&self.wall_clocks, self.queue.now());
+        let (behind, ahead) =
+            (clocks.right(proposed_at).saturating_sub(time.0), time.0.saturating_sub(clocks.right(now)));
+        let error = behind.max(ahead);
+        // The rates of monotonic clocks are wrong by less than a sixteenth.
+        let may_drift = self.profile.attacks.clocks != Clocks::Alike && error <= ACCURACY + now.0 / 16;
+        let is_unchecked = clocks.wrong != Wrong::None || self.profile.client_pause.is_some();
+        if error <= ACCURACY
+            || self.exemptions.grant(Exemption::ClockBehind, behind > 0 && clocks.was_one_behind(proposed_at, now))
+            || self.exemptions.grant(Exemption::WallTimeDrifts, may_drift && is_unchecked)
+        {
+            return Ok(());
+        }
+        let what =
+            format!("entry {} is {behind} ns behind, {ahead} ns ahead; wrong clocks: {:?}", entry.index, clocks.wrong);
+        Err(Violation::new("the wall time is within a quarter of a second of the clocks", what))
+    }
+}

@@ -1,0 +1,150 @@
+//! What a person can do to a cluster. No act reaches into a server: each is something that can happen to a real one.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::{Event, Request as Wish};
+use raft_proto::types::{Member, MemberChange, MemberRole};
+use serde::Deserialize;
+
+use super::Stage;
+use super::client::KEYS;
+use super::wire::Topic;
+use crate::checkers::history::Request;
+use crate::cluster::{Checked, group_id, server_id};
+use crate::network::MAX_SERVERS;
+
+/// How long a paused process stands still: longer than any election timeout.
+const PAUSE: Duration = Duration::from_millis(400);
+
+/// A membership change is given up if its new server has not caught up by then.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(3);
+
+/// One act. Servers are named by their ids.
+#[allow(missing_docs, reason = "the text of each variant describes its fields")]
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
+pub enum Act {
+    /// The client asks a server to set `x`, `y` or `z`. A long write fills a message.
+    Write {
+        server: usize,
+        key: char,
+        value: u32,
+        #[serde(default)]
+        is_long: bool,
+    },
+    /// The process dies, and stays down.
+    Kill { server: usize },
+    /// A process starts on what the disk has. A server that is not among the first ones waits to be added.
+    Start { server: usize },
+    /// The process stands still for 400 ms.
+    Pause { server: usize },
+    /// The clock of the server jumps to the end of its election timeout.
+    TimeOut { server: usize },
+    /// The process dies, and its data directory is lost.
+    LoseDisk { server: usize },
+    /// The server takes a snapshot.
+    Snapshot { server: usize },
+    /// These links are cut, in both directions. All others are whole.
+    Cut { links: Vec<(usize, usize)> },
+    /// These links, from and to, lose the requests of a topic. All others carry them.
+    Lose { topic: Topic, links: Vec<(usize, usize)> },
+    /// An operator asks `leader` to add a voter.
+    Add { leader: usize, server: usize },
+    /// An operator asks `leader` to remove a member.
+    Remove { leader: usize, server: usize },
+}
+
+/// The number in the world of the server with this id.
+fn number(id: usize) -> Result<usize, String> {
+    let number = id.checked_sub(1).filter(|&number| number < MAX_SERVERS);
+    number.ok_or_else(|| format!("servers have the ids 1 to {MAX_SERVERS}, and not {id}"))
+}
+
+impl Stage {
+    /// Carries out an act now, and the steps that follow from it at the same time.
+    ///
+    /// # Errors
+    /// The act is impossible, and nothing has changed. The text says why.
+    pub fn act(&mut self, act: Act) -> Result<(), String> {
+        if !self.is_by_hand || self.is_over() {
+            return Err("only a cluster that is steered by hand takes acts, and only until a rule is broken".into());
+        }
+        let mut checked = Ok(());
+        match act {
+            Act::Write { server, key, value, is_long } => {
+                let key = KEYS.iter().position(|&name| name == key).ok_or("the keys are x, y and z")?;
+                self.client.send(&mut self.world, number(server)?, (key as u8, value), is_long);
+            }
+            Act::Kill { server } => self.world.kill(number(server)?),
+            Act::Start { server } => {
+                let server = number(server)?;
+                checked = self.world.start(server, self.world.servers[server].epoch);
+            }
+            Act::Pause { server } => self.world.pause(self.running(server)?, PAUSE),
+            Act::TimeOut { server } => checked = self.time_out(self.running(server)?),
+            Act::LoseDisk { server } => self.lose_disk(number(server)?)?,
+            Act::Snapshot { server } => checked = self.world.ask_snapshot(self.running(server)?, 0),
+            Act::Cut { links } => self.cut(&links)?,
+            Act::Lose { topic, links } => _ = self.world.wire.as_mut().map(|wire| wire.losses.insert(topic, links)),
+            Act::Add { leader, server } => {
+                let server = number(server)?;
+                let (id, address) = (server_id(server), format!("s{server}:1"));
+                let (role, priority) = (MemberRole::Voter, Member::DEFAULT_PRIORITY);
+                let change = MemberChange::Add { id, role, priority, address, context: Vec::new() };
+                checked = self.change_members(self.running(leader)?, change);
+            }
+            Act::Remove { leader, server } => {
+                let change = MemberChange::Remove { id: server_id(number(server)?) };
+                checked = self.change_members(self.running(leader)?, change);
+            }
+        }
+        self.note(checked);
+        self.advance(self.world.queue.now());
+        Ok(())
+    }
+
+    /// The number in the world of a server that can act now.
+    fn running(&self, id: usize) -> Result<usize, String> {
+        let server = number(id)?;
+        let runs = self.world.is_up(server, 0) && self.world.servers[server].paused_until <= self.world.queue.now();
+        if runs { Ok(server) } else { Err(format!("server {id} does not run")) }
+    }
+
+    fn time_out(&mut self, server: usize) -> Checked {
+        let Some(process) = &mut self.world.servers[server].process else { return Ok(()) };
+        let Some(end) = process.driver.observe_election_timer(group_id(0)) else { return Ok(()) };
+        process.clock_offset += end.0.saturating_sub(process.clock(self.world.queue.now()).0);
+        self.world.end_turn(server)
+    }
+
+    fn cut(&mut self, links: &[(usize, usize)]) -> Result<(), String> {
+        let mut masks = [0; MAX_SERVERS];
+        for &(one, other) in links.iter().filter(|(one, other)| one != other) {
+            let (one, other) = (number(one)?, number(other)?);
+            masks[one] |= 1 << other;
+            masks[other] |= 1 << one;
+        }
+        self.world.block(masks);
+        Ok(())
+    }
+
+    /// The invariants follow one group, and one directory of each member. If all first servers lost their disks, they
+    /// would form another group.
+    fn lose_disk(&mut self, server: usize) -> Result<(), String> {
+        let (invariants, initial) = (&self.world.invariants[0], self.world.profile.initial);
+        if !invariants.is_formed() || !invariants.has_entry_one(server) || server >= initial {
+            return Err(format!("only the first {initial} servers can lose their disks here, and only once"));
+        }
+        if !(0..initial).any(|other| other != server && invariants.has_entry_one(other)) {
+            return Err("one of the first servers must keep its disk: without any, a new cluster begins".into());
+        }
+        self.world.lose_directory(server);
+        Ok(())
+    }
+
+    fn change_members(&mut self, leader: usize, change: MemberChange) -> Checked {
+        let Some((_, ticket)) = self.world.begin_operation(leader, 0, Request::Change) else { return Ok(()) };
+        let request = Wish::ChangeMembers { changes: vec![change], give_up_after: GIVE_UP_AFTER };
+        self.world.feed(leader, Event::Request { group: group_id(0), ticket, request })
+    }
+}

@@ -1,0 +1,107 @@
+//! What happened in a group, for a time line: found by comparing each server with what it was a step before.
+
+use raft_proto::endpoint::Role;
+use raft_proto::types::{Index, Term};
+use serde::Serialize;
+
+use super::{millis, shown_id};
+use crate::checkers::invariants::View;
+use crate::cluster::World;
+use crate::network::{MAX_SERVERS, Masks};
+
+/// What the process of a server does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum State {
+    /// There never was one.
+    #[default]
+    Unused,
+    Up,
+    Paused,
+    /// It runs, and has stopped to take part.
+    Stopped,
+    Down,
+}
+
+impl State {
+    pub(super) fn of(world: &World, server: usize) -> Self {
+        let this = &world.servers[server];
+        match &this.process {
+            None if this.epoch == 0 => Self::Unused,
+            None => Self::Down,
+            Some(process) if process.driver.server_status().stopped.is_some() => Self::Stopped,
+            Some(_) if this.paused_until > world.queue.now() => Self::Paused,
+            Some(_) => Self::Up,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub(super) enum What {
+    /// The process has another state.
+    Process { state: State },
+    /// The server begins to lead.
+    Leads { term: Term },
+    /// It no longer leads, and still runs.
+    StepsDown,
+    /// It votes, perhaps for itself.
+    Votes { term: Term, candidate: usize },
+    /// As the leader, it commits the entries through this one.
+    Commits { index: Index },
+    /// It removes entries that conflict with those of the leader.
+    Truncates,
+    /// A snapshot takes the place of its entries through this one.
+    Compacts { index: Index },
+    /// Other links are cut than before; `count` in one direction or both.
+    Links { count: usize },
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct Event {
+    at: f64,
+    server: Option<usize>,
+    pub(super) what: What,
+}
+
+#[derive(Default)]
+pub(super) struct Journal {
+    before: [(State, Option<View>); MAX_SERVERS],
+    masks: Masks,
+    /// The events that no scene has taken yet.
+    pub(super) news: Vec<Event>,
+}
+
+impl Journal {
+    /// Notes what has changed since the last call.
+    pub(super) fn compare(&mut self, world: &World, group: usize) {
+        let at = millis(world.queue.now());
+        for server in 0..world.profile.servers {
+            let (state, view) = (State::of(world, server), world.invariants[group].view(server));
+            let (state_before, view_before) = std::mem::replace(&mut self.before[server], (state, view));
+            let process = (state != state_before && state_before != State::Unused).then_some(What::Process { state });
+            let changes = view_before.zip(view).into_iter().flat_map(|(before, view)| changes(&before, &view));
+            let events = changes.chain([process]).flatten();
+            self.news.extend(events.map(|what| Event { at, server: Some(server + 1), what }));
+        }
+        let masks = world.network.masks();
+        if std::mem::replace(&mut self.masks, masks) != masks {
+            let pairs = (0..MAX_SERVERS).flat_map(|one| (0..one).map(move |other| (one, other)));
+            let count = pairs.filter(|&(one, other)| (masks[one] >> other | masks[other] >> one) & 1 == 1).count();
+            self.news.push(Event { at, server: None, what: What::Links { count } });
+        }
+    }
+}
+
+fn changes(before: &View, view: &View) -> [Option<What>; 6] {
+    let (led, leads, term) = (before.role == Role::Leader, view.role == Role::Leader, view.term);
+    let vote = view.vote.filter(|_| (before.term, before.vote) != (term, view.vote));
+    [
+        (led && !leads).then_some(What::StepsDown),
+        vote.map(|candidate| What::Votes { term, candidate: shown_id(candidate) }),
+        (leads && !led).then_some(What::Leads { term }),
+        (leads && view.commit > before.commit).then_some(What::Commits { index: view.commit }),
+        (view.truncations > before.truncations && view.base == before.base).then_some(What::Truncates),
+        (view.base.index > before.base.index).then_some(What::Compacts { index: view.base.index }),
+    ]
+}

@@ -1,0 +1,118 @@
+//! A world that a person watches: it runs up to a time, and shows what it is like then. The page in `lab/` draws that.
+//!
+//! The world is that of a seed, and then takes the same steps as in `raft-sim`. Or it is calm, and a person brings the
+//! faults and the writes. Either way, the same acts at the same times give the same run, however often it is stopped and
+//! looked at. So a page goes back in time by running it again.
+//!
+//! Servers are named by their ids here, from 1 on. Times that leave this folder are milliseconds.
+
+mod acts;
+mod client;
+mod journal;
+mod scene;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub use self::acts::Act;
+pub use self::scene::Scene;
+pub(crate) use self::wire::Wire;
+
+use raft_proto::types::{ServerId, Time};
+
+use self::client::Client;
+use self::journal::Journal;
+use crate::checkers::invariants::at as server_at;
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World};
+use crate::run::options::Options;
+
+/// How many of the last lines of its trace a failed run shows.
+const TAIL_LINES: usize = 40;
+
+/// The most servers that a person can begin with. One more id is left, to replace a server.
+const MOST_INITIAL: usize = 7;
+
+/// A world, and what a person has seen of one of its groups.
+pub struct Stage {
+    world: World,
+    group: usize,
+    is_by_hand: bool,
+    client: Client,
+    journal: Journal,
+    /// The rule that the run broke. It takes no step after that.
+    violation: Option<Violation>,
+}
+
+impl Stage {
+    /// The world of these options at time zero. `group` is the one to show, counted from 0.
+    ///
+    /// # Errors
+    /// There is no such group, or a cluster cannot have so many servers.
+    pub fn new(options: &Options, group: usize) -> Result<Self, String> {
+        if let Some(servers) = options.by_hand.filter(|servers| !(1..=MOST_INITIAL).contains(servers)) {
+            return Err(format!("a cluster has 1 to {MOST_INITIAL} servers, and not {servers}"));
+        }
+        let mut world = World::new(options, TAIL_LINES);
+        if group >= world.profile.groups {
+            return Err(format!("seed {} has the groups 1 to {}", options.seed, world.profile.groups));
+        }
+        let is_by_hand = options.by_hand.is_some();
+        world.wire = Some(Wire::new(group, is_by_hand));
+        let (client, journal) = (Client::default(), Journal::default());
+        let mut stage = Self { world, group, is_by_hand, client, journal, violation: None };
+        if let Some(servers) = options.by_hand {
+            stage.world.wall_clocks.set_right();
+            stage.world.invariants[group].waits_for_harm = true;
+            (1..=servers).try_for_each(|server| stage.act(Act::Start { server }))?;
+        }
+        Ok(stage)
+    }
+
+    /// Takes every step up to and at this time, unless the run is over before.
+    pub fn advance(&mut self, until: Time) {
+        while !self.is_over() {
+            let due = self.client.next_arrival();
+            let checked = match self.world.queue.pop_until(until.min(due)) {
+                Some(what) => self.step(what),
+                None if due <= until => self.client.arrive(&mut self.world),
+                None => return,
+            };
+            self.note(checked);
+        }
+    }
+
+    /// Whether the seed has come to its end, or a rule was broken.
+    pub fn is_over(&self) -> bool {
+        self.violation.is_some() || self.world.phase == Phase::Done
+    }
+
+    fn step(&mut self, what: Scheduled) -> Checked {
+        match what {
+            _ if !self.is_by_hand => self.world.counted_step(what),
+            // Only the person starts servers.
+            Scheduled::Start { .. } | Scheduled::Restart { .. } => Ok(()),
+            _ => {
+                self.world.steps += 1;
+                self.world.step(what)
+            }
+        }
+    }
+
+    /// Notes what a step or an act has changed.
+    fn note(&mut self, checked: Checked) {
+        self.violation = checked.err();
+        self.client.take_answers(&mut self.world);
+        self.journal.compare(&self.world, self.group);
+    }
+}
+
+/// The id under which a page shows a server.
+fn shown_id(id: ServerId) -> usize {
+    server_at(id) + 1
+}
+
+fn millis(time: Time) -> f64 {
+    time.0 as f64 / 1e6
+}

@@ -1,0 +1,189 @@
+//! What a world is like at one moment, as plain data for a page. Looking changes nothing in the world.
+
+use raft_proto::types::{Configuration, EntryKind, Index, Term};
+use serde::Serialize;
+
+use super::client::{KEYS, Shown};
+use super::journal::{Event, State};
+use super::wire::Flight;
+use super::{Stage, millis, shown_id};
+use crate::checkers::violation::{ELECTION_SAFETY, LEADER_COMPLETENESS, LOG_MATCHING, STATE_MACHINE_SAFETY, Violation};
+use crate::cluster::{Process, group_id};
+
+/// A scene has the entries at so many indexes, up to the end of the longest log.
+const SHOWN_INDEXES: u64 = 13;
+
+/// One group at one moment. It is made to be serialized.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Scene {
+    now: f64,
+    pub(super) steps: u64,
+    /// The hash of the trace so far, as `raft-sim` prints it.
+    pub(super) hash: String,
+    is_over: bool,
+    groups: usize,
+    /// The first and the last index at which entries are shown.
+    indexes: (Index, Index),
+    pub(super) servers: Vec<Server>,
+    /// The blocked links, from and to.
+    blocked: Vec<(usize, usize)>,
+    messages: Vec<Flight>,
+    pub(super) writes: Vec<Shown>,
+    /// What happened since the scene before.
+    pub(super) events: Vec<Event>,
+    pub(super) broken: Option<Broken>,
+}
+
+/// A server. Of one that is down, this is what its disk had last.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Server {
+    pub(super) id: usize,
+    state: State,
+    has_lost_disk: bool,
+    pub(super) role: String,
+    term: Term,
+    vote: Option<usize>,
+    /// What is left of its election timeout, as a part of the longest one.
+    timer: Option<f64>,
+    /// The last index that only a snapshot has.
+    base: Index,
+    commit: Index,
+    last: Index,
+    entries: Vec<Entry>,
+    /// Its state machine: the keys of a person, or a digest of those of a seed.
+    pub(super) machine: String,
+    members: Option<Members>,
+}
+
+#[derive(Debug, Serialize)]
+struct Entry {
+    index: Index,
+    term: Term,
+    kind: &'static str,
+    /// The command, if a person wrote it.
+    label: Option<String>,
+}
+
+/// The configuration in force at a server.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Members {
+    all: Vec<usize>,
+    voters: Vec<usize>,
+    /// The old voters in the joint phase of a change.
+    outgoing: Vec<usize>,
+    is_changing: bool,
+}
+
+impl Members {
+    fn of(configuration: &Configuration) -> Self {
+        Self {
+            all: configuration.members.iter().map(|member| shown_id(member.id)).collect(),
+            voters: configuration.voters().map(shown_id).collect(),
+            outgoing: configuration.outgoing_voters.iter().copied().map(shown_id).collect(),
+            is_changing: configuration.change.is_some() || configuration.is_joint(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Broken {
+    /// The safety property of Figure 3, if the rule is one.
+    property: Option<&'static str>,
+    rule: &'static str,
+    what: String,
+    /// The last lines of the trace.
+    trace: String,
+}
+
+impl Stage {
+    /// The group now. It takes the events that have happened since the last call.
+    pub fn scene(&mut self) -> Scene {
+        let events = std::mem::take(&mut self.journal.news);
+        let (world, now) = (&self.world, self.world.queue.now());
+        let used = || (0..world.profile.servers).filter(|&server| State::of(world, server) != State::Unused);
+        let lasts = used().filter_map(|server| world.invariants[self.group].view(server)).map(|view| view.last.index);
+        let last = lasts.fold(SHOWN_INDEXES, Index::max);
+        let indexes = (last + 1 - SHOWN_INDEXES, last);
+        let links = used().flat_map(|from| used().map(move |to| (from, to)));
+        let blocked = links.filter(|&(from, to)| world.network.is_blocked(from, to));
+        Scene {
+            now: millis(now),
+            steps: world.steps,
+            hash: format!("{:016x}", world.trace.hash()),
+            is_over: self.is_over(),
+            groups: world.profile.groups,
+            indexes,
+            servers: used().map(|server| self.server(server, indexes.0)).collect(),
+            blocked: blocked.map(|(from, to)| (from + 1, to + 1)).collect(),
+            messages: world.wire.as_ref().map(|wire| wire.on_their_way(now)).unwrap_or_default(),
+            writes: self.client.latest(now),
+            events,
+            broken: self.violation.as_ref().map(|violation| self.broken(violation)),
+        }
+    }
+
+    /// A server, with its entries from `first` on.
+    fn server(&self, server: usize, first: Index) -> Server {
+        let (this, invariants) = (&self.world.servers[server], &self.world.invariants[self.group]);
+        let has_lost_disk = this.was_wiped && !invariants.takes_part(server);
+        let (id, state) = (server + 1, State::of(&self.world, server));
+        let empty = Server { id, state, has_lost_disk, role: "forming".into(), ..Server::default() };
+        let Some(view) = invariants.view(server).filter(|_| !has_lost_disk) else { return empty };
+        let process = this.process.as_ref();
+        let last = if process.is_some() { view.last.index } else { view.durable };
+        let configuration = process.and_then(|it| it.driver.observe_configurations(group_id(self.group)).last());
+        Server {
+            role: view.role.to_string(),
+            term: view.term,
+            vote: view.vote.map(shown_id),
+            timer: process.and_then(|process| self.timer(process)),
+            base: view.base.index,
+            commit: view.commit,
+            last,
+            entries: (first.max(view.base.index + 1)..=last).filter_map(|index| self.entry(server, index)).collect(),
+            machine: process.map(|process| self.machine(process)).unwrap_or_default(),
+            members: configuration.map(|(_, configuration)| Members::of(configuration)),
+            ..empty
+        }
+    }
+
+    fn timer(&self, process: &Process) -> Option<f64> {
+        let end = process.driver.observe_election_timer(group_id(self.group))?;
+        let left = end.since(process.clock(self.world.queue.now()));
+        Some(left.div_duration_f64(2 * self.world.profile.settings.election_timeout).min(1.0))
+    }
+
+    fn entry(&self, server: usize, index: Index) -> Option<Entry> {
+        let id = self.world.invariants[self.group].entry(server, index)?;
+        let (kind, label) = match id.entry.kind {
+            EntryKind::Commands => ("commands", self.client.label(id.entry.payload_crc)),
+            EntryKind::NoOp => ("no-op", None),
+            EntryKind::EntryOne | EntryKind::Configuration | EntryKind::Recovery => ("members", None),
+            _ => ("other", None),
+        };
+        Some(Entry { index, term: id.term, kind, label })
+    }
+
+    fn machine(&self, process: &Process) -> String {
+        let state = &process.hosts[self.group].state;
+        if !self.is_by_hand {
+            return format!("#{:06x}", state.digest() >> 40);
+        }
+        let values = (0..).zip(KEYS).filter_map(|(key, name)| Some(format!("{name}={}", state.value(key)?)));
+        values.collect::<Vec<_>>().join(" ")
+    }
+
+    fn broken(&self, Violation { rule, what }: &Violation) -> Broken {
+        let property = match *rule {
+            ELECTION_SAFETY => Some("election-safety"),
+            LOG_MATCHING => Some("log-matching"),
+            LEADER_COMPLETENESS => Some("leader-completeness"),
+            STATE_MACHINE_SAFETY => Some("state-machine-safety"),
+            _ => None,
+        };
+        Broken { property, rule, what: what.clone(), trace: self.world.trace.tail() }
+    }
+}

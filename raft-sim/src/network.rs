@@ -1,0 +1,590 @@
+//! The links and streams between servers: what arrives, when, and in which pieces.
+//!
+//! A connection is two byte streams. Frames that carry one whole core message can be lost, doubled, delayed and
+//! reordered within their stream. All other frames suffer only what TCP allows. The stream can break at any byte, and
+//! each end learns of it at its own time, so that an old connection can outlive the start of its successor. Bytes
+//! arrive in pieces of any size. A blocked link holds what a stream carries until the link heals.
+//!
+//! The network knows no servers. It returns what arrives at which end of a stream, and the world delivers it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use raft_proto::endpoint::ConnectionId;
+use raft_proto::types::Time;
+
+use crate::queue::Queue;
+use crate::random::Rng;
+
+/// The most servers of a run.
+pub(crate) const MAX_SERVERS: usize = 8;
+
+/// What a system takes for a link beyond what the link has carried, in bytes, as the real server limits it.
+const SYSTEM_BYTES: usize = 128 << 10;
+
+/// The blocked links: bit `to` of `masks[from]` is set if `from` cannot reach `to`.
+pub(crate) type Masks = [u8; MAX_SERVERS];
+
+/// How bad the network of a run is.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NetworkProfile {
+    /// How long most deliveries take.
+    pub(crate) latency: Duration,
+    /// Of a thousand deliveries, how many take up to a hundred times as long.
+    pub(crate) slow_permille: u32,
+    /// Of a thousand core messages, how many are lost.
+    pub(crate) loss_permille: u32,
+    /// Of a thousand core messages, how many arrive twice.
+    pub(crate) double_permille: u32,
+    /// Of a thousand core messages, how many later ones can overtake.
+    pub(crate) late_permille: u32,
+    /// Of a thousand deliveries, how many are cut in pieces.
+    pub(crate) chop_permille: u32,
+}
+
+/// One process's end of a stream. A later process of the same server has another epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Place {
+    pub(crate) server: usize,
+    pub(crate) epoch: u32,
+    pub(crate) connection: ConnectionId,
+}
+
+/// What arrives at an end of a stream.
+#[derive(Debug)]
+pub(crate) enum Arrival {
+    Bytes(Bytes),
+    Closed,
+}
+
+/// A future event of a stream. The caller takes it from the queue and passes it to [`Network::happen`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StreamEvent {
+    /// A frame from this end arrives at the other one.
+    Deliver { stream: usize, end: usize, parcel: u64 },
+    /// More of a frame that was cut in pieces arrives.
+    DeliverRest { stream: usize, end: usize },
+    /// This end learns that the stream broke.
+    Break { stream: usize, end: usize },
+}
+
+/// What happens to a sent frame.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Sending {
+    OnItsWay,
+    Late,
+    Doubled,
+    Lost,
+}
+
+struct Parcel {
+    number: u64,
+    bytes: Bytes,
+    is_core: bool,
+}
+
+/// One direction of a stream: from end `n` to end `1 - n`.
+#[derive(Default)]
+struct Direction {
+    /// Sent and not delivered, by number.
+    parcels: VecDeque<Parcel>,
+    next_number: u64,
+    /// When the last delivery that keeps its order comes.
+    last_at: Time,
+    /// When a slow link has carried everything that was sent.
+    free_at: Time,
+    /// The numbers of the parcels that wait for the link to heal, in order.
+    held: VecDeque<u64>,
+    /// Delivered, and not yet given to the receiver.
+    rest: BytesMut,
+}
+
+impl Direction {
+    /// When a link of this many bytes a second has carried `bytes` more, behind all others.
+    fn carry(&mut self, now: Time, bytes: usize, bytes_per_second: Option<u64>) -> Time {
+        let Some(rate) = bytes_per_second else { return now };
+        let takes = Duration::from_nanos(bytes as u64 * 1_000_000_000 / rate);
+        self.free_at = self.free_at.max(now) + takes;
+        self.free_at
+    }
+
+    /// Which parcel arrives when it is the turn of the one at this place. After a link has healed, a parcel that was on
+    /// its way can come before those that the link held. Then the first one arrives in its place, and it takes the turn
+    /// of the first one.
+    fn in_order(&mut self, at: usize) -> usize {
+        if self.parcels[at].is_core {
+            return at;
+        }
+        let first = self.parcels.iter().position(|parcel| !parcel.is_core).expect("there is one");
+        (self.parcels[first].number, self.parcels[at].number) = (self.parcels[at].number, self.parcels[first].number);
+        first
+    }
+}
+
+struct Stream {
+    ends: [Place; 2],
+    /// Whether this end still receives.
+    is_open: [bool; 2],
+    directions: [Direction; 2],
+}
+
+/// All links and streams.
+pub(crate) struct Network {
+    pub(crate) profile: NetworkProfile,
+    /// How much each direction of a stream carries; `None` for no limit.
+    pub(crate) bytes_per_second: Option<u64>,
+    /// When the frame that was sent last arrives, unless it was lost.
+    pub(crate) latest_due: Time,
+    streams: Vec<Option<Box<Stream>>>,
+    /// `blocked[from][to]`.
+    blocked: [[bool; MAX_SERVERS]; MAX_SERVERS],
+    by_place: BTreeMap<(usize, ConnectionId), (usize, usize)>,
+}
+
+impl Network {
+    /// A network without streams.
+    pub(crate) fn new(profile: NetworkProfile) -> Self {
+        Self {
+            profile,
+            bytes_per_second: None,
+            latest_due: Time(0),
+            streams: Vec::new(),
+            blocked: [[false; MAX_SERVERS]; MAX_SERVERS],
+            by_place: BTreeMap::new(),
+        }
+    }
+
+    /// How many of the bytes that were sent on a connection the system has not taken yet: the link is slow.
+    pub(crate) fn untaken_bytes(&self, server: usize, connection: ConnectionId, now: Time) -> usize {
+        let Some(rate) = self.bytes_per_second else { return 0 };
+        let Some(&(number, end)) = self.by_place.get(&(server, connection)) else { return 0 };
+        let Some(stream) = &self.streams[number] else { return 0 };
+        let nanos = u64::try_from(stream.directions[end].free_at.since(now).as_nanos()).unwrap_or(u64::MAX);
+        let waiting = u128::from(nanos) * u128::from(rate) / 1_000_000_000;
+        usize::try_from(waiting).unwrap_or(usize::MAX).saturating_sub(SYSTEM_BYTES)
+    }
+
+    /// Whether the link from `from` to `to` is blocked.
+    pub(crate) fn is_blocked(&self, from: usize, to: usize) -> bool {
+        self.blocked[from][to]
+    }
+
+    /// Which links are blocked.
+    pub(crate) fn masks(&self) -> Masks {
+        self.blocked.map(|links| links.iter().rev().fold(0, |mask, &is_blocked| mask << 1 | u8::from(is_blocked)))
+    }
+
+    /// Sets which links are blocked. Delivers what the opened links held.
+    pub(crate) fn block(&mut self, masks: Masks, queue: &mut Queue<impl From<StreamEvent>>, rng: &mut Rng) {
+        for (from, mask) in masks.into_iter().enumerate() {
+            for to in 0..MAX_SERVERS {
+                self.blocked[from][to] = mask >> to & 1 == 1;
+            }
+        }
+        for number in 0..self.streams.len() {
+            let Some(stream) = &mut self.streams[number] else { continue };
+            for end in 0..2 {
+                if self.blocked[stream.ends[end].server][stream.ends[1 - end].server] {
+                    continue;
+                }
+                for parcel in std::mem::take(&mut stream.directions[end].held) {
+                    let at = delivery_time(&mut stream.directions[end], false, &self.profile, queue.now(), rng);
+                    queue.at(at, StreamEvent::Deliver { stream: number, end, parcel }.into());
+                }
+            }
+        }
+    }
+
+    /// Opens a stream between two processes. Both ends learn of it at once.
+    pub(crate) fn connect(&mut self, dialler: Place, acceptor: Place) -> usize {
+        let number = self.streams.len();
+        self.by_place.insert((dialler.server, dialler.connection), (number, 0));
+        self.by_place.insert((acceptor.server, acceptor.connection), (number, 1));
+        self.streams.push(Some(Box::new(Stream {
+            ends: [dialler, acceptor],
+            is_open: [true, true],
+            directions: Default::default(),
+        })));
+        number
+    }
+
+    /// The server at the other end of a connection.
+    pub(crate) fn peer(&self, server: usize, connection: ConnectionId) -> Option<usize> {
+        let &(number, end) = self.by_place.get(&(server, connection))?;
+        self.streams[number].as_ref().map(|stream| stream.ends[1 - end].server)
+    }
+
+    /// The accepted end of a connection that `from` dialled to `to`.
+    pub(crate) fn dialled(&self, from: usize, to: usize) -> Option<Place> {
+        let of = self.by_place.range((from, ConnectionId(0))..=(from, ConnectionId(u64::MAX)));
+        let streams =
+            of.filter(|(_, (_, end))| *end == 0).filter_map(|(_, &(number, _))| self.streams[number].as_ref());
+        streams.filter(|stream| stream.is_open == [true; 2]).map(|stream| stream.ends[1]).find(|it| it.server == to)
+    }
+
+    /// The server at which an event happens.
+    pub(crate) fn receiver(&self, event: StreamEvent) -> Option<usize> {
+        let (stream, end) = match event {
+            StreamEvent::Deliver { stream, end, .. } | StreamEvent::DeliverRest { stream, end } => (stream, 1 - end),
+            StreamEvent::Break { stream, end } => (stream, end),
+        };
+        self.streams[stream].as_ref().map(|stream| stream.ends[end].server)
+    }
+
+    /// Carries out an event. Returns what arrives, and at which end.
+    pub(crate) fn happen(
+        &mut self,
+        event: StreamEvent,
+        queue: &mut Queue<impl From<StreamEvent>>,
+        rng: &mut Rng,
+    ) -> Vec<(Place, Arrival)> {
+        match event {
+            StreamEvent::Deliver { stream, end, parcel } => {
+                self.deliver(stream, end, parcel, queue, rng).into_iter().collect()
+            }
+            StreamEvent::DeliverRest { stream, end } => self.rest(stream, end, queue, rng).into_iter().collect(),
+            StreamEvent::Break { stream, end } => self.broken(stream, end, rng),
+        }
+    }
+
+    /// The open streams, from which one can be chosen to break.
+    pub(crate) fn open_streams(&self) -> Vec<usize> {
+        let is_open = |stream: &Option<Box<Stream>>| stream.as_ref().is_some_and(|stream| stream.is_open != [false; 2]);
+        (0..self.streams.len()).filter(|&number| is_open(&self.streams[number])).collect()
+    }
+
+    /// Sends one frame.
+    pub(crate) fn send(
+        &mut self,
+        server: usize,
+        connection: ConnectionId,
+        bytes: Bytes,
+        is_core: bool,
+        queue: &mut Queue<impl From<StreamEvent>>,
+        rng: &mut Rng,
+    ) -> Sending {
+        let Some(&(number, end)) = self.by_place.get(&(server, connection)) else { return Sending::Lost };
+        let Some(stream) = &mut self.streams[number] else { return Sending::Lost };
+        if !stream.is_open[1 - end] {
+            return Sending::Lost;
+        }
+        let to = stream.ends[1 - end].server;
+        let is_blocked = self.blocked[server][to];
+        let chance = |permille: u32, rng: &mut Rng| permille > 0 && rng.u32(..1000) < permille;
+        if is_core && (chance(self.profile.loss_permille, rng) || (is_blocked && rng.u8(..4) != 0)) {
+            return Sending::Lost;
+        }
+        let is_late = is_core && chance(self.profile.late_permille, rng);
+        let is_doubled = is_core && chance(self.profile.double_permille, rng);
+        let direction = &mut stream.directions[end];
+        let sent_at = direction.carry(queue.now(), bytes.len(), self.bytes_per_second);
+        for copy in 0..1 + usize::from(is_doubled) {
+            let parcel = direction.next_number;
+            direction.next_number += 1;
+            direction.parcels.push_back(Parcel { number: parcel, bytes: bytes.clone(), is_core });
+            let at = delivery_time(direction, is_late || copy > 0, &self.profile, sent_at, rng);
+            self.latest_due = at;
+            queue.at(at, StreamEvent::Deliver { stream: number, end, parcel }.into());
+        }
+        match (is_doubled, is_late) {
+            (true, _) => Sending::Doubled,
+            (_, true) => Sending::Late,
+            _ => Sending::OnItsWay,
+        }
+    }
+
+    /// A parcel arrives. Returns what its receiver gets now; [`Network::rest`] returns the rest.
+    fn deliver(
+        &mut self,
+        number: usize,
+        end: usize,
+        parcel: u64,
+        queue: &mut Queue<impl From<StreamEvent>>,
+        rng: &mut Rng,
+    ) -> Option<(Place, Arrival)> {
+        let stream = self.streams[number].as_mut()?;
+        let to = stream.ends[1 - end];
+        let is_blocked = self.blocked[stream.ends[end].server][to.server];
+        let direction = &mut stream.directions[end];
+        let at = direction.parcels.iter().position(|waiting| waiting.number == parcel)?;
+        if is_blocked {
+            if direction.parcels[at].is_core && rng.bool() {
+                direction.parcels.remove(at);
+            } else {
+                direction.held.push_back(parcel);
+            }
+            return None;
+        }
+        let at = direction.in_order(at);
+        let bytes = direction.parcels.remove(at)?.bytes;
+        if !stream.is_open[1 - end] {
+            return None;
+        }
+        let is_chopped = self.profile.chop_permille > 0 && rng.u32(..1000) < self.profile.chop_permille;
+        if direction.rest.is_empty() && !is_chopped {
+            return Some((to, Arrival::Bytes(bytes)));
+        }
+        let had_rest = !direction.rest.is_empty();
+        direction.rest.extend_from_slice(&bytes);
+        if had_rest {
+            return None;
+        }
+        let now = direction.rest.split_to(rng.usize(..=direction.rest.len()));
+        let delay = Duration::from_nanos(rng.u64(..200_000));
+        queue.after(delay, StreamEvent::DeliverRest { stream: number, end }.into());
+        (!now.is_empty()).then(|| (to, Arrival::Bytes(now.freeze())))
+    }
+
+    /// More of a delivery that was cut in pieces arrives.
+    fn rest(
+        &mut self,
+        number: usize,
+        end: usize,
+        queue: &mut Queue<impl From<StreamEvent>>,
+        rng: &mut Rng,
+    ) -> Option<(Place, Arrival)> {
+        let stream = self.streams[number].as_mut()?;
+        let direction = &mut stream.directions[end];
+        if direction.rest.is_empty() || !stream.is_open[1 - end] {
+            return None;
+        }
+        let length = if rng.bool() { direction.rest.len() } else { rng.usize(1..=direction.rest.len()) };
+        let bytes = direction.rest.split_to(length).freeze();
+        if !direction.rest.is_empty() {
+            queue.after(
+                Duration::from_nanos(rng.u64(..200_000)),
+                StreamEvent::DeliverRest { stream: number, end }.into(),
+            );
+        }
+        Some((stream.ends[1 - end], Arrival::Bytes(bytes)))
+    }
+
+    /// The process closes its end and receives nothing more. The other end learns of it after everything that is on its
+    /// way.
+    pub(crate) fn close(
+        &mut self,
+        server: usize,
+        connection: ConnectionId,
+        queue: &mut Queue<impl From<StreamEvent>>,
+        rng: &mut Rng,
+    ) {
+        let Some((number, end)) = self.by_place.remove(&(server, connection)) else { return };
+        let Some(stream) = &mut self.streams[number] else { return };
+        stream.is_open[end] = false;
+        stream.directions[1 - end].parcels.clear();
+        let last_at = stream.directions[end].last_at.max(queue.now());
+        queue.at(
+            last_at + random_latency(&self.profile, rng),
+            StreamEvent::Break { stream: number, end: 1 - end }.into(),
+        );
+    }
+
+    /// The process ends. Its peers learn of it soon, or late if `is_silent`.
+    pub(crate) fn process_ends(
+        &mut self,
+        server: usize,
+        is_silent: bool,
+        queue: &mut Queue<impl From<StreamEvent>>,
+        rng: &mut Rng,
+    ) {
+        let gone: Vec<_> = self
+            .by_place
+            .range((server, ConnectionId(0))..=(server, ConnectionId(u64::MAX)))
+            .map(|(&key, &value)| (key, value))
+            .collect();
+        for (key, (number, end)) in gone {
+            self.by_place.remove(&key);
+            let Some(stream) = &mut self.streams[number] else { continue };
+            stream.is_open[end] = false;
+            stream.directions[1 - end].parcels.clear();
+            let delay = if is_silent || rng.u8(..8) == 0 {
+                Duration::from_micros(rng.u64(..3_000_000))
+            } else {
+                random_latency(&self.profile, rng)
+            };
+            queue.after(delay, StreamEvent::Break { stream: number, end: 1 - end }.into());
+        }
+    }
+
+    /// Breaks a stream. Each end learns of it at its own time.
+    pub(crate) fn break_stream(&mut self, number: usize, queue: &mut Queue<impl From<StreamEvent>>, rng: &mut Rng) {
+        let long = Duration::from_micros(rng.u64(..2_000_000));
+        let late_end = rng.usize(..4);
+        for end in 0..2 {
+            let delay = if end == late_end { long } else { random_latency(&self.profile, rng) };
+            queue.after(delay, StreamEvent::Break { stream: number, end }.into());
+        }
+    }
+
+    /// One end learns that its stream broke. It gets a prefix of what was on its way, and then the close.
+    fn broken(&mut self, number: usize, end: usize, rng: &mut Rng) -> Vec<(Place, Arrival)> {
+        let Some(stream) = &mut self.streams[number] else { return Vec::new() };
+        let mut arrivals = Vec::new();
+        let place = stream.ends[end];
+        if std::mem::take(&mut stream.is_open[end]) {
+            let direction = &mut stream.directions[1 - end];
+            let mut bytes = std::mem::take(&mut direction.rest);
+            if let Some(parcel) = direction.parcels.pop_front() {
+                bytes.extend_from_slice(&parcel.bytes);
+            }
+            bytes.truncate(rng.usize(..=bytes.len()));
+            if !bytes.is_empty() {
+                arrivals.push((place, Arrival::Bytes(bytes.freeze())));
+            }
+            direction.parcels.clear();
+            arrivals.push((place, Arrival::Closed));
+            self.by_place.remove(&(place.server, place.connection));
+        }
+        if stream.is_open == [false; 2] {
+            self.streams[number] = None;
+        }
+        arrivals
+    }
+
+    /// When everything that is under way has arrived.
+    pub(crate) fn last_arrival(&self) -> Time {
+        let directions = self.streams.iter().flatten().flat_map(|stream| &stream.directions);
+        directions.map(|direction| direction.last_at).max().unwrap_or_default()
+    }
+
+    /// Draws how long something takes that is not a frame.
+    pub(crate) fn latency(&self, rng: &mut Rng) -> Duration {
+        random_latency(&self.profile, rng)
+    }
+}
+
+fn random_latency(profile: &NetworkProfile, rng: &mut Rng) -> Duration {
+    let nanos = u64::try_from(profile.latency.as_nanos()).unwrap_or(u64::MAX);
+    let times = if rng.u32(..1000) < profile.slow_permille { rng.u64(1..=100) } else { 1 };
+    Duration::from_nanos((nanos / 2 + rng.u64(..=nanos)) * times)
+}
+
+fn delivery_time(
+    direction: &mut Direction,
+    is_overtaken: bool,
+    profile: &NetworkProfile,
+    now: Time,
+    rng: &mut Rng,
+) -> Time {
+    if is_overtaken {
+        return now + random_latency(profile, rng) * rng.u32(1..30);
+    }
+    direction.last_at = direction.last_at.max(now + random_latency(profile, rng));
+    direction.last_at
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kind() -> NetworkProfile {
+        NetworkProfile {
+            latency: Duration::from_micros(100),
+            slow_permille: 10,
+            loss_permille: 0,
+            double_permille: 0,
+            late_permille: 0,
+            chop_permille: 0,
+        }
+    }
+
+    fn connected(profile: NetworkProfile) -> (Network, ConnectionId) {
+        let mut network = Network::new(profile);
+        let place = |server, connection| Place { server, epoch: 1, connection: ConnectionId(connection) };
+        network.connect(place(0, 2), place(1, 1));
+        (network, ConnectionId(2))
+    }
+
+    fn run(network: &mut Network, queue: &mut Queue<StreamEvent>, rng: &mut Rng) -> (Vec<u8>, usize) {
+        let (mut received, mut closes) = (Vec::new(), 0);
+        while let Some(event) = queue.pop() {
+            let arrivals = network.happen(event, queue, rng);
+            for (place, arrival) in arrivals.into_iter().filter(|(place, _)| place.server == 1) {
+                assert_eq!(place.connection, ConnectionId(1));
+                match arrival {
+                    Arrival::Bytes(bytes) => received.extend_from_slice(&bytes),
+                    Arrival::Closed => closes += 1,
+                }
+            }
+        }
+        (received, closes)
+    }
+
+    fn send(network: &mut Network, queue: &mut Queue<StreamEvent>, rng: &mut Rng, is_core: bool, count: u8) {
+        for byte in 0..count {
+            network.send(0, ConnectionId(2), Bytes::from(vec![byte; 10]), is_core, queue, rng);
+        }
+    }
+
+    #[test]
+    fn a_stream_keeps_order_when_it_is_cut_up_or_held() {
+        for seed in 0..100 {
+            let mut rng = Rng::with_seed(seed);
+            let mut queue = Queue::new();
+            let (mut network, connection) = connected(NetworkProfile { chop_permille: 500, ..kind() });
+            if seed % 2 == 0 {
+                network.block([2, 0, 0, 0, 0, 0, 0, 0], &mut queue, &mut rng);
+            }
+            send(&mut network, &mut queue, &mut rng, false, 50);
+            let early = run(&mut network, &mut queue, &mut rng).0;
+            assert_eq!(early.is_empty(), seed % 2 == 0);
+            network.block([0; MAX_SERVERS], &mut queue, &mut rng);
+            let late = run(&mut network, &mut queue, &mut rng).0;
+            let sent: Vec<u8> = (0..50).flat_map(|byte| [byte; 10]).collect();
+            assert_eq!([early, late].concat(), sent);
+            network.close(0, connection, &mut queue, &mut rng);
+            assert_eq!(run(&mut network, &mut queue, &mut rng).1, 1);
+        }
+    }
+
+    #[test]
+    fn what_a_link_held_comes_before_what_was_on_its_way() {
+        for seed in 0..100 {
+            let mut rng = Rng::with_seed(seed);
+            let mut queue = Queue::new();
+            let (mut network, connection) = connected(kind());
+            network.block([2, 0, 0, 0, 0, 0, 0, 0], &mut queue, &mut rng);
+            send(&mut network, &mut queue, &mut rng, false, 25);
+            assert!(run(&mut network, &mut queue, &mut rng).0.is_empty());
+            for byte in 25..50 {
+                network.send(0, ConnectionId(2), Bytes::from(vec![byte; 10]), false, &mut queue, &mut rng);
+            }
+            network.block([0; MAX_SERVERS], &mut queue, &mut rng);
+            let sent: Vec<u8> = (0..50).flat_map(|byte| [byte; 10]).collect();
+            assert_eq!(run(&mut network, &mut queue, &mut rng).0, sent);
+            network.close(0, connection, &mut queue, &mut rng);
+        }
+    }
+
+    #[test]
+    fn core_messages_are_lost_doubled_and_reordered_whole() {
+        let mut rng = Rng::with_seed(1);
+        let mut queue = Queue::new();
+        let profile = NetworkProfile { loss_permille: 200, double_permille: 200, late_permille: 200, ..kind() };
+        let (mut network, _) = connected(NetworkProfile { chop_permille: 300, ..profile });
+        send(&mut network, &mut queue, &mut rng, true, 200);
+        let (received, _) = run(&mut network, &mut queue, &mut rng);
+        let frames: Vec<u8> = received.chunks(10).map(|frame| frame[0]).collect();
+        assert!(received.chunks(10).all(|frame| frame.iter().all(|&byte| byte == frame[0])));
+        assert!((0..200).any(|byte| !frames.contains(&byte)));
+        assert!((0..200).any(|byte| frames.iter().filter(|&&frame| frame == byte).count() == 2));
+        assert!(!frames.is_sorted());
+    }
+
+    #[test]
+    fn a_broken_stream_delivers_a_prefix_and_then_closes() {
+        for seed in 0..100 {
+            let mut rng = Rng::with_seed(seed);
+            let mut queue = Queue::new();
+            let (mut network, connection) = connected(kind());
+            send(&mut network, &mut queue, &mut rng, false, 20);
+            network.break_stream(0, &mut queue, &mut rng);
+            let (received, closes) = run(&mut network, &mut queue, &mut rng);
+            let sent: Vec<u8> = (0..20).flat_map(|byte| [byte; 10]).collect();
+            assert!(sent.starts_with(&received));
+            assert_eq!(closes, 1);
+            assert_eq!(network.peer(0, connection), None);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Virtual time: a queue of future events, in order of time and, at equal times, of submission.
+//!
+//! No other part of the simulator has a clock, and nothing waits.
+
+use std::cmp::Ordering;
+use std::collections::BinaryHeap;
+use std::time::Duration;
+
+use raft_proto::types::Time;
+
+/// The future events, and the present time.
+pub(crate) struct Queue<T> {
+    now: Time,
+    heap: BinaryHeap<Slot<T>>,
+    next_number: u64,
+}
+
+struct Slot<T> {
+    at: Time,
+    number: u64,
+    what: T,
+}
+
+impl<T> Queue<T> {
+    /// An empty queue at time zero.
+    pub(crate) fn new() -> Self {
+        Self { now: Time(0), heap: BinaryHeap::new(), next_number: 0 }
+    }
+
+    /// The present time.
+    pub(crate) fn now(&self) -> Time {
+        self.now
+    }
+
+    /// Schedules `what` at `at`, or now if that time has passed.
+    pub(crate) fn at(&mut self, at: Time, what: T) {
+        let number = self.next_number;
+        self.next_number += 1;
+        self.heap.push(Slot { at: at.max(self.now), number, what });
+    }
+
+    /// Schedules `what` after a delay.
+    pub(crate) fn after(&mut self, delay: Duration, what: T) {
+        self.at(self.now + delay, what);
+    }
+
+    /// Takes the next event, and moves the time to it.
+    pub(crate) fn pop(&mut self) -> Option<T> {
+        let slot = self.heap.pop()?;
+        self.now = slot.at;
+        Some(slot.what)
+    }
+
+    /// Takes the next event if it comes by `until`. Otherwise moves the time there.
+    pub(crate) fn pop_until(&mut self, until: Time) -> Option<T> {
+        if self.heap.peek().is_some_and(|slot| slot.at <= until) {
+            return self.pop();
+        }
+        self.now = self.now.max(until);
+        None
+    }
+}
+
+impl<T> Ord for Slot<T> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (other.at, other.number).cmp(&(self.at, self.number))
+    }
+}
+
+impl<T> PartialOrd for Slot<T> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<T> PartialEq for Slot<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other) == Ordering::Equal
+    }
+}
+
+impl<T> Eq for Slot<T> {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_never_goes_back_and_equal_times_keep_their_order() {
+        let mut queue = Queue::new();
+        queue.after(Duration::from_nanos(5), 'b');
+        queue.after(Duration::from_nanos(5), 'c');
+        queue.after(Duration::from_nanos(1), 'a');
+        assert_eq!(queue.pop(), Some('a'));
+        queue.at(Time(0), 'z');
+        assert_eq!((queue.pop(), queue.now()), (Some('z'), Time(1)));
+        assert_eq!((queue.pop(), queue.pop(), queue.pop()), (Some('b'), Some('c'), None));
+    }
+}

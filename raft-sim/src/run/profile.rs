@@ -1,0 +1,543 @@
+//! The profile of a seed: how many servers, how large everything is, how many faults.
+//!
+//! Sizes are small, so that segments roll, caches miss, logs are compacted and snapshots are installed within a few
+//! thousand steps. Some seeds leave out a kind of fault, so that no fault hides what another would show.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::Settings;
+use raft_proto::types::GroupSettings;
+
+use crate::faults::moments::{Attacks, Clocks, LONG_COMMAND_BYTES, SmallDisks};
+use crate::network::{MAX_SERVERS, NetworkProfile};
+use crate::random::Rng;
+
+/// How often each fault comes, as a relative weight. Zero: never.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Weights {
+    pub(crate) kill: u32,
+    pub(crate) power_cut: u32,
+    pub(crate) kill_then_power_cut: u32,
+    pub(crate) close: u32,
+    pub(crate) pause: u32,
+    pub(crate) partition: u32,
+    pub(crate) break_stream: u32,
+    pub(crate) slow_disk: u32,
+    pub(crate) fail_write: u32,
+    pub(crate) fail_sync: u32,
+    pub(crate) full_disk: u32,
+    pub(crate) wipe: u32,
+    pub(crate) all_down: u32,
+    pub(crate) no_descriptors: u32,
+}
+
+/// What kind of cluster a run has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Scale {
+    /// Up to five groups, in one data centre.
+    #[default]
+    Usual,
+    /// 100 to 300 groups, most of them idle.
+    ManyGroups,
+    /// Round trips of tens of milliseconds.
+    LongLinks,
+}
+
+impl Scale {
+    /// The argument of `raft-sim` that chooses it, with a space before it.
+    pub fn argument(self) -> &'static str {
+        match self {
+            Self::Usual => "",
+            Self::ManyGroups => " --many-groups",
+            Self::LongLinks => " --long-links",
+        }
+    }
+}
+
+/// With shorter segments, a full disk may need an operator (docs/operations.md).
+pub(crate) const SAFE_SEGMENT_BYTES: u64 = 512 << 10;
+
+/// Few snapshots are longer. The attempt after such a one draws another length.
+const USUAL_SNAPSHOT_BYTES: u64 = 20_000;
+
+/// Everything that a seed decides before its run begins.
+#[derive(Clone, Debug)]
+pub(crate) struct Profile {
+    pub(crate) scale: Scale,
+    /// Clients send requests for this time, and then none for as long, so that groups rest.
+    pub(crate) client_pause: Option<Duration>,
+    /// How many servers there are: the initial members and those that may be added.
+    pub(crate) servers: usize,
+    /// How many of them form each group: the first ones.
+    pub(crate) initial: usize,
+    /// The mean time between two requests of an operator, if there is an operator.
+    pub(crate) operator_interval: Option<Duration>,
+    /// The settings with which the groups are formed.
+    pub(crate) group_settings: GroupSettings,
+    pub(crate) groups: usize,
+    pub(crate) settings: Settings,
+    pub(crate) network: NetworkProfile,
+    pub(crate) weights: Weights,
+    /// The mean time between two faults.
+    pub(crate) fault_interval: Duration,
+    /// When faults end.
+    pub(crate) faults_end: Duration,
+    /// Most disk operations take less than this.
+    pub(crate) disk_latency: Duration,
+    /// Log writes go around the page cache.
+    pub(crate) direct_disk: bool,
+    /// The mean time between two requests of clients.
+    pub(crate) request_interval: Duration,
+    /// The longest command, in bytes.
+    pub(crate) max_command_bytes: usize,
+    /// The most commands that one request proposes.
+    pub(crate) max_batch: usize,
+    /// Most tasks of a host take less than this.
+    pub(crate) host_latency: Duration,
+    /// The host keeps its state across kills, and reports what it has applied.
+    pub(crate) durable_host: bool,
+    /// The snapshots of the hosts have files.
+    pub(crate) has_files: bool,
+    /// Of eight events, how many wait for later ones before the turn ends.
+    pub(crate) gather_eighths: u8,
+    /// One server is first started with another list of members than the rest.
+    pub(crate) other_members: bool,
+    /// How many clients use sessions.
+    pub(crate) session_clients: usize,
+    /// Faults at chosen moments and partitions of known shapes.
+    pub(crate) attacks: Attacks,
+    /// The mean time between two comparisons of replicas, if there are any.
+    pub(crate) digest_interval: Option<Duration>,
+    /// When the state of one replica is corrupted, if it is.
+    pub(crate) corrupt_at: Option<Duration>,
+    /// Of sixteen starts, how many find flipped bits or lost blocks.
+    pub(crate) flipped_bits: u8,
+    /// Whether such damage also comes while servers run.
+    pub(crate) rots: bool,
+    /// How many more reads of snapshots may meet damage that no server has seen.
+    pub(crate) damaged_reads: u8,
+}
+
+impl Profile {
+    /// The profile of a seed.
+    pub(crate) fn new(rng: &mut Rng) -> Self {
+        let has_large_entries = rng.u8(..12) == 0;
+        let max_command_bytes = match rng.u8(..4) {
+            _ if has_large_entries => rng.usize(140_000..400_000),
+            0 => 64,
+            1 => 6_000,
+            _ => 800,
+        };
+        let settings = Settings {
+            election_timeout: Duration::from_millis(150),
+            heartbeat_interval: Duration::from_millis(50),
+            disk_stall_timeout: Duration::from_millis(rng.u64(300..1_500)),
+            max_entry_bytes: if has_large_entries { 400_000 } else { max_command_bytes.max(4_096) },
+            in_flight_bytes: rng.usize(4_096..60_000),
+            uncommitted_bytes: rng.usize(8_000..400_000).max(max_command_bytes + 1_000),
+            queue_bytes: 1 << 20,
+            cache_bytes: rng.usize(1_000..60_000),
+            connection_bytes: rng.usize(300_000..1_000_000),
+            segment_bytes: if has_large_entries { 1 << 20 } else { (64 << 10) << rng.u32(..2) },
+            snapshot_log_bytes: if rng.u8(..5) == 0 { 10 << 20 } else { rng.u64(4_000..120_000) },
+            log_bytes: 0,
+            writes_in_flight: rng.usize(1..=4),
+            ..Settings::default()
+        };
+        let settings = Settings { log_bytes: settings.segment_bytes * rng.u64(3..8), ..settings };
+        let is_lossy = rng.u8(..3) != 0;
+        let permille = |rng: &mut Rng, most: u32| if is_lossy && rng.bool() { rng.u32(..most) } else { 0 };
+        let network = NetworkProfile {
+            latency: Duration::from_micros(rng.u64(30..3_000)),
+            slow_permille: if rng.bool() { rng.u32(..30) } else { 0 },
+            loss_permille: permille(rng, 150),
+            double_permille: permille(rng, 100),
+            late_permille: permille(rng, 200),
+            chop_permille: if rng.bool() { rng.u32(..300) } else { 0 },
+        };
+        let weight = |rng: &mut Rng, most: u32| if rng.u8(..3) == 0 { 0 } else { rng.u32(..=most) };
+        let weights = Weights {
+            kill: weight(rng, 10),
+            power_cut: weight(rng, 10),
+            kill_then_power_cut: weight(rng, 8),
+            close: weight(rng, 3),
+            pause: weight(rng, 5),
+            partition: weight(rng, 15),
+            break_stream: weight(rng, 10),
+            slow_disk: weight(rng, 4),
+            fail_write: weight(rng, 2),
+            fail_sync: weight(rng, 2),
+            full_disk: weight(rng, 3),
+            wipe: if rng.u8(..4) == 0 { rng.u32(1..4) } else { 0 },
+            all_down: weight(rng, 2),
+            no_descriptors: 0,
+        };
+        let servers = [3, 3, 3, 3, 3, 3, 5, 5, 4, 2, 1][rng.usize(..11)];
+        Self {
+            scale: Scale::Usual,
+            client_pause: None,
+            servers,
+            initial: servers,
+            operator_interval: None,
+            group_settings: GroupSettings::default(),
+            groups: [1, 1, 1, 1, 3, 5][rng.usize(..6)],
+            settings,
+            network,
+            weights,
+            fault_interval: Duration::from_millis(rng.u64(60..1_200)),
+            faults_end: Duration::from_millis(rng.u64(3_000..12_000)),
+            disk_latency: Duration::from_micros([50, 300, 2_000, 10_000][rng.usize(..4)]),
+            direct_disk: rng.bool(),
+            request_interval: Duration::from_millis(rng.u64(2..60)),
+            max_command_bytes,
+            max_batch: if has_large_entries { 2 } else { [1, 4, 20][rng.usize(..3)] },
+            host_latency: Duration::from_micros([20, 500, 20_000][rng.usize(..3)]),
+            has_files: false,
+            durable_host: rng.u8(..4) == 0,
+            gather_eighths: rng.u8(..6),
+            // A single server would form the group with whatever members it is given.
+            other_members: rng.u8(..12) == 0 && servers > 1,
+            session_clients: 0,
+            attacks: Attacks::default(),
+            digest_interval: None,
+            corrupt_at: None,
+            flipped_bits: 0,
+            rots: false,
+            damaged_reads: 0,
+        }
+        .with_batches(rng.clone())
+        .with_operators(rng.clone())
+        .with_sessions(rng.clone())
+    }
+
+    /// A calm cluster for a person to act on. Messages are slow enough to be seen beside the election timeout.
+    pub(crate) fn by_hand(initial: usize) -> Self {
+        let settings = Settings {
+            election_timeout: Duration::from_millis(150),
+            heartbeat_interval: Duration::from_millis(50),
+            // A long command travels alone, as Figure 8 needs it.
+            in_flight_bytes: 4_096,
+            // A snapshot takes the place of its entries at once.
+            cache_bytes: 0,
+            segment_bytes: 64 << 10,
+            snapshot_log_bytes: 32 << 10,
+            log_bytes: 1 << 20,
+            scrub_interval: None,
+            revision_floor: 0,
+            ..Settings::default()
+        };
+        Self {
+            scale: Scale::Usual,
+            client_pause: None,
+            servers: MAX_SERVERS,
+            initial,
+            operator_interval: None,
+            group_settings: GroupSettings::default(),
+            groups: 1,
+            settings,
+            network: NetworkProfile { latency: Duration::from_millis(12), ..NetworkProfile::default() },
+            weights: Weights::default(),
+            fault_interval: Duration::MAX,
+            faults_end: Duration::ZERO,
+            disk_latency: Duration::from_micros(500),
+            direct_disk: true,
+            request_interval: Duration::MAX,
+            max_command_bytes: 4_096,
+            max_batch: 1,
+            host_latency: Duration::from_micros(100),
+            durable_host: false,
+            has_files: false,
+            gather_eighths: 0,
+            other_members: false,
+            session_clients: 0,
+            attacks: Attacks::default(),
+            digest_interval: None,
+            corrupt_at: None,
+            flipped_bits: 0,
+            rots: false,
+            damaged_reads: 0,
+        }
+    }
+
+    /// Draws the sessions. Drawn from a copy, so that the other draws of a seed stay the same. Sessions expire, are
+    /// evicted and lose replies within a run, but seldom all of this at once, so that some retries are answered.
+    fn with_sessions(mut self, mut rng: Rng) -> Self {
+        // A stream other than the one that the sizes came from.
+        let mut rng = rng.fork();
+        if rng.u8(..3) == 0 {
+            return self;
+        }
+        self.session_clients = rng.usize(1..=6) * self.groups;
+        self.group_settings = GroupSettings {
+            session_expiry: Duration::from_millis([200, 1_000, 4_000, 60_000][rng.usize(..4)]),
+            max_sessions: [1, 2, 4, 16, 64][rng.usize(..5)],
+            session_reply_bytes: [0, 60, 200, 10_000, 10_000][rng.usize(..5)],
+            ..self.group_settings
+        };
+        self
+    }
+
+    /// Draws batches, forwarding and missing descriptors. Drawn from a copy, so that the other draws of a seed stay the
+    /// same.
+    fn with_batches(mut self, mut rng: Rng) -> Self {
+        self.settings.batch_bytes = rng.usize(4 << 10..512 << 10);
+        self.settings.forwarding = rng.u8(..8) != 0;
+        self.settings.forward_bytes = rng.usize(4 << 10..200_000);
+        self.weights.no_descriptors = if rng.bool() { rng.u32(1..6) } else { 0 };
+        self
+    }
+
+    /// In some runs members change and leadership is transferred. In some, leases are in force.
+    fn with_operators(mut self, mut rng: Rng) -> Self {
+        // Skip the draw that the sizes came from.
+        rng.u64(..);
+        if rng.u8(..4) == 0 {
+            let longest = u64::try_from(self.settings.election_timeout.as_micros()).unwrap_or(u64::MAX);
+            self.group_settings.lease = Duration::from_micros(rng.u64(longest / 5..=longest));
+        }
+        if rng.u8(..6) == 0 {
+            self.settings.snapshot_bytes_per_second = rng.u64(100_000..3_000_000);
+        }
+        if rng.u8(..5) < 2 && !self.other_members {
+            self.operator_interval = Some(Duration::from_millis(rng.u64(30..1_500)));
+            self.servers = (self.initial + rng.usize(..=4)).min(MAX_SERVERS);
+            // With changing members, there is no safe number of directories to wipe.
+            self.weights.wipe = 0;
+        }
+        self
+    }
+
+    /// Adds the attacks, from a random stream of their own.
+    pub(crate) fn with_attacks(mut self, rng: &mut Rng) -> Self {
+        self.attacks = Attacks::new(rng, self.faults_end);
+        if self.group_settings.lease.is_zero() {
+            self.attacks.lease_interval = None;
+        }
+        // The server that is left needs new servers to add. And a lost quorum concerns one group only.
+        if self.groups > 1 || !self.has_operator() || self.servers == self.initial {
+            self.attacks.quorum_loss_at = None;
+        }
+        self
+    }
+
+    /// In some runs replicas are compared. Drawn from a random stream of its own. A state is corrupted only where the
+    /// group can continue without the replica that this stops: members do not change, and no directory is wiped.
+    pub(crate) fn with_digests(mut self, rng: &mut Rng) -> Self {
+        // After the loss of a quorum, an index can hold another entry, and the servers of the old group do not know
+        // this.
+        if rng.u8(..3) != 0 || self.attacks.quorum_loss_at.is_some() {
+            return self;
+        }
+        self.digest_interval = Some(Duration::from_millis(rng.u64(50..3_000)));
+        let is_fit = !self.has_operator() && !self.other_members && self.weights.wipe == 0;
+        if rng.bool() && is_fit && self.attacks.stall.is_none() {
+            let micros = u64::try_from(self.faults_end.as_micros()).unwrap_or(u64::MAX);
+            self.corrupt_at = Some(Duration::from_micros(rng.u64(micros / 5..micros)));
+        }
+        self
+    }
+
+    /// In a quarter of the runs, a server is left behind. Drawn from a random stream of its own.
+    pub(crate) fn with_laggard(mut self, rng: &mut Rng) -> Self {
+        self.attacks.snapshot_rate = (rng.u8(..4) == 0).then(|| rng.u64(200_000..800_000));
+        self
+    }
+
+    /// In a quarter of the runs, links are slow at the end: a frame takes them up to a third of the election timeout. Drawn
+    /// from a random stream of its own.
+    pub(crate) fn with_slow_links(mut self, rng: &mut Rng) -> Self {
+        self.attacks.link_rate = (rng.u8(..4) == 0).then(|| rng.u64(2_500_000..12_000_000));
+        self
+    }
+
+    /// In a quarter of the runs, disks are small, and clients are busy enough to fill them. Drawn from a random stream of its
+    /// own.
+    pub(crate) fn with_small_disks(mut self, rng: &mut Rng) -> Self {
+        let disks = SmallDisks { first_at: Duration::from_millis(rng.u64(..3_000)), copy_on_write: rng.u8(..4) == 0 };
+        if rng.u8(..4) == 0 {
+            self.attacks.small_disks = Some(disks);
+            self.request_interval = self.request_interval.min(Duration::from_millis(10));
+            if rng.bool() {
+                self.settings.segment_bytes = self.settings.segment_bytes.max(SAFE_SEGMENT_BYTES);
+                self.settings.log_bytes = 2 * self.settings.segment_bytes;
+            }
+        }
+        self
+    }
+
+    /// The size of a disk, as docs/operations.md plans it.
+    pub(crate) fn planned_disk_bytes(&self) -> u64 {
+        let settings = self.server_settings();
+        2 * (settings.log_bytes + settings.segment_bytes) + 4 * self.groups as u64 * USUAL_SNAPSHOT_BYTES
+    }
+
+    /// In a third of the runs, snapshots have files. Drawn from a random stream of its own.
+    pub(crate) fn with_files(mut self, rng: &mut Rng) -> Self {
+        self.has_files = rng.u8(..3) == 0;
+        self
+    }
+
+    /// In a third of the runs, a member is confused and strangers come. Drawn from a random stream of its own.
+    pub(crate) fn with_strangers(mut self, rng: &mut Rng) -> Self {
+        let interval = Duration::from_millis(rng.u64(10..400));
+        self.attacks.intrusion_interval = (rng.u8(..3) == 0 && self.initial > 1).then_some(interval);
+        self
+    }
+
+    /// In a third of the runs, the limits of the servers change. Drawn from a random stream of its own.
+    pub(crate) fn with_changed_limits(mut self, rng: &mut Rng) -> Self {
+        self.attacks.changed_limits = rng.u8(..3) == 0;
+        self
+    }
+
+    /// In a third of the runs, state machines fail at some commands. Drawn from a random stream of its own.
+    pub(crate) fn with_failing_commands(mut self, rng: &mut Rng) -> Self {
+        self.attacks.failing_commands = (rng.u8(..3) == 0).then(|| rng.u64(100..2_000));
+        self
+    }
+
+    /// In some seeds, the servers themselves try requests again. In half of these, leaders have little room, so they refuse
+    /// some of the commands that a server has under way, and would take others.
+    pub(crate) fn with_deadlines(mut self, rng: &mut Rng) -> Self {
+        self.attacks.deadline = (rng.u8(..3) == 0).then(|| Duration::from_millis(rng.u64(20..2_000)));
+        if self.attacks.deadline.is_some() && rng.bool() {
+            self.settings.uncommitted_bytes = (self.max_command_bytes + 1_000).max(4_096);
+        }
+        self
+    }
+
+    /// In a third of the runs, the servers behave as with many groups: groups rest, wait for permits to campaign, and are
+    /// balanced. Drawn from a random stream of its own.
+    pub(crate) fn with_rests(mut self, rng: &mut Rng) -> Self {
+        if rng.u8(..3) == 0 {
+            self.settings.many_groups = 1;
+            self.settings.campaigns = rng.usize(1..=3);
+            self.client_pause = Some(Duration::from_millis(rng.u64(150..1_500)));
+        }
+        self
+    }
+
+    /// In a sixth of the runs, the servers have names, lose their volumes, and are replaced without an operator. Attacks that
+    /// need fixed members are left out. Drawn from a random stream of its own.
+    pub(crate) fn with_lost_volumes(mut self, rng: &mut Rng) -> Self {
+        if rng.u8(..6) > 0 {
+            return self;
+        }
+        (self.initial, self.servers) = ([3, 3, 3, 4, 5, 5][rng.usize(..6)], MAX_SERVERS);
+        (self.operator_interval, self.other_members, self.weights.wipe) = (None, false, 0);
+        (self.digest_interval, self.corrupt_at) = (None, None);
+        self.settings.replace_after = Some(Duration::from_millis(rng.u64(200..1_000)));
+        let Attacks { ambushes, clocks, shape_interval, lease_interval, deadline, .. } = self.attacks;
+        let volume_interval = Some(Duration::from_millis(rng.u64(200..2_000)));
+        self.attacks = Attacks {
+            ambushes,
+            clocks,
+            shape_interval,
+            lease_interval,
+            deadline,
+            volume_interval,
+            ..Attacks::default()
+        };
+        self
+    }
+
+    /// Makes the cluster larger. Attacks that need a single group, small disks or short links are left out.
+    pub(crate) fn at_scale(mut self, scale: Scale, rng: &mut Rng) -> Self {
+        self.scale = scale;
+        if scale != Scale::Usual {
+            // A frame that takes a hundred times as long holds up its stream. Here, that would leave no time for an election.
+            self.network.slow_permille = 0;
+        }
+        match scale {
+            Scale::Usual => {}
+            Scale::ManyGroups => {
+                self.groups = rng.usize(100..=300);
+                self.settings.campaigns = rng.usize(16..=256);
+                self.settings.segment_bytes = 1 << 20;
+                self.settings.log_bytes = rng.u64(3..8) << 20;
+                self.group_settings.lease = Duration::ZERO;
+                self.faults_end /= 2;
+                (self.digest_interval, self.corrupt_at) = (None, None);
+                self.attacks = Attacks { deadline: self.attacks.deadline, ..Attacks::default() };
+            }
+            Scale::LongLinks => {
+                self.network.latency = Duration::from_millis(rng.u64(10..40));
+                self.attacks.deadline = self.attacks.deadline.map(|deadline| deadline + 10 * self.network.latency);
+                self.settings.election_timeout *= 2;
+                self.settings.heartbeat_interval *= 2;
+                (self.attacks.link_rate, self.attacks.snapshot_rate) = (None, None);
+            }
+        }
+        self
+    }
+
+    /// A cluster for a program's own state machine: one group with many crashes, partitions and snapshots, and with
+    /// some hundred commands. It leaves out what no state machine notices, and what makes one stop.
+    pub(crate) fn for_a_state_machine(mut self) -> Self {
+        (self.groups, self.client_pause) = (1, None);
+        (self.durable_host, self.other_members, self.flipped_bits, self.damaged_reads) = (false, false, 0, 0);
+        (self.digest_interval, self.corrupt_at) = (None, None);
+        self.attacks = Attacks::default();
+        self.max_command_bytes = self.max_command_bytes.min(800);
+        self.max_batch = self.max_batch.min(4);
+        self.request_interval = self.request_interval.max(Duration::from_millis(10));
+        self.settings.snapshot_log_bytes = self.settings.snapshot_log_bytes.min(20_000);
+        self.fault_interval = self.fault_interval.min(Duration::from_millis(300));
+        self.faults_end /= 3;
+        self
+    }
+
+    /// The length of the longest command that is proposed over slow links, in bytes; 0 if links are never slow.
+    pub(crate) fn long_command_bytes(&self) -> usize {
+        self.attacks.link_rate.map_or(0, |_| LONG_COMMAND_BYTES)
+    }
+
+    /// The settings of a server. If snapshots are sent slowly, the log is long enough for what is written meanwhile. If links
+    /// are slow, long commands are allowed.
+    pub(crate) fn server_settings(&self) -> Settings {
+        let mut settings = self.settings.clone();
+        if let Some(rate) = self.attacks.snapshot_rate {
+            settings.snapshot_bytes_per_second = rate;
+            settings.log_bytes = 64 * settings.segment_bytes;
+        }
+        settings.max_entry_bytes = settings.max_entry_bytes.max(self.long_command_bytes());
+        settings
+    }
+
+    /// In half of the runs, bits flip on disks. Drawn from a random stream of its own.
+    pub(crate) fn with_flipped_bits(mut self, rng: &mut Rng) -> Self {
+        self.flipped_bits = if rng.bool() { rng.u8(1..=16) } else { 0 };
+        self
+    }
+
+    /// In half of these runs, that also happens while servers run, and they read their logs again every second or so. Not
+    /// with hundreds of groups, which would take long to read, and not before the loss of a quorum. Snapshots may also be
+    /// damaged when they are needed.
+    pub(crate) fn with_rot(mut self, rng: &mut Rng) -> Self {
+        let is_fit = self.scale != Scale::ManyGroups && self.attacks.quorum_loss_at.is_none();
+        self.rots = self.flipped_bits > 0 && is_fit && rng.bool();
+        self.damaged_reads = if self.flipped_bits > 0 && is_fit { rng.u8(..4) } else { 0 };
+        self.settings.scrub_interval = self.rots.then(|| Duration::from_millis(rng.u64(200..2_000)));
+        self
+    }
+
+    /// Clocks that differ by more than leases allow, and leases in force, so that some reads are stale.
+    pub(crate) fn with_clocks_beyond_the_bound(mut self) -> Self {
+        self.group_settings.lease = self.settings.election_timeout;
+        self.weights = Weights::default();
+        self.client_pause = None;
+        self.request_interval = Duration::from_millis(5);
+        self.operator_interval = None;
+        self.attacks = Attacks {
+            clocks: Clocks::BeyondBound,
+            lease_interval: Some(Duration::from_millis(1)),
+            ..Attacks::default()
+        };
+        self
+    }
+
+    /// Whether there is an operator.
+    pub(crate) fn has_operator(&self) -> bool {
+        self.operator_interval.is_some()
+    }
+}

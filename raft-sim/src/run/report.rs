@@ -1,0 +1,153 @@
+//! Runs one seed and reports the result.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::coverage::Coverage;
+use super::options::Options;
+use super::panics::catching;
+use super::profile::Scale;
+use super::shrink::{self, Reduction};
+use crate::calls::Calls;
+use crate::checkers::violation::Violation;
+use crate::cluster::{Guest, World};
+use crate::exemptions::Exemption;
+use crate::workload::Workload;
+
+/// How many of the last lines of its trace a failing run prints.
+const TAIL_LINES: usize = 300;
+
+/// The result of a seed.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The seed.
+    pub seed: u64,
+    /// How many steps the run took.
+    pub steps: u64,
+    /// How long the run took in virtual time.
+    pub simulated: Duration,
+    /// A hash of all steps. It is the same for every run of the seed.
+    pub trace_hash: u64,
+    /// How often rare events happened.
+    pub coverage: Coverage,
+    /// The limits of the product that the run has met.
+    pub exemptions: Vec<Exemption>,
+    /// The failure, if the run failed.
+    pub failure: Option<Failure>,
+}
+
+/// Where the page of `make lab` plays a run.
+pub fn address(seed: u64, scale: Scale, reductions: &[Reduction]) -> String {
+    let scale = scale.argument().replace(" --", "&scale=");
+    let names: Vec<_> = reductions.iter().map(Reduction::to_string).collect();
+    let without = if names.is_empty() { String::new() } else { format!("&without={}", names.join(",")) };
+    format!("http://localhost:8000/?seed={seed}{scale}{without}")
+}
+
+/// A seed that failed.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// The seed.
+    pub seed: u64,
+    /// What kind of cluster the run had.
+    pub scale: Scale,
+    /// What the run left out.
+    pub reductions: Vec<Reduction>,
+    /// The profile of the run.
+    pub options: String,
+    /// The broken rule, or the panic.
+    pub what: String,
+    /// The last steps, one on each line.
+    pub tail: String,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.tail)?;
+        writeln!(f, "options: {}", self.options)?;
+        writeln!(f, "seed {} failed: {}", self.seed, self.what)?;
+        writeln!(f, "watch it after `make lab`: {}", address(self.seed, self.scale, &self.reductions))?;
+        write!(f, "run it again with the whole trace: raft-sim --seed {}{} --trace", self.seed, self.scale.argument())?;
+        let names: Vec<_> = self.reductions.iter().map(Reduction::to_string).collect();
+        if names.is_empty() { Ok(()) } else { write!(f, " --without {}", names.join(",")) }
+    }
+}
+
+/// Runs a seed. A failing seed is run a second time, to print its last steps.
+pub fn run(options: Options) -> Report {
+    let report = run_once(&options, 0);
+    if report.failure.is_some() && !options.trace { run_once(&options, TAIL_LINES) } else { report }
+}
+
+/// Runs a failing seed again and again, and leaves out one thing more each time. Returns the failure of the smallest
+/// run that breaks the same rule.
+pub fn shrink(report: &Report) -> Option<Failure> {
+    let (seed, failure) = (report.seed, report.failure.as_ref()?);
+    let scale = failure.scale;
+    let kept = shrink::shrink(&failure.what, report.steps, |reductions| {
+        let report = run_once(&Options { seed, scale, reductions: reductions.to_vec(), ..Options::default() }, 0);
+        report.failure.map(|failure| (failure.what, report.steps))
+    });
+    run(Options { seed, scale, reductions: kept, ..Options::default() }).failure
+}
+
+/// Runs a cluster of one group for a program's own state machine, and returns what the state machines are called with.
+///
+/// # Errors
+/// The run broke a rule: a defect of the engine or of the simulator.
+pub fn record(seed: u64) -> Result<Calls, Box<Failure>> {
+    let options = Options { seed, records_calls: true, ..Options::default() };
+    let mut world = World::new(&options, 0);
+    let report = run_world(&options, &mut world, None);
+    match report.failure {
+        None => Ok(world.calls.take().unwrap_or_default()),
+        Some(failure) => Err(Box::new(failure)),
+    }
+}
+
+/// Runs such a cluster with a program that proposes commands of its own. With every second seed, it loses its quorum.
+pub fn run_workload(seed: u64, workload: &mut dyn Workload) -> Report {
+    let options = Options { seed, records_calls: true, has_workload: true, ..Options::default() };
+    run_world(&options, &mut World::new(&options, 0), Some(Guest::new(workload)))
+}
+
+fn run_once(options: &Options, keep: usize) -> Report {
+    let mut world = World::new(options, keep);
+    let mut report = run_world(options, &mut world, None);
+    if let Some(mut sequel) = world.sequel(options, keep).filter(|_| report.failure.is_none()) {
+        let Report { coverage, exemptions, failure, .. } = run_world(options, &mut sequel, None);
+        report.coverage.add(&coverage);
+        report.exemptions.retain(|exemption| !exemptions.contains(exemption));
+        report.exemptions.extend(exemptions);
+        report.failure = failure;
+    }
+    report
+}
+
+fn run_world(options: &Options, world: &mut World, guest: Option<Guest<'_>>) -> Report {
+    let Options { seed, reductions, .. } = options;
+    let seed = *seed;
+    let what = match catching(|| world.run(guest)) {
+        Ok(Ok(())) => None,
+        Ok(Err(violation)) => Some(Violation::to_string(&violation)),
+        Err(panic) => Some(panic),
+    };
+    let failure = what.map(|what| Failure {
+        seed,
+        scale: options.scale,
+        reductions: reductions.to_vec(),
+        options: format!("{:?}", world.profile),
+        what,
+        tail: world.trace.tail(),
+    });
+    let simulated = Duration::from_nanos(world.queue.now().0);
+    Report {
+        seed,
+        steps: world.steps,
+        simulated,
+        trace_hash: world.trace.hash(),
+        coverage: world.coverage,
+        exemptions: world.exemptions.used(),
+        failure,
+    }
+}

@@ -1,0 +1,343 @@
+//! Makes a failing run smaller. It leaves out one thing after another, as long as the same rule still breaks, and no
+//! later than before. The result is a shorter trace, and the list of what the failure does not need.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::profile::{Profile, Weights};
+use crate::faults::moments::Clocks;
+
+/// One thing that a run leaves out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reduction {
+    /// Faults of one kind, by its position in [`FAULTS`].
+    Fault(usize),
+    /// Messages that are lost, doubled, late or cut in pieces.
+    Network,
+    /// All groups but the first.
+    Groups,
+    /// Operators. Members do not change then.
+    Operators,
+    /// Comparisons of replicas, and corrupted states.
+    Digests,
+    /// Bits that flip on disks.
+    FlippedBits,
+    /// Log writes that overlap.
+    Overlap,
+    /// Turns that gather events.
+    Gathering,
+    /// Clocks of different rates.
+    Drift,
+    /// Partitions of known shapes.
+    Shapes,
+    /// Faults at chosen moments.
+    Ambushes,
+    /// The loss of a quorum for good.
+    QuorumLoss,
+    /// The partition that is left when faults have ended.
+    Stall,
+    /// The operator's mistake when faults have ended.
+    Mistake,
+    /// The server that is left behind when faults have ended.
+    Laggard,
+    /// The slow links at the end.
+    SlowLinks,
+    /// The small disks, and what fills them.
+    SmallDisks,
+    /// Reads by lease at the server that has believed longest that it leads.
+    LeaseReads,
+    /// Clients that break the rules of their sessions.
+    CarelessClients,
+    /// The confused member, and strangers.
+    Intruders,
+    /// The change of limits when faults have ended.
+    Limits,
+    /// Commands at which the state machine fails.
+    FailingCommands,
+    /// Requests that servers try again.
+    Deadlines,
+    /// Named servers that lose their volumes. The run has servers with fixed ids, and other attacks instead.
+    LostVolumes,
+    /// Faults later than this many milliseconds.
+    After(u64),
+}
+
+/// The names of the kinds of faults.
+pub const FAULTS: [&str; 14] = [
+    "kill",
+    "power-cut",
+    "kill-then-power-cut",
+    "close",
+    "pause",
+    "partition",
+    "break-stream",
+    "slow-disk",
+    "fail-write",
+    "fail-sync",
+    "full-disk",
+    "wipe",
+    "all-down",
+    "no-descriptors",
+];
+
+/// All attacks. Without them, only random faults are left.
+const ATTACKS: [Reduction; 17] = [
+    Reduction::FlippedBits,
+    Reduction::Drift,
+    Reduction::Shapes,
+    Reduction::Ambushes,
+    Reduction::QuorumLoss,
+    Reduction::Stall,
+    Reduction::Mistake,
+    Reduction::Laggard,
+    Reduction::SlowLinks,
+    Reduction::SmallDisks,
+    Reduction::LeaseReads,
+    Reduction::CarelessClients,
+    Reduction::Intruders,
+    Reduction::Limits,
+    Reduction::FailingCommands,
+    Reduction::Deadlines,
+    Reduction::LostVolumes,
+];
+
+/// The earliest end of faults to try, in milliseconds. Groups have formed by then.
+const EARLIEST_END: u64 = 500;
+
+impl Reduction {
+    /// Changes a profile so that the run leaves this out.
+    pub(crate) fn apply(self, profile: &mut Profile) {
+        match self {
+            Self::Fault(kind) => *weight(&mut profile.weights, kind) = 0,
+            Self::Network => {
+                let network = &mut profile.network;
+                for permille in [
+                    &mut network.slow_permille,
+                    &mut network.loss_permille,
+                    &mut network.double_permille,
+                    &mut network.late_permille,
+                    &mut network.chop_permille,
+                ] {
+                    *permille = 0;
+                }
+            }
+            Self::Groups => profile.groups = 1,
+            Self::Operators => profile.operator_interval = None,
+            Self::Drift => profile.attacks.clocks = Clocks::Alike,
+            Self::Shapes => profile.attacks.shape_interval = None,
+            Self::Ambushes => profile.attacks.ambushes = 0,
+            Self::QuorumLoss => profile.attacks.quorum_loss_at = None,
+            Self::Stall => profile.attacks.stall = None,
+            Self::Mistake => profile.attacks.mistake = None,
+            Self::Laggard => profile.attacks.snapshot_rate = None,
+            Self::SlowLinks => profile.attacks.link_rate = None,
+            Self::SmallDisks => profile.attacks.small_disks = None,
+            Self::LeaseReads => profile.attacks.lease_interval = None,
+            Self::CarelessClients => profile.attacks.careless_clients = false,
+            Self::Intruders => profile.attacks.intrusion_interval = None,
+            Self::Limits => profile.attacks.changed_limits = false,
+            Self::FailingCommands => profile.attacks.failing_commands = None,
+            Self::Deadlines => profile.attacks.deadline = None,
+            Self::LostVolumes => profile.attacks.volume_interval = None,
+            Self::Digests => (profile.digest_interval, profile.corrupt_at) = (None, None),
+            Self::FlippedBits => (profile.flipped_bits, profile.damaged_reads) = (0, 0),
+            Self::Overlap => profile.settings.writes_in_flight = 1,
+            Self::Gathering => profile.gather_eighths = 0,
+            Self::After(milliseconds) => {
+                profile.faults_end = profile.faults_end.min(Duration::from_millis(milliseconds));
+            }
+        }
+    }
+}
+
+fn weight(weights: &mut Weights, kind: usize) -> &mut u32 {
+    let all: [&mut u32; 14] = [
+        &mut weights.kill,
+        &mut weights.power_cut,
+        &mut weights.kill_then_power_cut,
+        &mut weights.close,
+        &mut weights.pause,
+        &mut weights.partition,
+        &mut weights.break_stream,
+        &mut weights.slow_disk,
+        &mut weights.fail_write,
+        &mut weights.fail_sync,
+        &mut weights.full_disk,
+        &mut weights.wipe,
+        &mut weights.all_down,
+        &mut weights.no_descriptors,
+    ];
+    all.into_iter().nth(kind).expect("a kind of fault")
+}
+
+impl fmt::Display for Reduction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fault(kind) => f.write_str(FAULTS[*kind]),
+            Self::Network => f.write_str("network"),
+            Self::Groups => f.write_str("groups"),
+            Self::Operators => f.write_str("operators"),
+            Self::Digests => f.write_str("digests"),
+            Self::FlippedBits => f.write_str("flipped-bits"),
+            Self::Overlap => f.write_str("overlap"),
+            Self::Drift => f.write_str("drift"),
+            Self::Shapes => f.write_str("shapes"),
+            Self::Ambushes => f.write_str("ambushes"),
+            Self::QuorumLoss => f.write_str("quorum-loss"),
+            Self::Stall => f.write_str("stall"),
+            Self::Mistake => f.write_str("mistake"),
+            Self::Laggard => f.write_str("laggard"),
+            Self::SlowLinks => f.write_str("slow-links"),
+            Self::SmallDisks => f.write_str("small-disks"),
+            Self::LeaseReads => f.write_str("lease-reads"),
+            Self::CarelessClients => f.write_str("careless-clients"),
+            Self::Intruders => f.write_str("intruders"),
+            Self::Limits => f.write_str("limits"),
+            Self::FailingCommands => f.write_str("failing-commands"),
+            Self::Deadlines => f.write_str("deadlines"),
+            Self::LostVolumes => f.write_str("lost-volumes"),
+            Self::Gathering => f.write_str("gathering"),
+            Self::After(milliseconds) => write!(f, "after={milliseconds}"),
+        }
+    }
+}
+
+impl FromStr for Reduction {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if let Some(kind) = FAULTS.iter().position(|name| *name == text) {
+            return Ok(Self::Fault(kind));
+        }
+        Ok(match text {
+            "network" => Self::Network,
+            "groups" => Self::Groups,
+            "operators" => Self::Operators,
+            "digests" => Self::Digests,
+            "flipped-bits" => Self::FlippedBits,
+            "overlap" => Self::Overlap,
+            "drift" => Self::Drift,
+            "shapes" => Self::Shapes,
+            "ambushes" => Self::Ambushes,
+            "quorum-loss" => Self::QuorumLoss,
+            "stall" => Self::Stall,
+            "mistake" => Self::Mistake,
+            "laggard" => Self::Laggard,
+            "slow-links" => Self::SlowLinks,
+            "small-disks" => Self::SmallDisks,
+            "lease-reads" => Self::LeaseReads,
+            "careless-clients" => Self::CarelessClients,
+            "intruders" => Self::Intruders,
+            "limits" => Self::Limits,
+            "failing-commands" => Self::FailingCommands,
+            "deadlines" => Self::Deadlines,
+            "lost-volumes" => Self::LostVolumes,
+            "gathering" => Self::Gathering,
+            _ => match text.strip_prefix("after=").and_then(|number| number.parse().ok()) {
+                Some(milliseconds) => Self::After(milliseconds),
+                None => return Err(format!("a run cannot leave out `{text}`: there is no such thing")),
+            },
+        })
+    }
+}
+
+/// The rule that a failure names. The rest of the text differs from run to run.
+fn rule_of(what: &str) -> &str {
+    match what.strip_prefix("violated: ") {
+        Some(rest) => rest.split(": ").next().unwrap_or(rest),
+        None => what.lines().next().unwrap_or(what),
+    }
+}
+
+/// Finds what a failure does not need. `run` runs the seed with these reductions, and returns how it failed, if it did,
+/// and after how many steps. `what` and `steps` are those of the whole run.
+pub(crate) fn shrink(
+    what: &str,
+    steps: u64,
+    mut run: impl FnMut(&[Reduction]) -> Option<(String, u64)>,
+) -> Vec<Reduction> {
+    let mut kept: Vec<Reduction> = Vec::new();
+    let mut fewest = steps;
+    let mut is_smaller = |reductions: &[Reduction]| {
+        let same = run(reductions).filter(|(other, _)| rule_of(other) == rule_of(what));
+        let steps = same.map(|(_, steps)| steps).filter(|steps| *steps <= fewest);
+        fewest = steps.unwrap_or(fewest);
+        steps.is_some()
+    };
+    let mut candidates = vec![Reduction::Groups, Reduction::Operators, Reduction::Digests, Reduction::Network];
+    candidates.extend(ATTACKS);
+    candidates.extend((0..FAULTS.len()).map(Reduction::Fault));
+    candidates.extend([Reduction::Overlap, Reduction::Gathering]);
+    for candidate in candidates {
+        let with = [&kept[..], &[candidate]].concat();
+        if is_smaller(&with) {
+            kept = with;
+        }
+    }
+    // Search for the earliest end of faults, by halves.
+    let (mut fails_at, mut holds_at) = (16_000, EARLIEST_END);
+    while fails_at - holds_at > 100 {
+        let middle = (fails_at + holds_at) / 2;
+        let with = [&kept[..], &[Reduction::After(middle)]].concat();
+        match is_smaller(&with) {
+            true => fails_at = middle,
+            false => holds_at = middle,
+        }
+    }
+    if fails_at < 16_000 {
+        kept.push(Reduction::After(fails_at));
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_smaller_run_keeps_only_what_the_failure_needs() {
+        // The failure needs kills, network faults, and faults for three seconds. Without kills, the run breaks another
+        // rule.
+        let kill = Reduction::Fault(0);
+        let run = |reductions: &[Reduction]| {
+            let is_without = |what| reductions.contains(&what);
+            let ends = reductions.iter().find_map(|reduction| match reduction {
+                Reduction::After(milliseconds) => Some(*milliseconds),
+                _ => None,
+            });
+            if is_without(Reduction::Network) || ends.is_some_and(|end| end < 3_000) {
+                return None;
+            }
+            let rule = if is_without(kill) { "another" } else { "one leader a term" };
+            Some((format!("violated: {rule}: {reductions:?}"), 1))
+        };
+        let kept = shrink("violated: one leader a term: servers 1 and 2", 1, run);
+        assert!(!kept.contains(&kill) && !kept.contains(&Reduction::Network));
+        assert!(kept.contains(&Reduction::Groups) && kept.contains(&Reduction::Fault(5)));
+        assert!(matches!(kept.last(), Some(Reduction::After(3_000..=3_100))));
+    }
+
+    #[test]
+    fn a_run_that_fails_later_is_not_smaller() {
+        let run = |reductions: &[Reduction]| Some(("violated: a rule: x".to_owned(), 100 + reductions.len() as u64));
+        assert_eq!(shrink("violated: a rule: y", 100, run), []);
+    }
+
+    #[test]
+    fn every_reduction_can_be_printed_and_parsed() {
+        let others = [Reduction::Network, Reduction::Groups, Reduction::Operators, Reduction::After(1_234)];
+        let more = [Reduction::Overlap, Reduction::Gathering];
+        for reduction in (0..FAULTS.len()).map(Reduction::Fault).chain(others).chain(more).chain(ATTACKS) {
+            assert_eq!(reduction.to_string().parse(), Ok(reduction));
+        }
+        assert!("everything".parse::<Reduction>().is_err());
+    }
+
+    #[test]
+    fn a_run_without_every_fault_has_none() {
+        let mut profile = Profile::new(&mut crate::random::Rng::with_seed(3));
+        (0..FAULTS.len()).for_each(|kind| Reduction::Fault(kind).apply(&mut profile));
+        assert!(crate::faults::schedule::draw(&profile, &mut crate::random::Rng::with_seed(4)).is_none());
+    }
+}

@@ -1,0 +1,336 @@
+//! Comparing replicas: an operator starts comparisons at any time, and a state may be corrupted.
+//!
+//! Healthy replicas never differ, and a digest is that of the state at exactly its entry. Once a state was corrupted,
+//! the rule that equal logs make equal states no longer holds for that replica, nor for a replica that restores its
+//! snapshot. Instead, a comparison after all faults must find it, and only replicas that differ from the majority may
+//! be stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_proto::apply::DigestRequest;
+use raft_proto::endpoint::{Event, Report, Request as Wish};
+use raft_proto::types::{
+    DigestAnswer, DigestCheck, DigestVerdict, Divergence, Entry, HostDigest, Index, Revision, StateDigest,
+};
+
+use crate::checkers::history::Request;
+use crate::checkers::invariants::{Invariants, at as server_at};
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::tickets::ticket;
+use crate::cluster::{Checked, Phase, World, group_id};
+use crate::exemptions::Exemption;
+use crate::run::trace::Kind;
+
+/// How long the last comparison of a run waits for answers.
+const LAST_COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The last comparison of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Last {
+    #[default]
+    ToAsk,
+    /// It was started with this tag, at this process.
+    Asked { tag: u64, server: usize, epoch: u32 },
+    /// It ended with this verdict, and all running servers have answered.
+    Done(DigestVerdict),
+}
+
+/// What is known of the states of one group's hosts.
+pub(crate) struct Comparing {
+    /// A state was corrupted.
+    is_corrupted: bool,
+    /// By server: its state is known to differ from what the log makes.
+    wrong: Vec<bool>,
+    /// The same for the durable states of hosts.
+    saved_wrong: Vec<bool>,
+    /// All digests that hosts ever gave, by entry and server.
+    said: BTreeMap<(Index, usize), BTreeSet<StateDigest>>,
+    /// The servers that were ever stopped because they differ.
+    stopped: BTreeSet<usize>,
+    last: Last,
+}
+
+impl Comparing {
+    pub(crate) fn new(servers: usize) -> Self {
+        Self {
+            is_corrupted: false,
+            wrong: vec![false; servers],
+            saved_wrong: vec![false; servers],
+            said: BTreeMap::new(),
+            stopped: BTreeSet::new(),
+            last: Last::ToAsk,
+        }
+    }
+
+    pub(crate) fn add_server(&mut self) {
+        self.wrong.push(false);
+        self.saved_wrong.push(false);
+    }
+
+    /// A host starts, with its durable state or with none.
+    pub(crate) fn started(&mut self, server: usize, has_state: bool) {
+        self.wrong[server] = has_state && self.saved_wrong[server];
+    }
+
+    /// A host saves its durable state.
+    pub(crate) fn saved(&mut self, server: usize) {
+        self.saved_wrong[server] = self.wrong[server];
+    }
+
+    pub(crate) fn wiped(&mut self, server: usize) {
+        (self.wrong[server], self.saved_wrong[server]) = (false, false);
+    }
+
+    pub(crate) fn is_wrong(&self, server: usize) -> bool {
+        self.wrong[server]
+    }
+
+    pub(crate) fn set_wrong(&mut self, server: usize, is_wrong: bool) {
+        self.wrong[server] = is_wrong;
+    }
+
+    /// Checks the state of a host at an index, which it reached entry by entry or by a snapshot.
+    pub(crate) fn judge_state(
+        &mut self,
+        invariants: &mut Invariants,
+        server: usize,
+        index: Index,
+        digest: u64,
+        is_restored: bool,
+    ) -> Checked {
+        let known = invariants.known_state(index);
+        if self.is_corrupted && known != Some(digest) && (is_restored || self.wrong[server]) {
+            // A wrong state does not show what the right one is.
+            self.wrong[server] = true;
+            return Ok(());
+        }
+        // The wrong part may have been overwritten since.
+        self.wrong[server] = false;
+        invariants.state(server, index, digest, is_restored)
+    }
+}
+
+impl World {
+    // ---- operators and faults ----
+
+    /// The operator compares the replicas, and the next comparison is scheduled.
+    pub(crate) fn ask_to_compare(&mut self) -> Checked {
+        let Some(interval) = self.profile.digest_interval.filter(|_| self.phase == Phase::Faults) else {
+            return Ok(());
+        };
+        let mean = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
+        let delay = Duration::from_micros(self.rng.u64(..mean * 2));
+        self.queue.after(delay, Scheduled::CheckDigests);
+        let group = self.rng.usize(..self.profile.groups);
+        let likely = self.leaders[group].filter(|_| self.rng.u8(..8) != 0);
+        let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
+        let give_up_after = Duration::from_millis(self.rng.u64(1..2_000));
+        self.compare(server, group, give_up_after).map(drop)
+    }
+
+    fn compare(&mut self, server: usize, group: usize, give_up_after: Duration) -> Checked<Option<u64>> {
+        let is_there = self.servers[server].process.as_ref().is_some_and(|process| process.started[group]);
+        if !is_there {
+            return Ok(None);
+        }
+        let epoch = self.servers[server].epoch;
+        let tag = self.history.begin(group, server, epoch, Request::CheckDigests);
+        self.note(server, Kind::CheckDigests, [tag, group as u64 + 1]);
+        let ticket = ticket(4, tag);
+        self.feed(
+            server,
+            Event::Request { group: group_id(group), ticket, request: Wish::CheckDigests { give_up_after } },
+        )?;
+        Ok(Some(tag))
+    }
+
+    /// Corrupts the state of some host.
+    pub(crate) fn corrupt(&mut self) {
+        if self.phase != Phase::Faults {
+            return;
+        }
+        let (server, group) = (self.rng.usize(..self.profile.servers), self.rng.usize(..self.profile.groups));
+        let process = self.servers[server].process.as_mut();
+        let host = process.map(|process| &mut process.hosts[group]).filter(|host| !host.applier.is_over());
+        let Some(host) = host.filter(|_| self.invariants[group].takes_part(server)) else {
+            return self.queue.after(Duration::from_millis(100), Scheduled::Corrupt);
+        };
+        host.state.corrupt(&mut self.rng);
+        let applied = host.state.applied;
+        self.coverage.states_corrupted += 1;
+        self.comparing[group].is_corrupted = true;
+        self.comparing[group].wrong[server] = true;
+        self.note(server, Kind::Corrupt, [group as u64 + 1, applied]);
+    }
+
+    // ---- at a host ----
+
+    /// An entry about digests must be the last of its batch.
+    pub(crate) fn judge_digest_entry(&self, server: usize, entries: &[Entry], is_end: bool) -> Checked {
+        let Some(at) = entries.iter().position(|entry| entry.kind.ends_batch()) else { return Ok(()) };
+        if at + 1 != entries.len() || !is_end {
+            let what = format!("server {server}: entry {} is followed by others", entries[at].index);
+            return Err(Violation::new("a request for digests and a verdict are the last of their batch", what));
+        }
+        Ok(())
+    }
+
+    /// A host gives the digest of its state.
+    pub(crate) fn digest(&mut self, server: usize, group: usize, request: DigestRequest) -> Checked {
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
+        let (host, index) = (&mut process.hosts[group], request.index);
+        let state = host.state.at(index).digest();
+        let digest = request.has_state.then(|| host.applier.digested(index, state.into()));
+        if let Some(digest) = digest {
+            self.comparing[group].said.entry((index, server)).or_default().insert(digest);
+            self.note(server, Kind::Digested, [group as u64 + 1, index, state]);
+        }
+        self.feed(
+            server,
+            Event::Report { group: group_id(group), report: Report::Digested { index, digest: Ok(digest) } },
+        )
+    }
+
+    /// The verdict at `index` says that this host's state differs.
+    pub(crate) fn count_divergence(&mut self, server: usize, group: usize, index: Index) {
+        self.note(server, Kind::Diverged, [group as u64 + 1, index]);
+        let Some(process) = &self.servers[server].process else { return };
+        let is_leader =
+            process.driver.observe(group_id(group)).is_some_and(|it| it.role == raft_proto::endpoint::Role::Leader);
+        self.coverage.diverged_replicas_stopped += 1;
+        self.coverage.diverged_leaders_stopped += u64::from(is_leader);
+        self.coverage.diverged_replicas_stopped_again += u64::from(!self.comparing[group].stopped.insert(server));
+    }
+
+    // ---- what must hold ----
+
+    /// A replica that is stopped has a wrong state, or gave another digest than the majority. Its host has no command behind
+    /// the verdict, which has this revision.
+    pub(crate) fn judge_stop(
+        &self,
+        server: usize,
+        group: usize,
+        revision: Revision,
+        divergence: &Divergence,
+    ) -> Checked {
+        let check = &divergence.check;
+        let said = self.comparing[group].said.get(&(check.index, server));
+        let differs = said.is_some_and(|said| said.iter().any(|digest| Some(*digest) != check.majority));
+        let differs_from_majority = divergence.own.map_or_else(
+            || check.differs_from_majority(crate::cluster::server_id(server)),
+            |own| Some(own) != check.majority,
+        );
+        let has_passed =
+            self.servers[server].process.as_ref().is_some_and(|it| it.hosts[group].held.revision > revision);
+        if differs_from_majority && !has_passed && (differs || self.comparing[group].wrong[server]) {
+            return Ok(());
+        }
+        let what = format!("server {server} is stopped: {divergence:?}; it had given {said:?}");
+        Err(Violation::new("only a replica that differs from the majority is stopped", what))
+    }
+
+    /// A comparison says that replicas differ. They must differ, must have given these digests, and the majority must
+    /// be one.
+    pub(crate) fn judge_difference(&mut self, group: usize, check: &DigestCheck) -> Checked {
+        self.coverage.digests_differ += 1;
+        self.coverage.digests_split += u64::from(check.verdict() == DigestVerdict::Split);
+        if !self.comparing[group].is_corrupted {
+            return Err(Violation::new("healthy replicas never differ", format!("group {group}: {check}")));
+        }
+        self.judge_check(group, check)
+    }
+
+    fn judge_check(&self, group: usize, check: &DigestCheck) -> Checked {
+        let rule = "a comparison reports the digests that replicas gave, and a true majority";
+        for (id, answer) in &check.replicas {
+            let DigestAnswer::Given(digest) = answer else { continue };
+            let said = self.comparing[group].said.get(&(check.index, server_at(*id)));
+            if !said.is_some_and(|said| said.contains(digest)) {
+                return Err(Violation::new(rule, format!("server {id} gave {said:x?}: {check}")));
+            }
+            let known = self.invariants[group].known_state(check.index).map(HostDigest::from);
+            if !self.comparing[group].is_corrupted && known != Some(digest.host) {
+                let what = format!("server {id} has {known:?}: {check}");
+                return Err(Violation::new("a digest is of the state at its entry", what));
+            }
+        }
+        // In runs with corrupted states, only a recovery changes the number of voters.
+        if let Some(majority) = check.majority.filter(|_| self.comparing[group].is_corrupted) {
+            let agrees = |answer: &DigestAnswer| answer.given() == Some(majority);
+            let count = check.replicas.iter().filter(|(_, answer)| agrees(answer)).count();
+            if 2 * count <= self.profile.initial.min(check.replicas.len()) {
+                return Err(Violation::new(rule, format!("{count} of {}: {check}", self.profile.initial)));
+            }
+        }
+        Ok(())
+    }
+
+    /// A comparison ended.
+    pub(crate) fn compared(&mut self, group: usize, tag: u64, check: &DigestCheck) -> Checked {
+        self.judge_check(group, check)?;
+        match check.verdict() {
+            DigestVerdict::Agreed => self.coverage.digests_agreed += 1,
+            DigestVerdict::Undecided => self.coverage.digests_undecided += 1,
+            // Counted when the verdict is reported.
+            DigestVerdict::Diverged | DigestVerdict::Split => {}
+        }
+        let Last::Asked { tag: last, .. } = self.comparing[group].last else { return Ok(()) };
+        if tag == last {
+            let has_answer = |(id, answer): &(_, DigestAnswer)| {
+                let server = server_at(*id);
+                *answer != DigestAnswer::Missing
+                    || self.servers[server].process.is_none()
+                    || self.has_diverged(server, group)
+                    || !self.invariants[group].takes_part(server)
+            };
+            self.comparing[group].last = match check.replicas.iter().all(has_answer) {
+                true => Last::Done(check.verdict()),
+                false => Last::ToAsk,
+            };
+        }
+        Ok(())
+    }
+
+    /// Whether a group stopped on a server because its state differs from the majority's.
+    pub(crate) fn has_diverged(&self, server: usize, group: usize) -> bool {
+        let process = self.servers[server].process.as_ref();
+        let status = process.and_then(|process| process.driver.group_status(group_id(group)));
+        status.is_some_and(|status| status.divergence.is_some())
+    }
+
+    /// After the end of faults, replicas are compared until a comparison has all answers. Returns what is missing for
+    /// that, or whether states may differ: without a majority, nobody knows which state is right.
+    pub(crate) fn last_comparison(&mut self, leader: usize, group: usize) -> Checked<Result<bool, String>> {
+        if self.profile.digest_interval.is_none() {
+            return Ok(Ok(false));
+        }
+        match self.comparing[group].last {
+            Last::Done(DigestVerdict::Agreed) => return Ok(Ok(false)),
+            Last::Done(DigestVerdict::Split) => return Ok(Ok(self.exemptions.grant(Exemption::SplitStates, true))),
+            Last::Asked { tag, server, epoch } if self.history.is_open(tag) && self.servers[server].epoch == epoch => {}
+            last => {
+                // A comparison that waits for a dead member needs one leader for all its time.
+                let was_interrupted = matches!(last, Last::Asked { .. }) && self.network.profile.slow_permille > 0;
+                if self.exemptions.grant(Exemption::VerySlowLinks, was_interrupted) {
+                    self.network.profile.slow_permille = 0;
+                }
+                let epoch = self.servers[leader].epoch;
+                // The answer may come at once.
+                let tag = self.history.next_tag();
+                self.comparing[group].last = Last::Asked { tag, server: leader, epoch };
+                if self.compare(leader, group, LAST_COMPARISON_TIMEOUT)?.is_none() {
+                    self.comparing[group].last = Last::ToAsk;
+                }
+            }
+        }
+        Ok(Err(format!("group {group}: its replicas are not compared yet")))
+    }
+
+    /// Whether the group has lost its majority because replicas that differ were stopped.
+    pub(crate) fn lost_its_majority(&self, group: usize) -> bool {
+        let stopped = (0..self.profile.servers).filter(|&server| self.has_diverged(server, group)).count();
+        self.exemptions.grant(Exemption::DivergedMajority, 2 * stopped >= self.profile.initial)
+    }
+}

@@ -1,0 +1,81 @@
+//! The end of runs with intruders: for some seconds, the confused member and strangers send messages with the greatest values
+//! that fields may have. They may depose leaders, but must not use up what only grows. Then all servers converge once more.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::{Event, frame_of};
+use raft_proto::types::{Index, LogTime, MAX_TERM, Message, Time};
+
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World, group_id, server_id};
+use crate::faults::forgery::greatest;
+use crate::run::trace::Kind;
+
+/// How long they send.
+const LASTS: Duration = Duration::from_secs(5);
+/// The time between two messages.
+const INTERVAL: Duration = Duration::from_millis(20);
+/// Every leader may carry the log time on by hours, and no run has a hundred.
+const MAX_LOG_TIME: LogTime = LogTime(400 * 3_600_000_000_000);
+/// No run appends nearly as many entries.
+const MAX_ENTRIES: Index = 1 << 32;
+
+impl World {
+    /// All servers have converged. If this run has intruders, begins. Returns whether it does.
+    pub(crate) fn exhaust(&mut self) -> bool {
+        if self.has_exhausted || self.profile.attacks.intrusion_interval.is_none() {
+            return false;
+        }
+        self.has_exhausted = true;
+        self.note(None, Kind::Exhaustion, []);
+        self.phase = Phase::Exhausting { until: self.queue.now() + LASTS };
+        self.queue.after(INTERVAL, Scheduled::CheckConvergence);
+        true
+    }
+
+    /// Sends the next message, or checks what is left.
+    pub(crate) fn check_exhaustion(&mut self, until: Time) -> Checked {
+        self.queue.after(INTERVAL, Scheduled::CheckConvergence);
+        if self.queue.now() >= until {
+            self.expect_convergence();
+            return self.is_nothing_used_up();
+        }
+        let (confused, to) = (self.profile.initial - 1, self.stranger_rng.usize(..self.profile.servers));
+        let group = self.stranger_rng.usize(..self.profile.groups);
+        // No leader speaks to a server that a recovery has left behind.
+        if !self.invariants[group].takes_part(to) {
+            return Ok(());
+        }
+        let Some(place) = self.network.dialled(confused, to) else { return Ok(()) };
+        let Some(process) = self.process(to, place.epoch) else { return Ok(()) };
+        let Some(observed) = process.driver.observe(group_id(group)) else { return Ok(()) };
+        let message = greatest(&observed, &mut self.stranger_rng);
+        self.coverage.greatest_values += 1;
+        self.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
+        if self.trace.is_read() {
+            self.trace.comment(self.queue.now(), to, format!("    {message:?}"));
+        }
+        let bytes = frame_of(group_id(group), &message).to_bytes();
+        // Without encryption, strangers who pose as a majority can break any rule. As to terms, only one member lies.
+        if matches!(message, Message::VoteReply { .. }) || self.stranger_rng.bool() {
+            return self.feed(to, Event::Received { connection: place.connection, bytes });
+        }
+        self.pose_as_a_member(to, bytes)
+    }
+
+    fn is_nothing_used_up(&self) -> Checked {
+        for (server, group) in
+            (0..self.profile.servers).flat_map(|it| (0..self.profile.groups).map(move |group| (it, group)))
+        {
+            let process = self.servers[server].process.as_ref();
+            let Some(observed) = process.and_then(|process| process.driver.observe(group_id(group))) else { continue };
+            let (last, log_time) = (observed.last, observed.log_time);
+            if log_time > MAX_LOG_TIME || last.index > MAX_ENTRIES || last.term > MAX_TERM / 2 {
+                let what = format!("the log of server {} ends at {last:?} and {log_time:?}", server_id(server));
+                return Err(Violation::new("no member uses up log time, indexes or terms", what));
+            }
+        }
+        Ok(())
+    }
+}

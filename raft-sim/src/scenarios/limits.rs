@@ -1,0 +1,147 @@
+//! All servers have converged, and an operator changes their limits. First each server gets higher ones. Then the group
+//! accepts a long command while one server is away, and every server gets limits of its own, mostly lower ones. What the
+//! group has accepted must reach all of them.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::Settings;
+use raft_proto::types::{Revision, Time};
+
+use crate::checkers::invariants::Limits;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World};
+use crate::run::profile::Profile;
+use crate::run::trace::Kind;
+
+const GROUP: usize = 0;
+/// The long command has this length, in bytes. It is over 1 MiB longer than the lowest limit: a message may exceed an entry
+/// by so much.
+pub(crate) const LONG_BYTES: usize = 1_200_000;
+/// If the group has not accepted a long command after this time, it is proposed again.
+const TRY_AGAIN_AFTER: Duration = Duration::from_millis(500);
+
+/// Which limits the servers have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Change {
+    /// Those of the profile.
+    Usual,
+    /// All of them have the same, higher ones.
+    Raised,
+    /// Each server draws its own at every start.
+    Drawn,
+}
+
+/// The most that a server may keep in memory in this run.
+pub(crate) fn memory_limits(profile: &Profile) -> Limits {
+    let (settings, long_bytes) = (&profile.settings, profile.long_command_bytes());
+    Limits {
+        // If nothing waits, a leader takes a whole batch. A new leader starts with the uncommitted entries of the
+        // leader before it, and with as many that it does not know to be committed. It takes nothing more then.
+        uncommitted_bytes: 2 * settings.uncommitted_bytes
+            + profile.max_batch * (profile.max_command_bytes + 100)
+            + long_bytes,
+        // Entries that are not durable, or not known to be committed, stay in memory beyond the cache.
+        leader_bytes: settings.uncommitted_bytes,
+        cached_bytes: settings.cache_bytes
+            + settings.in_flight_bytes * profile.servers
+            + settings.max_entry_bytes * 2
+            + profile.max_batch * (profile.max_command_bytes + 100)
+            + 4 * long_bytes
+            + raft_proto::endpoint::MAX_FRAME_BYTES,
+    }
+}
+
+/// Higher limits than those of any profile.
+fn raised(usual: &Settings) -> Settings {
+    Settings {
+        max_entry_bytes: LONG_BYTES,
+        in_flight_bytes: 2 * LONG_BYTES,
+        uncommitted_bytes: 2 * LONG_BYTES,
+        cache_bytes: 200_000,
+        connection_bytes: 2 * LONG_BYTES,
+        forward_bytes: 2 * LONG_BYTES,
+        batch_bytes: 1 << 20,
+        segment_bytes: 2 << 20,
+        log_bytes: 64 << 20,
+        snapshot_log_bytes: 32 << 20,
+        ..usual.clone()
+    }
+}
+
+impl World {
+    /// The settings with which a server starts now.
+    pub(crate) fn settings_of_start(&mut self) -> Settings {
+        let highest = self.profile.server_settings();
+        if self.limits != Change::Drawn {
+            return highest;
+        }
+        let rng = &mut self.limit_rng;
+        let mut draw =
+            |lowest: usize, highest: usize| [lowest, lowest + (highest - lowest) / 16, highest][rng.usize(..3)];
+        let segment_bytes = draw(64 << 10, 2 << 20) as u64 & !4_095;
+        Settings {
+            max_entry_bytes: draw(300, highest.max_entry_bytes),
+            in_flight_bytes: draw(4_096, highest.in_flight_bytes),
+            uncommitted_bytes: draw(4_096, highest.uncommitted_bytes),
+            cache_bytes: draw(0, highest.cache_bytes),
+            connection_bytes: draw(4_096, highest.connection_bytes),
+            forward_bytes: draw(4_096, highest.forward_bytes),
+            batch_bytes: draw(1, highest.batch_bytes),
+            segment_bytes,
+            log_bytes: segment_bytes * draw(2, 64) as u64,
+            snapshot_log_bytes: draw(4_000, 32 << 20) as u64,
+            ..highest
+        }
+    }
+
+    /// All servers have converged. If the limits change in this run, does the next step of that. Returns whether there is
+    /// one.
+    pub(crate) fn change_limits(&mut self) -> bool {
+        match self.limits {
+            Change::Usual if self.profile.attacks.changed_limits => {
+                self.profile.settings = raised(&self.profile.settings);
+                let limits = memory_limits(&self.profile);
+                self.invariants.iter_mut().for_each(|group| group.set_limits(limits));
+                self.restart_with(Change::Raised);
+                true
+            }
+            Change::Raised => {
+                let Some(away) = self.spare_server(GROUP) else { return false };
+                self.stop_for_now(away);
+                let before = self.history.acknowledged(GROUP);
+                self.phase = Phase::Limiting { before, proposed_at: None };
+                self.queue.after(Duration::ZERO, Scheduled::CheckConvergence);
+                true
+            }
+            Change::Usual | Change::Drawn => false,
+        }
+    }
+
+    /// One server is away, and the others accept a long command. Then every server starts with limits of its own.
+    pub(crate) fn check_long_command(&mut self, before: Revision, proposed_at: Option<Time>) -> Checked {
+        if self.history.acknowledged(GROUP) > before {
+            self.coverage.limits_lowered += 1;
+            self.restart_with(Change::Drawn);
+            return Ok(());
+        }
+        let now = self.queue.now();
+        self.queue.after(Duration::from_millis(50), Scheduled::CheckConvergence);
+        let is_due = proposed_at.is_none_or(|at| now.since(at) > TRY_AGAIN_AFTER);
+        let Some(leader) = self.leader(GROUP).filter(|_| is_due) else { return Ok(()) };
+        self.phase = Phase::Limiting { before, proposed_at: Some(now) };
+        self.propose_long(leader, GROUP, LONG_BYTES)
+    }
+
+    /// Restarts every server, with these limits.
+    fn restart_with(&mut self, limits: Change) {
+        self.limits = limits;
+        self.note(None, Kind::Limits, []);
+        for server in 0..self.profile.servers {
+            self.kill(server);
+            let epoch = self.servers[server].epoch;
+            self.queue.after(Duration::from_millis(1), Scheduled::Start { server, epoch });
+        }
+        self.expect_convergence();
+        self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
+    }
+}

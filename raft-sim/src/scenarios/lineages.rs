@@ -1,0 +1,155 @@
+//! Clients that keep sessions and revisions from one lineage to the next.
+//!
+//! A lineage ends when a quorum is lost (`quorum.rs`), or when all directories are. For the second, a run goes on in another
+//! world: other servers form the groups anew, a moment later, and only the clients remain.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use raft_proto::apply::{Completion, Outcome, Unknown};
+use raft_proto::types::{MAX_REVISION_FLOOR, NotApplied, Revision, SessionId, Time};
+
+use crate::checkers::violation::Violation;
+use crate::cluster::{Checked, World};
+use crate::random::Rng;
+use crate::run::options::Options;
+use crate::run::profile::Scale;
+
+/// New groups are formed so long after the old ones were lost.
+const PAUSE: Duration = Duration::from_secs(3);
+
+/// What the clients were given, in this lineage and in earlier ones.
+#[derive(Default)]
+pub(crate) struct Lineages {
+    /// The ids of sessions, by group.
+    given: BTreeSet<(usize, SessionId)>,
+    /// Those of earlier lineages.
+    former: BTreeSet<(usize, SessionId)>,
+    /// The last revision that was acknowledged in an earlier lineage, by group.
+    kept: BTreeMap<usize, Revision>,
+    /// The revisions that name no command of this lineage's log, by group.
+    skipped: BTreeMap<usize, Range<Revision>>,
+}
+
+/// What follows a run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sequel {
+    None,
+    /// New groups.
+    NewGroups,
+    /// The same, and the operator has named one floor for the old and the new ones. So their revisions repeat.
+    SameFloor,
+}
+
+impl Sequel {
+    pub(crate) fn of(options: &Options) -> Self {
+        match Rng::with_seed(options.seed ^ 0x7365_7175_656c).u8(..24) {
+            _ if options.scale != Scale::Usual || options.records_calls || options.by_hand.is_some() => Self::None,
+            0 | 1 => Self::NewGroups,
+            2 => Self::SameFloor,
+            _ => Self::None,
+        }
+    }
+
+    pub(crate) fn revision_floor(self) -> Revision {
+        if self == Self::SameFloor { MAX_REVISION_FLOOR } else { 0 }
+    }
+}
+
+impl World {
+    /// The world after all directories of this one are lost, if the seed has one.
+    pub(crate) fn sequel(mut self, options: &Options, keep: usize) -> Option<Self> {
+        let sequel = Some(Sequel::of(options)).filter(|sequel| *sequel != Sequel::None)?;
+        let mut next = Self::new(&Options { seed: !options.seed, ..options.clone() }, keep);
+        next.profile.settings.revision_floor = sequel.revision_floor();
+        next.wall_clocks.follow(&self.wall_clocks, self.queue.now().since(Time(0)) + PAUSE);
+        next.coverage.new_groups += 1;
+        (0..self.profile.groups).for_each(|group| self.end_lineage(group));
+        next.lineages = Lineages { skipped: BTreeMap::new(), ..self.lineages };
+        if sequel == Sequel::SameFloor || !self.wall_clocks.were_right() {
+            next.lineages.kept.clear();
+        }
+        next.lineages.skipped.extend(next.lineages.kept.iter().map(|(&group, &kept)| (group, 1..kept + 1)));
+        if !next.clients.is_empty() {
+            next.clients.extend(self.clients.into_iter().filter(|client| client.group < next.profile.groups));
+            next.clients.iter_mut().for_each(|client| client.forget_requests());
+        }
+        Some(next)
+    }
+
+    /// What the clients of a group have belongs to an earlier lineage from now on.
+    pub(crate) fn end_lineage(&mut self, group: usize) {
+        let Lineages { given, former, kept, .. } = &mut self.lineages;
+        former.extend(given.iter().filter(|(of, _)| *of == group));
+        let kept = kept.entry(group).or_default();
+        *kept = self.history.acknowledged(group).max(*kept);
+    }
+
+    /// A recovery has left out these revisions.
+    pub(crate) fn skip_revisions(&mut self, group: usize, revisions: Range<Revision>) {
+        self.lineages.skipped.insert(group, revisions);
+    }
+
+    /// The revision that a client names in a read: mostly a recent one, and sometimes one that it has kept for long.
+    pub(crate) fn draw_revision(&mut self, group: usize) -> Revision {
+        let (acknowledged, back) = (self.history.acknowledged(group), self.rng.u64(..256));
+        let kept = self.lineages.kept.get(&group).filter(|_| back % 4 == 0);
+        kept.copied().unwrap_or(acknowledged.saturating_sub(back))
+    }
+
+    /// A read that names a revision has ended.
+    pub(crate) fn judge_revision(
+        &mut self,
+        (server, group): (usize, usize),
+        revision: Revision,
+        completion: &Completion,
+    ) -> Checked {
+        let is_skipped = self.lineages.skipped.get(&group).is_some_and(|skipped| skipped.contains(&revision));
+        let is_behind = completion.outcome == Outcome::NotApplied(NotApplied::Behind);
+        self.coverage.reads_behind += u64::from(is_behind && is_skipped);
+        let invariants = &self.invariants[group];
+        let rule = match () {
+            () if !invariants.takes_part(server) || !invariants.is_formed() => return Ok(()),
+            () if is_skipped && completion.outcome == Outcome::Answered => "no read passes for a lost revision",
+            () if is_behind && invariants.first_revision().is_some_and(|first| revision >= first) => {
+                "no revision of the lineage is behind"
+            }
+            () => return Ok(()),
+        };
+        Err(Violation::new(rule, format!("server {server} ends a read of {revision} as {completion:?}")))
+    }
+
+    /// A request has opened a session.
+    pub(crate) fn judge_opening(&mut self, server: usize, group: usize, id: SessionId) -> Checked {
+        if self.lineages.given.insert((group, id)) {
+            return Ok(());
+        }
+        let what = format!("server {server} gives session {id:?}, which was given before");
+        Err(Violation::new("the id of a session is given once", what))
+    }
+
+    /// The group has answered a command or a renewal of a session.
+    pub(crate) fn judge_use(&mut self, server: usize, group: usize, id: SessionId, outcome: &Outcome) -> Checked {
+        if !self.lineages.former.contains(&(group, id)) {
+            return Ok(());
+        }
+        self.coverage.former_sessions += 1;
+        if *outcome == Outcome::Unknown(Unknown::SessionExpired) {
+            return Ok(());
+        }
+        let what = format!("server {server} answers a request of session {id:?} with {outcome:?}");
+        Err(Violation::new("a session ends with its lineage", what))
+    }
+
+    /// A client has got a revision for its command.
+    pub(crate) fn judge_token(&self, server: usize, group: usize, revision: Revision) -> Checked {
+        match self.lineages.kept.get(&group).filter(|kept| revision <= **kept) {
+            None => Ok(()),
+            Some(kept) => Err(Violation::new(
+                "revisions do not go back in a later lineage",
+                format!("server {server} gives {revision} after {kept}"),
+            )),
+        }
+    }
+}

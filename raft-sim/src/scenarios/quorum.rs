@@ -1,0 +1,294 @@
+//! The permanent loss of a quorum, and its recovery. An operator makes one remaining server the only member, offline,
+//! and new servers join it (docs/operations.md).
+//!
+//! Servers of the old group that come back, with their disks or with empty ones, are refused for ever.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::{Driver, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
+use raft_proto::memory_disk::Disk;
+use raft_proto::types::{ClusterId, RecoveryOptions, ServerId};
+
+use crate::checkers::invariants::{at as server_at, is_quorum};
+use crate::checkers::violation::Violation;
+use crate::cluster::host::State;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, Server, World, group_id, server_id};
+use crate::exemptions::Exemption;
+use crate::run::trace::Kind;
+
+/// The group that loses its quorum.
+const GROUP: usize = 0;
+
+/// When an attempt to recover a group dies.
+#[derive(Clone, Copy)]
+enum Death {
+    /// It does not die.
+    Never,
+    /// After this many disk operations, by a kill or a power cut.
+    AfterSteps(u32),
+    /// By a kill during the log write with this number, from 0. The second one is usually the recovery's own entry.
+    InLogWrite(u32),
+}
+
+/// How an attempt to recover a group ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum End {
+    /// It reports that it is done.
+    Done,
+    /// Its process was killed.
+    Killed,
+    /// The power went.
+    PowerCut,
+}
+
+impl World {
+    /// A majority is lost for good, if a server is left that can continue without it. Otherwise this is tried again
+    /// later.
+    pub(crate) fn lose_quorum(&mut self) -> Checked {
+        if self.phase != Phase::Faults {
+            return Ok(());
+        }
+        let Some(left) = self.draw_survivors() else {
+            self.queue.after(Duration::from_millis(100), Scheduled::QuorumLoss);
+            return Ok(());
+        };
+        self.coverage.quorum_losses += 1;
+        self.judge_operations(GROUP)?;
+        for server in 0..self.profile.servers {
+            // The remaining servers are stopped, too: they can be the other half of the old group.
+            if self.attack_rng.bool() { self.kill(server) } else { self.power_cut(server) }
+        }
+        let Some((server, after)) = self.recover_one_of(GROUP, &left)? else {
+            return Err(Violation::new(
+                "a group is recovered from the loss of its quorum",
+                format!("none of {left:?} can continue alone"),
+            ));
+        };
+        if self.recovering == Some(server) && self.attack_rng.bool() {
+            // The operator did not learn that the recovery is done, and it may not be durable.
+            self.power_cut(server);
+        }
+        // If all founders came back with empty directories, they could form another group under the same name.
+        let could_form = (0..self.profile.initial).all(|other| !left.contains(&other));
+        self.exemptions.grant(Exemption::FoundersAfterRecovery, could_form);
+        for other in (0..self.profile.servers).filter(|&other| other != server) {
+            let is_new = !after.configuration.removed.contains(&server_id(other));
+            if is_new || !left.contains(&other) {
+                self.empty(other);
+            }
+            if is_new {
+                // It starts with an empty directory, because it may know of the old group.
+                self.invariants[GROUP].is_new(other);
+            } else {
+                self.invariants[GROUP].is_of_old_group(other);
+                self.servers[other].is_gone = !left.contains(&other) && (could_form || self.attack_rng.bool());
+                self.coverage.servers_of_old_groups += 1;
+                self.exemptions.grant(Exemption::OldGroup, true);
+            }
+        }
+        Ok(())
+    }
+
+    /// A power cut may have undone a recovery that was not reported as done. Then it is done again.
+    pub(crate) fn repeat_undone_recovery(&mut self, server: usize) -> Checked {
+        if self.recovering != Some(server) || self.inspected(GROUP, server)?.is_recovered {
+            return Ok(());
+        }
+        self.exemptions.grant(Exemption::InterruptedRecovery, true);
+        self.disk_heals(server);
+        match self.recover_on(GROUP, server)? {
+            Some(_) => Ok(()),
+            None => Err(broken(server, &"it could continue alone before, and cannot any more")),
+        }
+    }
+
+    /// Draws the servers that are left. They have no quorum in any configuration that a server knows, and one of them
+    /// is a member by its own log.
+    fn draw_survivors(&mut self) -> Option<Vec<usize>> {
+        if !self.invariants[GROUP].is_formed() {
+            return None;
+        }
+        let mut known = Vec::new();
+        let mut fit = Vec::new();
+        for server in 0..self.profile.servers {
+            let Some(process) = self.servers[server].process.as_ref().filter(|process| process.is_ready) else {
+                continue;
+            };
+            let configurations = process.driver.observe_configurations(group_id(GROUP));
+            let Some((index, last)) = configurations.last() else { continue };
+            let durable = process.driver.observe(group_id(GROUP)).map_or(0, |observed| observed.durable);
+            // A learner will do if its log is the longest. Only durable configurations count: the server is stopped
+            // before it is recovered.
+            let is_member = last.member(server_id(server)).is_some() && *index <= durable;
+            if self.invariants[GROUP].takes_part(server) && is_member {
+                fit.push(server);
+            }
+            known.extend(configurations.iter().map(|(_, configuration)| configuration.clone()));
+        }
+        self.attack_rng.shuffle(&mut fit);
+        let has_quorum = |left: &[usize]| {
+            let is_left = |id: ServerId| left.contains(&server_at(id));
+            known.iter().any(|configuration| is_quorum(configuration, is_left))
+        };
+        let mut left: Vec<usize> = Vec::new();
+        let most = self.attack_rng.usize(1..=3);
+        for server in fit {
+            left.push(server);
+            if left.len() > most || has_quorum(&left) {
+                left.pop();
+            }
+        }
+        (!left.is_empty()).then_some(left)
+    }
+
+    /// Recovers the group on the remaining server with the longest log, and seldom on another one.
+    pub(crate) fn recover_one_of(&mut self, group: usize, left: &[usize]) -> Checked<Option<(usize, GroupReport)>> {
+        let mut ends = Vec::new();
+        for &server in left {
+            self.disk_heals(server);
+            ends.push((server, self.inspected(group, server)?.last));
+        }
+        ends.sort_by_key(|(_, last)| std::cmp::Reverse(*last));
+        if self.attack_rng.u8(..8) == 0 {
+            self.attack_rng.shuffle(&mut ends);
+        }
+        for (server, _) in ends {
+            if let Some(after) = self.recover_on(group, server)? {
+                return Ok(Some((server, after)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// What a server's directory holds of the group.
+    fn inspected(&mut self, group: usize, server: usize) -> Checked<GroupReport> {
+        let report = inspect(&mut self.servers[server].disk).map_err(|refusal| broken(server, &refusal))?;
+        let found = report.groups.into_iter().find(|report| report.group == group_id(group));
+        found.ok_or_else(|| broken(server, &"the group is not in its directory"))
+    }
+
+    /// Recovers the group on this server's disk, through crashes. Returns what the directory holds then, or `None` if
+    /// the recovery is refused.
+    fn recover_on(&mut self, group: usize, server: usize) -> Checked<Option<GroupReport>> {
+        let mut before = self.inspected(group, server)?;
+        let id = Driver::id_in(&mut self.servers[server].disk).ok().flatten().expect("it was inspected");
+        loop {
+            let request = RecoveryRequest {
+                cluster: ClusterId::new("simulated").expect("a valid name"),
+                server: id,
+                group: group_id(group),
+                last: before.last,
+                options: RecoveryOptions::default(),
+                clock: self.wall_clocks.read(server, self.queue.now()),
+            };
+            let seed = std::array::from_fn(|_| self.attack_rng.u8(..));
+            let recovery = match Recovery::open(&mut self.servers[server].disk, &request, seed) {
+                Ok(recovery) => recovery,
+                Err(RecoveryRefusal::NotMember { .. } | RecoveryRefusal::OnlyVoter { .. }) => return Ok(None),
+                Err(refusal) => return Err(broken(server, &refusal)),
+            };
+            let death = match self.attack_rng.u8(..6) {
+                0 | 1 => Death::AfterSteps(self.attack_rng.u32(..12)),
+                2 | 3 => Death::InLogWrite(self.attack_rng.u32(..3)),
+                _ => Death::Never,
+            };
+            let end = self.carry_out_recovery(server, recovery, death)?;
+            let is_done = end == End::Done;
+            self.coverage.crashes_in_quorum_recoveries += u64::from(!is_done);
+            let after = self.inspected(group, server)?;
+            let is_alone = after.configuration.voters().eq([id]);
+            if after.is_recovered && is_alone && after.last.index == before.last.index + 1 {
+                self.recovering = (!is_done).then_some(server);
+                self.recovered(group, server, &before, &after)?;
+                return Ok(Some(after));
+            }
+            // A kill leaves what was found. A power cut can take what was found but never synced.
+            let is_found =
+                after == before || (end == End::PowerCut && !after.is_recovered && after.last <= before.last);
+            if is_done || !is_found {
+                return Err(broken(server, &format!("{before:?} became {after:?}: {end:?}")));
+            }
+            before = after;
+        }
+    }
+
+    /// The group continues from the log of this server.
+    fn recovered(&mut self, group: usize, server: usize, before: &GroupReport, after: &GroupReport) -> Checked {
+        self.note(server, Kind::Recovered, [after.last.index, after.last.term]);
+        let commit = if before.behind_damage > 0 { before.commit.min(before.last.index) } else { before.commit };
+        let lost = self.invariants[group].recovered(server, before.last, commit)?;
+        self.coverage.entries_dropped += before.behind_damage;
+        // A host knows only its last command, and not the entries without commands behind it.
+        let saved = &mut self.servers[server].saved[group];
+        saved.applied = saved.applied.min(before.last.index);
+        self.coverage.entries_lost_with_a_quorum += lost.entries;
+        self.coverage.entries_committed_by_a_recovery += lost.kept_uncommitted;
+        self.exemptions.grant(Exemption::LostWithQuorum, lost.entries + lost.kept_uncommitted > 0);
+        self.end_lineage(group);
+        self.skip_revisions(group, before.last_revision + 1..after.last_revision);
+        self.calls.iter_mut().for_each(|calls| calls.go_back(lost.revision));
+        self.history.goes_back(group, lost.revision);
+        self.leaders[group] = Some(server);
+        Ok(())
+    }
+
+    /// Carries out the disk work of a recovery, to its end or until a crash.
+    fn carry_out_recovery(&mut self, server: usize, mut recovery: Recovery, mut death: Death) -> Checked<End> {
+        loop {
+            let Server { disk, lanes, .. } = &mut self.servers[server];
+            for (id, work) in recovery.take_work() {
+                lanes.submit(disk, id, work);
+            }
+            if let Some(outcome) = recovery.outcome() {
+                outcome.clone().map_err(|refusal| broken(server, &refusal))?;
+                // Work that is still under way ends with the process.
+                lanes.kill(disk, &mut self.attack_rng);
+                return Ok(End::Done);
+            }
+            let left = match &mut death {
+                Death::AfterSteps(left) => Some(left),
+                Death::InLogWrite(left) if lanes.is_writing_log() => Some(left),
+                Death::InLogWrite(_) | Death::Never => None,
+            };
+            if let Some(left) = left {
+                if *left == 0 {
+                    if matches!(death, Death::InLogWrite(_)) || self.attack_rng.bool() {
+                        lanes.kill(disk, &mut self.attack_rng);
+                        return Ok(End::Killed);
+                    }
+                    lanes.cut_power(disk, &mut self.attack_rng);
+                    return Ok(End::PowerCut);
+                }
+                *left -= 1;
+            }
+            let completed = match lanes.complete_log_write(disk, &mut self.attack_rng) {
+                Some((id, result)) => Some((id, result)),
+                None => lanes.step_job(disk).and_then(|(id, _, end)| end.map(|result| (id, result))),
+            };
+            if let Some((id, result)) = completed {
+                recovery.complete(id, result);
+            }
+        }
+    }
+
+    /// Wipes a server's directory.
+    fn empty(&mut self, server: usize) {
+        self.note(server, Kind::Wipe, []);
+        let this = &mut self.servers[server];
+        this.disk = Disk::default();
+        this.injuries.clear();
+        this.was_killed = false;
+        this.identity = None;
+        this.saved.fill(State::default());
+        this.synced_terms.fill(0);
+        self.may_refuse = true;
+    }
+}
+
+fn broken(server: usize, what: &dyn std::fmt::Display) -> Violation {
+    Violation::new(
+        "a recovery from the loss of a quorum is done or leaves no trace",
+        format!("server {server}: {what}"),
+    )
+}

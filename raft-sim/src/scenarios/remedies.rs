@@ -1,0 +1,176 @@
+//! What the operator does about damage that servers cannot repair. It follows docs/operations.md, and uses only what `raftctl` has.
+//!
+//! A server that refuses its directory is replaced when the faults have ended. A group that can elect no leader, because servers
+//! or all copies of an entry are lost, is recovered on one server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_proto::endpoint::{Driver, Event, OpenError, Request as Wish};
+use raft_proto::types::{Configuration, Member, MemberChange, Position};
+
+use crate::checkers::history::Request;
+use crate::checkers::invariants::{Invariants, at as server_at, is_quorum};
+use crate::checkers::violation::Violation;
+use crate::cluster::host::State;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Server, World, group_id, server_id};
+use crate::exemptions::Exemption;
+use crate::network::MAX_SERVERS;
+use crate::run::trace::Kind;
+
+/// The operator waits so long for a leader, and for a new server.
+pub(crate) const WAIT: Duration = Duration::from_secs(3);
+
+/// What the operator has done.
+#[derive(Default)]
+pub(crate) struct Remedies {
+    /// The servers that have refused their directories, and the successor of each once it is started.
+    successors: BTreeMap<usize, Option<usize>>,
+    /// The groups that were recovered after the faults.
+    pub(crate) recovered: BTreeSet<usize>,
+    /// The groups of which no member has a directory.
+    pub(crate) given_up: BTreeSet<usize>,
+    /// The servers and groups whose hosts have lost their own state, because it differed.
+    rebuilt: BTreeSet<(usize, usize)>,
+}
+
+impl Remedies {
+    pub(crate) fn has_lost_a_server(&self) -> bool {
+        !self.successors.is_empty()
+    }
+}
+
+impl World {
+    /// A server does not start. It never does again, unless no group is formed yet: then it gets an empty directory.
+    pub(crate) fn refused_to_start(&mut self, server: usize, error: &OpenError) -> Checked {
+        if !self.exemptions.grant(Exemption::RefusedDamage, self.is_rightly_refused(server, error)) {
+            let what = format!("server {server} was not opened: {error}");
+            return Err(Violation::new("a server starts, unless the disk format lets it refuse its damage", what));
+        }
+        self.trace.comment(self.queue.now(), server, format!("it does not start: {error}"));
+        self.lose_directory(server);
+        let this = &mut self.servers[server];
+        this.is_gone = self.invariants.iter().any(Invariants::is_formed);
+        if this.is_gone {
+            self.remedies.successors.insert(server, None);
+        }
+        self.queue.after(Duration::ZERO, Scheduled::Start { server, epoch: this.epoch });
+        Ok(())
+    }
+
+    /// `raftctl add NEW --replace OLD` for a member that does not start, while the world has a server left. Returns whether
+    /// there is such a member.
+    pub(crate) fn replace_refused(&mut self, leader: usize, group: usize, members: &Configuration) -> Checked<bool> {
+        let is_refused = |member: &&Member| self.remedies.successors.contains_key(&server_at(member.id));
+        let Some(old) = members.members.iter().find(is_refused) else { return Ok(false) };
+        // A change that ran out of time has removed its learner, and the group refuses that id.
+        let successor = self.remedies.successors[&server_at(old.id)];
+        let successor = successor.filter(|&new| !members.removed.contains(&server_id(new)));
+        let Some(new) = successor.or_else(|| self.add_server()) else { return Ok(false) };
+        self.remedies.successors.insert(server_at(old.id), Some(new));
+        let Some((tag, ticket)) = self.begin_operation(leader, group, Request::Change) else { return Ok(true) };
+        let (id, address) = (server_id(new), format!("s{new}:1"));
+        let add = MemberChange::Add { id, role: old.role, priority: old.priority, address, context: Vec::new() };
+        let request =
+            Wish::ChangeMembers { changes: vec![add, MemberChange::Remove { id: old.id }], give_up_after: WAIT };
+        self.note(leader, Kind::ChangeMembers, [tag, group as u64 + 1, 2]);
+        self.feed(leader, Event::Request { group: group_id(group), ticket, request })?;
+        Ok(true)
+    }
+
+    /// Starts a new server with an empty directory.
+    fn add_server(&mut self) -> Option<usize> {
+        let server = Some(self.servers.len()).filter(|&server| server < MAX_SERVERS)?;
+        self.profile.servers += 1;
+        self.servers.push(Server::new(&self.profile));
+        self.invariants.iter_mut().for_each(Invariants::add_server);
+        self.comparing.iter_mut().for_each(|group| group.add_server());
+        self.coverage.servers_replaced += 1;
+        self.queue.after(Duration::ZERO, Scheduled::Start { server, epoch: 0 });
+        Some(server)
+    }
+
+    /// A group has had no leader for a while. If damage leaves no server that could be elected: `raftctl recover`.
+    pub(crate) fn recover_if_stuck(&mut self, group: usize) -> Checked {
+        let left = Vec::from_iter((0..self.profile.servers).filter(|&server| self.active(server, group).is_some()));
+        let lacks_a_copy = left.iter().any(|&server| self.lacks_a_copy(server, group));
+        let is_damaged = lacks_a_copy || self.remedies.has_lost_a_server();
+        if !is_damaged || left.iter().any(|&server| self.could_be_elected(server, group)) {
+            return Ok(());
+        }
+        self.expect_convergence();
+        if self.restart_damaged() {
+            return Ok(());
+        }
+        self.judge_operations(group)?;
+        (0..self.profile.servers).for_each(|server| self.kill(server));
+        let Some((recovered, _)) = self.recover_one_of(group, &left)? else {
+            self.exemptions.grant(Exemption::NoDirectoryLeft, true);
+            self.remedies.given_up.insert(group);
+            return Ok(());
+        };
+        self.exemptions.grant(if lacks_a_copy { Exemption::NoIntactCopy } else { Exemption::MajorityRefused }, true);
+        self.remedies.recovered.insert(group);
+        // No power cut can undo it any more.
+        (self.recovering, self.may_refuse) = (None, true);
+        let others = (0..self.profile.servers).filter(|&other| other != recovered);
+        others.for_each(|other| self.invariants[group].is_of_old_group(other));
+        Ok(())
+    }
+
+    /// The driver of a server, if the group runs there.
+    fn active(&self, server: usize, group: usize) -> Option<&Driver> {
+        let driver = &self.servers[server].process.as_ref()?.driver;
+        let runs = self.invariants[group].takes_part(server) && !driver.observe(group_id(group))?.is_stopped;
+        runs.then_some(driver)
+    }
+
+    /// Whether a quorum would vote for a server, and that can repair its log.
+    fn could_be_elected(&self, server: usize, group: usize) -> bool {
+        let last = |server| Some(self.active(server, group)?.observe(group_id(group))?.last);
+        let configurations = self.active(server, group).map(|it| it.observe_configurations(group_id(group)));
+        let Some((_, members)) = configurations.and_then(<[_]>::last) else { return false };
+        let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= last(server));
+        members.is_voter(self.id_of(server)) && is_quorum(members, votes) && !self.lacks_a_copy(server, group)
+    }
+
+    /// Whether a server waits for an entry that none of the members that it knows can give it.
+    fn lacks_a_copy(&self, server: usize, group: usize) -> bool {
+        let id = group_id(group);
+        let Some(driver) = self.active(server, group) else { return false };
+        let Some(index) = driver.observe_damage(id).and_then(|(_, blocked)| blocked) else { return false };
+        let position = Position { term: driver.observe_entry(id, index).map_or(0, |(term, _)| term), index };
+        let members = &driver.observe_configurations(id).last().expect("the group is formed").1.members;
+        !members.iter().any(|member| self.can_give(server_at(member.id), server, group, position))
+    }
+
+    /// Whether a member has an intact copy of an entry, or a snapshot that includes it, and gives it to `server`.
+    fn can_give(&self, member: usize, server: usize, group: usize, Position { term, index }: Position) -> bool {
+        let (id, Some(driver)) = (group_id(group), self.active(member, group)) else { return false };
+        let knows = driver.observe_configurations(id).iter().any(|(_, it)| it.member(self.id_of(server)).is_some());
+        let is_intact = driver.observe_damage(id).is_some_and(|(damaged, _)| !damaged.contains(&index));
+        let has_entry = is_intact && driver.observe_entry(id, index).is_some_and(|(found, _)| found == term);
+        knows && (has_entry || driver.group_status(id).is_some_and(|status| index <= status.snapshot))
+    }
+
+    /// Restarts a replica that differs without the host's own state, once. Returns whether there is one.
+    pub(crate) fn rebuild_diverged(&mut self, group: usize) -> bool {
+        let is_due = |&server: &usize| {
+            let is_first = !self.remedies.rebuilt.contains(&(server, group));
+            is_first && self.servers[server].saved[group].revision > 0 && self.has_diverged(server, group)
+        };
+        let Some(server) = (0..self.profile.servers).find(is_due) else { return false };
+        self.remedies.rebuilt.insert((server, group));
+        self.kill(server);
+        self.remove_own_state(server, group);
+        true
+    }
+
+    /// Removes the state that the host of a group keeps on disk, and restarts the server.
+    pub(crate) fn remove_own_state(&mut self, server: usize, group: usize) {
+        self.exemptions.grant(Exemption::OwnStateRemoved, true);
+        self.servers[server].saved[group] = State::default();
+        self.queue.after(Duration::ZERO, Scheduled::Restart { server, epoch: self.servers[server].epoch });
+    }
+}

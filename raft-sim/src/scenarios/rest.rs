@@ -1,0 +1,84 @@
+//! Runs in which groups rest. Clients make pauses, so that faults meet groups at rest. At the end, a leader that rests is cut
+//! off, in one direction or in both. No request wakes the group, and still another server must take over.
+
+use std::time::Duration;
+
+use raft_proto::endpoint::Role;
+use raft_proto::types::Time;
+
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World, group_id};
+use crate::network::Masks;
+
+/// An idle group rests within this time, and its leader is replaced within as long. A step of a slow disk takes seconds.
+const WITHIN: Duration = Duration::from_secs(12);
+/// The time between two checks.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// How far the attack is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Cut {
+    since: Time,
+    /// The leader, once it is cut off.
+    leader: Option<usize>,
+}
+
+impl World {
+    /// For how much longer the clients send nothing, if they make a pause.
+    pub(crate) fn pause_of_clients(&self) -> Option<Duration> {
+        let (now, pause) = (self.queue.now(), self.profile.client_pause.filter(|_| self.phase == Phase::Faults)?);
+        let left = now.next_multiple(2 * pause).since(now);
+        let ends_in_time = now + left < Time(0) + self.profile.faults_end;
+        (left <= pause && ends_in_time).then_some(left)
+    }
+
+    /// All servers have converged. If the group of this run can rest and lose its leader, begins. Returns whether it does.
+    pub(crate) fn let_rest(&mut self) -> bool {
+        let (Some(_), Some((leader, voters))) = (self.profile.client_pause.take(), self.leader_and_voters()) else {
+            return false;
+        };
+        if voters.len() < 3 || !self.at_rest(0, leader).is_ok_and(|it| it.settings.lease.is_zero()) {
+            return false;
+        }
+        self.phase = Phase::Resting(Cut { since: self.queue.now(), leader: None });
+        self.queue.after(INTERVAL, Scheduled::CheckConvergence);
+        true
+    }
+
+    /// Cuts the leader off as soon as it rests, and heals the links when it is replaced.
+    pub(crate) fn check_rest(&mut self, cut: Cut) -> Checked {
+        self.queue.after(INTERVAL, Scheduled::CheckConvergence);
+        let leads = |server| self.invariants[0].view(server).is_some_and(|view| view.role == Role::Leader);
+        let rests =
+            |server: usize| self.servers[server].process.as_ref().is_some_and(|it| it.driver.observe_rest(group_id(0)));
+        match (cut.leader, self.leader(0)) {
+            (None, Some(leader)) if rests(leader) => self.cut_off_at_rest(leader),
+            (Some(former), Some(leader)) if leader != former && !leads(former) => {
+                self.expect_convergence();
+                self.heal();
+            }
+            _ if self.queue.now() < cut.since + WITHIN => {}
+            (None, leader) => {
+                return Err(Violation::new("an idle group rests", format!("{leader:?} leads, and is awake")));
+            }
+            (Some(former), leader) => {
+                let what = format!("server {former} is cut off, and {leader:?} leads");
+                return Err(Violation::new("a leader that is cut off at rest steps down and is replaced", what));
+            }
+        }
+        Ok(())
+    }
+
+    fn cut_off_at_rest(&mut self, leader: usize) {
+        let (is_mute, is_deaf) = [(true, true), (true, false), (false, true)][self.attack_rng.usize(..3)];
+        let mut masks = Masks::default();
+        for other in (0..self.profile.servers).filter(|&other| other != leader) {
+            masks[leader] |= if is_mute { 1 << other } else { 0 };
+            masks[other] |= if is_deaf { 1 << leader } else { 0 };
+        }
+        self.block(masks);
+        self.coverage.rests_cut += 1;
+        self.phase = Phase::Resting(Cut { since: self.queue.now(), leader: Some(leader) });
+    }
+}

@@ -1,0 +1,322 @@
+//! Named servers that lose their volumes, and are replaced without an operator.
+//!
+//! Each founder has a *place*: a name and an address. Each volume is a server of the world, with a disk and a record of its
+//! own. When a place loses its volume, a new server holds the place, and the address leads to it. The old one dies, or runs on
+//! out of sight. It may get its place back. One place never loses its volume, so there must never be a second group.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_proto::endpoint::{Driver, Founder, GroupStatus, Me, Role, Settings};
+use raft_proto::types::{Configuration, Index, Member, MemberRole, ServerId, ServerName, Term, Time};
+
+use crate::checkers::invariants::{SERVER_BITS, at as server_at, is_quorum};
+use crate::checkers::violation::Violation;
+use crate::cluster::scheduled::Scheduled;
+use crate::cluster::{Checked, Phase, World, group_id, server_id};
+use crate::exemptions::Exemption;
+use crate::network::MAX_SERVERS;
+use crate::random::Rng;
+use crate::run::trace::Kind;
+
+/// A group that has not converged so long after the faults may be one that needs a person.
+const NEEDS_A_PERSON_AFTER: Duration = Duration::from_secs(3);
+
+/// The place with the first name.
+const MAKER: usize = 0;
+
+/// The places of a run with named servers.
+pub(crate) struct Volumes {
+    pub(crate) rng: Rng,
+    /// The place of each server so far.
+    pub(crate) places: Vec<usize>,
+    /// The server that holds each place.
+    holders: Vec<usize>,
+    /// The place that keeps its volume.
+    kept: usize,
+    /// All holders have had entry 1 of all groups.
+    is_founded: bool,
+    /// The place that lost its volume before that. If several did, their old and their new servers could form a group each.
+    lost_early: Option<usize>,
+    /// The maker is to lose its volume when only some founders have its entry 1.
+    is_maker_doomed: bool,
+    /// The server that a mistake has started (`misuse.rs`).
+    pub(crate) misused: Option<usize>,
+    /// If that is a clone: the address of the original leads to it.
+    pub(crate) has_clone_the_address: bool,
+    /// What each leader has heard, by server and group.
+    heard: BTreeMap<(usize, usize), Heard>,
+    /// When the last turn of each server ended. What a turn shows has happened since.
+    turns: [Time; MAX_SERVERS],
+}
+
+/// What a leader has heard in its term.
+struct Heard {
+    term: Term,
+    since: Time,
+    /// The last configuration that was checked.
+    checked: Index,
+    /// What each member has acknowledged, and when that last grew.
+    signs: BTreeMap<ServerId, (Index, Time)>,
+}
+
+impl Volumes {
+    pub(crate) fn new(places: usize, mut rng: Rng) -> Self {
+        let (kept, all) = (rng.usize(..places), Vec::from_iter(0..places));
+        let (heard, turns) = (BTreeMap::new(), [Time(0); MAX_SERVERS]);
+        let is_maker_doomed = kept != MAKER && rng.u8(..3) == 0;
+        Self {
+            rng,
+            places: all.clone(),
+            holders: all,
+            kept,
+            is_founded: false,
+            lost_early: None,
+            is_maker_doomed,
+            misused: None,
+            has_clone_the_address: false,
+            heard,
+            turns,
+        }
+    }
+
+    /// The server to which the address of a place leads.
+    pub(crate) fn holder(&self, place: usize) -> Option<usize> {
+        self.holders.get(place).copied().or(self.misused.filter(|&server| self.places[server] == place))
+    }
+}
+
+fn name(place: usize) -> ServerName {
+    ServerName::new(&format!("s{place}")).expect("a name")
+}
+
+pub(crate) fn address(place: usize) -> String {
+    format!("s{place}:1")
+}
+
+impl World {
+    /// What a server is opened with. A new directory draws its id.
+    pub(crate) fn arguments(&mut self, server: usize, settings: Settings) -> (Settings, Me) {
+        let Some(volumes) = &mut self.volumes else { return (settings, Self::me(server)) };
+        let drawn = ServerId(volumes.rng.u64(..4) << SERVER_BITS | server_id(server).0);
+        let id = Driver::id_in(&mut self.servers[server].disk).ok().flatten().unwrap_or(drawn);
+        let founder = |place| Founder { name: name(place), address: address(place), context: Vec::new() };
+        let founders = (0..volumes.holders.len()).map(founder).collect();
+        (Settings { name: Some(name(volumes.places[server])), founders, ..settings }, Me { id, ..Self::me(server) })
+    }
+
+    /// The id under which a server runs.
+    pub(crate) fn id_of(&self, server: usize) -> ServerId {
+        let process = self.servers[server].process.as_ref().filter(|_| self.volumes.is_some());
+        process.map_or(server_id(server), |process| process.driver.server_status().id)
+    }
+
+    pub(crate) fn status_of(&self, server: usize, group: usize) -> Option<GroupStatus> {
+        self.servers[server].process.as_ref()?.driver.group_status(group_id(group))
+    }
+
+    // ---- faults ----
+
+    /// A place gets a new volume or an earlier one, and the next such fault is scheduled.
+    pub(crate) fn lose_volume(&mut self) {
+        let (Some(mean), Phase::Faults) = (self.profile.attacks.volume_interval, self.phase) else { return };
+        let Some(mut volumes) = self.volumes.take() else { return };
+        let mean = if volumes.rng.u8(..3) == 0 { mean / 8 } else { mean };
+        self.queue.after(mean * volumes.rng.u32(..200) / 100, Scheduled::LoseVolume);
+        let place = volumes.rng.usize(..volumes.holders.len());
+        if let Some(old) = self.pass_place_on(&mut volumes, place) {
+            match volumes.rng.u8(..6) {
+                // It keeps its connections.
+                0 => {}
+                // It is heard again at about the time of its replacement.
+                1 | 2 => {
+                    let after = self.profile.settings.replace_after.unwrap_or_default();
+                    self.pause(old, after + Duration::from_millis(volumes.rng.u64(..500)));
+                }
+                how => {
+                    self.servers[old].is_gone = true;
+                    if how == 3 { self.power_cut(old) } else { self.kill(old) }
+                }
+            }
+        }
+        self.volumes = Some(volumes);
+    }
+
+    /// A founder has just got entry 1, which another one lacks. All processes end, and the maker loses its volume.
+    pub(crate) fn ambush_the_maker(&mut self, server: usize) {
+        let has_it = |server: usize| self.invariants[0].has_entry_one(server);
+        let is_due = |it: &mut Volumes| it.is_maker_doomed && it.places[server] != MAKER && has_it(server);
+        let Some(mut volumes) = self.volumes.take_if(is_due) else { return };
+        volumes.is_maker_doomed = false;
+        if let Some(old) = (self.phase == Phase::Faults).then(|| self.pass_place_on(&mut volumes, MAKER)).flatten() {
+            self.coverage.makers_lost += 1;
+            self.servers[old].is_gone = true;
+            (0..self.profile.servers).for_each(|server| self.kill(server));
+        }
+        self.volumes = Some(volumes);
+    }
+
+    /// Gives a place to another server, which starts soon. Returns the one that held it.
+    fn pass_place_on(&mut self, volumes: &mut Volumes, place: usize) -> Option<usize> {
+        let server = self.draw_holder(volumes, place)?;
+        let old = std::mem::replace(&mut volumes.holders[place], server);
+        self.note(server, Kind::TakesPlace, [old as u64 + 1]);
+        self.servers[server].is_gone = false;
+        let start = Scheduled::Start { server, epoch: self.servers[server].epoch };
+        self.queue.after(Duration::from_millis(volumes.rng.u64(..300)), start);
+        Some(old)
+    }
+
+    /// Draws the next holder of a place. It seldom takes the majority from a group.
+    fn draw_holder(&mut self, volumes: &mut Volumes, place: usize) -> Option<usize> {
+        let has_all = |&server: &usize| self.invariants.iter().all(|group| group.has_entry_one(server));
+        volumes.is_founded |= volumes.holders.iter().all(has_all);
+        let others: Vec<_> = volumes.holders.iter().copied().filter(|&other| other != volumes.holders[place]).collect();
+        let is_safe = (0..self.profile.groups).all(|group| self.have_quorum(&others, group) != Some(false));
+        if !is_safe && volumes.rng.u8(..16) > 0 {
+            return None;
+        }
+        let is_kept = place == volumes.kept || !volumes.is_founded && *volumes.lost_early.get_or_insert(place) != place;
+        if self.exemptions.grant(Exemption::AllFoundersLost, is_kept) {
+            return None;
+        }
+        let earlier =
+            (0..self.profile.servers).rfind(|&it| volumes.places[it] == place && it != volumes.holders[place]);
+        if let Some(earlier) = earlier.filter(|_| volumes.rng.u8(..3) == 0) {
+            self.coverage.volumes_returned += 1;
+            return Some(earlier);
+        }
+        let new = Some(self.profile.servers).filter(|&new| new < MAX_SERVERS)?;
+        self.profile.servers += 1;
+        volumes.places.push(place);
+        self.coverage.volumes_lost += 1;
+        self.coverage.volumes_lost_while_founding += u64::from(!volumes.is_founded);
+        Some(new)
+    }
+
+    /// Whether these servers are a quorum in the last configurations of the longest of their logs. `None`: none has the group.
+    fn have_quorum(&self, servers: &[usize], group: usize) -> Option<bool> {
+        let drivers = servers.iter().filter_map(|&server| Some(&self.servers[server].process.as_ref()?.driver));
+        let drivers: Vec<_> = drivers.filter_map(|driver| Some((driver.observe(group_id(group))?, driver))).collect();
+        let (observed, longest) = drivers.iter().max_by_key(|(observed, _)| observed.last)?;
+        let configurations = longest.observe_configurations(group_id(group));
+        let committed = configurations.iter().rposition(|(index, _)| *index <= observed.commit).unwrap_or(0);
+        let is_there = |id| servers.contains(&server_at(id));
+        Some(configurations[committed..].iter().all(|(_, configuration)| is_quorum(configuration, is_there)))
+    }
+
+    /// Faults end: the servers without a place die.
+    pub(crate) fn end_the_unplaced(&mut self) {
+        let Some(volumes) = &self.volumes else { return };
+        let unplaced: Vec<_> = (0..self.profile.servers).filter(|server| !volumes.holders.contains(server)).collect();
+        for server in unplaced {
+            self.exemptions.grant(Exemption::PredecessorRuns, self.servers[server].process.is_some());
+            self.servers[server].is_gone = true;
+            self.kill(server);
+            self.invariants.iter_mut().for_each(|group| group.not_named(server));
+        }
+    }
+
+    // ---- what must hold at the end ----
+
+    /// Whether a group has lost its majority, or its maker at a moment when the others cannot go on.
+    pub(crate) fn needs_a_person(&self, group: usize, passed: Duration) -> bool {
+        let Some(volumes) = self.volumes.as_ref().filter(|_| passed > NEEDS_A_PERSON_AFTER) else { return false };
+        let last = |place: usize| self.status_of(volumes.holders[place], group).map_or(0, |status| status.last);
+        let places = || 0..volumes.holders.len();
+        let knows_of_majority = |place| last(place) > 1 || last(place) == 1 && place != MAKER && places().len() <= 3;
+        let is_torn = volumes.lost_early == Some(MAKER)
+            && places().any(|place| last(place) == 1)
+            && !places().any(knows_of_majority);
+        self.exemptions.grant(Exemption::MakerLostWhileForming, is_torn)
+            || self
+                .exemptions
+                .grant(Exemption::MajorityOfVolumesLost, self.have_quorum(&volumes.holders, group) == Some(false))
+    }
+
+    /// Every holder must become a voter, and a clone must stop.
+    pub(crate) fn are_all_placed(&self, group: usize, configuration: &Configuration) -> Result<(), String> {
+        if let Some(clone) = self.running_clone() {
+            return Err(format!("server {clone} is a clone, and runs"));
+        }
+        for &server in self.volumes.iter().flat_map(|volumes| &volumes.holders) {
+            let id = self.id_of(server);
+            let is_foreign = self.invariants[group].has_other_entry_one(server);
+            if !configuration.is_voter(id) && !self.exemptions.grant(Exemption::OtherLineage, is_foreign) {
+                let why = self.status_of(server, group).and_then(|status| status.not_formed);
+                return Err(format!(
+                    "group {group}: server {server} with id {id} is no voter: {why:?}, {configuration:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    // ---- what must hold after every turn ----
+
+    /// Checks the configurations that a server has appended as a leader.
+    pub(crate) fn judge_replacements(&mut self, server: usize) -> Checked {
+        let now = self.queue.now();
+        let Some(volumes) = &mut self.volumes else { return Ok(()) };
+        let since = std::mem::replace(&mut volumes.turns[server], now);
+        for group in 0..self.profile.groups {
+            let status = self.status_of(server, group).filter(|status| status.role == Role::Leader);
+            let (Some(status), Some(volumes), Some(process)) =
+                (status, &mut self.volumes, &self.servers[server].process)
+            else {
+                continue;
+            };
+            let configurations = process.driver.observe_configurations(group_id(group));
+            let latest = configurations.last().map_or(0, |(index, _)| *index);
+            let known = volumes.heard.remove(&(server, group)).filter(|heard| heard.term == status.term);
+            let mut heard =
+                known.unwrap_or(Heard { term: status.term, since, checked: latest, signs: BTreeMap::new() });
+            // Clocks may be fast by a tenth.
+            let least = self.profile.settings.replace_after.unwrap_or_default() * 85 / 100;
+            for pair in configurations.windows(2).filter(|pair| pair[1].0 > heard.checked) {
+                let (before, after) = (&pair[0].1, &pair[1].1);
+                let silence = |id| now.since(heard.signs.get(&id).map_or(heard.since, |(_, at)| *at));
+                judge_step(before, after, |id| silence(id) >= least)
+                    .map_err(|rule| Violation::new(rule, format!("server {server}: {after:?} after {before:?}")))?;
+                self.coverage.replacements += u64::from(after.is_joint());
+                self.coverage.replacements_cancelled +=
+                    u64::from(!before.is_joint() && after.members.len() < before.members.len());
+                let mut added = after.members.iter().filter(|member| before.member(member.id).is_none());
+                self.coverage.readmissions +=
+                    u64::from(added.any(|it| self.invariants[group].has_entry_one(server_at(it.id))));
+            }
+            heard.checked = latest;
+            for (id, index) in status.followers {
+                let sign = heard.signs.entry(id).or_insert((0, since));
+                if index > sign.0 {
+                    *sign = (index, since);
+                }
+            }
+            volumes.heard.insert((server, group), heard);
+        }
+        Ok(())
+    }
+}
+
+/// Checks one step of a leader. `is_silent`: the leader has not heard this member for long enough. Returns the broken rule.
+fn judge_step(
+    before: &Configuration,
+    after: &Configuration,
+    is_silent: impl Fn(ServerId) -> bool,
+) -> Result<(), &'static str> {
+    let voters = |configuration: &Configuration| {
+        let voters = configuration.members.iter().filter(|member| member.role == MemberRole::Voter);
+        std::collections::BTreeSet::from_iter(voters.map(|member| member.name))
+    };
+    let is_namesake_of_new =
+        |old: &&Member| after.members.iter().any(|it| it.name == old.name && before.member(it.id).is_none());
+    if voters(before) != voters(after) || before.voters().count() != after.voters().count() {
+        Err("a replacement keeps one voter of each name")
+    } else if !before.members.iter().filter(is_namesake_of_new).all(|old| is_silent(old.id)) {
+        Err("no member is replaced before its time")
+    } else if !before.voters().filter(|&id| after.voters().all(|other| other != id)).all(is_silent) {
+        Err("a sign of the predecessor cancels its replacement")
+    } else {
+        Ok(())
+    }
+}
