@@ -109,10 +109,10 @@ def simulate(
     text = ""
     for first, end in _ranges(chosen):
         text, difference = _native.simulate(
-            lambda: _Trial(_Checked(_Subject(create), invariant, shows_state=model is None), interrupts),
+            lambda: _Simulated(_Checked(_Subject(create), invariant, shows_state=model is None), interrupts),
             lambda bits: generate(random.Random(bits)),
             None if queries is None else lambda bits: queries(random.Random(bits)),
-            None if model is None else lambda: _Trial(_Subject(model).machine, interrupts),
+            None if model is None else lambda: _Simulated(_Subject(model).machine, interrupts),
             (first, end),
         )
         if interrupts:
@@ -131,7 +131,7 @@ def _ranges(seeds: Sequence[int]) -> Iterator[tuple[int, int]]:
             first = following if following is not None else 0
 
 
-class _Trial(Bridge):
+class _Simulated(Bridge):
     """A bridge that passes on Ctrl-C, which is no failure of the state machine."""
 
     def __init__(self, machine: StateMachine, interrupts: list[BaseException]) -> None:

@@ -84,7 +84,7 @@ def is_interrupted_at(line: int, call: Callable[[], object]) -> bool:
 
 
 class Commands(unittest.TestCase):
-    def test_an_interrupted_trial_changes_nothing(self):
+    def test_an_interrupted_dry_run_changes_nothing(self):
         bag = Bag()
         for seed in range(20):
             bag.run.wait(seed, False)
@@ -92,7 +92,7 @@ class Commands(unittest.TestCase):
         for seed in range(12):
             data = bag._core.commands["run", 1].encode((seed, seed % 3 == 0), {})
             line = 1
-            while is_interrupted_at(line, lambda data=data: bag._core.machine.run(data, 99, 1.0, is_trial=True)):
+            while is_interrupted_at(line, lambda data=data: bag._core.machine.run(data, 99, 1.0, is_dry_run=True)):
                 self.assertEqual((bag._core.machine.digest(), repr(bag)), (digest, before), (seed, line))
                 line += 1
             self.assertGreater(line, 20)

@@ -14,8 +14,8 @@ use crate::channel::{Channel, Remote};
 use crate::clock::{Deadline, lock, now};
 use crate::command::{Grant, Outcome};
 use crate::error::Error;
-use crate::keeper::Keeper;
 use crate::keys::{Answer, Item, Step};
+use crate::lease_expirer::LeaseExpirer;
 use crate::machine::{Machine, Shared};
 use crate::member::Member;
 use crate::request::{MemberState, Reply, Request};
@@ -74,7 +74,7 @@ impl Client {
             has_begun: false.into(),
             counts: Default::default(),
         });
-        shared.keep(Keeper::start(member.clone()).map_err(no_thread)?);
+        shared.keep(LeaseExpirer::start(member.clone()).map_err(no_thread)?);
         if let Some(listener) = listener {
             shared.keep(Channel::start(listener, member.clone(), settings).map_err(no_thread)?);
         }

@@ -55,7 +55,7 @@ mod channel;
 mod client;
 mod clock;
 mod holding;
-mod keeper;
+mod lease_expirer;
 mod machine;
 mod member;
 mod metrics;

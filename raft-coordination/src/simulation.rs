@@ -1,4 +1,4 @@
-//! Coordination as a workload of the engine's simulator: the real replicas and holders, on real drivers, with crashes, power
+//! Coordination as a workload of the engine's simulator: the real replicas and holders, on real endpoints, with crashes, power
 //! cuts, pauses, partitions and lost quorums. `RAFT_TEST_SEEDS=FIRST..END` chooses the seeds.
 //!
 //! Every process competes for two offices, and changes keys. The clocks of the processes differ by up to a tenth. Watches

@@ -1,7 +1,7 @@
 //! The simulator: whole servers under virtual time, on simulated disks and links. A seed decides everything.
 //!
-//! It runs the same [`raft_proto::endpoint::Driver`] as the real server, moves the same bytes, and breaks everything around
-//! the driver that can break: processes, power, disks, links, data directories. After every step it checks the rules
+//! It runs the same [`raft_proto::endpoint::Endpoint`] as the real server, moves the same bytes, and breaks everything around
+//! the endpoint that can break: processes, power, disks, links, data directories. After every step it checks the rules
 //! that must hold ([`Invariants`]) against a record that no server can change. A seed takes a few thousand steps on
 //! average. The same seed always gives the same steps, to the last byte, and the hash of the trace shows it.
 //!
@@ -17,7 +17,7 @@
 //! | `workload` | lets a program propose commands of its own |
 //! | `interactive` | shows a run to a person, who may also act in it (docs/lab.md) |
 //!
-//! The simulator uses the driver and nothing below it, and takes no decision that a server should take. Programs use
+//! The simulator uses the endpoint and nothing below it, and takes no decision that a server should take. Programs use
 //! `libraft-engine`: this crate promises no stable interface.
 
 #![forbid(unsafe_code)]
@@ -42,7 +42,7 @@ pub use checkers::linearizability::{Action, NEVER, Operation, Tick, Verdict, che
 pub use checkers::operations::{Cell, Change};
 pub use checkers::violation::Violation;
 pub use exemptions::Exemption;
-pub use interactive::{Act, Scene, Stage};
+pub use interactive::{Act, InteractiveRun, Scene};
 pub use run::coverage::Coverage;
 pub use run::options::Options;
 pub use run::panics::catching;

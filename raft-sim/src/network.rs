@@ -1,6 +1,6 @@
 //! The links and streams between servers: what arrives, when, and in which pieces.
 //!
-//! A connection is two byte streams. Frames that carry one whole core message can be lost, doubled, delayed and
+//! A connection is two byte streams. Frames that carry one whole Raft message can be lost, doubled, delayed and
 //! reordered within their stream. All other frames suffer only what TCP allows. The stream can break at any byte, and
 //! each end learns of it at its own time, so that an old connection can outlive the start of its successor. Bytes
 //! arrive in pieces of any size. A blocked link holds what a stream carries until the link heals.
@@ -33,11 +33,11 @@ pub(crate) struct NetworkProfile {
     pub(crate) latency: Duration,
     /// Of a thousand deliveries, how many take up to a hundred times as long.
     pub(crate) slow_permille: u32,
-    /// Of a thousand core messages, how many are lost.
+    /// Of a thousand Raft messages, how many are lost.
     pub(crate) loss_permille: u32,
-    /// Of a thousand core messages, how many arrive twice.
+    /// Of a thousand Raft messages, how many arrive twice.
     pub(crate) double_permille: u32,
-    /// Of a thousand core messages, how many later ones can overtake.
+    /// Of a thousand Raft messages, how many later ones can overtake.
     pub(crate) late_permille: u32,
     /// Of a thousand deliveries, how many are cut in pieces.
     pub(crate) chop_permille: u32,
@@ -81,7 +81,7 @@ pub(crate) enum Sending {
 struct Parcel {
     number: u64,
     bytes: Bytes,
-    is_core: bool,
+    is_raft: bool,
 }
 
 /// One direction of a stream: from end `n` to end `1 - n`.
@@ -113,10 +113,10 @@ impl Direction {
     /// its way can come before those that the link held. Then the first one arrives in its place, and it takes the turn
     /// of the first one.
     fn in_order(&mut self, at: usize) -> usize {
-        if self.parcels[at].is_core {
+        if self.parcels[at].is_raft {
             return at;
         }
-        let first = self.parcels.iter().position(|parcel| !parcel.is_core).expect("there is one");
+        let first = self.parcels.iter().position(|parcel| !parcel.is_raft).expect("there is one");
         (self.parcels[first].number, self.parcels[at].number) = (self.parcels[at].number, self.parcels[first].number);
         first
     }
@@ -260,7 +260,7 @@ impl Network {
         server: usize,
         connection: ConnectionId,
         bytes: Bytes,
-        is_core: bool,
+        is_raft: bool,
         queue: &mut Queue<impl From<StreamEvent>>,
         rng: &mut Rng,
     ) -> Sending {
@@ -272,17 +272,17 @@ impl Network {
         let to = stream.ends[1 - end].server;
         let is_blocked = self.blocked[server][to];
         let chance = |permille: u32, rng: &mut Rng| permille > 0 && rng.u32(..1000) < permille;
-        if is_core && (chance(self.profile.loss_permille, rng) || (is_blocked && rng.u8(..4) != 0)) {
+        if is_raft && (chance(self.profile.loss_permille, rng) || (is_blocked && rng.u8(..4) != 0)) {
             return Sending::Lost;
         }
-        let is_late = is_core && chance(self.profile.late_permille, rng);
-        let is_doubled = is_core && chance(self.profile.double_permille, rng);
+        let is_late = is_raft && chance(self.profile.late_permille, rng);
+        let is_doubled = is_raft && chance(self.profile.double_permille, rng);
         let direction = &mut stream.directions[end];
         let sent_at = direction.carry(queue.now(), bytes.len(), self.bytes_per_second);
         for copy in 0..1 + usize::from(is_doubled) {
             let parcel = direction.next_number;
             direction.next_number += 1;
-            direction.parcels.push_back(Parcel { number: parcel, bytes: bytes.clone(), is_core });
+            direction.parcels.push_back(Parcel { number: parcel, bytes: bytes.clone(), is_raft });
             let at = delivery_time(direction, is_late || copy > 0, &self.profile, sent_at, rng);
             self.latest_due = at;
             queue.at(at, StreamEvent::Deliver { stream: number, end, parcel }.into());
@@ -309,7 +309,7 @@ impl Network {
         let direction = &mut stream.directions[end];
         let at = direction.parcels.iter().position(|waiting| waiting.number == parcel)?;
         if is_blocked {
-            if direction.parcels[at].is_core && rng.bool() {
+            if direction.parcels[at].is_raft && rng.bool() {
                 direction.parcels.remove(at);
             } else {
                 direction.held.push_back(parcel);
@@ -511,9 +511,9 @@ mod tests {
         (received, closes)
     }
 
-    fn send(network: &mut Network, queue: &mut Queue<StreamEvent>, rng: &mut Rng, is_core: bool, count: u8) {
+    fn send(network: &mut Network, queue: &mut Queue<StreamEvent>, rng: &mut Rng, is_raft: bool, count: u8) {
         for byte in 0..count {
-            network.send(0, ConnectionId(2), Bytes::from(vec![byte; 10]), is_core, queue, rng);
+            network.send(0, ConnectionId(2), Bytes::from(vec![byte; 10]), is_raft, queue, rng);
         }
     }
 

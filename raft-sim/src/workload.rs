@@ -2,7 +2,7 @@
 //!
 //! [`record`](crate::run::report::record) gives a state machine a finished history. That is not enough for a program whose commands depend
 //! on the time and on its earlier results, as those of a lease do. Such a *workload* takes part in the run: its commands go
-//! through the real drivers, between those of the simulator's own clients, under the same faults.
+//! through the real endpoints, between those of the simulator's own clients, under the same faults.
 
 use std::time::Duration;
 

@@ -43,7 +43,7 @@ impl<'a> Read<'a> {
                     .step("Look for errors of this disk in the system's log. Do not change or delete files.")
                     .step("Run this command again: a second read may succeed. Then the server can start.")
                     .step(
-                        "If a majority runs, start a named server: it may set these files aside once, and be replaced.",
+                        "If a majority runs, start a named server: it may quarantine these files once, and be replaced.",
                     )
                     .step(format!("Otherwise, keep a copy of the directory, and {REPLACE}. Use another disk."))
                     .step(

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use raft_tests::cluster::{Cluster, Setup, poll};
-use raft_tests::durability::{Account, judge};
+use raft_tests::durability::{Account, check};
 use raft_tests::resp::{Connection, Value};
 use raft_tests::trace::{self, STRACE};
 
@@ -55,7 +55,7 @@ fn load(cluster: &Cluster, leader: u64) {
 }
 
 /// Waits until strace has written the whole trace of a server, and checks it.
-fn judged(cluster: &Cluster, id: u64) -> Account {
+fn checked(cluster: &Cluster, id: u64) -> Account {
     let path: PathBuf = cluster.folder().join(format!("trace-{id}"));
     let text = poll("a complete trace", || {
         let text = fs::read_to_string(&path).expect("strace writes it");
@@ -64,7 +64,7 @@ fn judged(cluster: &Cluster, id: u64) -> Account {
     let members: BTreeMap<String, u64> =
         cluster.ids().into_iter().map(|id| (cluster.raft_address(id).to_string(), id)).collect();
     let stops = trace::parse(&text).unwrap_or_else(|error| panic!("server {id}: {error}"));
-    judge(&stops, &members).unwrap_or_else(|error| panic!("server {id} sent a message too early: {error}"))
+    check(&stops, &members).unwrap_or_else(|error| panic!("server {id} sent a message too early: {error}"))
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn messages_wait_for_the_disk_and_proposals_share_writes() {
         cluster.terminate(id);
     }
 
-    let accounts: BTreeMap<u64, Account> = cluster.ids().into_iter().map(|id| (id, judged(&cluster, id))).collect();
+    let accounts: BTreeMap<u64, Account> = cluster.ids().into_iter().map(|id| (id, checked(&cluster, id))).collect();
     for (id, account) in &accounts {
         println!("server {id}: {account:?}");
     }

@@ -83,7 +83,7 @@ struct Stream {
 }
 
 /// Follows one server through its trace.
-struct Judge<'a> {
+struct Checker<'a> {
     /// The member at each address. It tells which candidate a vote is for.
     members: &'a BTreeMap<String, u64>,
     synchronous_files: BTreeMap<i32, bool>,
@@ -101,8 +101,8 @@ struct Judge<'a> {
 }
 
 /// Checks a whole trace. `members` has the id of the member that listens at each `host:port`.
-pub fn judge(stops: &[Stop], members: &BTreeMap<String, u64>) -> Result<Account, TooEarly> {
-    let mut judge = Judge {
+pub fn check(stops: &[Stop], members: &BTreeMap<String, u64>) -> Result<Account, TooEarly> {
+    let mut checker = Checker {
         members,
         synchronous_files: BTreeMap::new(),
         writes: Vec::new(),
@@ -120,20 +120,20 @@ pub fn judge(stops: &[Stop], members: &BTreeMap<String, u64>) -> Result<Account,
                 if call.name == "openat" {
                     opens.insert(*number, call.arguments.contains("O_DSYNC") || call.arguments.contains("O_SYNC"));
                 }
-                judge.entered(*number, call);
+                checker.entered(*number, call);
             }
             Stop::Left(number, result, descriptor) => {
                 if let (Some(is_synchronous), Some(file)) = (opens.remove(number), descriptor) {
-                    judge.synchronous_files.insert(file.number, is_synchronous);
+                    checker.synchronous_files.insert(file.number, is_synchronous);
                 }
-                judge.left(*number, *result)?;
+                checker.left(*number, *result)?;
             }
         }
     }
-    Ok(judge.account)
+    Ok(checker.account)
 }
 
-impl Judge<'_> {
+impl Checker<'_> {
     fn entered(&mut self, number: usize, call: &Call) {
         let Some(descriptor) = call.descriptor.clone() else { return };
         let matters = call.bytes.starts_with(BATCH_MAGIC) || descriptor.target.starts_with("TCP");
@@ -142,7 +142,7 @@ impl Judge<'_> {
             "pwrite64" | "pwritev" | "pwritev2" | "write" if call.bytes.starts_with(BATCH_MAGIC) => {
                 let is_synchronous = self.synchronous_files.get(&descriptor.number).copied().unwrap_or(false)
                     || call.arguments.contains("RWF_DSYNC");
-                let batch = without_marks(call.bytes.clone());
+                let batch = without_stamps(call.bytes.clone());
                 self.count_batch(&batch);
                 let write = LogWrite { file: descriptor, batch, is_synchronous, progress: Progress::Submitted };
                 self.writes.push((number, write));
@@ -291,8 +291,8 @@ const BATCH_HEADER_BYTES: usize = 96;
 const ROW_BYTES: usize = 56;
 const BLOCK_BYTES: usize = 4096;
 const SECTOR_BYTES: usize = 512;
-/// The last bytes of each sector. On the disk, a mark stands there, and the bytes that it displaced follow the header.
-const MARK_BYTES: usize = 8;
+/// The last bytes of each sector. On the disk, a stamp stands there, and the bytes that it displaced follow the header.
+const STAMP_BYTES: usize = 8;
 /// The kind of an entry that has commands of the host.
 const COMMANDS: u8 = 4;
 /// Control records, by variant.
@@ -311,21 +311,21 @@ fn terms_of(kind: u8, group: u64, metadata: &[u8]) -> Vec<(u64, u64)> {
     }
 }
 
-/// Puts the bytes that the marks displaced back in their places.
-fn without_marks(mut batch: Vec<u8>) -> Vec<u8> {
+/// Puts the bytes that the stamps displaced back in their places.
+fn without_stamps(mut batch: Vec<u8>) -> Vec<u8> {
     for sector in 0..batch.len() / SECTOR_BYTES {
-        let displaced = BATCH_HEADER_BYTES + sector * MARK_BYTES;
-        batch.copy_within(displaced..displaced + MARK_BYTES, (sector + 1) * SECTOR_BYTES - MARK_BYTES);
+        let displaced = BATCH_HEADER_BYTES + sector * STAMP_BYTES;
+        batch.copy_within(displaced..displaced + STAMP_BYTES, (sector + 1) * SECTOR_BYTES - STAMP_BYTES);
     }
     batch
 }
 
 /// Where the rows of a batch begin: after the displaced bytes, whose number follows from the length of the batch.
 fn rows_at(batch: &[u8]) -> usize {
-    let displaced_of_a_block = BLOCK_BYTES / SECTOR_BYTES * MARK_BYTES;
+    let displaced_of_a_block = BLOCK_BYTES / SECTOR_BYTES * STAMP_BYTES;
     let [rows, control_bytes, payload_bytes] = [16, 20, 24].map(|at| u32_at(batch, at) as usize);
     let tables_bytes = BATCH_HEADER_BYTES + rows * ROW_BYTES + control_bytes;
-    let copy_bytes = (tables_bytes - BATCH_MAGIC.len()).div_ceil(SECTOR_BYTES - MARK_BYTES) * SECTOR_BYTES;
+    let copy_bytes = (tables_bytes - BATCH_MAGIC.len()).div_ceil(SECTOR_BYTES - STAMP_BYTES) * SECTOR_BYTES;
     let bytes = tables_bytes + (payload_bytes + copy_bytes).max(copy_bytes.next_multiple_of(BLOCK_BYTES));
     BATCH_HEADER_BYTES + bytes.div_ceil(BLOCK_BYTES - displaced_of_a_block) * displaced_of_a_block
 }
@@ -477,7 +477,7 @@ mod tests {
         }
 
         fn verdict(&self) -> Result<Account, TooEarly> {
-            judge(&self.0, &BTreeMap::from([("127.0.0.1:2".to_owned(), 2)]))
+            check(&self.0, &BTreeMap::from([("127.0.0.1:2".to_owned(), 2)]))
         }
     }
 

@@ -1,4 +1,4 @@
-//! One [`Stage`] behind a few functions for `lab/page/engine.js`. Requests and answers are JSON.
+//! One [`InteractiveRun`] behind a few functions for `lab/page/engine.js`. Requests and answers are JSON.
 //!
 //! The page writes a request where [`reserve`] says, and calls [`handle`]. Before that returns, it passes its answer to the
 //! page's `answer`. A panic passes its text to the page's `panicked`, and then traps: the instance is lost.
@@ -8,7 +8,7 @@
 use std::cell::RefCell;
 
 use raft_proto::types::Time;
-use raft_sim::{Act, Options, Scale, Scene, Stage};
+use raft_sim::{Act, InteractiveRun, Options, Scale, Scene};
 use serde::Deserialize;
 
 #[link(wasm_import_module = "page")]
@@ -20,7 +20,7 @@ unsafe extern "C" {
 
 thread_local! {
     static REQUEST: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    static STAGE: RefCell<Option<Stage>> = const { RefCell::new(None) };
+    static STAGE: RefCell<Option<InteractiveRun>> = const { RefCell::new(None) };
 }
 
 #[derive(Deserialize)]
@@ -43,7 +43,7 @@ struct Opening {
 }
 
 impl Opening {
-    fn stage(self) -> Result<Stage, String> {
+    fn interactive(self) -> Result<InteractiveRun, String> {
         let seed =
             self.seed.parse().map_err(|_| format!("a seed is a whole number below 2^64, not {:?}", self.seed))?;
         let scale = match self.scale.as_deref() {
@@ -55,24 +55,24 @@ impl Opening {
         let names = self.without.iter().flat_map(|list| list.split(','));
         let reductions = names.map(str::parse).collect::<Result<_, _>>()?;
         let options = Options { seed, scale, reductions, by_hand: self.servers, ..Options::default() };
-        Stage::new(&options, self.group.unwrap_or(1).wrapping_sub(1))
+        InteractiveRun::new(&options, self.group.unwrap_or(1).wrapping_sub(1))
     }
 }
 
-fn carry_out(request: Request, stage: &mut Option<Stage>) -> Result<Option<Scene>, String> {
-    match (request, stage) {
-        (Request::Open(opening), stage) => {
+fn carry_out(request: Request, interactive: &mut Option<InteractiveRun>) -> Result<Option<Scene>, String> {
+    match (request, interactive) {
+        (Request::Open(opening), interactive) => {
             std::panic::set_hook(Box::new(|info| {
                 let text = info.to_string();
                 panicked(text.as_ptr(), text.len());
             }));
-            *stage = None;
-            *stage = Some(opening.stage()?);
+            *interactive = None;
+            *interactive = Some(opening.interactive()?);
             Ok(None)
         }
         (_, None) => Err("no run is open".into()),
-        (Request::Act(act), Some(stage)) => stage.act(act).map(|()| None),
-        (Request::Scene, Some(stage)) => Ok(Some(stage.scene())),
+        (Request::Act(act), Some(interactive)) => interactive.act(act).map(|()| None),
+        (Request::Scene, Some(interactive)) => Ok(Some(interactive.scene())),
     }
 }
 
@@ -89,7 +89,7 @@ pub extern "C" fn reserve(length: usize) -> *mut u8 {
 #[unsafe(no_mangle)]
 pub extern "C" fn handle() {
     let request = REQUEST.with_borrow(|request| serde_json::from_slice(request)).map_err(|error| error.to_string());
-    let result = request.and_then(|request| STAGE.with_borrow_mut(|stage| carry_out(request, stage)));
+    let result = request.and_then(|request| STAGE.with_borrow_mut(|interactive| carry_out(request, interactive)));
     let text = serde_json::to_vec(&result).expect("a scene is plain data");
     answer(text.as_ptr(), text.len());
 }
@@ -97,10 +97,10 @@ pub extern "C" fn handle() {
 /// Runs up to a time in milliseconds. Returns whether the run is over.
 #[unsafe(no_mangle)]
 pub extern "C" fn advance(until_ms: f64) -> bool {
-    STAGE.with_borrow_mut(|stage| {
-        stage.as_mut().is_none_or(|stage| {
-            stage.advance(Time((until_ms * 1e6).round() as u64));
-            stage.is_over()
+    STAGE.with_borrow_mut(|interactive| {
+        interactive.as_mut().is_none_or(|interactive| {
+            interactive.advance(Time((until_ms * 1e6).round() as u64));
+            interactive.is_over()
         })
     })
 }

@@ -101,7 +101,7 @@ class Running:
         now: The group's time, in seconds.
         changed: The fields that it has changed, by `id`.
         held_before: What `Transactions._held_by` was before.
-        is_kept: It has succeeded, and is no trial.
+        is_kept: It has succeeded, and is no dry run.
     """
 
     __slots__ = ("_random", "changed", "held_before", "is_kept", "now", "revision")
@@ -141,8 +141,8 @@ class Transactions:
         self.has_ended = False
         self._held_by: Optional[int] = None  # The thread that runs a command, or that has frozen the state.
 
-    def run(self, command: Callable[[], _Result], revision: int, now: float, is_trial: bool = False) -> _Result:
-        """Run a command. If it raises an exception, or if it is only a trial, it has changed nothing."""
+    def run(self, command: Callable[[], _Result], revision: int, now: float, is_dry_run: bool = False) -> _Result:
+        """Run a command. If it raises an exception, or if it is only a dry run, it has changed nothing."""
         with self.lock:
             self.settle()
             running = Running(revision, now, self._held_by)
@@ -150,7 +150,7 @@ class Transactions:
                 try:
                     self.running, self._held_by = running, threading.get_ident()
                     result = command()
-                    running.is_kept = not is_trial
+                    running.is_kept = not is_dry_run
                 finally:
                     self.settle()
             finally:

@@ -68,7 +68,7 @@ class Machine(StateMachine):
             except Rejected as rejected:
                 yield rejected
 
-    def run(self, data: bytes, revision: int, now: float, is_trial: bool = False) -> bytes:
+    def run(self, data: bytes, revision: int, now: float, is_dry_run: bool = False) -> bytes:
         """Run a command, and return the bytes of its result."""
         try:
             name, version, arguments = _envelope.decode(data)
@@ -76,8 +76,8 @@ class Machine(StateMachine):
             # All programs agree on that, so it need not stop the group.
             raise Rejected("these bytes are no command of a replicated object: call a method with @command") from None
         command = self._find(name, version)
-        result = self._core.transactions.run(lambda: command.run(arguments), revision, now, is_trial)
-        if name.startswith(".") and not is_trial:
+        result = self._core.transactions.run(lambda: command.run(arguments), revision, now, is_dry_run)
+        if name.startswith(".") and not is_dry_run:
             self._core.use_common_versions()
         return result
 
@@ -365,7 +365,7 @@ class Core:
         proposed: the caller gets the exception.
         """
         with contextlib.suppress(Rejected):
-            result = self.machine.run(data, self.transactions.revision + 1, self.transactions.now, is_trial=True)
+            result = self.machine.run(data, self.transactions.revision + 1, self.transactions.now, is_dry_run=True)
             version.result(result)
 
     def fails(self, version: Version, data: bytes) -> bool:

@@ -1,6 +1,6 @@
 //! The member's side of the channel: one thread accepts, and each connection has a thread that serves it.
 //!
-//! A connection is a *stranger* until it has shown its credentials and its greeting. Strangers have places of their own, so
+//! A connection is an *unknown client* until it has shown its credentials and its greeting. Unknown clients have places of their own, so
 //! they never take those of clients. Watches can wait, so they never take the last places from renewals and writes.
 
 use std::collections::BTreeMap;
@@ -20,9 +20,9 @@ use crate::member::{Caller, Member};
 use crate::request::Request;
 use crate::settings::Settings;
 
-/// The most strangers. If another one comes, the oldest is closed.
-const MAX_STRANGERS: usize = 64;
-/// A stranger has so much time.
+/// The most unknown clients. If another one comes, the oldest is closed.
+const MAX_UNKNOWN_CLIENTS: usize = 64;
+/// An unknown client has so much time.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two accepted connections, so that a flood leaves the processor to the group.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(1);
@@ -54,7 +54,7 @@ struct Port {
 /// The connections, by their numbers in the order of arrival.
 #[derive(Default)]
 struct Places {
-    strangers: BTreeMap<u64, Interrupter>,
+    unknown_clients: BTreeMap<u64, Interrupter>,
     clients: BTreeMap<u64, Interrupter>,
 }
 
@@ -91,10 +91,10 @@ impl Port {
             thread::park_timeout(ACCEPT_PAUSE);
             let Ok(stream) = self.listener.accept() else { continue };
             let mut places = lock(&self.places);
-            if places.strangers.len() >= MAX_STRANGERS {
-                places.strangers.pop_first().inspect(|(_, oldest)| oldest.interrupt());
+            if places.unknown_clients.len() >= MAX_UNKNOWN_CLIENTS {
+                places.unknown_clients.pop_first().inspect(|(_, oldest)| oldest.interrupt());
             }
-            places.strangers.insert(number, stream.interrupter());
+            places.unknown_clients.insert(number, stream.interrupter());
             drop(places);
             let port = self.clone();
             threads.retain(|thread| !thread.is_finished());
@@ -102,7 +102,7 @@ impl Port {
             threads.extend(spawn("raft-client", move || port.run(number, Frames::new(stream))));
         }
         let places = lock(&self.places);
-        places.strangers.values().chain(places.clients.values()).for_each(Interrupter::interrupt);
+        places.unknown_clients.values().chain(places.clients.values()).for_each(Interrupter::interrupt);
         drop(places);
         threads.into_iter().for_each(|thread| drop(thread.join()));
     }
@@ -117,7 +117,7 @@ impl Port {
             while self.serve(&mut frames).is_ok() {}
         }
         let mut places = lock(&self.places);
-        places.strangers.remove(&number);
+        places.unknown_clients.remove(&number);
         places.clients.remove(&number);
         self.member.counts.connections.store(places.clients.len() as u64, Ordering::Relaxed);
     }
@@ -135,7 +135,7 @@ impl Port {
         }
         let mut places = lock(&self.places);
         let has_room = places.clients.len() < self.max_clients;
-        let Some(place) = places.strangers.remove(&number).filter(|_| has_room) else {
+        let Some(place) = places.unknown_clients.remove(&number).filter(|_| has_room) else {
             let limit = self.max_clients;
             return Err(Error::Unavailable(format!(
                 "the member has too many connections (client_connections is {limit})"

@@ -91,19 +91,19 @@ fn a_wrong_setting_is_refused_and_not_repeated() {
 }
 
 #[test]
-fn strangers_take_no_place_of_a_client() {
+fn unknown_clients_take_no_place_of_a_client() {
     let cluster = Cluster::start(1, &[("client_connections", "1")]);
     let client = cluster.remote();
     put(&client, "k", b"");
-    let strangers: Vec<_> = (0..100).map(|_| TcpStream::connect(cluster.channel(1)).unwrap()).collect();
+    let unknown_clients: Vec<_> = (0..100).map(|_| TcpStream::connect(cluster.channel(1)).unwrap()).collect();
     let mut liar = TcpStream::connect(cluster.channel(1)).unwrap();
     liar.write_all(&[0xff; 8]).unwrap();
     put(&client, "k", b"");
     let is_full = |result| matches!(result, Err(Error::Unavailable(message)) if message.contains("client_connections"));
     until(|| is_full(cluster.remote().get("k", Duration::from_millis(200))).then_some(()));
-    for mut stranger in strangers.into_iter().chain([liar]) {
-        stranger.set_read_timeout(Some(BOUND)).unwrap();
-        let end = stranger.read_to_end(&mut Vec::new());
+    for mut unknown_client in unknown_clients.into_iter().chain([liar]) {
+        unknown_client.set_read_timeout(Some(BOUND)).unwrap();
+        let end = unknown_client.read_to_end(&mut Vec::new());
         assert!(!end.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock));
     }
     client.close();

@@ -445,7 +445,7 @@ impl Group {
 
     /// The group's status, also after the server is closed; `None` while the group is being started. Never blocks.
     ///
-    /// It is from the end of the loop's last turn, with what was applied since. It already shows what a notice
+    /// It is from the end of the loop's last iteration, with what was applied since. It already shows what a notice
     /// reported, and the result of a membership change or a transfer that has ended.
     pub fn status(&self) -> Option<GroupStatus> {
         self.cell.status_at(self.shared.clock.now())
@@ -478,7 +478,7 @@ impl Group {
     }
 
     /// Which peers this server hears, and which seem dead. Empty until [`Group::watch_peers`] was called and the loop has
-    /// made a turn. Never blocks.
+    /// ended an iteration. Never blocks.
     pub fn peers(&self) -> PeerStatus {
         lock(&self.shared.peers).status.clone()
     }

@@ -1,7 +1,7 @@
 //! Tools for the data directory of a server that does not run: look at it, and recover a group that has lost a majority
 //! of its voters.
 //!
-//! They take the directory's lock, as a server does, and carry out the driver's work on the same disk.
+//! They take the directory's lock, as a server does, and carry out the endpoint's work on the same disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};

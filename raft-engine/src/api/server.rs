@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mio::Poll;
 use mio::net::TcpListener;
-use raft_proto::endpoint::{Driver, Event, StartHow};
+use raft_proto::endpoint::{Endpoint, Event, StartHow};
 use raft_proto::types::GroupId;
 
 use super::group::Group;
@@ -98,9 +98,9 @@ impl Server {
         let directory = directory_lock.directory();
         let listener = listen(&config, loaded.is_some())?;
         let clock = Clock::new();
-        let driver = open_log(&config, directory)?;
+        let endpoint = open_log(&config, directory)?;
         let credentials = loaded.as_ref().map(Loaded::credentials);
-        let (event_loop, threads) = assemble(&config, directory, clock, driver, listener, credentials)?;
+        let (event_loop, threads) = assemble(&config, directory, clock, endpoint, listener, credentials)?;
         let (shared, queue) = (event_loop.shared.clone(), event_loop.queue.clone());
         let life = Mutex::new(Life::Open { threads, directory_lock: directory_lock.clone() });
         let watch = loaded.map(|loaded| {
@@ -199,7 +199,7 @@ impl Server {
         WorkSignal(self.shared().signal.clone())
     }
 
-    /// The server's status at the end of the loop's last turn. Never blocks.
+    /// The server's status at the end of the loop's last iteration. Never blocks.
     pub fn status(&self) -> ServerStatus {
         self.shared().server_status()
     }
@@ -349,7 +349,7 @@ fn assemble(
     config: &Config,
     directory: &Arc<Directory>,
     clock: Clock,
-    driver: Driver,
+    endpoint: Endpoint,
     listener: Unshared<TcpListener>,
     credentials: Option<Arc<Credentials>>,
 ) -> Result<(EventLoop, Vec<JoinHandle<()>>), OpenError> {
@@ -385,7 +385,7 @@ fn assemble(
     };
     let signal = Arc::new(Signal::new().map_err(system("making a descriptor"))?);
     let status = ServerStatus {
-        engine: driver.server_status(),
+        engine: endpoint.server_status(),
         listen,
         log_mode: disk.log_mode(),
         accept_error: None,
@@ -396,7 +396,7 @@ fn assemble(
     let announcer = (config.dispatch == Dispatch::Host).then(|| signal.clone());
     let queue = Arc::new(WorkQueue::new(dispatcher, announcer));
     let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));
-    Ok((EventLoop::new(driver, clock, poll, shared, queue, sockets, disk), threads))
+    Ok((EventLoop::new(endpoint, clock, poll, shared, queue, sockets, disk), threads))
 }
 
 fn listen(config: &Config, is_encrypted: bool) -> Result<Unshared<TcpListener>, OpenError> {
@@ -490,7 +490,7 @@ mod tests {
         group
             .read_submit([ReadRequest { tag: 1_000, consistency: Consistency::AtLeast(1_000_000) }], Duration::ZERO)
             .unwrap();
-        // When the defect strikes, some are open in the driver, some are on their way, and some are still queued.
+        // When the defect strikes, some are open in the endpoint, some are on their way, and some are still queued.
         let batch = |first: u64| (first..first + 10).map(|tag| Proposal { tag, data: b"x", session: None });
         let mut expected = 0;
         for first in (0..1000).step_by(10) {

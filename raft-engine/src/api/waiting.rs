@@ -1,6 +1,6 @@
 //! Waiting calls: a thread submits a request, and waits for its end.
 //!
-//! The driver tries the request again, and ends it at its deadline (`endpoint/requests/attempts.rs`). Only what the state machine has, or
+//! The endpoint tries the request again, and ends it at its deadline (`endpoint/requests/retries.rs`). Only what the state machine has, or
 //! what the queue into the loop has no room for, is left to the thread itself.
 
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl Group {
         }
     }
 
-    /// Submits a request that the driver ends at the deadline, and waits for its end.
+    /// Submits a request that the endpoint ends at the deadline, and waits for its end.
     pub(crate) fn wait_by(
         &self,
         deadline: Time,

@@ -42,12 +42,12 @@ pub(super) struct Replay {
 }
 
 /// Makes the program's state machines, and compares them.
-pub(super) struct Trial<'t, 'a> {
+pub(super) struct DeterminismCheck<'t, 'a> {
     pub(super) factory: &'t mut Factory<'a>,
     pub(super) model: Option<&'t mut Factory<'a>>,
 }
 
-impl Trial<'_, '_> {
+impl DeterminismCheck<'_, '_> {
     /// Replays a history. Returns the full replay if there is no difference.
     pub(super) fn run(&mut self, history: &History) -> Result<Replay, Found> {
         let moves = script(history);
@@ -209,18 +209,18 @@ impl Earlier {
     }
 
     /// Repeats the replay, once its time has come.
-    pub(super) fn repeat_later(&self, trial: &mut Trial<'_, '_>) -> Result<(), Found> {
+    pub(super) fn repeat_later(&self, check: &mut DeterminismCheck<'_, '_>) -> Result<(), Found> {
         while let Some(left) = LATER.checked_sub(self.ended_at.elapsed()).filter(|left| !left.is_zero()) {
             #[expect(clippy::disallowed_methods, reason = "a second must pass, and nothing else is left to do")]
             std::thread::sleep(left);
         }
-        self.repeat(trial)
+        self.repeat(check)
     }
 
     /// Repeats the replay now.
-    pub(super) fn repeat(&self, trial: &mut Trial<'_, '_>) -> Result<(), Found> {
+    pub(super) fn repeat(&self, check: &mut DeterminismCheck<'_, '_>) -> Result<(), Found> {
         let found = |what| Found::without_calls(DifferenceKind::Time, what);
-        let replay = trial.replay(&self.history, &self.replay.shown.keys().copied().collect())?;
+        let replay = check.replay(&self.history, &self.replay.shown.keys().copied().collect())?;
         let (now, then) = ("a replay of the log", "one that began over a second earlier");
         let commands = &self.history.commands;
         for (command, (result, earlier)) in commands.iter().zip(replay.results.iter().zip(&self.replay.results)) {

@@ -6,7 +6,7 @@ use raft_sim::Call;
 use raft_sim::catching;
 use raft_sim::record;
 
-use super::compare::{Earlier, Found, Trial};
+use super::compare::{DeterminismCheck, Earlier, Found};
 use super::history::History;
 use super::options::{Factory, SimulationError, SimulationOptions};
 use super::report::{Difference, SimulationReport};
@@ -86,14 +86,14 @@ pub fn simulate_with(
         return Err(SimulationError::NoSeeds(options.seeds));
     }
     let mut model = options.model.take();
-    let trial = Trial { factory, model: model.as_deref_mut() };
+    let check = DeterminismCheck { factory, model: model.as_deref_mut() };
     // The panics of the program's callbacks are in the report, and not on the terminal.
-    catching(|| Run { trial, options, report: SimulationReport::default(), earlier: VecDeque::new() }.run())
+    catching(|| Run { check, options, report: SimulationReport::default(), earlier: VecDeque::new() }.run())
         .unwrap_or_else(|panic| Err(SimulationError::Engine(panic)))
 }
 
 struct Run<'t, 'a, 'o> {
-    trial: Trial<'t, 'a>,
+    check: DeterminismCheck<'t, 'a>,
     options: SimulationOptions<'o>,
     report: SimulationReport,
     /// Replays to repeat over a second later. So all seeds together wait once, at the end.
@@ -105,7 +105,7 @@ impl Run<'_, '_, '_> {
         for seed in self.options.seeds.clone() {
             let calls = record(seed).map_err(|failure| SimulationError::Engine(failure.to_string()))?;
             let history = History::new(seed, calls, &mut self.options)?;
-            match self.trial.run(&history) {
+            match self.check.run(&history) {
                 Ok(replay) => {
                     self.count(&history);
                     self.earlier.push_back(Earlier::new(history, replay));
@@ -113,13 +113,13 @@ impl Run<'_, '_, '_> {
                 Err(found) => return Ok(self.differs(history, found)),
             }
             while let Some(earlier) = self.earlier.pop_front_if(|earlier| earlier.is_due()) {
-                if let Err(found) = earlier.repeat_later(&mut self.trial) {
+                if let Err(found) = earlier.repeat_later(&mut self.check) {
                     return Ok(self.differs(earlier.history, found));
                 }
             }
         }
         while let Some(earlier) = self.earlier.pop_front() {
-            if let Err(found) = earlier.repeat_later(&mut self.trial) {
+            if let Err(found) = earlier.repeat_later(&mut self.check) {
                 return Ok(self.differs(earlier.history, found));
             }
         }
@@ -136,7 +136,7 @@ impl Run<'_, '_, '_> {
 
     fn differs(mut self, history: History, found: Found) -> SimulationReport {
         let step = found.calls.checked_sub(1).map_or(0, |last| history.calls[last].step);
-        let (history, found) = shrink(&mut self.trial, history, found);
+        let (history, found) = shrink(&mut self.check, history, found);
         self.report.difference = Some(Box::new(Difference::new(step, &history, found)));
         self.report
     }

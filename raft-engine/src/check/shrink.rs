@@ -5,12 +5,12 @@
 
 use std::ops::Range;
 
-use super::compare::{Earlier, Found, Trial};
+use super::compare::{DeterminismCheck, Earlier, Found};
 use super::history::History;
 use super::kind::DifferenceKind;
 
 /// The most histories that are tried.
-const MAX_TRIALS: usize = 5_000;
+const MAX_REPLAYS: usize = 5_000;
 
 /// How often a history is tried before it counts as one that does not fail.
 const ATTEMPTS: usize = 3;
@@ -29,17 +29,17 @@ const FEW_COMMANDS: usize = 4;
 type Failing = (History, Found);
 
 struct Shrinking<'s, 't, 'a> {
-    trial: &'s mut Trial<'t, 'a>,
+    check: &'s mut DeterminismCheck<'t, 'a>,
     best: Failing,
-    trials: usize,
+    replays: usize,
 }
 
 /// Returns a small history that fails in the same way. If the difference comes from a clock, this takes some seconds.
-pub(super) fn shrink(trial: &mut Trial<'_, '_>, history: History, found: Found) -> Failing {
+pub(super) fn shrink(check: &mut DeterminismCheck<'_, '_>, history: History, found: Found) -> Failing {
     if found.kind == DifferenceKind::Time {
-        return shrink_in_time(trial, &history).unwrap_or((history, found));
+        return shrink_in_time(check, &history).unwrap_or((history, found));
     }
-    let mut shrinking = Shrinking { trial, best: (history, found), trials: 0 };
+    let mut shrinking = Shrinking { check, best: (history, found), replays: 0 };
     let is_repeatable = shrinking.cut();
     if is_repeatable {
         shrinking.without_machines();
@@ -49,11 +49,11 @@ pub(super) fn shrink(trial: &mut Trial<'_, '_>, history: History, found: Found) 
             shrinking.without_parts(|history| history.calls.len(), History::without_calls);
         }
     }
-    let Shrinking { trial, best, .. } = shrinking;
+    let Shrinking { check, best, .. } = shrinking;
     // What fails only now and then may come from a clock that has just moved on.
     let may_be_a_clock = matches!(best.1.kind, DifferenceKind::Replicas | DifferenceKind::Snapshot);
     if may_be_a_clock && (!is_repeatable || best.0.commands.len() > FEW_COMMANDS) {
-        return shrink_in_time(trial, &best.0).unwrap_or(best);
+        return shrink_in_time(check, &best.0).unwrap_or(best);
     }
     best
 }
@@ -68,11 +68,11 @@ impl Shrinking<'_, '_, '_> {
     /// Tries a history, and keeps it if it fails in the same way.
     fn adopt(&mut self, history: History) -> bool {
         for _ in 0..ATTEMPTS {
-            if self.trials == MAX_TRIALS {
+            if self.replays == MAX_REPLAYS {
                 return false;
             }
-            self.trials += 1;
-            let Err(found) = self.trial.run(&history) else { continue };
+            self.replays += 1;
+            let Err(found) = self.check.run(&history) else { continue };
             // If it fails without a snapshot, too, then the snapshot is not the cause.
             let is_same = found.kind == self.best.1.kind
                 || (found.kind, self.best.1.kind) == (DifferenceKind::Replicas, DifferenceKind::Snapshot);
@@ -109,13 +109,13 @@ impl Shrinking<'_, '_, '_> {
 }
 
 /// Finds a small log whose replay differs from one over a second later. Every round tries many logs, and waits once.
-fn shrink_in_time(trial: &mut Trial<'_, '_>, history: &History) -> Option<Failing> {
+fn shrink_in_time(check: &mut DeterminismCheck<'_, '_>, history: &History) -> Option<Failing> {
     let whole = history.only_commands(0..history.commands.len());
     let mut smaller: Vec<_> = parts(whole.commands.len(), 4_096).map(|part| whole.only_commands(part)).collect();
     smaller.push(whole);
     let mut best = None;
     for _ in 0..MAX_ROUNDS {
-        let Some(failing) = first_in_time(trial, smaller) else { break };
+        let Some(failing) = first_in_time(check, smaller) else { break };
         let (history, _) = best.insert(failing);
         smaller = parts(history.commands.len(), 64).map(|part| history.without_commands(part)).collect();
     }
@@ -130,16 +130,16 @@ fn parts(length: usize, most: usize) -> impl Iterator<Item = Range<usize>> {
 }
 
 /// The smallest of these logs that differs over a second later.
-fn first_in_time(trial: &mut Trial<'_, '_>, mut histories: Vec<History>) -> Option<Failing> {
+fn first_in_time(check: &mut DeterminismCheck<'_, '_>, mut histories: Vec<History>) -> Option<Failing> {
     histories.sort_by_key(|history| history.commands.len());
     let earlier: Vec<_> = histories
         .into_iter()
-        .filter_map(|history| trial.run(&history).ok().map(|replay| Earlier::new(history, replay)))
+        .filter_map(|history| check.run(&history).ok().map(|replay| Earlier::new(history, replay)))
         .collect();
     let earlier: Vec<_> =
-        earlier.into_iter().filter(|earlier| (0..REPETITIONS).all(|_| earlier.repeat(trial).is_ok())).collect();
+        earlier.into_iter().filter(|earlier| (0..REPETITIONS).all(|_| earlier.repeat(check).is_ok())).collect();
     earlier.into_iter().find_map(|earlier| {
-        let found = earlier.repeat_later(trial).err().filter(|found| found.kind == DifferenceKind::Time)?;
+        let found = earlier.repeat_later(check).err().filter(|found| found.kind == DifferenceKind::Time)?;
         Some((earlier.history, found))
     })
 }

@@ -1,17 +1,17 @@
 //! The disk. Three kinds of work run side by side: log writes, which complete in the order of their submission; file
 //! jobs, which run one after the other on a thread; and reads, on another thread.
 //!
-//! The thread that holds the turn carries out the log writes itself, between two turns (`log.rs`). For jobs and reads,
+//! The thread that holds the loop carries out the log writes itself, between two iterations (`log.rs`). For jobs and reads,
 //! there are threads. Nothing here knows what the bytes mean.
 
 mod directory;
 mod files;
-mod lane;
+mod io_queue;
 pub(crate) mod lock;
 mod log;
 mod memory;
 pub(crate) mod opening;
-mod set_aside;
+mod quarantine;
 mod unreadable;
 
 use std::fs::File;
@@ -26,11 +26,11 @@ pub(crate) use files::DirectoryFiles;
 pub(crate) use log::{LogWrite, Written};
 
 use self::files::Files;
-use self::lane::Lane;
+use self::io_queue::IoQueue;
 use self::log::LogWriter;
 use raft_proto::types::{DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lack, Lacking};
 
-/// The lock file in the data directory. The driver does not see it.
+/// The lock file in the data directory. The endpoint does not see it.
 pub(crate) const LOCK_NAME: &str = "LOCK";
 /// The file on which an open tries direct writes.
 pub(crate) const PROBE_NAME: &str = "PROBE";
@@ -47,8 +47,8 @@ pub(crate) type Report = Arc<dyn Fn(Completed) + Send + Sync>;
 /// The disk of an open server. Dropping it waits for the work in flight.
 pub(crate) struct Disk {
     log: LogWriter,
-    jobs: Lane,
-    reads: Lane,
+    jobs: IoQueue,
+    reads: IoQueue,
     is_closing: Arc<AtomicBool>,
 }
 
@@ -59,8 +59,8 @@ impl Disk {
         let is_closing = Arc::new(AtomicBool::new(false));
         let files = Arc::new(Files::new(directory.clone(), is_closing.clone()));
         let for_reads = files.clone();
-        let jobs = Lane::start("raft-files", report.clone(), move |work| files.carry_out(work))?;
-        let reads = Lane::start("raft-reads", report.clone(), move |work| for_reads.carry_out(work))?;
+        let jobs = IoQueue::start("raft-files", report.clone(), move |work| files.carry_out(work))?;
+        let reads = IoQueue::start("raft-reads", report.clone(), move |work| for_reads.carry_out(work))?;
         Ok(Self { log, jobs, reads, is_closing })
     }
 

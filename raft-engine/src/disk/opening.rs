@@ -3,41 +3,41 @@
 use std::io;
 use std::sync::Arc;
 
-use raft_proto::endpoint::{self, Driver, Me};
+use raft_proto::endpoint::{self, Endpoint, Me};
 use raft_proto::types::{ClusterId, ServerId};
 
-use super::set_aside;
+use super::quarantine;
 use super::{Directory, DirectoryFiles};
 use crate::callback::caught;
 use crate::config::Config;
 use crate::error::OpenError;
 
 /// Recovers the log. If it is damaged beyond repair, and the group can replace this server, makes a new one.
-pub(crate) fn open_log(config: &Config, directory: &Arc<Directory>) -> Result<Driver, OpenError> {
+pub(crate) fn open_log(config: &Config, directory: &Arc<Directory>) -> Result<Endpoint, OpenError> {
     let failed = |error: io::Error| OpenError::Directory {
-        action: "set aside the damaged files in",
+        action: "quarantine the damaged files in",
         path: directory.path().into(),
         message: error.to_string(),
     };
     let damage = |opened: &Result<_, endpoint::OpenError>| opened.as_ref().err()?.beyond_repair();
-    let mut warning = set_aside::finish(directory).map_err(failed)?;
+    let mut warning = quarantine::finish(directory).map_err(failed)?;
     let mut opened = recover(config, directory)?;
-    if warning.is_none() && set_aside::is_replaceable(config) && damage(&opened).is_some() {
+    if warning.is_none() && quarantine::is_replaceable(config) && damage(&opened).is_some() {
         // A second read may be right.
         DirectoryFiles::new(directory.clone()).forget_cache();
         opened = recover(config, directory)?;
         if let Some(damage) = damage(&opened) {
-            warning = set_aside::set_aside(directory, &damage).map_err(failed)?;
+            warning = quarantine::quarantine(directory, &damage).map_err(failed)?;
             opened = recover(config, directory)?;
         }
     }
-    let mut driver = opened.map_err(|error| OpenError::Refused { message: error.to_string() })?;
-    warning.into_iter().for_each(|warning| driver.form_no_group(warning));
-    Ok(driver)
+    let mut endpoint = opened.map_err(|error| OpenError::Refused { message: error.to_string() })?;
+    warning.into_iter().for_each(|warning| endpoint.form_no_group(warning));
+    Ok(endpoint)
 }
 
 /// Reads the directory once. A panic is reported as a refusal: it comes from what the log holds.
-fn recover(config: &Config, directory: &Arc<Directory>) -> Result<Result<Driver, endpoint::OpenError>, OpenError> {
+fn recover(config: &Config, directory: &Arc<Directory>) -> Result<Result<Endpoint, endpoint::OpenError>, OpenError> {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)
         .map_err(|error| OpenError::System { action: "drawing a seed", message: error.to_string() })?;
@@ -47,14 +47,14 @@ fn recover(config: &Config, directory: &Arc<Directory>) -> Result<Result<Driver,
     let mut files = DirectoryFiles::new(directory.clone());
     let open = || {
         let id = match config.id {
-            0 => Driver::id_in(&mut files)?.unwrap_or(ServerId::draw(random)),
+            0 => Endpoint::id_in(&mut files)?.unwrap_or(ServerId::draw(random)),
             id => ServerId(id),
         };
-        let driver = Driver::open(config.settings.clone(), Me { cluster, id }, &mut files, seed)?;
+        let endpoint = Endpoint::open(config.settings.clone(), Me { cluster, id }, &mut files, seed)?;
         // The server would overwrite the bad blocks. They have the only copy, and the disk may still give it some day.
-        match files.unreadable.take().filter(|_| driver.has_damage_alone()) {
+        match files.unreadable.take().filter(|_| endpoint.has_damage_alone()) {
             Some(error) => Err(endpoint::OpenError::Storage(error.into())),
-            None => Ok(driver),
+            None => Ok(endpoint),
         }
     };
     caught(open).map_err(|panic| OpenError::Refused { message: format!("opening the log {panic}") })

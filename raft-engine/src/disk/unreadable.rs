@@ -1,4 +1,4 @@
-//! Reads around blocks that the disk cannot read any more. They become zeros, like any other lost block. Checksums and marks
+//! Reads around blocks that the disk cannot read any more. They become zeros, like any other lost block. Checksums and stamps
 //! find those, and the log repairs them, so that a bad sector does not stop a server.
 
 use std::fs::File;

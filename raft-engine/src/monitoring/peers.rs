@@ -3,7 +3,7 @@
 use std::task::Waker;
 use std::time::Duration;
 
-use raft_proto::endpoint::Driver;
+use raft_proto::endpoint::Endpoint;
 use raft_proto::types::{ServerId, Time};
 
 use crate::os::clock::Clock;
@@ -31,18 +31,18 @@ pub(crate) struct PeerWatch {
 }
 
 impl PeerWatch {
-    /// The loop has made a turn.
-    pub(crate) fn update(&mut self, driver: &Driver, clock: &Clock) {
+    /// The loop has ended an iteration.
+    pub(crate) fn update(&mut self, endpoint: &Endpoint, clock: &Clock) {
         if self.wakers.is_empty() {
             return;
         }
         let now = clock.now();
         if now >= self.outdated_at {
             self.outdated_at = now + HEARD_INTERVAL;
-            self.status.heard = driver.heard_peers(now);
+            self.status.heard = endpoint.heard_peers(now);
         }
-        if !driver.dead_peers().eq(self.status.dead.iter().copied()) {
-            self.status.dead = driver.dead_peers().collect();
+        if !endpoint.dead_peers().eq(self.status.dead.iter().copied()) {
+            self.status.dead = endpoint.dead_peers().collect();
             self.wakers.iter().for_each(Waker::wake_by_ref);
         }
     }

@@ -1,8 +1,8 @@
 //! Resolves host names on threads, because the system's resolver may block for minutes. A thread starts with its first
 //! name. Numeric addresses do not need it.
 //!
-//! Without encryption, a stranger can name a host whose look-up takes as long as the stranger likes. So the names that
-//! strangers give have a thread of their own, and delay no member.
+//! Without encryption, an unknown peer can name a host whose look-up takes as long as the unknown peer likes. So the names that
+//! unknown peers give have a thread of their own, and delay no member.
 //!
 //! A look-up may take longer than its dial: five seconds, if one of two name servers is down. So it goes on when the dial
 //! has ended, and the last addresses of each name are kept for the next dials.
@@ -19,7 +19,7 @@ use crate::os::sys;
 
 /// The most addresses of one name that count.
 const MAX_ADDRESSES: usize = 8;
-/// The most names whose last addresses are kept: of members, and of strangers.
+/// The most names whose last addresses are kept: of members, and of unknown peers.
 const MAX_NAMES: usize = 256;
 
 /// The addresses of a name, in the order to try them; or why it has none.
@@ -35,12 +35,12 @@ type LookUp = Arc<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 pub(crate) struct Resolver {
     report: ReportResolved,
     look_up: LookUp,
-    /// For the names of members, and for those of strangers.
-    lanes: [Lane; 2],
+    /// For the names of members, and for those of unknown peers.
+    queues: [Queue; 2],
 }
 
 #[derive(Default)]
-struct Lane {
+struct Queue {
     shared: Arc<Shared>,
     is_started: bool,
 }
@@ -65,34 +65,34 @@ impl Resolver {
     }
 
     fn with(report: ReportResolved, look_up: LookUp) -> Self {
-        Self { report, look_up, lanes: Default::default() }
+        Self { report, look_up, queues: Default::default() }
     }
 
     /// Looks up `host:port`, and reports the result.
-    pub(crate) fn resolve(&mut self, connection: ConnectionId, address: String, is_of_stranger: bool) {
-        let lane = &mut self.lanes[usize::from(is_of_stranger)];
-        if !lane.is_started {
-            let (shared, report, look_up) = (lane.shared.clone(), self.report.clone(), self.look_up.clone());
+    pub(crate) fn resolve(&mut self, connection: ConnectionId, address: String, is_of_unknown_peer: bool) {
+        let queue = &mut self.queues[usize::from(is_of_unknown_peer)];
+        if !queue.is_started {
+            let (shared, report, look_up) = (queue.shared.clone(), self.report.clone(), self.look_up.clone());
             // The thread is not joined at a close: its lookup may take minutes, and uses nothing of the server.
             match sys::spawn("raft-resolve", move || shared.run(&*report, &*look_up)) {
-                Ok(_) => lane.is_started = true,
+                Ok(_) => queue.is_started = true,
                 Err(error) => return (self.report)((connection, Err(format!("starting raft-resolve: {error}")))),
             }
         }
-        lock(&lane.shared.state).names.push_back((connection, address));
-        lane.shared.changed.notify_one();
+        lock(&queue.shared.state).names.push_back((connection, address));
+        queue.shared.changed.notify_one();
     }
 
     /// What the last successful look-up of `host:port` found; nothing if there was none.
-    pub(crate) fn last(&self, address: &str, is_of_stranger: bool) -> Vec<SocketAddr> {
-        let state = lock(&self.lanes[usize::from(is_of_stranger)].shared.state);
+    pub(crate) fn last(&self, address: &str, is_of_unknown_peer: bool) -> Vec<SocketAddr> {
+        let state = lock(&self.queues[usize::from(is_of_unknown_peer)].shared.state);
         state.last.iter().find(|(name, _)| name == address).map(|(_, addresses)| addresses.clone()).unwrap_or_default()
     }
 
     /// Forgets a name whose addresses are not needed any more, unless its lookup has begun.
     pub(crate) fn cancel(&mut self, connection: ConnectionId) {
-        for lane in &self.lanes {
-            lock(&lane.shared.state).names.retain(|(waiting, _)| *waiting != connection);
+        for queue in &self.queues {
+            lock(&queue.shared.state).names.retain(|(waiting, _)| *waiting != connection);
         }
     }
 }
@@ -139,9 +139,9 @@ impl State {
 
 impl Drop for Resolver {
     fn drop(&mut self) {
-        for lane in &self.lanes {
-            lock(&lane.shared.state).is_closing = true;
-            lane.shared.changed.notify_one();
+        for queue in &self.queues {
+            lock(&queue.shared.state).is_closing = true;
+            queue.shared.changed.notify_one();
         }
     }
 }
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_of_strangers_delay_no_member() {
+    fn the_names_of_unknown_peers_delay_no_member() {
         let (reports, reported) = channel();
         let (release, released) = channel::<()>();
         let released = Mutex::new(released);
@@ -169,10 +169,10 @@ mod tests {
         let report = move |(connection, _): Resolved| reports.send(connection).unwrap();
         let mut resolver = Resolver::with(Arc::new(report), Arc::new(look_up));
         let next = || reported.recv_timeout(Duration::from_secs(30)).unwrap();
-        for (connection, address, is_of_stranger) in
+        for (connection, address, is_of_unknown_peer) in
             [(2, "slow:1", true), (4, "stranger:1", true), (6, "stranger:2", true), (8, "member:1", false)]
         {
-            resolver.resolve(ConnectionId(connection), address.into(), is_of_stranger);
+            resolver.resolve(ConnectionId(connection), address.into(), is_of_unknown_peer);
         }
         assert_eq!(next(), ConnectionId(8));
         resolver.cancel(ConnectionId(4));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_fill_no_memory_and_displace_no_member() {
+    fn unknown_peers_fill_no_memory_and_displace_no_member() {
         let (reports, reported) = channel();
         let look_up = |_: &str| Ok(vec![SocketAddr::from(([127, 0, 0, 1], 1))]);
         let report = move |_: Resolved| reports.send(()).unwrap();
@@ -216,7 +216,7 @@ mod tests {
         for _ in 0..MAX_NAMES + 2 {
             reported.recv_timeout(Duration::from_secs(30)).unwrap();
         }
-        let is_kept = |address: &str, is_of_stranger| !resolver.last(address, is_of_stranger).is_empty();
+        let is_kept = |address: &str, is_of_unknown_peer| !resolver.last(address, is_of_unknown_peer).is_empty();
         assert!(is_kept("member:1", false));
         assert!(!is_kept("stranger:0", true) && is_kept("stranger:1", true));
     }

@@ -1,12 +1,12 @@
 //! The open requests of the host, and where their answers go. The loop owns the table. A request enters it when the
 //! loop takes it from the queue, and leaves it once: with its answer, or to the dispatch. So every request is answered
-//! exactly once, even if the driver fails.
+//! exactly once, even if the endpoint fails.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_proto::apply::Completion;
-use raft_proto::endpoint::Ticket;
+use raft_proto::endpoint::RequestId;
 use raft_proto::types::{GroupId, Time};
 
 use super::budget::Charge;
@@ -34,7 +34,7 @@ pub(crate) struct OpenRequest {
     pub(crate) deadline: Time,
 }
 
-/// What a ticket stands for.
+/// What a request id stands for.
 pub(crate) enum Open {
     /// An entry that was proposed here, with the responders of all requests in it. `at` is when the loop took it.
     Entry { group: GroupId, responders: Responders, at: Time },
@@ -43,7 +43,7 @@ pub(crate) enum Open {
 }
 
 impl Open {
-    /// Ends everything that the ticket stands for in the same way.
+    /// Ends everything that the request id stands for in the same way.
     pub(crate) fn answer(self, completion: &Completion, stream: &mut Vec<Completion>) {
         match self {
             Self::Entry { responders, .. } => responders.end(stream, completion),
@@ -52,44 +52,44 @@ impl Open {
     }
 }
 
-/// The table of open requests. The lower half of a ticket is a place in the table. The upper half counts the requests,
-/// so that an answered ticket differs from the next one with the same place.
+/// The table of open requests. The lower half of a request id is a place in the table. The upper half counts the requests,
+/// so that an answered request id differs from the next one with the same place.
 #[derive(Default)]
 pub(crate) struct Requests {
-    slots: Vec<Option<(Ticket, Open)>>,
+    slots: Vec<Option<(RequestId, Open)>>,
     free: Vec<u32>,
-    /// The number of requests so far, modulo 2³¹: the driver uses the higher tickets itself.
+    /// The number of requests so far, modulo 2³¹: the endpoint uses the higher request ids itself.
     count: u32,
 }
 
 impl Requests {
     /// Adds a request.
-    pub(crate) fn insert(&mut self, request: Open) -> Ticket {
+    pub(crate) fn insert(&mut self, request: Open) -> RequestId {
         self.count = self.count.wrapping_add(1) & (u32::MAX >> 1);
         let place = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             u32::try_from(self.slots.len() - 1).expect("the queue's limit allows fewer requests")
         });
-        let ticket = Ticket(u64::from(self.count) << 32 | u64::from(place));
-        self.slots[place as usize] = Some((ticket, request));
-        ticket
+        let request_id = RequestId(u64::from(self.count) << 32 | u64::from(place));
+        self.slots[place as usize] = Some((request_id, request));
+        request_id
     }
 
-    /// Removes the request of a ticket.
+    /// Removes the request of a request id.
     ///
     /// # Panics
-    /// If it was removed before, because the driver answered twice.
-    pub(crate) fn take(&mut self, ticket: Ticket) -> Open {
-        let place = ticket.0 as u32;
-        let taken = self.slots.get_mut(place as usize).and_then(|slot| slot.take_if(|(open, _)| *open == ticket));
-        let (_, request) = taken.unwrap_or_else(|| panic!("{ticket:?} was answered twice"));
+    /// If it was removed before, because the endpoint answered twice.
+    pub(crate) fn take(&mut self, request_id: RequestId) -> Open {
+        let place = request_id.0 as u32;
+        let taken = self.slots.get_mut(place as usize).and_then(|slot| slot.take_if(|(open, _)| *open == request_id));
+        let (_, request) = taken.unwrap_or_else(|| panic!("{request_id:?} was answered twice"));
         self.free.push(place);
         request
     }
 
-    /// The driver tries an entry again, although it may have been applied.
-    pub(crate) fn note_repeated(&mut self, ticket: Ticket) {
-        if let Some(Some((_, Open::Entry { responders, .. }))) = self.slots.get_mut(ticket.0 as u32 as usize) {
+    /// The endpoint tries an entry again, although it may have been applied.
+    pub(crate) fn note_repeated(&mut self, request_id: RequestId) {
+        if let Some(Some((_, Open::Entry { responders, .. }))) = self.slots.get_mut(request_id.0 as u32 as usize) {
             responders.note_repeated();
         }
     }
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_valid_once_even_if_its_place_is_used_again() {
+    fn a_request_id_is_valid_once_even_if_its_place_is_used_again() {
         let mut requests = Requests::default();
         let first = requests.insert(request(7));
         assert_eq!(tag_of(&requests.take(first)), 7);
@@ -147,8 +147,8 @@ mod tests {
     #[test]
     fn a_drain_returns_all_open_requests() {
         let mut requests = Requests::default();
-        let tickets: Vec<_> = (0..5).map(|tag| requests.insert(request(tag))).collect();
-        requests.take(tickets[2]);
+        let request_ids: Vec<_> = (0..5).map(|tag| requests.insert(request(tag))).collect();
+        requests.take(request_ids[2]);
         assert_eq!(requests.drain().count(), 4);
         assert!(requests.is_empty());
     }

@@ -21,7 +21,7 @@ pub(crate) struct GroupCell {
     pub(crate) applied: AtomicU64,
     /// The last command that it has applied.
     pub(crate) applied_revision: AtomicU64,
-    /// Why the state machine stopped. The loop learns of it at its next turn.
+    /// Why the state machine stopped. The loop learns of it at its next iteration.
     pub(crate) failure: OnceLock<String>,
     /// The latest events.
     pub(crate) history: History,
@@ -47,11 +47,11 @@ impl GroupCell {
         lock(&self.status).clone()
     }
 
-    /// The published status, with what has changed since without a turn of the loop.
+    /// The published status, with what has changed since without an iteration of the loop.
     pub(crate) fn status_at(&self, now: Time) -> Option<GroupStatus> {
         let published = self.status()?;
         let mut status = GroupStatus::clone(&published);
-        // The loop learns at its next turn of applied entries and of a failure; the caller sees them at once.
+        // The loop learns at its next iteration of applied entries and of a failure; the caller sees them at once.
         status.applied = status.applied.max(self.applied.load(Ordering::Acquire));
         status.applied_revision = status.applied_revision.max(self.applied_revision.load(Ordering::Acquire));
         status.stopped = status.stopped.or_else(|| self.failure.get().cloned());

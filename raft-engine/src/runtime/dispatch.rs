@@ -25,7 +25,7 @@ use crate::machine::state_machine::SnapshotReader;
 use crate::machine::work_item::{WorkHandler, WorkItem};
 use crate::requests::proposal::Responders;
 
-/// Wake a sleeping loop once per this many applied bytes. Until then nothing waits for the news. The driver lets four times as many
+/// Wake a sleeping loop once per this many applied bytes. Until then nothing waits for the news. The endpoint lets four times as many
 /// be outstanding.
 const UNHEARD_BYTES: usize = 1 << 20;
 

@@ -1,8 +1,8 @@
-//! The event loop. One turn of it: sleep until something happens, take everything that happened, give it to the driver, and
-//! carry out the driver's effects. Any thread can run it; `ownership.rs` says which one does.
+//! The event loop. One iteration of it: sleep until something happens, take everything that happened, give it to the endpoint, and
+//! carry out the endpoint's effects. Any thread can run it; `ownership.rs` says which one does.
 //!
 //! Frames go to the system before the log write begins, so that the followers work while this server's disk does
-//! (dissertation §10.2.1). Both come before the state machines, which the same thread calls between two turns.
+//! (dissertation §10.2.1). Both come before the state machines, which the same thread calls between two iterations.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 use raft_proto::apply::{Completion, Unknown};
-use raft_proto::endpoint::{self, Driver, Effect, Event, NotApplied, Notice, Request, Ticket};
+use raft_proto::endpoint::{self, Effect, Endpoint, Event, NotApplied, Notice, Request, RequestId};
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time};
 
 use super::cell::GroupCell;
@@ -43,15 +43,15 @@ pub(crate) const LISTENER: Token = Token(1);
 /// Streams from here on.
 pub(crate) const FIRST_CONNECTION: usize = 8;
 
-/// Carrying out effects can cause new events at once (bytes were sent, a dial failed). They go to the driver in the same turn, at most
+/// Carrying out effects can cause new events at once (bytes were sent, a dial failed). They go to the endpoint in the same iteration, at most
 /// this many times.
 const ROUNDS: usize = 8;
-/// The bytes of host requests that one turn gives to the driver. Under overload most are refused, and the disk and the peers must not
+/// The bytes of host requests that one iteration gives to the endpoint. Under overload most are refused, and the disk and the peers must not
 /// wait for the refusals.
 const REQUEST_BYTES: usize = 2 << 20;
 /// If the dispatch could not do work for lack of a descriptor, it gets the work again after this time.
 const POSTPONED_FOR: Duration = Duration::from_millis(100);
-/// A loop that has not looked at its sockets for this time was held up. It looks again before the driver acts on timeouts:
+/// A loop that has not looked at its sockets for this time was held up. It looks again before the endpoint acts on timeouts:
 /// heartbeats may have come meanwhile.
 const HELD_UP_AFTER: Duration = Duration::from_millis(20);
 /// A log write of this many bytes takes longer than a change of threads. So another thread runs the loop meanwhile.
@@ -59,9 +59,9 @@ const LONG_WRITE_BYTES: usize = 192 << 10;
 /// The longest sleep: the system counts milliseconds in 32 bits.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
-/// The driver, and everything that carries out its effects.
+/// The endpoint, and everything that carries out its effects.
 pub(crate) struct EventLoop {
-    driver: Driver,
+    endpoint: Endpoint,
     clock: Clock,
     poll: Poll,
     polled: Events,
@@ -70,11 +70,11 @@ pub(crate) struct EventLoop {
     sockets: Sockets,
     disk: Disk,
     requests: Requests,
-    /// Taken from the inbox, and not given to the driver yet.
+    /// Taken from the inbox, and not given to the endpoint yet.
     inputs: VecDeque<(Input, usize)>,
     /// Empty: exchanged with the vector of the inbox.
     spare_inputs: Vec<(Input, usize)>,
-    /// Bytes that were given to the driver since the inbox was last told.
+    /// Bytes that were given to the endpoint since the inbox was last told.
     processed_bytes: usize,
     events: Vec<Event>,
     completed: Vec<Completed>,
@@ -86,11 +86,11 @@ pub(crate) struct EventLoop {
     sleeping: Vec<(Time, Arc<dyn Recipient>)>,
     /// When reads are late that wait for their state, by group.
     late_reads: BTreeMap<GroupId, Time>,
-    /// Threads whose deadline is over. The driver ends what it has at the end of the turn.
+    /// Threads whose deadline is over. The endpoint ends what it has at the end of the iteration.
     timed_out: Vec<Arc<Waiter>>,
     stream: Stream,
     cells: GroupMap<Arc<GroupCell>>,
-    /// Groups that the driver is starting, and the threads that wait for that.
+    /// Groups that the endpoint is starting, and the threads that wait for that.
     starting: Vec<(GroupId, StartAnswer)>,
     /// Groups whose status is to be published.
     changed: Vec<GroupId>,
@@ -98,7 +98,7 @@ pub(crate) struct EventLoop {
     crowded: BTreeSet<GroupId>,
     /// The queue refused a request, and the host waits for room.
     is_full: bool,
-    /// The last turn looked at the sockets.
+    /// The last iteration looked at the sockets.
     has_looked: bool,
     /// When the loop last looked at them.
     looked_at: Time,
@@ -223,9 +223,9 @@ fn end(mut event_loop: Box<EventLoop>, failure: Option<String>, shared: &Shared)
 }
 
 impl EventLoop {
-    /// The loop of an open driver, whose first effects are not carried out yet.
+    /// The loop of an open endpoint, whose first effects are not carried out yet.
     pub(crate) fn new(
-        driver: Driver,
+        endpoint: Endpoint,
         clock: Clock,
         poll: Poll,
         shared: Arc<Shared>,
@@ -234,7 +234,7 @@ impl EventLoop {
         disk: Disk,
     ) -> Self {
         Self {
-            driver,
+            endpoint,
             clock,
             poll,
             polled: Events::with_capacity(256),
@@ -266,10 +266,10 @@ impl EventLoop {
         }
     }
 
-    /// One turn.
+    /// One iteration.
     fn run(&mut self) -> io::Result<()> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            // Opening the driver queued disk work.
+            // Opening the endpoint queued disk work.
             self.drive();
             self.publish();
         }
@@ -282,7 +282,7 @@ impl EventLoop {
         self.timed_out.drain(..).for_each(|waiter| waiter.give_up());
         self.announce_room();
         self.publish();
-        lock(&self.shared.peers).update(&self.driver, &self.clock);
+        lock(&self.shared.peers).update(&self.endpoint, &self.clock);
         Ok(())
     }
 
@@ -297,12 +297,12 @@ impl EventLoop {
         }
     }
 
-    /// Lets the driver close its log. Only events of the disk count; requests that still come are refused at the end.
+    /// Lets the endpoint close its log. Only events of the disk count; requests that still come are refused at the end.
     fn close_log(&mut self) -> io::Result<()> {
         self.events.clear();
         self.sockets.stop_listening();
         self.disk.stop_filling();
-        while !self.driver.is_log_closed() {
+        while !self.endpoint.is_log_closed() {
             if let Some(write) = self.disk.take_write() {
                 let (id, result) = self.disk.written(write.carry_out());
                 self.events.push(Event::Disk { id, result });
@@ -332,14 +332,15 @@ impl EventLoop {
         let postponed = self.postponed.iter().map(|(at, _)| *at).min().unwrap_or(Time::NEVER);
         let sleeping = self.sleeping.iter().map(|(at, _)| *at).min().unwrap_or(Time::NEVER);
         let late_reads = self.late_reads.values().min().copied().unwrap_or(Time::NEVER);
-        let deadline = self.driver.deadline().min(self.sockets.deadline()).min(postponed).min(sleeping).min(late_reads);
+        let deadline =
+            self.endpoint.deadline().min(self.sockets.deadline()).min(postponed).min(sleeping).min(late_reads);
         let is_busy = deadline <= now || self.sockets.is_busy() || !self.events.is_empty() || !self.inputs.is_empty();
         let has_requests = !self.shared.inbox.may_sleep();
         let timeout = match is_busy || has_requests {
             true => Duration::ZERO,
             false => deadline.since(now).min(LONGEST_SLEEP),
         };
-        // Requests go out at once. The turn after that looks at the sockets.
+        // Requests go out at once. The iteration after that looks at the sockets.
         if has_requests && std::mem::replace(&mut self.has_looked, false) {
             self.polled.clear();
             return Ok(());
@@ -375,7 +376,7 @@ impl EventLoop {
         let late = self.late_reads.extract_if(.., |_, until| *until <= now);
         self.work.extend(late.map(|(group, _)| Work::EndLateReads { group }));
         self.sockets.tick(now, &mut self.events);
-        self.sockets.read(now, |id| self.driver.can_wait(id), &mut self.events);
+        self.sockets.read(now, |id| self.endpoint.can_wait(id), &mut self.events);
     }
 
     fn take_inputs(&mut self) {
@@ -413,8 +414,8 @@ impl EventLoop {
             }
             Input::Session { group, entry, responder, deadline } => {
                 let responders = Responders::one(responder);
-                let ticket = self.requests.insert(Open::Entry { group, responders, at: self.clock.now() });
-                self.events.push(Event::Propose { group, entries: vec![(ticket, entry)], deadline });
+                let request_id = self.requests.insert(Open::Entry { group, responders, at: self.clock.now() });
+                self.events.push(Event::Propose { group, entries: vec![(request_id, entry)], deadline });
             }
             Input::Request { open, request } => self.request(open, request),
             Input::Requests(requests) => requests.into_iter().for_each(|(open, request)| self.request(open, request)),
@@ -446,20 +447,20 @@ impl EventLoop {
 
     fn request(&mut self, open: OpenRequest, request: Request) {
         let group = open.group;
-        let ticket = self.requests.insert(Open::Request(open));
-        self.events.push(Event::Request { group, ticket, request });
+        let request_id = self.requests.insert(Open::Request(open));
+        self.events.push(Event::Request { group, request_id, request });
     }
 
     /// Takes the responders of an entry that was proposed here, and is committed now.
-    fn take_responders(&mut self, ticket: Ticket, now: Time) -> Responders {
-        match self.requests.take(ticket) {
+    fn take_responders(&mut self, request_id: RequestId, now: Time) -> Responders {
+        match self.requests.take(request_id) {
             Open::Entry { group, responders, at } => {
                 if let Some(cell) = self.cells.get(&group) {
                     cell.counters.commit.add(now.since(at), responders.len());
                 }
                 responders
             }
-            Open::Request(_) => panic!("{ticket:?} is not that of an entry"),
+            Open::Request(_) => panic!("{request_id:?} is not that of an entry"),
         }
     }
 
@@ -477,23 +478,23 @@ impl EventLoop {
         self.starting.push((group, answer));
     }
 
-    /// Gives the driver all events, and carries out its effects.
+    /// Gives the endpoint all events, and carries out its effects.
     fn drive(&mut self) {
         let (at, time) = self.clock.wall();
-        self.driver.set_wall_clock(at, time);
+        self.endpoint.set_wall_clock(at, time);
         for round in 0..ROUNDS {
             let mut now = self.clock.now();
-            // If polling fails, the next turn finds that, too.
+            // If polling fails, the next iteration finds that, too.
             let was_held_up = now.since(self.looked_at) > HELD_UP_AFTER && !self.is_closing;
             if was_held_up && self.look(Duration::ZERO).is_ok() {
                 self.take_polled();
                 now = self.clock.now();
             }
             for event in self.events.drain(..) {
-                self.driver.handle(now, event);
+                self.endpoint.handle(now, event);
             }
-            self.driver.flush(now);
-            let effects = self.driver.take_effects();
+            self.endpoint.flush(now);
+            let effects = self.endpoint.take_effects();
             if round > 0 && effects.is_empty() && !was_held_up {
                 break;
             }
@@ -513,30 +514,33 @@ impl EventLoop {
         for effect in effects {
             match effect {
                 Effect::Disk { id, work } => disk_work.push((id, work)),
-                Effect::Dial { connection, address, is_of_stranger } => {
-                    self.sockets.dial(connection, address, is_of_stranger, &mut self.events);
+                Effect::Dial { connection, address, is_of_unknown_peer } => {
+                    self.sockets.dial(connection, address, is_of_unknown_peer, &mut self.events);
                 }
                 Effect::Send { connection, frame } => self.sockets.send(connection, frame),
                 Effect::Close { connection } => self.sockets.close(connection),
-                Effect::Apply { group, entries, tickets } => {
+                Effect::Apply { group, entries, request_ids } => {
                     let now = self.clock.now();
-                    let proposed = tickets.into_iter().map(|(at, ticket)| (at, self.take_responders(ticket, now)));
+                    let proposed =
+                        request_ids.into_iter().map(|(at, request_id)| (at, self.take_responders(request_id, now)));
                     let proposed = proposed.collect();
                     self.work.push(Work::Apply { group, entries, proposed });
                 }
-                Effect::Complete { group, tickets, outcome } => {
+                Effect::Complete { group, request_ids, outcome } => {
                     if outcome == endpoint::Outcome::NotApplied(NotApplied::Overloaded) {
                         self.crowded.insert(group);
                     }
                     let completion = Completion::from(outcome);
-                    for ticket in tickets {
-                        self.requests.take(ticket).answer(&completion, self.stream.of(group));
+                    for request_id in request_ids {
+                        self.requests.take(request_id).answer(&completion, self.stream.of(group));
                     }
                 }
-                Effect::Repeating { tickets } => tickets.into_iter().for_each(|it| self.requests.note_repeated(it)),
-                Effect::ReadReady { ticket, after, .. } => match self.requests.take(ticket) {
+                Effect::Repeating { request_ids } => {
+                    request_ids.into_iter().for_each(|it| self.requests.note_repeated(it))
+                }
+                Effect::ReadReady { request_id, after, .. } => match self.requests.take(request_id) {
                     Open::Request(request) => self.work.push(Work::Read { request, after }),
-                    Open::Entry { .. } => panic!("{ticket:?} is not that of a read"),
+                    Open::Entry { .. } => panic!("{request_id:?} is not that of a read"),
                 },
                 Effect::EndReads { group, reason } => self.work.push(Work::EndReads { group, reason }),
                 Effect::BeginSnapshot { group, .. } => self.work.push(Work::BeginSnapshot { group }),
@@ -581,7 +585,7 @@ impl EventLoop {
             return;
         }
         let was_crowded = !self.crowded.is_empty();
-        self.crowded.retain(|&group| !self.driver.has_room(group));
+        self.crowded.retain(|&group| !self.endpoint.has_room(group));
         if !self.crowded.is_empty() {
             return;
         }
@@ -604,7 +608,7 @@ impl EventLoop {
         }
     }
 
-    /// The driver started a group, or refused to.
+    /// The endpoint started a group, or refused to.
     fn started(&mut self, group: GroupId, result: Result<(), String>) {
         let Some(place) = self.starting.iter().position(|(of, _)| *of == group) else { return };
         let (_, answer) = self.starting.swap_remove(place);
@@ -625,11 +629,11 @@ impl EventLoop {
 
     /// Publishes the statuses that have changed.
     fn publish(&mut self) {
-        self.driver.take_changed(&mut self.changed);
+        self.endpoint.take_changed(&mut self.changed);
         for &id in &self.changed {
             let Some(cell) = self.cells.get(&id) else { continue };
             cell.publish(|status| {
-                let is_started = self.driver.update_group_status(id, status);
+                let is_started = self.endpoint.update_group_status(id, status);
                 if !status.followers.is_empty() {
                     cell.counters.grown(self.clock.now(), status.last);
                 }
@@ -639,11 +643,11 @@ impl EventLoop {
         let mut published = lock(&self.shared.status);
         // This copies only if a reader still holds the last one.
         let published = Arc::make_mut(&mut published);
-        self.driver.update_server_status(&mut published.engine);
+        self.endpoint.update_server_status(&mut published.engine);
         published.accept_error = self.sockets.accept_error().map(str::to_owned);
     }
 
-    /// Ends all open requests: the server is closed, or stopped for a reason. Every request ends once, even if the driver failed.
+    /// Ends all open requests: the server is closed, or stopped for a reason. Every request ends once, even if the endpoint failed.
     fn finish(&mut self, stopped: Option<&str>) {
         let (rejection, refused, reason, not_applied) = match stopped {
             None => (Rejection::Closed, Refused::Closed, Unknown::Closed, NotApplied::Closed),
@@ -681,7 +685,7 @@ impl EventLoop {
         self.hand_out();
     }
 
-    /// Ends a request that never reached the driver: it is certainly not applied.
+    /// Ends a request that never reached the endpoint: it is certainly not applied.
     fn refuse(&mut self, input: Input, refused: &Refused, not_applied: &Completion) {
         match input {
             Input::Propose { group, entries, .. } => {

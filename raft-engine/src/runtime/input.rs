@@ -17,7 +17,7 @@ use crate::requests::table::OpenRequest;
 
 /// One thing for the loop to take.
 pub(crate) enum Input {
-    /// Commands, in as many entries as they need. The driver tries them again until the deadline, if there is one.
+    /// Commands, in as many entries as they need. The endpoint tries them again until the deadline, if there is one.
     /// Those of session objects are [persistent](Event::ProposePersistently).
     Propose { group: GroupId, entries: Vec<OpenEntry>, deadline: Option<Time>, is_persistent: bool },
     /// An entry that opens, renews or closes a session.
@@ -32,7 +32,7 @@ pub(crate) enum Input {
     ReadWaits(GroupId, Time),
     /// A group to start, with its state machine.
     Start(Box<Start>),
-    /// A report of the dispatch to the driver.
+    /// A report of the dispatch to the endpoint.
     Event(Event),
     /// A log write that ended after another thread had acquired the event loop.
     Written(Written),

@@ -1,7 +1,7 @@
 //! The threads of a server, and the queues between them.
 //!
-//! Host threads put requests into a bounded queue. A turn of the event loop takes them together with what arrived from sockets
-//! and disk, gives all of it to the driver, and carries out the effects. The dispatch calls the state machines, on threads of the
+//! Host threads put requests into a bounded queue. An iteration of the event loop takes them together with what arrived from sockets
+//! and disk, gives all of it to the endpoint, and carries out the effects. The dispatch calls the state machines, on threads of the
 //! host or on one of the engine, and passes on the completions.
 //!
 //! The code here moves bytes and decides nothing. It must never know what a term, a vote or a quorum is for.

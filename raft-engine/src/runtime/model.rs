@@ -326,15 +326,15 @@ fn one_thread_owns_the_loop_and_none_loses_it() {
         let ownership = Arc::new(Ownership::new(0));
         let run = |ownership: &Ownership<u32>| {
             let mut runs = 0;
-            while let Some(turn) = ownership.acquire() {
-                let mut held = Some(turn);
-                while let Some(turn) = held {
+            while let Some(iteration) = ownership.acquire() {
+                let mut held = Some(iteration);
+                while let Some(iteration) = held {
                     runs += 1;
-                    if turn == 2 {
+                    if iteration == 2 {
                         ownership.end();
                         return runs;
                     }
-                    ownership.release(turn + 1, Blocking::Write);
+                    ownership.release(iteration + 1, Blocking::Write);
                     held = ownership.acquire_again(Blocking::Write, Duration::ZERO);
                 }
             }
@@ -356,9 +356,9 @@ fn the_watching_thread_acquires_a_free_loop() {
         let host = {
             let (ownership, called) = (ownership.clone(), called.clone());
             thread::spawn(move || {
-                let Some(turn) = ownership.acquire() else { return };
-                ownership.release(turn, Blocking::Call);
-                // A callback that returns only when another thread has run a turn.
+                let Some(iteration) = ownership.acquire() else { return };
+                ownership.release(iteration, Blocking::Call);
+                // A callback that returns only when another thread has run an iteration.
                 let mut is_over = called.0.lock().unwrap();
                 while !*is_over {
                     is_over = called.1.wait(is_over).unwrap();
@@ -378,16 +378,16 @@ fn the_watching_thread_acquires_a_free_loop() {
 
 /// The disk and the host are slow at the same time.
 #[test]
-fn the_third_thread_takes_a_turn_when_two_wait() {
+fn the_third_thread_takes_an_iteration_when_two_wait() {
     model(|| {
         let ownership = Arc::new(Ownership::new(()));
         let run = Arc::new((Mutex::new(false), Condvar::new()));
         let waiting = |rest| {
             let (ownership, run) = (ownership.clone(), run.clone());
             thread::spawn(move || {
-                let Some(turn) = ownership.acquire() else { return };
-                ownership.release(turn, rest);
-                // This ends only when the third thread has run a turn.
+                let Some(iteration) = ownership.acquire() else { return };
+                ownership.release(iteration, rest);
+                // This ends only when the third thread has run an iteration.
                 let mut is_over = run.0.lock().unwrap();
                 while !*is_over {
                     is_over = run.1.wait(is_over).unwrap();

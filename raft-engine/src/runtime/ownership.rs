@@ -1,6 +1,6 @@
 //! Which thread owns the event loop of a server.
 //!
-//! Three threads take part. One owns the loop, and runs one turn of it after the other. Between two turns it writes to the
+//! Three threads take part. One owns the loop, and runs one iteration of it after the other. Between two iterations it writes to the
 //! log and calls the host. Both may block for long. So it releases the loop before, and acquires it again afterwards.
 //! Another thread watches. If the loop stays free for too long, the watching thread acquires it, and the two have changed
 //! places. So heartbeats and elections never wait for a host or a disk, and a fast host costs no change of threads.

@@ -1,4 +1,4 @@
-//! Answers to operators that only the real server has: events, metrics and settings. The driver has admitted the operator,
+//! Answers to operators that only the real server has: events, metrics and settings. The endpoint has admitted the operator,
 //! and limits what is sent.
 
 use raft_proto::endpoint::{OperatorAnswer, Question};

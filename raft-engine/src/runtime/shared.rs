@@ -112,7 +112,7 @@ impl Shared {
         }
     }
 
-    /// The server's status at the end of the loop's last turn.
+    /// The server's status at the end of the loop's last iteration.
     pub(crate) fn server_status(&self) -> ServerStatus {
         let mut status = ServerStatus::clone(&lock(&self.status));
         status.is_closed = self.is_closed.load(Ordering::Acquire);

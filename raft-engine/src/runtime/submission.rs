@@ -42,7 +42,7 @@ struct State<T> {
     last_of: BTreeMap<u64, usize>,
     /// The cost of all requests that the loop has not processed.
     bytes: usize,
-    /// An item waits for which the loop must not sleep. Quiet reports can wait for the next turn.
+    /// An item waits for which the loop must not sleep. Quiet reports can wait for the next iteration.
     is_urgent: bool,
     /// The loop found nothing urgent, and sleeps in its poll or is about to.
     is_asleep: bool,

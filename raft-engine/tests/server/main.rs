@@ -18,7 +18,7 @@ mod refusals;
 mod results;
 mod security;
 mod stories;
-mod strangers;
+mod unknown_peers;
 mod watch;
 mod work_items;
 

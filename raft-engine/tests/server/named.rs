@@ -120,7 +120,7 @@ fn a_server_with_damage_beyond_repair_is_replaced_once() {
 }
 
 #[test]
-fn servers_that_have_set_their_files_aside_form_no_group() {
+fn servers_that_have_quarantined_their_files_form_no_group() {
     let places = Places::new(39, Some(&generate_secret().unwrap()), "loopback");
     places.found().iter().for_each(|(_, server)| server.close().unwrap());
     ["a", "b", "c"].iter().for_each(|directory| places.damage_manifest(directory));

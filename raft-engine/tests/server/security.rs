@@ -23,7 +23,7 @@ fn has_notice(node: &Node, text: &str) {
 }
 
 /// Opens another server that wants to join the group, with these settings in place of those of the cluster.
-fn stranger(cluster: &Cluster, id: u64, settings: &[(&str, &str)]) -> Node {
+fn unknown_peer(cluster: &Cluster, id: u64, settings: &[(&str, &str)]) -> Node {
     let mut node = Node {
         id,
         directory: cluster._root.path().join(format!("stranger-{id}")),
@@ -50,11 +50,11 @@ fn only_holders_of_the_secret_are_let_in() {
     connected(&cluster);
     let member = &cluster.nodes[0];
 
-    let mut other = stranger(&cluster, 4, &[("secret", &generate_secret().unwrap())]);
+    let mut other = unknown_peer(&cluster, 4, &[("secret", &generate_secret().unwrap())]);
     has_notice(&other, "the certificate comes from another secret");
     has_notice(member, "refused a connection from 127.0.0.1");
     other.stop();
-    let mut plain = stranger(&cluster, 5, &[]);
+    let mut plain = unknown_peer(&cluster, 5, &[]);
     has_notice(&plain, "the peer speaks TLS");
     has_notice(member, "it does not speak TLS");
     plain.stop();
@@ -62,7 +62,7 @@ fn only_holders_of_the_secret_are_let_in() {
         assert!(refused.seen.items().is_empty());
         assert!(cluster.nodes.iter().all(|node| node.server().status().engine.connected_peers.len() == 2));
     }
-    let mut joining = stranger(&cluster, 6, &[("secret", &secret)]);
+    let mut joining = unknown_peer(&cluster, 6, &[("secret", &secret)]);
     until("the new member", || !joining.server().status().engine.connected_peers.is_empty());
     joining.stop();
 }

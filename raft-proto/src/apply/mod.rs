@@ -150,7 +150,7 @@ impl<R> Applier<R> {
             None => {
                 // A state of the host's own that has later commands has passed this verdict before.
                 let check = digest_entry.as_ref().filter(|it| it.last_revision >= self.included).and_then(digest_check);
-                let divergence = check.and_then(|check| self.sessions.judge(&check, self.me).err());
+                let divergence = check.and_then(|check| self.sessions.check_state(&check, self.me).err());
                 // A verdict is the last of its batch, and takes no revision.
                 self.reached.advance(admitted.reached(last - u64::from(divergence.is_some())));
                 self.over = self.over.or(divergence.is_some().then_some(Over::Stopped));

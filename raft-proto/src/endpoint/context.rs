@@ -1,7 +1,7 @@
 //! What a part of a group may touch while it handles one event: the time, the settings, the log, the peers, the
-//! effects, and the group's Raft core.
+//! effects, and the group's Raft instance.
 //!
-//! The driver makes a [`Context`] for one group and one event. The parts of the group (`group/`) know nothing else of
+//! The endpoint makes a [`Context`] for one group and one event. The parts of the group (`group/`) know nothing else of
 //! the server, and nothing of each other.
 
 use std::fmt::Display;
@@ -14,8 +14,8 @@ use super::log::Log;
 use super::multi::campaigns::Campaigns;
 use super::notices::{About, Topic};
 use super::peers::Peers;
-use super::requests::attempts::Attempts;
-use super::requests::outcome::{CoreRefusal, NotApplied, Outcome, Ticket};
+use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
+use super::requests::retries::Retries;
 use super::settings::Settings;
 use crate::raft::{self, Raft};
 use crate::storage::Record;
@@ -108,9 +108,9 @@ impl Machine {
     }
 }
 
-/// The Raft core of a group, and what several parts of the group must know.
+/// What the parts of a group have in common: its Raft instance, and what several of them must know.
 #[derive(Debug)]
-pub(super) struct Core {
+pub(super) struct Common {
     pub(super) id: GroupId,
     /// `None` until entry 1 is durable. Kept when the group stops, for its status.
     pub(super) formed: Option<Box<Formed>>,
@@ -120,10 +120,10 @@ pub(super) struct Core {
     pub(super) left_out: Option<String>,
     pub(super) machine: Machine,
     pub(super) contact: LeaderContact,
-    pub(super) attempts: Attempts,
+    pub(super) retries: Retries,
 }
 
-impl Core {
+impl Common {
     pub(super) fn new(id: GroupId, formed: Option<Formed>) -> Self {
         Self {
             id,
@@ -132,7 +132,7 @@ impl Core {
             left_out: None,
             machine: Machine::default(),
             contact: LeaderContact::default(),
-            attempts: Attempts::default(),
+            retries: Retries::default(),
         }
     }
 
@@ -141,12 +141,12 @@ impl Core {
         self.formed.as_deref().filter(|_| self.stopped.is_none())
     }
 
-    /// The Raft core, unless the group stopped.
+    /// Raft, unless the group stopped.
     pub(super) fn raft(&self) -> Option<&Raft> {
         self.active().map(|formed| &formed.raft)
     }
 
-    /// The leader that the core knows of.
+    /// The leader that Raft knows of.
     pub(super) fn leader(&self) -> Option<ServerId> {
         self.raft()?.leader()
     }
@@ -170,7 +170,7 @@ impl Core {
         }
     }
 
-    /// Runs a step of the Raft core: the only way to change it. A panic means that an invariant is broken. The group
+    /// Runs a step of Raft: the only way to change it. A panic means that an invariant is broken. The group
     /// then stops where it is, and nothing more of it reaches the disk or a peer.
     pub(super) fn run<R>(&mut self, step: impl FnOnce(&mut Raft) -> R) -> Option<R> {
         if self.stopped.is_some() {
@@ -183,7 +183,7 @@ impl Core {
                 Some(result)
             }
             Err(panic) => {
-                self.stopped = Some(format!("an invariant of the core is broken: {}", panic_message(&*panic)));
+                self.stopped = Some(format!("an invariant of Raft is broken: {}", panic_message(&*panic)));
                 None
             }
         }
@@ -212,10 +212,10 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// What a part of the group with this core may touch now.
-    pub(super) fn context<'a>(&'a mut self, now: Time, core: &'a mut Core) -> Context<'a> {
+    /// What a part of the group with this state may touch now.
+    pub(super) fn context<'a>(&'a mut self, now: Time, common: &'a mut Common) -> Context<'a> {
         let Self { now: _, wall_clock, server, settings, random, log, peers, campaigns, effects, counts } = self;
-        if let Some(formed) = &mut core.formed {
+        if let Some(formed) = &mut common.formed {
             formed.raft.set_wall_clock(wall_clock.0, wall_clock.1);
         }
         Context {
@@ -224,7 +224,7 @@ impl Shared {
             server,
             settings,
             random,
-            core,
+            common,
             log,
             peers,
             campaigns,
@@ -262,7 +262,7 @@ pub(super) struct Context<'a> {
     pub(super) server: &'a ServerState,
     pub(super) settings: &'a Settings,
     pub(super) random: &'a mut fastrand::Rng,
-    pub(super) core: &'a mut Core,
+    pub(super) common: &'a mut Common,
     pub(super) log: &'a mut Log,
     pub(super) peers: &'a mut Peers,
     pub(super) campaigns: &'a mut Campaigns,
@@ -273,7 +273,7 @@ pub(super) struct Context<'a> {
 impl Context<'_> {
     /// The group's id.
     pub(super) fn id(&self) -> GroupId {
-        self.core.id
+        self.common.id
     }
 
     /// The revision at which a group begins that this server forms now.
@@ -293,10 +293,10 @@ impl Context<'_> {
         if self.server.is_closed {
             return Err(NotApplied::Closed);
         }
-        if !self.server.is_running() || self.core.stopped.is_some() {
+        if !self.server.is_running() || self.common.stopped.is_some() {
             return Err(NotApplied::Stopped);
         }
-        self.core.formed.as_ref().map(|_| ()).ok_or(NotApplied::Forming)
+        self.common.formed.as_ref().map(|_| ()).ok_or(NotApplied::Forming)
     }
 
     /// Why this server takes no requests that need its disk, if it takes others.
@@ -309,67 +309,67 @@ impl Context<'_> {
         if !self.log.storage.has_room() {
             return Some(NotApplied::DiskFull);
         }
-        self.core.machine.is_far_behind.then_some(NotApplied::Overloaded)
+        self.common.machine.is_far_behind.then_some(NotApplied::Overloaded)
     }
 
     /// Whether this server was removed from the group before it got the command with this revision.
     pub(super) fn will_never_apply(&self, revision: Revision) -> bool {
-        let is_removed = self.core.raft().is_some_and(|raft| raft.removed().is_some());
-        is_removed && revision > self.core.machine.given.last_revision
+        let is_removed = self.common.raft().is_some_and(|raft| raft.removed().is_some());
+        is_removed && revision > self.common.machine.given.last_revision
     }
 
-    /// Asks the core for something that it may refuse.
-    pub(super) fn ask<R, E: CoreRefusal>(
+    /// Asks Raft for something that it may refuse.
+    pub(super) fn ask<R, E: RaftRefusal>(
         &mut self,
         step: impl FnOnce(&mut Raft) -> Result<R, E>,
     ) -> Result<R, NotApplied> {
-        let answer = self.core.run(|raft| step(raft).map_err(|refusal| refusal.reason(raft.leader())));
+        let answer = self.common.run(|raft| step(raft).map_err(|refusal| refusal.reason(raft.leader())));
         answer.unwrap_or(Err(NotApplied::Stopped))
     }
 
     /// Ends requests, except those that are tried again.
-    pub(super) fn complete(&mut self, tickets: impl IntoIterator<Item = Ticket>, outcome: Outcome) {
-        let tickets = tickets.into_iter().collect();
-        let ended = self.core.attempts.failed(self.now, self.settings, tickets, outcome);
-        ended.into_iter().for_each(|(tickets, outcome)| self.end(tickets, outcome));
-        let tickets = self.core.attempts.take_repeated();
-        if !tickets.is_empty() {
-            self.effects.push(Effect::Repeating { tickets });
+    pub(super) fn complete(&mut self, request_ids: impl IntoIterator<Item = RequestId>, outcome: Outcome) {
+        let request_ids = request_ids.into_iter().collect();
+        let ended = self.common.retries.failed(self.now, self.settings, request_ids, outcome);
+        ended.into_iter().for_each(|(request_ids, outcome)| self.end(request_ids, outcome));
+        let request_ids = self.common.retries.take_repeated();
+        if !request_ids.is_empty() {
+            self.effects.push(Effect::Repeating { request_ids });
         }
     }
 
     /// Ends requests for good.
-    pub(super) fn end(&mut self, tickets: Vec<Ticket>, outcome: Outcome) {
-        if !tickets.is_empty() {
-            self.effects.push(Effect::Complete { group: self.core.id, tickets, outcome });
+    pub(super) fn end(&mut self, request_ids: Vec<RequestId>, outcome: Outcome) {
+        if !request_ids.is_empty() {
+            self.effects.push(Effect::Complete { group: self.common.id, request_ids, outcome });
         }
     }
 
     /// Ends requests whose deadline has come.
     pub(super) fn end_late_requests(&mut self) {
-        for (ticket, outcome) in self.core.attempts.take_late(self.now) {
-            self.end(vec![ticket], outcome);
+        for (request_id, outcome) in self.common.retries.take_late(self.now) {
+            self.end(vec![request_id], outcome);
         }
     }
 
     /// The state machine answers a read once it has applied this.
-    pub(super) fn read_ready(&mut self, ticket: Ticket, after: ReadPoint) {
-        if self.core.attempts.succeeded(ticket) {
-            self.effects.push(Effect::ReadReady { group: self.core.id, ticket, after });
+    pub(super) fn read_ready(&mut self, request_id: RequestId, after: ReadPoint) {
+        if self.common.retries.succeeded(request_id) {
+            self.effects.push(Effect::ReadReady { group: self.common.id, request_id, after });
         }
     }
 
     /// Ends requests that were certainly not applied.
-    pub(super) fn refuse(&mut self, tickets: impl IntoIterator<Item = Ticket>, reason: NotApplied) {
+    pub(super) fn refuse(&mut self, request_ids: impl IntoIterator<Item = RequestId>, reason: NotApplied) {
         // To try again would never help.
-        let is_removed = self.core.raft().is_some_and(|raft| raft.removed().is_some());
+        let is_removed = self.common.raft().is_some_and(|raft| raft.removed().is_some());
         let reason = match reason {
             NotApplied::NotLeader { .. } if is_removed => NotApplied::Removed,
             // A vote needs room, too. In a group whose disks are all full, this is why it has no leader.
             NotApplied::NotLeader { leader: None } if !self.log.storage.has_room() => NotApplied::DiskFull,
             reason => reason,
         };
-        self.complete(tickets, Outcome::NotApplied(reason));
+        self.complete(request_ids, Outcome::NotApplied(reason));
     }
 
     // ---- notices ----
@@ -381,21 +381,21 @@ impl Context<'_> {
     /// Tells the host why this server and another one cannot be in the group together, unless it hears of this too often.
     pub(super) fn notice_refusal(&mut self, from: ServerId, reason: impl Display) {
         let about = self.peers.about(from);
-        if let Some(reason) = self.peers.notices.tell(self.now, about, Topic::OtherGroup(self.core.id), reason) {
-            let group = Some(self.core.id);
+        if let Some(reason) = self.peers.notices.tell(self.now, about, Topic::OtherGroup(self.common.id), reason) {
+            let group = Some(self.common.id);
             self.notice(Notice::Refused { group, peer: Some(from), identity: None, reason });
         }
     }
 
     /// Warns the host. The message gets the group's id in front.
     pub(super) fn warn(&mut self, message: impl Display) {
-        let message = format!("group {}: {message}", self.core.id);
-        self.notice(Notice::Warning { group: Some(self.core.id), message });
+        let message = format!("group {}: {message}", self.common.id);
+        self.notice(Notice::Warning { group: Some(self.common.id), message });
     }
 
     /// Warns the host of a server, as [`Context::warn`], unless it hears of this too often.
     pub(super) fn warn_about(&mut self, server: ServerId, topic: Topic, message: impl Display) {
-        let (about, group) = (self.peers.about(server), self.core.id);
+        let (about, group) = (self.peers.about(server), self.common.id);
         let message = self.peers.notices.tell(self.now, about, topic, format_args!("group {group}: {message}"));
         message.into_iter().for_each(|message| self.notice(Notice::Warning { group: Some(group), message }));
     }
@@ -412,15 +412,15 @@ impl Context<'_> {
     /// Sends a message of this group to a peer. Like any message on a network, it may be lost. Returns false if it was
     /// not sent.
     pub(super) fn send(&mut self, to: ServerId, message: &PeerMessage) -> bool {
-        let lineage = self.core.active().map(|formed| formed.lineage);
-        let identity = self.core.identity_of(to);
-        self.core.stopped.is_none() && self.peers.send(self.core.id, lineage, (to, identity), message)
+        let lineage = self.common.active().map(|formed| formed.lineage);
+        let identity = self.common.identity_of(to);
+        self.common.stopped.is_none() && self.peers.send(self.common.id, lineage, (to, identity), message)
     }
 
     /// Sends a message of this group on this connection. Returns false if it was not sent.
     pub(super) fn send_on(&mut self, connection: ConnectionId, message: &PeerMessage) -> bool {
-        let lineage = self.core.active().map(|formed| formed.lineage);
-        self.peers.send_on(connection, self.core.id, lineage, message)
+        let lineage = self.common.active().map(|formed| formed.lineage);
+        self.peers.send_on(connection, self.common.id, lineage, message)
     }
 
     /// Closes a connection from this side.
@@ -439,16 +439,16 @@ impl Context<'_> {
     /// Learns the addresses of the group's members. Of a server that was removed, the group knows only where it once was,
     /// and another group may know better.
     pub(super) fn know_members(&mut self) {
-        let Some(raft) = self.core.raft() else { return };
+        let Some(raft) = self.common.raft() else { return };
         let (configuration, mut addresses) = (raft.configuration().clone(), raft.known_addresses());
         addresses.retain(|id, _| configuration.member(*id).is_some() || self.peers.address_of(*id).is_none());
         addresses.iter().for_each(|(&id, address)| self.know_peer(id, address));
     }
 
-    /// Runs a step of the core that may send entries. The core learns how much room the connections have.
+    /// Runs a step of Raft that may send entries. Raft learns how much room the connections have.
     pub(super) fn replicate<R>(&mut self, step: impl FnOnce(&mut Raft) -> R) -> Option<R> {
-        let (id, peers) = (self.core.id, &mut *self.peers);
-        self.core.run(|raft| {
+        let (id, peers) = (self.common.id, &mut *self.peers);
+        self.common.run(|raft| {
             raft.set_rooms(|to| peers.room(to, id));
             let done = step(raft);
             for (to, left, waits) in raft.rooms() {

@@ -29,7 +29,7 @@ pub struct RareCounts {
     pub relocations: u64,
     /// Leadership transfers that spread the leaders over the servers.
     pub leaders_balanced: u64,
-    /// Turns after which a leader rested.
+    /// Iterations after which a leader rested.
     pub rests: u64,
     /// Snapshots whose transfer continued where an earlier one had ended.
     pub snapshots_resumed: u64,

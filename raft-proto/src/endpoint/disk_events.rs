@@ -1,12 +1,12 @@
 //! What storage reports, and the group that it concerns.
 
-use super::Driver;
+use super::Endpoint;
 use super::context::Shared;
 use super::log::ReadPurpose;
 use crate::storage::{RecordNumber, StorageEvent};
 use crate::types::{GroupId, Lack, Time};
 
-impl Driver {
+impl Endpoint {
     pub(super) fn on_storage_events(&mut self, now: Time) {
         for event in self.shared.log.storage.take_events() {
             match event {
@@ -84,7 +84,7 @@ impl Driver {
                     Lack::Memory => "the kernel has memory for the log again",
                 }),
                 StorageEvent::Room { has_room } => {
-                    // Each group learns it when the turn ends.
+                    // Each group learns it when the iteration ends.
                     self.groups.ids().into_iter().for_each(|id| self.groups.touch(id));
                     self.shared.warn(match has_room {
                         true => "the log can grow again",
@@ -131,9 +131,9 @@ impl Driver {
                 group.bootstrap.formed(&mut cx);
             }
         }
-        for (id, mark) in durable.marks {
+        for (id, write_id) in durable.write_ids {
             if let Some((_, cx)) = self.enter(now, id) {
-                cx.core.run(|raft| raft.persisted(now, mark));
+                cx.common.run(|raft| raft.persisted(now, write_id));
             }
         }
         for id in durable.snapshots {

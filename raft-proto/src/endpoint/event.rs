@@ -1,4 +1,4 @@
-//! What happens to a server, and what it wants done: the whole interface between the driver and the I/O layer (`raft-engine`
+//! What happens to a server, and what it wants done: the whole interface between the endpoint and the I/O layer (`raft-engine`
 //! or `raft-sim`).
 //!
 //! To add a request of a host to a group, begin here: a variant of [`Request`], and of [`super::Outcome`] if it ends in
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::requests::outcome::{NotApplied, Outcome, Ticket};
+use super::requests::outcome::{NotApplied, Outcome, RequestId};
 use crate::apply::Stop;
 use crate::transport::{Frame, OperatorAnswer};
 use crate::types::{
@@ -19,7 +19,7 @@ use crate::types::{
     Revision, Role, ServerId, SnapshotMeta, SnapshotSection, StateDigest, Subject, Term, Time, is_plain,
 };
 
-/// One connection to or from a peer. The driver gives even numbers to connections that it dials; the I/O layer gives
+/// One connection to or from a peer. The endpoint gives even numbers to connections that it dials; the I/O layer gives
 /// odd ones to those that it accepts. No number is used twice while the server is open.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConnectionId(pub u64);
@@ -98,7 +98,7 @@ pub enum StartHow {
     },
 }
 
-/// What a host asks of a group. Each request ends exactly once, under its ticket.
+/// What a host asks of a group. Each request ends exactly once, under its request id.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
@@ -168,19 +168,19 @@ pub enum Event {
     /// The system took this many bytes of the frames given to this connection.
     Sent { connection: ConnectionId, bytes: usize },
     /// A connection ended, or a dial failed; `refused` if the peer's system said that no process listens there. Said
-    /// once for each connection that the driver did not close itself.
+    /// once for each connection that the endpoint did not close itself.
     Closed { connection: ConnectionId, refused: bool },
     /// The host starts a group. `applied` is the last command that its own durable state already includes, or 0.
     StartGroup { group: GroupId, how: StartHow, applied: Revision },
-    /// The host proposes entries, at any server of the group. Each ends under its own ticket, whatever it holds. With a
+    /// The host proposes entries, at any server of the group. Each ends under its own request id, whatever it holds. With a
     /// `deadline`, they are tried again until then if that is safe, and end then at the latest, unless the state machine has
     /// them. No entry is applied for the first time after one that this process proposed later, however either of them ends.
-    Propose { group: GroupId, entries: Vec<(Ticket, NewEntry)>, deadline: Option<Time> },
+    Propose { group: GroupId, entries: Vec<(RequestId, NewEntry)>, deadline: Option<Time> },
     /// The same for a session object, which limits the bytes of its commands itself. They also wait while too much else waits,
     /// and for a disk that is full or stalled.
-    ProposePersistently { group: GroupId, entries: Vec<(Ticket, NewEntry)>, deadline: Time },
+    ProposePersistently { group: GroupId, entries: Vec<(RequestId, NewEntry)>, deadline: Time },
     /// The host asks for something else.
-    Request { group: GroupId, ticket: Ticket, request: Request },
+    Request { group: GroupId, request_id: RequestId, request: Request },
     /// The state machine did something.
     Report { group: GroupId, report: Report },
     /// The answer to [`Effect::Ask`].
@@ -195,26 +195,26 @@ pub enum Event {
 pub enum Effect {
     /// Submit this work to the disk.
     Disk { id: DiskWorkId, work: DiskWork },
-    /// Open a connection to `address` (`host:port`). `is_of_stranger`: a server gave it that no group names.
-    Dial { connection: ConnectionId, address: String, is_of_stranger: bool },
+    /// Open a connection to `address` (`host:port`). `is_of_unknown_peer`: a server gave it that no group names.
+    Dial { connection: ConnectionId, address: String, is_of_unknown_peer: bool },
     /// Send a frame. Frames of one connection stay in order.
     Send { connection: ConnectionId, frame: Frame },
     /// Close a connection once everything given to it is sent.
     Close { connection: ConnectionId },
-    /// Apply committed entries ([`crate::apply`]), in log order. `tickets` names the entries that were proposed here, by
+    /// Apply committed entries ([`crate::apply`]), in log order. `request_ids` names the entries that were proposed here, by
     /// position in `entries`, ascending. The applier ends them.
     ///
     /// If the host said at the start that its state is ahead, the entries may begin before that: the sessions need
     /// them, and the state machine does not. A digest request or a verdict is always the last of its batch. After it,
     /// the I/O layer says [`Report::Digested`], or [`Report::Stopped`] if the replica differs.
-    Apply { group: GroupId, entries: Vec<Entry>, tickets: Vec<(u32, Ticket)> },
+    Apply { group: GroupId, entries: Vec<Entry>, request_ids: Vec<(u32, RequestId)> },
     /// These requests ended.
-    Complete { group: GroupId, tickets: Vec<Ticket>, outcome: Outcome },
+    Complete { group: GroupId, request_ids: Vec<RequestId>, outcome: Outcome },
     /// These entries of [`Event::ProposePersistently`] are tried again, although an attempt may have been applied. If their
     /// session turns out to have expired, they must not be proposed in another one.
-    Repeating { tickets: Vec<Ticket> },
+    Repeating { request_ids: Vec<RequestId> },
     /// Answer the read from the state machine once this is applied.
-    ReadReady { group: GroupId, ticket: Ticket, after: ReadPoint },
+    ReadReady { group: GroupId, request_id: RequestId, after: ReadPoint },
     /// End the reads that wait until something is applied, after everything handed to the state machine is: nothing more
     /// comes for now.
     EndReads { group: GroupId, reason: NotApplied },

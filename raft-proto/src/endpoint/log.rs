@@ -1,14 +1,14 @@
 //! The server's log: storage, and what must happen when a record is durable.
 //!
 //! All groups write to one log. Storage numbers the records in it, and says through which number everything is durable.
-//! This module remembers what waits for which record: a mark of a core, a group's entry 1, a snapshot.
+//! This module remembers what waits for which record: a write id of a Raft instance, a group's entry 1, a snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::requests::outcome::NotApplied;
 use super::settings::Settings;
-use crate::raft::Mark;
+use crate::raft::WriteId;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
 use crate::types::{Entry, GroupId, GroupMap, Index, Lineage, ServerId, SnapshotMeta, Time};
 
@@ -37,8 +37,8 @@ pub(super) enum ReadPurpose {
 pub(super) struct Durable {
     /// Groups whose entry 1 is durable.
     pub(super) formed: Vec<GroupId>,
-    /// The last mark of each core.
-    pub(super) marks: BTreeMap<GroupId, Mark>,
+    /// The last write id of each Raft instance.
+    pub(super) write_ids: BTreeMap<GroupId, WriteId>,
     /// Groups whose own snapshot is recorded in the log.
     pub(super) snapshots: Vec<GroupId>,
 }
@@ -55,8 +55,8 @@ struct Commit {
 /// The log of a server.
 pub(super) struct Log {
     pub(super) storage: Storage,
-    /// Marks of cores, ascending by record.
-    marks: VecDeque<(RecordNumber, GroupId, Mark)>,
+    /// Write ids of Raft instances, ascending by record.
+    write_ids: VecDeque<(RecordNumber, GroupId, WriteId)>,
     forming: Vec<(RecordNumber, GroupId)>,
     snapshots: Vec<(RecordNumber, GroupId)>,
     commits: GroupMap<Commit>,
@@ -81,7 +81,7 @@ impl Log {
     pub(super) fn new(storage: Storage) -> Self {
         Self {
             storage,
-            marks: VecDeque::new(),
+            write_ids: VecDeque::new(),
             forming: Vec::new(),
             snapshots: Vec::new(),
             commits: GroupMap::default(),
@@ -99,10 +99,10 @@ impl Log {
 
     // ---- writing ----
 
-    /// Appends a record of a core. The core learns when `mark` is durable.
-    pub(super) fn persist(&mut self, group: GroupId, mark: Mark, record: Record) {
+    /// Appends a record of a Raft instance. Raft learns when `write_id` is durable.
+    pub(super) fn persist(&mut self, group: GroupId, write_id: WriteId, record: Record) {
         let number = self.storage.append(record);
-        self.marks.push_back((number, group, mark));
+        self.write_ids.push_back((number, group, write_id));
     }
 
     /// Appends what forms a group. The group runs once it is durable. A crash may lose entry 1 alone, and then the group is
@@ -186,11 +186,11 @@ impl Log {
         let is_durable = |(record, _): &mut (RecordNumber, GroupId)| *record <= through;
         let formed = self.forming.extract_if(.., is_durable).map(|(_, group)| group).collect();
         let snapshots = self.snapshots.extract_if(.., is_durable).map(|(_, group)| group).collect();
-        let mut marks = BTreeMap::new();
-        while let Some((_, group, mark)) = self.marks.pop_front_if(|(record, ..)| *record <= through) {
-            marks.insert(group, mark);
+        let mut write_ids = BTreeMap::new();
+        while let Some((_, group, write_id)) = self.write_ids.pop_front_if(|(record, ..)| *record <= through) {
+            write_ids.insert(group, write_id);
         }
-        Durable { formed, marks, snapshots }
+        Durable { formed, write_ids, snapshots }
     }
 
     /// How long a write takes.

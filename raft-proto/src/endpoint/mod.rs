@@ -1,10 +1,10 @@
 //! One whole server as a state machine: events in, effects out.
 //!
 //! The real server and the simulator run this same state machine. They move bytes and decide nothing; they are *the I/O
-//! layer*. Nothing here waits, and time is an argument. A *turn* is any number of [`Driver::handle`] and one
-//! [`Driver::flush`]; then the I/O layer carries out the effects, in order.
+//! layer*. Nothing here waits, and time is an argument. An *iteration* is any number of [`Endpoint::handle`] and one
+//! [`Endpoint::flush`]; then the I/O layer carries out the effects, in order.
 //!
-//! This module takes an event, finds the group that it concerns, ends a turn, and names the next deadline. The rest:
+//! This module takes an event, finds the group that it concerns, ends an iteration, and names the next deadline. The rest:
 //!
 //! | module | holds |
 //! |---|---|
@@ -22,12 +22,12 @@
 //! | `operators` | what operators may ask of a running server, over the network |
 //! | `offline` | inspecting a closed data directory, and recovering a lost quorum |
 //!
-//! Below the driver lie `raft` (the core: Raft for one group), `storage` (which bytes go where on disk) and `transport` (which
-//! bytes go to which peer). Only the driver knows all three; they do not know each other. Beside them lies `apply`: the
+//! Below the endpoint lie `raft` (Raft for one group), `storage` (which bytes go where on disk) and `transport` (which
+//! bytes go to which peer). Only the endpoint knows all three; they do not know each other. Beside them lies `apply`: the
 //! I/O layer keeps an applier for each group, which decides what becomes of committed entries.
 //!
-//! Architecture invariant: a message of the core leaves only by the core's own effect, which it gives once everything
-//! that the message relies on is durable. The driver never delays such a message, nor sends one early.
+//! Architecture invariant: a message of Raft leaves only by Raft's own effect, which it gives once everything
+//! that the message relies on is durable. The endpoint never delays such a message, nor sends one early.
 
 mod bootstrap;
 mod budgets;
@@ -61,12 +61,12 @@ pub use self::event::{
     ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Question, Report, Request, StartHow,
 };
 pub use self::notices::{About, NoticeLimit, Topic};
-pub use self::observe::{Observed, ObservedEntry, answer_challenge, core_messages, frame_of};
+pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
 pub use self::offline::{
     DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, admit_group, check_directory,
     inspect,
 };
-pub use self::requests::outcome::{NotApplied, Outcome, Ticket, Unknown};
+pub use self::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 pub use self::settings::{Founder, Settings};
 pub use crate::storage::is_file_of_log;
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
@@ -95,7 +95,7 @@ use crate::types::{GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
 /// turn.
 const SHARE_BYTES: usize = 256 << 10;
 
-/// The end of a turn takes so many groups through all its steps, and then the next ones. They stay in the processor's cache
+/// The end of an iteration takes so many groups through all its steps, and then the next ones. They stay in the processor's cache
 /// meanwhile. All of them still share one log write, and one write to each connection.
 const GROUPS_AT_ONCE: usize = 16;
 
@@ -119,7 +119,7 @@ impl OpenError {
 }
 
 /// One server.
-pub struct Driver {
+pub struct Endpoint {
     shared: Shared,
     groups: Groups,
     /// Groups that the data directory holds, and that the host has not started.
@@ -143,7 +143,7 @@ pub struct Driver {
     is_settled: bool,
 }
 
-impl Driver {
+impl Endpoint {
     /// Opens a data directory, or makes a new one, and queues the disk work that makes durable what recovery kept.
     /// `seed` is 32 fresh random bytes, from which the identity, nonces and timeouts come. The same seed and events
     /// give the same effects.
@@ -234,14 +234,14 @@ impl Driver {
         self.warnings.push(warning);
     }
 
-    /// The wall clock showed `time` at the moment `at`. Call this before each turn. The clock decides only the first revision of a
+    /// The wall clock showed `time` at the moment `at`. Call this before each iteration. The clock decides only the first revision of a
     /// new group, and the wall time of
     /// commands.
     pub fn set_wall_clock(&mut self, at: Time, time: WallTime) {
         self.shared.wall_clock = (at, time);
     }
 
-    /// Takes one event. Effects gather until [`Driver::flush`].
+    /// Takes one event. Effects gather until [`Endpoint::flush`].
     pub fn handle(&mut self, now: Time, event: Event) {
         let was_settled = std::mem::replace(&mut self.is_settled, false);
         self.shared.now = now;
@@ -274,9 +274,9 @@ impl Driver {
             Event::ProposePersistently { group, entries, deadline } => {
                 self.propose(now, group, entries, Some(deadline), true);
             }
-            Event::Request { group, ticket, request } => match self.enter(now, group) {
-                Some((group, mut cx)) => group.request(&mut cx, ticket, request),
-                None => self.refuse(group, vec![ticket]),
+            Event::Request { group, request_id, request } => match self.enter(now, group) {
+                Some((group, mut cx)) => group.request(&mut cx, request_id, request),
+                None => self.refuse(group, vec![request_id]),
             },
             Event::Report { group, report } => {
                 if let Some((group, mut cx)) = self.enter(now, group) {
@@ -290,7 +290,7 @@ impl Driver {
         }
     }
 
-    /// Ends a turn: acts on deadlines that have passed, sends what has gathered, and begins a log write if one may
+    /// Ends an iteration: acts on deadlines that have passed, sends what has gathered, and begins a log write if one may
     /// begin. Frames come before the write, so that peers work while this disk does. Groups to which nothing happened,
     /// and whose time has not come, cost nothing.
     pub fn flush(&mut self, now: Time) {
@@ -351,7 +351,7 @@ impl Driver {
         self.for_each(now, ids, Group::flush);
         for &id in ids {
             let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { continue };
-            match group.forwarding.is_idle() && !cx.core.attempts.are_refused() {
+            match group.forwarding.is_idle() && !cx.common.retries.are_refused() {
                 true => self.forwarding.remove(&id),
                 false => self.forwarding.insert(id),
             };
@@ -375,8 +375,8 @@ impl Driver {
     fn share_room(&mut self, now: Time) {
         for to in self.shared.peers.count_room_anew() {
             while let Some((id, room)) = self.shared.peers.next_in_queue(to) {
-                // Looking at a group calls for another turn. Do not do so if nothing can come of it.
-                let raft = self.groups.get(id).and_then(|slot| slot.core.raft());
+                // Looking at a group calls for another iteration. Do not do so if nothing can come of it.
+                let raft = self.groups.get(id).and_then(|slot| slot.common.raft());
                 if raft.is_some_and(|raft| raft.is_fetching(to)) {
                     break;
                 }
@@ -399,7 +399,7 @@ impl Driver {
         self.groups.take_changed(changed);
     }
 
-    /// When [`Driver::flush`] must be called at the latest, even if nothing happens.
+    /// When [`Endpoint::flush`] must be called at the latest, even if nothing happens.
     pub fn deadline(&self) -> Time {
         let Shared { server, log, peers, campaigns, .. } = &self.shared;
         if !server.is_running() {
@@ -441,21 +441,21 @@ impl Driver {
         &mut self,
         now: Time,
         id: GroupId,
-        entries: Vec<(Ticket, NewEntry)>,
+        entries: Vec<(RequestId, NewEntry)>,
         deadline: Option<Time>,
         is_persistent: bool,
     ) {
         match self.enter(now, id) {
             Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline, is_persistent),
-            None => self.refuse(id, entries.into_iter().map(|(ticket, _)| ticket).collect()),
+            None => self.refuse(id, entries.into_iter().map(|(request_id, _)| request_id).collect()),
         }
     }
 
     /// Ends requests to a group that is not started here.
-    fn refuse(&mut self, group: GroupId, tickets: Vec<Ticket>) {
-        if !tickets.is_empty() {
+    fn refuse(&mut self, group: GroupId, request_ids: Vec<RequestId>) {
+        if !request_ids.is_empty() {
             let outcome = Outcome::NotApplied(NotApplied::Closed);
-            self.shared.effects.push(Effect::Complete { group, tickets, outcome });
+            self.shared.effects.push(Effect::Complete { group, request_ids, outcome });
         }
     }
 
@@ -480,7 +480,7 @@ impl Driver {
     }
 
     /// Whether the log of a closed server is closed too: it records where it ends, or cannot. Until then, the I/O layer
-    /// continues with [`Event::Disk`] and [`Driver::flush`].
+    /// continues with [`Event::Disk`] and [`Endpoint::flush`].
     pub fn is_log_closed(&self) -> bool {
         self.shared.log.storage.is_closed()
     }

@@ -2,7 +2,7 @@
 //!
 //! A peer can give cause as often as it likes, and choose the words. So the limit does not look at the text: each topic has
 //! one pause for each peer, which doubles while there is new cause. Causes within the pause are only counted. The notice after
-//! it names their number. Strangers have one pause together, and take nothing from servers that a group or the host names.
+//! it names their number. Unknown peers have one pause together, and take nothing from servers that a group or the host names.
 //!
 //! The real server has one limit here and one for its sockets. Neither is asked about news of a group, or about this
 //! server's own disk and credentials: the host always hears of those.
@@ -17,7 +17,7 @@ use crate::types::{GroupId, ServerId, Time};
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause. After so long without any cause, pauses begin anew with the shortest one.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
-/// The most pauses. Beyond that, further peers count as strangers.
+/// The most pauses. Beyond that, further peers count as unknown peers.
 const MAX_PAUSES: usize = 1 << 10;
 
 /// Which peer a notice is about.
@@ -28,7 +28,7 @@ pub enum About {
     /// The server at an address that a group or the host names. Its id is not known yet.
     Address(String),
     /// Any other program.
-    Stranger,
+    UnknownPeer,
 }
 
 /// What a notice is about.
@@ -97,7 +97,7 @@ impl NoticeLimit {
         if self.pauses.len() >= MAX_PAUSES && !self.pauses.contains_key(&key) {
             self.pauses.retain(|_, pause| !pause.is_over(now));
             if self.pauses.len() >= MAX_PAUSES {
-                key.0 = About::Stranger;
+                key.0 = About::UnknownPeer;
             }
         }
         let pause = self.pauses.entry(key).or_default();
@@ -152,7 +152,7 @@ mod tests {
         let mut limit = NoticeLimit::default();
         let mut tell = |seconds| {
             let now = Time(0) + Duration::from_secs(seconds);
-            limit.tell(now, About::Stranger, Topic::Refusal, "refused")
+            limit.tell(now, About::UnknownPeer, Topic::Refusal, "refused")
         };
         assert_eq!([tell(0), tell(0), tell(0)], [Some("refused".into()), None, None]);
         assert_eq!(tell(1), Some("refused (2 similar notices were left out before)".into()));

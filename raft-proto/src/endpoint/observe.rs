@@ -1,11 +1,11 @@
-//! What the simulator reads from a driver after every step. Reading is cheap, and changes nothing.
+//! What the simulator reads from an endpoint after every step. Reading is cheap, and changes nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Driver;
+use super::Endpoint;
 use super::context::Formed;
 use super::counts::{ForwardCounts, RareCounts};
 use super::event::ConnectionId;
@@ -39,7 +39,7 @@ pub struct Observed {
     pub log_time: LogTime,
     /// The last entry whose present copy is on the server's own disk.
     pub durable: Index,
-    /// The core knows the terms of this entry and of all later ones.
+    /// Raft knows the terms of this entry and of all later ones.
     pub base: Position,
     /// How often entries were removed from the end of the log.
     pub truncations: u64,
@@ -71,7 +71,7 @@ impl From<&Entry> for ObservedEntry {
     }
 }
 
-impl Driver {
+impl Endpoint {
     /// How often rare things happened.
     pub fn observe_rare(&self) -> RareCounts {
         self.shared.counts.rare
@@ -84,27 +84,27 @@ impl Driver {
 
     /// Whether this server does not vote now, because of a promise to a leader.
     pub fn observe_promise(&self, id: GroupId, now: Time) -> bool {
-        let raft = self.groups.get(id).and_then(|slot| slot.core.raft());
+        let raft = self.groups.get(id).and_then(|slot| slot.common.raft());
         raft.is_some_and(|raft| raft.has_promised(now))
     }
 
     /// When this server campaigns unless it hears from a leader; `None` if it leads, or may not campaign.
     pub fn observe_election_timer(&self, id: GroupId) -> Option<Time> {
-        let raft = self.groups.get(id)?.core.raft()?;
+        let raft = self.groups.get(id)?.common.raft()?;
         (!raft.is_leader() && raft.may_campaign()).then(|| raft.deadline())
     }
 
     /// The state of a group, even if it has stopped. `None` before it is formed.
     pub fn observe(&self, id: GroupId) -> Option<Observed> {
-        let (core, raft) = (&self.groups.get(id)?.core, &self.formed(id)?.raft);
+        let (common, raft) = (&self.groups.get(id)?.common, &self.formed(id)?.raft);
         Some(Observed {
-            role: core.role(),
+            role: common.role(),
             term: raft.hard_state().term,
             vote: raft.hard_state().vote,
             leader: raft.leader(),
             commit: raft.commit_index(),
             delivered: raft.delivered_index(),
-            applied: core.machine.applied.index,
+            applied: common.machine.applied.index,
             last: raft.last(),
             log_time: raft.last_log_time(),
             durable: raft.durable_index(),
@@ -112,7 +112,7 @@ impl Driver {
             truncations: raft.truncations(),
             uncommitted_bytes: raft.uncommitted_bytes(),
             cached_bytes: raft.cache_bytes(),
-            is_stopped: core.stopped.is_some(),
+            is_stopped: common.stopped.is_some(),
         })
     }
 
@@ -155,11 +155,11 @@ impl Driver {
     }
 
     fn formed(&self, id: GroupId) -> Option<&Formed> {
-        self.groups.get(id)?.core.formed.as_deref()
+        self.groups.get(id)?.common.formed.as_deref()
     }
 }
 
-/// A recorded frame as a stranger sends it to a server with this incarnation, if it listens on this connection: a Confirm
+/// A recorded frame as an unknown peer sends it to a server with this incarnation, if it listens on this connection: a Confirm
 /// answers the server's challenge.
 pub fn answer_challenge(to: Incarnation, connection: ConnectionId, recorded: Bytes) -> Bytes {
     transport::forge_confirm(recorded, challenge(to, connection))
@@ -170,8 +170,8 @@ pub fn frame_of(group: GroupId, message: &Message) -> Frame {
     transport::frame_of(group, &PeerMessage::Raft(message.clone()))
 }
 
-/// The messages of cores in a frame, if it has only whole ones. Such a frame depends on no other: it may be lost,
+/// The messages of Raft instances in a frame, if it has only whole ones. Such a frame depends on no other: it may be lost,
 /// duplicated, delayed or reordered. It has several messages if it carries the heartbeats of several groups.
-pub fn core_messages(frame: &Frame) -> Vec<(GroupId, Message)> {
-    transport::core_messages(frame)
+pub fn raft_messages(frame: &Frame) -> Vec<(GroupId, Message)> {
+    transport::raft_messages(frame)
 }

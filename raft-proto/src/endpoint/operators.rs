@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Driver;
+use super::Endpoint;
 use super::event::{ConnectionId, Effect, Question, Request};
 use super::notices::{About, Topic};
-use super::requests::outcome::{NotApplied, Outcome, Ticket};
+use super::requests::outcome::{NotApplied, Outcome, RequestId};
 use crate::transport::{
     Greeted, Greeting, OperatorAnswer, OperatorConnection, OperatorRequest, Refusal, RefusalKind, Violation,
 };
@@ -57,15 +57,15 @@ pub(super) struct Operators {
     /// Connections to a server that talks to no peer, and until when their first frame must come.
     greetings: BTreeMap<ConnectionId, (Greeting, Time)>,
     /// The requests that groups work on, and where their answers go.
-    open: BTreeMap<Ticket, ConnectionId>,
+    open: BTreeMap<RequestId, ConnectionId>,
     /// How many requests groups were given.
     requests: u64,
     /// When the server began to make its recovered log durable.
-    first_turn_at: Option<Time>,
+    first_iteration_at: Option<Time>,
 }
 
 impl Operators {
-    /// When [`Driver::serve_operators`] must be called next.
+    /// When [`Endpoint::serve_operators`] must be called next.
     pub(super) fn deadline(&self) -> Time {
         let greetings = self.greetings.values().map(|(_, until)| *until);
         self.operators.values().map(Operator::deadline).chain(greetings).min().unwrap_or(Time::NEVER)
@@ -115,32 +115,32 @@ impl Operators {
     }
 
     /// Names a request that a group will end. `None` if there are too many.
-    fn begin(&mut self, id: ConnectionId) -> Option<Ticket> {
+    fn begin(&mut self, id: ConnectionId) -> Option<RequestId> {
         if self.open.len() >= MAX_REQUESTS {
             return None;
         }
         self.requests += 1;
-        let ticket = Ticket::of_operator(self.requests);
-        self.open.insert(ticket, id);
-        Some(ticket)
+        let request_id = RequestId::of_operator(self.requests);
+        self.open.insert(request_id, id);
+        Some(request_id)
     }
 
-    /// Takes the ends of operators' requests out of the effects. The I/O layer does not know their tickets.
+    /// Takes the ends of operators' requests out of the effects. The I/O layer does not know their request ids.
     fn take_ended(&mut self, effects: &mut Vec<Effect>) -> Vec<(ConnectionId, GroupId, Outcome)> {
         let mut ended = Vec::new();
         if self.open.is_empty() {
             return ended;
         }
         effects.retain_mut(|effect| {
-            let Effect::Complete { group, tickets, outcome } = effect else { return true };
-            tickets.retain(|ticket| match self.open.remove(ticket) {
+            let Effect::Complete { group, request_ids, outcome } = effect else { return true };
+            request_ids.retain(|request_id| match self.open.remove(request_id) {
                 Some(id) => {
                     ended.push((id, *group, outcome.clone()));
                     false
                 }
                 None => true,
             });
-            !tickets.is_empty()
+            !request_ids.is_empty()
         });
         ended
     }
@@ -174,12 +174,12 @@ fn question_of(request: &OperatorRequest) -> Option<Question> {
     }
 }
 
-impl Driver {
+impl Endpoint {
     /// A connection was accepted while this server takes no part in its groups. If that will last, the first frame decides
     /// whether the dialler is an operator. Every other connection is closed.
     pub(super) fn on_accepted_while_out(&mut self, now: Time, id: ConnectionId, authenticated: Option<Subject>) {
         let (server, effects) = (&self.shared.server, &mut self.shared.effects);
-        let has_lasted = self.operators.first_turn_at.is_some_and(|at| now.since(at) >= LONG_RECOVERY);
+        let has_lasted = self.operators.first_iteration_at.is_some_and(|at| now.since(at) >= LONG_RECOVERY);
         let will_last = server.stopped.is_some() || !self.shared.log.storage.has_room() || has_lasted;
         if server.is_closed || !will_last || matches!(authenticated, Some(Subject::Server(_) | Subject::Named(_))) {
             return effects.push(Effect::Close { connection: id });
@@ -230,7 +230,7 @@ impl Driver {
         self.operators.closed(id);
         self.shared.effects.push(Effect::Close { connection: id });
         let text = format_args!("the connection of an operator broke the protocol and was closed: {violation}");
-        self.shared.warn_about(now, About::Stranger, Topic::Violation, text);
+        self.shared.warn_about(now, About::UnknownPeer, Topic::Violation, text);
     }
 
     fn on_operator_request(&mut self, now: Time, id: ConnectionId, group: GroupId, request: OperatorRequest) {
@@ -246,9 +246,9 @@ impl Driver {
             match request_to_group(request) {
                 None => OperatorAnswer::GroupStatus(Box::new(status)),
                 Some(request) => match self.operators.begin(id) {
-                    Some(ticket) => {
+                    Some(request_id) => {
                         if let Some((group, mut cx)) = self.enter(now, group) {
-                            group.request(&mut cx, ticket, request);
+                            group.request(&mut cx, request_id, request);
                         }
                         return;
                     }
@@ -278,10 +278,10 @@ impl Driver {
         OperatorAnswer::ServerStatus { server: self.server_status(), groups, next: ids.next() }
     }
 
-    /// At the end of a turn: answers the requests that groups have ended, and ends connections that are idle. All end
+    /// At the end of an iteration: answers the requests that groups have ended, and ends connections that are idle. All end
     /// when the server is closed.
     pub(super) fn serve_operators(&mut self, now: Time) {
-        self.operators.first_turn_at.get_or_insert(now);
+        self.operators.first_iteration_at.get_or_insert(now);
         for (id, group, outcome) in self.operators.take_ended(&mut self.shared.effects) {
             let answer = self.with_address(outcome);
             self.operators.answer(now, id, group, answer, &mut self.shared.effects);

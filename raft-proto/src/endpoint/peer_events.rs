@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::Driver;
+use super::Endpoint;
 use super::bootstrap::entry_one::lineage_of;
 use super::bootstrap::replacement;
 use super::bootstrap::stages::Bootstrap;
@@ -19,7 +19,7 @@ use crate::raft;
 use crate::transport::{ConnectionEvent, Local, Peer, PeerMessage, Purpose};
 use crate::types::{GroupId, Incarnation, Lineage, Message, ServerId, Subject, Time};
 
-impl Driver {
+impl Endpoint {
     // ---- connections ----
 
     /// What this server says of itself in a handshake.
@@ -33,7 +33,7 @@ impl Driver {
     /// names it, or that among the founders.
     fn own_address(&self) -> Option<String> {
         let own = self.shared.server.me.id;
-        let named = |slot: &Slot| match (&slot.group.bootstrap, &slot.core.formed) {
+        let named = |slot: &Slot| match (&slot.group.bootstrap, &slot.common.formed) {
             (Bootstrap::Forming(forming), _) => {
                 let own = forming.members.iter().find(|member| member.id == own);
                 own.map(|member| member.address.clone())
@@ -66,7 +66,7 @@ impl Driver {
             self.shared.peers.begin_heartbeats();
         }
         for peer in self.shared.peers.check_presence(now, &self.shared.settings) {
-            let concerned = self.groups.ids_where(|slot| slot.core.identity_of(peer).is_some());
+            let concerned = self.groups.ids_where(|slot| slot.common.identity_of(peer).is_some());
             concerned.into_iter().for_each(|id| self.groups.touch(id));
         }
     }
@@ -92,7 +92,7 @@ impl Driver {
         self.shared.peers.can_wait(id)
     }
 
-    /// Takes bytes that arrived. Returns whether the end of the turn has nothing to do because of them.
+    /// Takes bytes that arrived. Returns whether the end of the iteration has nothing to do because of them.
     pub(super) fn on_received(&mut self, now: Time, id: ConnectionId, bytes: Bytes) -> bool {
         if self.on_operator_bytes(now, id, &bytes) {
             return false;
@@ -103,11 +103,11 @@ impl Driver {
             is_settled = false;
             self.hear_part(now, &peer);
         }
-        let leads = |peer| self.groups.iter().any(|slot| slot.core.leader() == Some(peer));
+        let leads = |peer| self.groups.iter().any(|slot| slot.common.leader() == Some(peer));
         for greedy in self.shared.peers.greedy(id, leads) {
             is_settled = false;
             let text = "closed a connection of a server that no group names: it made this server hold too much memory";
-            self.shared.warn_about(now, About::Stranger, Topic::Violation, text);
+            self.shared.warn_about(now, About::UnknownPeer, Topic::Violation, text);
             self.shared.peers.close(greedy, &mut self.shared.effects);
             self.on_closed(now, greedy, false);
         }
@@ -132,7 +132,7 @@ impl Driver {
         }
     }
 
-    /// Returns whether all events were messages after which the end of the turn has nothing to do.
+    /// Returns whether all events were messages after which the end of the iteration has nothing to do.
     fn on_connection_events(&mut self, now: Time, id: ConnectionId, events: Vec<ConnectionEvent>) -> bool {
         let mut is_settled = !events.is_empty();
         let sender = self.shared.peers.peer_at(id).cloned();
@@ -185,7 +185,7 @@ impl Driver {
             let (identity, incarnation) = (peer.identity, peer.incarnation);
             shared.log.storage.append(crate::storage::Record::PeerIncarnation { identity, incarnation });
         }
-        let is_member = self.groups.iter().any(|slot| slot.core.identity_of(peer.id).is_some());
+        let is_member = self.groups.iter().any(|slot| slot.common.identity_of(peer.id).is_some());
         let seed = || shared.random.u64(..);
         match shared.peers.established(now, id, peer, is_member, seed, &mut shared.effects) {
             Established::ForMessages { has_restarted } => {
@@ -216,7 +216,8 @@ impl Driver {
     /// A later incarnation of a connected member was refused. While one of its groups has no leader, the members ask each other for
     /// votes all the time. Then an election timeout of silence shows that the earlier one is gone.
     fn on_newcomer(&mut self, now: Time, peer: &Peer) {
-        let needs = |slot: &Slot| slot.core.leader().is_none() && slot.core.identity_of(peer.id) == Some(peer.identity);
+        let needs =
+            |slot: &Slot| slot.common.leader().is_none() && slot.common.identity_of(peer.id) == Some(peer.identity);
         let timeout = self.groups.iter().any(needs).then_some(self.shared.settings.election_timeout);
         self.shared.peers.on_newcomer(now, peer, timeout);
     }
@@ -232,10 +233,10 @@ impl Driver {
 
     /// A part of a long message has arrived from a peer. What the peer says to other groups waits behind it, too.
     fn hear_part(&mut self, now: Time, peer: &Peer) {
-        let waits = |slot: &Slot| !slot.is_resting() && slot.core.identity_of(peer.id) == Some(peer.identity);
+        let waits = |slot: &Slot| !slot.is_resting() && slot.common.identity_of(peer.id) == Some(peer.identity);
         for id in self.groups.ids_where(waits) {
             if let Some((_, cx)) = self.enter(now, id) {
-                cx.core.run(|raft| raft.hear_part(now, peer.id));
+                cx.common.run(|raft| raft.hear_part(now, peer.id));
             }
         }
     }
@@ -244,7 +245,7 @@ impl Driver {
 
     /// A peer no longer sends to this server. If it leads a group, learns whether its process died.
     fn check_leader(&mut self, now: Time, peer: ServerId, incarnation: Incarnation) {
-        let is_leader = self.groups.iter().any(|slot| slot.core.leader() == Some(peer));
+        let is_leader = self.groups.iter().any(|slot| slot.common.leader() == Some(peer));
         if self.shared.server.takes_part() && is_leader {
             self.shared.peers.check_process(now, peer, incarnation, &mut self.shared.effects);
         }
@@ -252,11 +253,11 @@ impl Driver {
 
     /// The process of a peer died: the groups that it led elect another leader.
     fn suspect(&mut self, now: Time, peer: ServerId) {
-        let led = self.groups.ids_where(|slot| slot.core.leader() == Some(peer));
+        let led = self.groups.ids_where(|slot| slot.common.leader() == Some(peer));
         let spread = self.shared.peers.campaign_spread(self.shared.log.sync_time(), led.len());
         for id in led {
             if let Some((_, cx)) = self.enter(now, id) {
-                let is_suspected = cx.core.run(|raft| raft.leader_died(now, peer, spread));
+                let is_suspected = cx.common.run(|raft| raft.leader_died(now, peer, spread));
                 cx.counts.suspicions += u64::from(is_suspected == Some(true));
             }
         }
@@ -264,7 +265,7 @@ impl Driver {
 
     // ---- messages ----
 
-    /// Takes a message of a peer. Returns whether the end of the turn has nothing to do because of it.
+    /// Takes a message of a peer. Returns whether the end of the iteration has nothing to do because of it.
     fn on_message(
         &mut self,
         now: Time,
@@ -273,7 +274,7 @@ impl Driver {
         id: GroupId,
         message: PeerMessage,
     ) -> bool {
-        let own = self.groups.get(id).and_then(|slot| slot.core.active()).map(|formed| formed.lineage);
+        let own = self.groups.get(id).and_then(|slot| slot.common.active()).map(|formed| formed.lineage);
         let named = match message {
             PeerMessage::Lineage(lineage) => Some(lineage),
             PeerMessage::Introduce { formed: lineage, .. } | PeerMessage::PlaceRequest { lineage } => {
@@ -292,7 +293,7 @@ impl Driver {
             PeerMessage::HeartbeatReplies(rows) => {
                 let sent_at = rows
                     .first()
-                    .and_then(|row| self.groups.get(row.group)?.core.raft()?.round_sent_at(row.term, row.round));
+                    .and_then(|row| self.groups.get(row.group)?.common.raft()?.round_sent_at(row.term, row.round));
                 if let Some(sent_at) = sent_at {
                     self.shared.peers.note_round_trip(peer.id, now.since(sent_at));
                 }
@@ -304,7 +305,7 @@ impl Driver {
             PeerMessage::ServerHeartbeat(heartbeat) => {
                 self.shared.peers.on_heartbeat(connection, &heartbeat);
                 for (id, _) in heartbeat.idle {
-                    if self.groups.get(id).is_some_and(|slot| slot.core.identity_of(peer.id) == Some(peer.identity)) {
+                    if self.groups.get(id).is_some_and(|slot| slot.common.identity_of(peer.id) == Some(peer.identity)) {
                         self.groups.touch(id);
                     }
                 }
@@ -358,7 +359,7 @@ impl Driver {
 
     /// Whether a message of a peer reaches a group. A message that no correct server sends closes the connection.
     fn admits(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, message: &PeerMessage) -> bool {
-        let Some(formed) = self.groups.get(id).and_then(|slot| slot.core.active()) else { return false };
+        let Some(formed) = self.groups.get(id).and_then(|slot| slot.common.active()) else { return false };
         let is_own_lineage = self.shared.peers.lineage(connection, id) == Some(formed.lineage);
         if !is_own_lineage || !validation::may_say(&formed.raft, peer, message) {
             return false;
@@ -398,7 +399,7 @@ impl Driver {
     }
 
     /// Takes messages of kinds that often bring no news: heartbeats, the answers to them, and acknowledgements. Returns
-    /// whether the end of the turn has nothing to do because of them: they bring no news, and need no answer.
+    /// whether the end of the iteration has nothing to do because of them: they bring no news, and need no answer.
     fn on_frequent(
         &mut self,
         now: Time,
@@ -413,7 +414,7 @@ impl Driver {
         is_settled
     }
 
-    /// If the message brings no news, the end of the turn need not look at the group. Then all that follows is an answer,
+    /// If the message brings no news, the end of the iteration need not look at the group. Then all that follows is an answer,
     /// and a later deadline.
     fn on_frequent_one(
         &mut self,
@@ -429,7 +430,7 @@ impl Driver {
         }
         let PeerMessage::Raft(message) = message else { return false };
         let from = peer.id;
-        let is_routine = self.groups.get(id).and_then(|slot| slot.core.raft());
+        let is_routine = self.groups.get(id).and_then(|slot| slot.common.raft());
         let is_routine = is_routine.is_some_and(|raft| raft.is_routine(from, &message));
         let quiet = if is_routine { self.groups.enter_quietly(&mut self.shared, now, id) } else { None };
         let Some(mut cx) = quiet else {
@@ -439,7 +440,7 @@ impl Driver {
             return false;
         };
         let is_acknowledgement = matches!(message, Message::AppendReply { .. });
-        let answers = cx.core.run(|raft| {
+        let answers = cx.common.run(|raft| {
             raft.receive(now, from, message);
             let answers = raft.take_effects();
             let is_answer = |effect: &raft::Effect| matches!(effect, raft::Effect::Send { .. });
@@ -469,7 +470,7 @@ impl Driver {
     /// A peer named the lineage of its group. If it is not this server's, says so, and notifies the host once for each
     /// connection.
     fn check_lineage(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, is_news: bool) {
-        let own = self.groups.get(id).and_then(|slot| slot.core.active()).map(|formed| formed.lineage);
+        let own = self.groups.get(id).and_then(|slot| slot.common.active()).map(|formed| formed.lineage);
         let (Some(own), Some(theirs)) = (own, self.shared.peers.lineage(connection, id)) else { return };
         if own == theirs {
             return;
@@ -483,7 +484,7 @@ impl Driver {
     }
 
     fn notice_other_lineage(&mut self, now: Time, id: GroupId, peer: &Peer, theirs: Lineage, own: Lineage) {
-        let formed = self.groups.get(id).and_then(|slot| slot.core.active());
+        let formed = self.groups.get(id).and_then(|slot| slot.common.active());
         let founded = formed.map(|formed| lineage_of(&formed.entry_one));
         let from = peer.id;
         let reason = if founded == Some(theirs) {

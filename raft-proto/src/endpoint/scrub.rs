@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The schedule of the passes.
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
-    /// When the next pass may begin; `None` before the first turn.
+    /// When the next pass may begin; `None` before the first iteration.
     pass_at: Option<Time>,
     /// When the next step is due, if a pass is under way.
     step_at: Option<Time>,

@@ -122,8 +122,8 @@ impl Settings {
         self.batch_bytes.min((self.segment_bytes as usize / 16).max(512 << 10))
     }
 
-    /// The settings of a group's core.
-    pub(super) fn core_options(&self) -> Options {
+    /// The settings of a group's Raft instance.
+    pub(super) fn raft_options(&self) -> Options {
         Options {
             election_timeout: self.election_timeout,
             heartbeat_interval: self.heartbeat_interval,

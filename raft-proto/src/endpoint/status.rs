@@ -1,10 +1,10 @@
 //! The status of a server and of its groups. Hosts and operators can ask for it at any time.
 
-use super::Driver;
+use super::Endpoint;
 use super::context::Shared;
 use crate::types::{GroupId, GroupStatus, Role, ServerHealth, ServerId, ServerStatus, Time};
 
-impl Driver {
+impl Endpoint {
     /// The status of a group, if it is started.
     pub fn group_status(&self, id: GroupId) -> Option<GroupStatus> {
         let mut status = GroupStatus::default();
@@ -14,15 +14,15 @@ impl Driver {
     /// Brings the status of a group up to date, in the memory that it has. Returns false if the group is not started.
     pub fn update_group_status(&self, id: GroupId, status: &mut GroupStatus) -> bool {
         let Some(slot) = self.groups.get(id) else { return false };
-        let (core, group) = (&slot.core, &slot.group);
-        let waits = core.stopped.is_none() && core.role() == Role::Forming;
-        let not_formed = waits.then(|| group.bootstrap.obstacle(core, self.shared.server.me.id, &self.shared.peers));
-        let contact = core.leader().and_then(|leader| group.rest.contact(leader)).unwrap_or(&core.contact);
+        let (common, group) = (&slot.common, &slot.group);
+        let waits = common.stopped.is_none() && common.role() == Role::Forming;
+        let not_formed = waits.then(|| group.bootstrap.obstacle(common, self.shared.server.me.id, &self.shared.peers));
+        let contact = common.leader().and_then(|leader| group.rest.contact(leader)).unwrap_or(&common.contact);
         let leader_silence_ms = contact.silence_ms(self.shared.now);
-        let Some(formed) = &core.formed else {
+        let Some(formed) = &common.formed else {
             *status = GroupStatus {
-                applied_revision: core.machine.applied.revision,
-                stopped: core.stopped.clone(),
+                applied_revision: common.machine.applied.revision,
+                stopped: common.stopped.clone(),
                 not_formed,
                 leader_silence_ms,
                 ..GroupStatus::default()
@@ -34,18 +34,18 @@ impl Driver {
         followers.clear();
         followers.extend(raft.followers());
         *status = GroupStatus {
-            role: core.role(),
+            role: common.role(),
             term: raft.hard_state().term,
             leader: raft.leader(),
             commit: raft.commit_index(),
             delivered: raft.delivered_index(),
-            applied: core.machine.applied.index,
-            applied_revision: core.machine.applied.revision,
+            applied: common.machine.applied.index,
+            applied_revision: common.machine.applied.revision,
             first: raft.compacted_index() + 1,
             last: raft.last().index,
             durable: raft.durable_index(),
             snapshot: self.shared.log.storage.snapshot(id).map_or(0, |(meta, _)| meta.position.index),
-            stopped: core.stopped.clone(),
+            stopped: common.stopped.clone(),
             not_formed,
             configuration: Some(raft.configuration().clone()),
             followers,
@@ -71,8 +71,8 @@ impl Driver {
     pub fn has_room(&self, id: GroupId) -> bool {
         let Some(slot) = self.groups.get(id) else { return true };
         let settings = &self.shared.settings;
-        let uncommitted_bytes = slot.core.raft().map_or(0, |raft| raft.uncommitted_bytes());
-        !slot.core.machine.is_far_behind
+        let uncommitted_bytes = slot.common.raft().map_or(0, |raft| raft.uncommitted_bytes());
+        !slot.common.machine.is_far_behind
             && uncommitted_bytes <= settings.uncommitted_bytes / 2
             && slot.group.forwarding.unanswered_bytes() <= settings.forward_bytes / 2
     }

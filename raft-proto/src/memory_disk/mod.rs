@@ -5,12 +5,12 @@
 //! process leaves what it wrote visible and unsynced. A power cut loses, tears and reorders what was not synced, in
 //! sectors of 512 bytes and single names.
 //!
-//! [`Lanes`] holds the submissions that are on their way to a disk, so that a crash can interrupt them. Both take the
+//! [`IoQueues`] holds the submissions that are on their way to a disk, so that a crash can interrupt them. Both take the
 //! engine's [`DiskWork`] as it is, and do not know what the bytes mean.
 
 mod inode;
+mod io_queues;
 mod kept;
-mod lanes;
 mod names;
 mod synced;
 
@@ -24,7 +24,7 @@ use self::kept::Kept;
 use self::names::Names;
 use crate::types::{DiskDone, DiskError, DiskStep, DiskWork, FileName, Lack, Lacking, ReadFiles};
 
-pub use self::lanes::{CrashReport, Lane, Lanes};
+pub use self::io_queues::{CrashReport, IoQueue, IoQueues};
 pub use self::synced::SyncedFiles;
 
 /// The message of a write or a sync that was told to fail.

@@ -6,10 +6,10 @@ fn name(name: &str) -> FileName {
 }
 
 fn run_job(disk: &mut Disk, steps: Vec<DiskStep>) -> Ending {
-    let mut lanes = Lanes::default();
-    lanes.submit(disk, DiskWorkId(99), DiskWork::Job(steps));
+    let mut io_queues = IoQueues::default();
+    io_queues.submit(disk, DiskWorkId(99), DiskWork::Job(steps));
     loop {
-        if let (_, _, Some(result)) = lanes.step_job(disk).expect("a job was submitted") {
+        if let (_, _, Some(result)) = io_queues.step_job(disk).expect("a job was submitted") {
             return result;
         }
     }
@@ -44,11 +44,15 @@ fn synced(disk: &Disk, file: &str) -> Option<Bytes> {
 fn a_completed_log_write_survives_a_power_cut() {
     for seed in 0..50 {
         let mut rng = Rng::with_seed(seed);
-        let (mut disk, mut lanes) = (Disk::default(), Lanes::new(seed % 2 == 0));
+        let (mut disk, mut io_queues) = (Disk::default(), IoQueues::new(seed % 2 == 0));
         segment(&mut disk, 16);
-        lanes.submit(&disk, DiskWorkId(1), DiskWork::WriteLog { file: name("segment"), offset: 4096, data: page(7) });
-        lanes.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap();
-        lanes.kill(&mut disk, &mut rng);
+        io_queues.submit(
+            &disk,
+            DiskWorkId(1),
+            DiskWork::WriteLog { file: name("segment"), offset: 4096, data: page(7) },
+        );
+        io_queues.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap();
+        io_queues.kill(&mut disk, &mut rng);
         disk.power_cut(&mut rng);
         assert_eq!(visible(&disk, "segment").unwrap()[4096..8192], [7; 4096]);
     }
@@ -59,10 +63,10 @@ fn a_crash_may_tear_lose_or_leave_unsynced_a_log_write() {
     let (mut lost, mut whole, mut torn, mut only_visible) = (0, 0, 0, 0);
     for seed in 0..200 {
         let mut rng = Rng::with_seed(seed);
-        let (mut disk, mut lanes) = (Disk::default(), Lanes::new(false));
+        let (mut disk, mut io_queues) = (Disk::default(), IoQueues::new(false));
         segment(&mut disk, 16);
-        lanes.submit(&disk, DiskWorkId(1), DiskWork::WriteLog { file: name("segment"), offset: 0, data: page(7) });
-        lanes.kill(&mut disk, &mut rng);
+        io_queues.submit(&disk, DiskWorkId(1), DiskWork::WriteLog { file: name("segment"), offset: 0, data: page(7) });
+        io_queues.kill(&mut disk, &mut rng);
         let written = |content: Bytes| content[..4096].iter().filter(|&&byte| byte == 7).count();
         only_visible += usize::from(visible(&disk, "segment") != synced(&disk, "segment"));
         disk.power_cut(&mut rng);
@@ -145,14 +149,14 @@ fn a_failed_sync_is_not_repaired_by_a_later_one() {
 #[test]
 fn no_log_write_completes_after_a_failed_one() {
     let mut rng = Rng::with_seed(1);
-    let (mut disk, mut lanes) = (Disk::default(), Lanes::new(true));
+    let (mut disk, mut io_queues) = (Disk::default(), IoQueues::new(true));
     segment(&mut disk, 16);
-    lanes.fail_next_log_write();
+    io_queues.fail_next_log_write();
     for id in 1..3 {
-        lanes.submit(&disk, DiskWorkId(id), DiskWork::WriteLog { file: name("segment"), offset: 0, data: page(7) });
+        io_queues.submit(&disk, DiskWorkId(id), DiskWork::WriteLog { file: name("segment"), offset: 0, data: page(7) });
     }
-    lanes.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap_err();
-    lanes.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap_err();
+    io_queues.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap_err();
+    io_queues.complete_log_write(&mut disk, &mut rng).unwrap().1.unwrap_err();
 }
 
 #[test]

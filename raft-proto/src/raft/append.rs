@@ -4,7 +4,7 @@
 //! again after an election timeout, one request at a time, until the follower has room.
 
 use super::Raft;
-use super::durability::Mark;
+use super::durability::WriteId;
 use super::replica::Replica;
 use crate::types::{AppendOutcome, Entry, Index, Message, Position, ServerId, Term, Time};
 
@@ -34,7 +34,7 @@ impl Replica {
     /// current term, with request numbers that began anew.
     fn refuse_old_term(&mut self, to: ServerId) {
         let outcome = AppendOutcome::Conflict { previous: 0, hint: Position::default(), last: 0 };
-        self.send_after(Mark(0), to, Message::AppendReply { term: self.hard_state.term, number: 0, outcome });
+        self.send_after(WriteId(0), to, Message::AppendReply { term: self.hard_state.term, number: 0, outcome });
     }
 
     /// Takes the entries that follow `previous`, if this log holds `previous`.
@@ -85,13 +85,13 @@ impl Replica {
     pub(super) fn acknowledge(&mut self, to: ServerId, number: u64, through: Index) {
         let outcome = AppendOutcome::Matched { through: self.before_damage(through) };
         let message = Message::AppendReply { term: self.hard_state.term, number, outcome };
-        self.send_after(self.durability.mark_of(through), to, message);
+        self.send_after(self.durability.write_id_of(through), to, message);
     }
 
     /// Reports that the log does not hold `previous`, and where the leader should look next.
     fn report_conflict(&mut self, to: ServerId, number: u64, previous: Position) {
         let hint = self.log.last_at_most(previous);
         let outcome = AppendOutcome::Conflict { previous: previous.index, hint, last: self.log.last().index };
-        self.send_after(Mark(0), to, Message::AppendReply { term: self.hard_state.term, number, outcome });
+        self.send_after(WriteId(0), to, Message::AppendReply { term: self.hard_state.term, number, outcome });
     }
 }

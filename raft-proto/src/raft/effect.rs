@@ -1,6 +1,6 @@
-//! What a core asks its caller to do.
+//! What a Raft instance asks its caller to do.
 
-use super::durability::Mark;
+use super::durability::WriteId;
 use crate::types::{Entry, HardState, Index, Message, ServerId, SnapshotMeta};
 
 /// One thing to do. Effects are carried out in the order in which they come.
@@ -10,7 +10,7 @@ pub enum Effect {
     /// durable.
     Persist {
         /// The number of the record.
-        mark: Mark,
+        write_id: WriteId,
         /// What to append.
         record: Persist,
     },

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Mark, Raft, Role, quorum};
+use super::{Raft, Role, WriteId, quorum};
 use crate::types::{MAX_TERM, Message, Position, ServerId, Term, Time, WallTime};
 
 /// A server that was reported as removed asks again after this many election timeouts.
@@ -112,14 +112,14 @@ impl Raft {
         self.follow(now, term, None);
     }
 
-    /// Records a new term and this server's vote in it, and forgets what belongs to the term before. Returns the mark
+    /// Records a new term and this server's vote in it, and forgets what belongs to the term before. Returns the write id
     /// of the record.
-    fn enter_term(&mut self, term: Term, vote: Option<ServerId>) -> Mark {
-        let mark = self.replica.set_hard_state(term, vote);
+    fn enter_term(&mut self, term: Term, vote: Option<ServerId>) -> WriteId {
+        let write_id = self.replica.set_hard_state(term, vote);
         self.own_vote_pending = None;
         self.leader_heard_at = None;
         self.replica.durability.drop_acknowledgements();
-        mark
+        write_id
     }
 
     /// A server that loses its leadership cannot serve the reads that wait.
@@ -230,8 +230,8 @@ impl Raft {
         self.reset_election_timer(now);
         self.campaign_again_soon(now, true);
         let term = self.replica.hard_state.term + 1;
-        let mark = self.enter_term(term, Some(self.replica.id));
-        self.own_vote_pending = Some(mark);
+        let write_id = self.enter_term(term, Some(self.replica.id));
+        self.own_vote_pending = Some(write_id);
         // A quorum would vote for this server, or its leader wants it to lead: reports of its removal were wrong.
         self.forget_removal();
         self.replica.clocks.begin_term(now);

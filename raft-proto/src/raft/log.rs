@@ -1,11 +1,11 @@
-//! The log as the core sees it: terms of entries, and the last entries themselves.
+//! The log as Raft sees it: terms of entries, and the last entries themselves.
 //!
-//! The core *forgets* entries once the log on disk is compacted up to them and they are no longer cached. It knows the
+//! Raft *forgets* entries once the log on disk is compacted up to them and they are no longer cached. It knows the
 //! term of every later entry.
 //!
 //! Terms are kept as runs of equal terms. A million entries have only a few of these runs, so all of them stay in
 //! memory, and consistency checks (§5.3) never wait for the disk. The last entries are cached within a budget. When a
-//! slow peer needs older ones, the driver reads them from the disk.
+//! slow peer needs older ones, the endpoint reads them from the disk.
 
 use std::collections::VecDeque;
 

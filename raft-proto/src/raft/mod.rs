@@ -6,7 +6,7 @@
 //! It must never know of other groups, of the program that embeds the library, or of how bytes look on the disk and on
 //! the wire.
 //!
-//! Three words are not in the paper. A *mark* is the number of a record that is written to the disk. A *round* is one
+//! Three words are not in the paper. A *write id* is the number of a record that is written to the disk. A *round* is one
 //! heartbeat to each peer. *Log time* is the group's own clock: the leader writes it into every entry, and it never
 //! goes back.
 //!
@@ -77,7 +77,7 @@ mod wall_time;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use durability::Mark;
+pub use durability::WriteId;
 pub use effect::{ChangeEnd, Effect, Persist, TransferEnd};
 pub use joint::Identities;
 pub use log_time::MAX_PAUSE;
@@ -122,8 +122,8 @@ pub struct Raft {
     removal: removal::Reports,
     /// The last leader that was reported dead.
     suspicion: Option<Suspicion>,
-    /// The mark of the record with this server's vote for itself. `None` once that is durable and the vote counts.
-    own_vote_pending: Option<Mark>,
+    /// The write id of the record with this server's vote for itself. `None` once that is durable and the vote counts.
+    own_vote_pending: Option<WriteId>,
 }
 
 /// The role of a server in its term (§5.1, Figure 4).
@@ -311,19 +311,19 @@ impl Raft {
         Ok(first..end)
     }
 
-    /// Every record through `mark` is on this server's disk.
-    pub fn persisted(&mut self, now: Time, mark: Mark) {
-        for (to, mut message) in self.replica.durability.persisted(mark) {
+    /// Every record through `write_id` is on this server's disk.
+    pub fn persisted(&mut self, now: Time, write_id: WriteId) {
+        for (to, mut message) in self.replica.durability.persisted(write_id) {
             // The disk may have taken long, and the new leader's first reading would be behind by that time.
             if let Message::VoteReply { clock, .. } = &mut message {
                 *clock = self.replica.clocks.own(now);
             }
             self.replica.effects.push(Effect::Send { to, message });
         }
-        if let Some((_, meta)) = self.replica.pending_restore.take_if(|(pending, _)| *pending <= mark) {
+        if let Some((_, meta)) = self.replica.pending_restore.take_if(|(pending, _)| *pending <= write_id) {
             self.replica.effects.push(Effect::Restore(meta));
         }
-        if self.own_vote_pending.take_if(|pending| *pending <= mark).is_some() {
+        if self.own_vote_pending.take_if(|pending| *pending <= write_id).is_some() {
             self.count_own_vote(now);
         }
         let Some((leader, replica)) = self.leading() else { return };

@@ -1,4 +1,4 @@
-//! What a core is given when it starts: its settings, and the state that recovery found on the disk.
+//! What a Raft instance is given when it starts: its settings, and the state that recovery found on the disk.
 
 use std::time::Duration;
 

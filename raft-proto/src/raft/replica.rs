@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::clocks::Clocks;
-use super::durability::{Durability, Mark};
+use super::durability::{Durability, WriteId};
 use super::effect::{Effect, Persist};
 use super::log::Log;
 use super::options::Options;
@@ -22,7 +22,7 @@ use crate::types::{
 pub(super) struct Replica {
     pub(super) id: ServerId,
     pub(super) options: Options,
-    /// Term and vote, as they will be on disk once their mark is durable.
+    /// Term and vote, as they will be on disk once their write id is durable.
     pub(super) hard_state: HardState,
     pub(super) log: Log,
     pub(super) durability: Durability,
@@ -40,7 +40,7 @@ pub(super) struct Replica {
     /// The group's time at a moment of this server's clock, as a leader last told it.
     pub(super) group_time: (LogTime, Time),
     /// An installed snapshot whose mark is not durable yet.
-    pub(super) pending_restore: Option<(Mark, SnapshotMeta)>,
+    pub(super) pending_restore: Option<(WriteId, SnapshotMeta)>,
     /// Whether this server has room for entries. Without room it takes none from a leader, and leads only if no other voter
     /// takes over.
     pub(super) has_room: bool,
@@ -74,25 +74,25 @@ impl Replica {
 
     /// Sends a message that needs only the current term on disk.
     pub(super) fn send(&mut self, to: ServerId, message: Message) {
-        self.send_after(Mark(0), to, message);
+        self.send_after(WriteId(0), to, message);
     }
 
-    /// Sends a message once the record at `mark` is durable.
-    pub(super) fn send_after(&mut self, mark: Mark, to: ServerId, message: Message) {
+    /// Sends a message once the record at `write_id` is durable.
+    pub(super) fn send_after(&mut self, write_id: WriteId, to: ServerId, message: Message) {
         assert!(to != self.id, "a server sends no message to itself");
-        if let Some(message) = self.durability.hold(mark, to, message) {
+        if let Some(message) = self.durability.hold(write_id, to, message) {
             self.effects.push(Effect::Send { to, message });
         }
     }
 
     /// Takes a new term and vote, as one record. The term never goes back, and a server votes once in a term (§5.2).
-    pub(super) fn set_hard_state(&mut self, term: Term, vote: Option<ServerId>) -> Mark {
+    pub(super) fn set_hard_state(&mut self, term: Term, vote: Option<ServerId>) -> WriteId {
         assert!(term >= self.hard_state.term, "the term never goes back");
         assert!(term > self.hard_state.term || self.hard_state.vote.is_none(), "one vote a term");
         self.hard_state = HardState { term, vote };
-        let mark = self.durability.record_hard_state();
-        self.effects.push(Effect::Persist { mark, record: Persist::HardState(self.hard_state) });
-        mark
+        let write_id = self.durability.record_hard_state();
+        self.effects.push(Effect::Persist { write_id, record: Persist::HardState(self.hard_state) });
+        write_id
     }
 
     /// Gives new entries the next places in the log, and the next revisions.
@@ -114,8 +114,8 @@ impl Replica {
             let configuration = configuration_in(entry).expect("entries are checked when they enter the server");
             self.configurations.extend(configuration.map(|configuration| (entry.index, configuration.into())));
         }
-        let mark = self.durability.record_append(last);
-        self.effects.push(Effect::Persist { mark, record: Persist::Entries(entries) });
+        let write_id = self.durability.record_append(last);
+        self.effects.push(Effect::Persist { write_id, record: Persist::Entries(entries) });
         self.evict();
     }
 
@@ -132,9 +132,9 @@ impl Replica {
         self.damaged.split_off(&from);
         self.configurations.retain(|&(at, _)| at < from);
         assert!(!self.configurations.is_empty(), "the first configuration is committed from the start");
-        let mark = self.durability.record_truncation(from);
+        let write_id = self.durability.record_truncation(from);
         self.durability.drop_acknowledgements();
-        self.effects.push(Effect::Persist { mark, record: Persist::Truncate { from } });
+        self.effects.push(Effect::Persist { write_id, record: Persist::Truncate { from } });
     }
 
     /// Frees the memory of the oldest entries beyond the budget of the cache.

@@ -167,12 +167,12 @@ impl Raft {
 impl Replica {
     /// Removes the entries that the snapshot includes. Those behind it stay: this server may have acknowledged them.
     fn skip_to(&mut self, meta: SnapshotMeta) {
-        let mark = self.durability.next_mark();
+        let write_id = self.durability.next_write_id();
         self.forget(meta.position);
         self.commit = self.commit.max(meta.position.index);
         self.compacted = meta.position.index;
-        self.effects.push(Effect::Persist { mark, record: Persist::Snapshot(meta.clone()) });
-        self.pending_restore = Some((mark, meta));
+        self.effects.push(Effect::Persist { write_id, record: Persist::Snapshot(meta.clone()) });
+        self.pending_restore = Some((write_id, meta));
     }
 
     /// Removes the whole log. It now begins after the snapshot.
@@ -182,13 +182,13 @@ impl Replica {
         if self.log.last().index > kept {
             self.record_truncation(kept + 1);
         }
-        let mark = self.durability.record_snapshot(kept, position.index);
+        let write_id = self.durability.record_snapshot(kept, position.index);
         self.log.reset(position, meta.log_time, meta.last_revision);
         self.configurations = vec![(meta.configuration_index, Arc::new((*meta.configuration).clone()))];
         self.commit = position.index;
         self.compacted = position.index;
         self.truncations += 1;
-        self.effects.push(Effect::Persist { mark, record: Persist::Snapshot(meta.clone()) });
-        self.pending_restore = Some((mark, meta));
+        self.effects.push(Effect::Persist { write_id, record: Persist::Snapshot(meta.clone()) });
+        self.pending_restore = Some((write_id, meta));
     }
 }

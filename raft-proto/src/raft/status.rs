@@ -94,12 +94,12 @@ impl Raft {
         self.replica.log.last()
     }
 
-    /// Index and term of the last entry that the core has forgotten. It knows the term of every later one.
+    /// Index and term of the last entry that Raft has forgotten. It knows the term of every later one.
     pub fn base(&self) -> Position {
         self.replica.log.base()
     }
 
-    /// The term of the entry at `index`; `None` if the core has forgotten it, or if there is no such entry.
+    /// The term of the entry at `index`; `None` if Raft has forgotten it, or if there is no such entry.
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.replica.log.term_at(index)
     }

@@ -1,4 +1,4 @@
-//! The types that pass between [`super::Storage`] and the driver: options, what an open recovers, and events.
+//! The types that pass between [`super::Storage`] and the endpoint: options, what an open recovers, and events.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,7 +49,7 @@ pub struct Recovered {
     pub groups: Vec<RecoveredGroup>,
     /// The torn writes that recovery removed, if there were any.
     pub torn_tail: Option<TornTail>,
-    /// Where recovery repairs tables, their copy, marks, or the header of a segment: file and offset.
+    /// Where recovery repairs tables, their copy, stamps, or the header of a segment: file and offset.
     pub damaged_tables: Vec<(FileName, u64)>,
 }
 
@@ -96,7 +96,7 @@ pub struct RecoveredGroup {
     pub tail: Vec<Entry>,
 }
 
-/// The driver's name for a read. Storage returns it with the result.
+/// The endpoint's name for a read. Storage returns it with the result.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReadToken(pub u64);
 

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::format::batch::{self, Frame, ROW_BYTES, Tables};
 use super::format::listing::Listing;
 use super::format::manifest::Manifest;
-use super::format::marks::Mark;
 use super::format::record::Control;
 use super::format::segment::{BLOCK_BYTES, SegmentId};
 use super::format::snapshot_file::{SnapshotReader, encode_blocks, encode_footer, encode_header};
+use super::format::stamps::Stamp;
 use super::format::state::State;
 use super::recovery::replay::ReplayedLog;
 use crate::codec;
@@ -99,7 +99,7 @@ fn laid_out(mut header: [u8; batch::HEADER_BYTES], mut parts: Vec<u8>, id: Segme
     for (sector, part) in bytes.rchunks_mut(512).zip(copy.chunks(504)) {
         sector[..part.len()].copy_from_slice(part);
     }
-    Mark::new(id, u64::from(u32_at(&header, 32)) | u64::from(u32_at(&header, 36)) << 32).put(&mut bytes);
+    Stamp::new(id, u64::from(u32_at(&header, 32)) | u64::from(u32_at(&header, 36)) << 32).put(&mut bytes);
     bytes.into()
 }
 
@@ -190,9 +190,9 @@ pub(crate) mod tests {
     use crate::storage::format::batch::{BatchHead, BatchKind};
     use crate::storage::format::listing::{ListedFile, Packer};
     use crate::storage::format::manifest::{LiveSegment, Refused};
-    use crate::storage::format::marks;
     use crate::storage::format::record::StoredEntry;
     use crate::storage::format::snapshot_file::FileHead;
+    use crate::storage::format::stamps;
     use crate::types::{
         ClusterId, Configuration, EntryKind, GroupSettings, HardState, Identity, Incarnation, Lineage, LogTime, Member,
         MemberRole, NewEntry, Position, ServerId,
@@ -262,7 +262,7 @@ pub(crate) mod tests {
         let frames: Vec<Frame> = controls.iter().map(frame).collect();
         let batch = batch::encode(&head, entries.iter().map(|entry| (GROUP, entry, false)), &frames);
         let mut bytes = batch.as_slice().to_vec();
-        marks::remove(&mut bytes);
+        stamps::remove(&mut bytes);
         let parts = entries.iter().map(|entry| ROW_BYTES + entry.payload.len()).sum::<usize>()
             + frames.iter().map(|frame| batch::FRAME_BYTES + frame.body.len()).sum::<usize>();
         let parts = &bytes[batch::rows_at(bytes.len() as u64)..][..parts];

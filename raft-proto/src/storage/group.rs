@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::RecordNumber;
 use super::format::names::SnapshotKey;
 use super::format::outline::LogOutline;
-use super::read::places::Places;
+use super::read::locations::Locations;
 use crate::types::{Entry, Index, Position};
 
 /// Entries that were appended together and are not durable yet. The last one has the record number `through`.
@@ -31,19 +31,19 @@ pub(super) struct GroupLog {
     /// in bytes. An estimate.
     pub(super) kept_bytes: u64,
     /// Where the entries lie that were put into writes.
-    pub(super) places: Places,
+    pub(super) locations: Locations,
     /// The latest snapshot whose mark is durable.
     pub(super) marked: Option<SnapshotKey>,
 }
 
 impl GroupLog {
     /// The log as recovery found it. All of it is durable before the server may send messages.
-    pub(super) fn recovered(outline: LogOutline, places: Places, marked: Option<SnapshotKey>) -> Self {
+    pub(super) fn recovered(outline: LogOutline, locations: Locations, marked: Option<SnapshotKey>) -> Self {
         Self {
             durable: outline.last(),
             readable_from: outline.snapshot().index + 1,
             appended: outline,
-            places,
+            locations,
             marked,
             ..Self::default()
         }

@@ -4,7 +4,7 @@
 //! that [`Storage::open`] reads through [`ReadFiles`](crate::types::ReadFiles). It knows records, entries and
 //! snapshots. It must never know elections, peers or hosts. The layouts and the rules are in docs/disk-format.md.
 //!
-//! How the driver uses it:
+//! How the endpoint uses it:
 //!
 //! - [`Storage::open`] a directory. Carry out [`Storage::take_work`] and pass each result to [`Storage::complete`]. The
 //!   server may send its first message after [`StorageEvent::Ready`].
@@ -55,7 +55,7 @@ use self::format::manifest::Manifest;
 use self::format::state::State;
 use self::group::GroupLog;
 use self::read::entries::Reads;
-use self::read::places::LiveEntries;
+use self::read::locations::LiveEntries;
 use self::read::scrub::Scrub;
 use self::snapshots::Snapshots;
 use self::work::{Purpose, WorkQueue};
@@ -63,7 +63,7 @@ use self::write::append::Pending;
 use self::write::batches::WriteInFlight;
 use self::write::closing::Closing;
 use self::write::retries::Retries;
-use self::write::switch::{ActiveSegment, Switching};
+use self::write::rotation::{ActiveSegment, Rotation};
 use crate::types::{DiskDone, DiskError, DiskWork, DiskWorkId, FileName, GroupId, GroupMap, Index};
 
 /// The log and the snapshots of one server.
@@ -94,7 +94,7 @@ pub struct Storage {
     /// The number of this open.
     incarnation: u64,
     is_ready: bool,
-    switching: Switching,
+    rotation: Rotation,
     closing: Closing,
     failure: Option<StorageError>,
     retries: Retries,
@@ -128,7 +128,7 @@ impl Storage {
             in_flight: VecDeque::new(),
             incarnation: 0,
             is_ready: false,
-            switching: Switching::default(),
+            rotation: Rotation::default(),
             closing: Closing::No,
             failure: None,
             retries: Retries::default(),
@@ -205,7 +205,7 @@ impl Storage {
 
     /// Whether the log takes writes.
     fn is_open(&self) -> bool {
-        self.failure.is_none() && self.closing == Closing::No && self.switching.is_idle()
+        self.failure.is_none() && self.closing == Closing::No && self.rotation.is_idle()
     }
 
     /// Why the log failed, if it did.

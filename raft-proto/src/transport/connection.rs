@@ -247,7 +247,7 @@ impl Connection {
         if self.introduced.contains(&group) {
             return true;
         }
-        // In the prompt lane, so that no message of the group overtakes it.
+        // In the prompt queue, so that no message of the group overtakes it.
         let is_queued = self.introduced.len() < MAX_GROUPS
             && self.outbox.push_prompt(PeerMessage::Lineage(lineage).encode().into_frame(group));
         if is_queued {
@@ -366,7 +366,7 @@ impl Connection {
                 events.push(ConnectionEvent::Refused { by: RefusedBy::Peer, peer, refusal });
                 Ok(())
             }
-            State::Open if self.is_dialled => Err(Violation::OutOfTurn { kind }),
+            State::Open if self.is_dialled => Err(Violation::OutOfIteration { kind }),
             State::Open if kind == FrameKind::Fragment => match self.reassembly.receive(group, &metadata, &payload)? {
                 Some(whole) => self.deliver(whole.kind, group, &whole.metadata, whole.payload, events),
                 None => Ok(()),
@@ -412,7 +412,7 @@ impl Connection {
         events: &mut Vec<ConnectionEvent>,
     ) -> Result<(), Violation> {
         if !self.peer.as_ref().is_some_and(|peer| is_allowed(kind, peer.purpose)) {
-            return Err(Violation::OutOfTurn { kind });
+            return Err(Violation::OutOfIteration { kind });
         }
         let knows = |group: GroupId| match self.introduced.contains(&group) {
             true => Ok(()),

@@ -14,7 +14,7 @@ use crate::types::{EntryKind, NewEntry, Position, ServerId};
 /// Identifies a request of one server to its leader. The answer repeats it. A data directory never uses one twice:
 /// numbers start again with each open, and the number of the open tells them apart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct RequestId {
+pub struct ForwardId {
     /// The incarnation number of the sender ([`crate::types::Incarnation`]).
     pub incarnation: u64,
     /// Grows with every request of that incarnation about the group.

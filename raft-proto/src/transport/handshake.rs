@@ -16,10 +16,10 @@
 //! Instead of any of these messages, either side may send `Refused` with a reason, which both sides report. Hello,
 //! Welcome and Refused have the same layout in all versions. A [`Registry`] supplies the facts: which identities are
 //! bound, which incarnations are remembered, and what the server's own history has. This file only decides. A refusal tells
-//! the peer nothing that it has not said itself: it may be a stranger.
+//! the peer nothing that it has not said itself: it may be an unknown peer.
 //!
 //! A *newcomer* is a later incarnation of a directory whose earlier one is still connected. Both sides of a handshake refuse it, and
-//! the driver asks the earlier one (`endpoint/peers/newcomers.rs`). If that gives a *disproof*, the newcomer's next handshake says that
+//! the endpoint asks the earlier one (`endpoint/peers/newcomers.rs`). If that gives a *disproof*, the newcomer's next handshake says that
 //! the server remembers this incarnation, which no history has.
 //!
 //! The acceptor's number is a challenge. Without encryption, anybody on the way can record what a server sends and send it
@@ -314,7 +314,7 @@ impl Handshake {
             (State::SentConfirm { peer, confirm }, FrameKind::Ready) => {
                 on_ready(peer.clone(), confirm, &read_metadata(kind, metadata)?)
             }
-            _ => Err(Violation::OutOfTurn { kind }),
+            _ => Err(Violation::OutOfIteration { kind }),
         }
     }
 
@@ -471,7 +471,7 @@ fn on_confirm(
     confirm: &Confirm,
     registry: &dyn Registry,
 ) -> Result<Step, Violation> {
-    let may_remember = match judge(FrameKind::Confirm, &peer, remembered, confirm.holds)? {
+    let may_remember = match check(FrameKind::Confirm, &peer, remembered, confirm.holds)? {
         Ok(may_remember) => may_remember,
         Err(refusal) => return Ok(refuse(Some((peer.id, peer.identity)), refusal)),
     };
@@ -488,7 +488,7 @@ fn on_confirm(
 }
 
 fn on_ready(peer: Peer, confirm: &Confirm, ready: &Ready) -> Result<Step, Violation> {
-    let end = match judge(FrameKind::Ready, &peer, confirm.remembered, ready.holds)? {
+    let end = match check(FrameKind::Ready, &peer, confirm.remembered, ready.holds)? {
         Ok(may_remember) => End::Established(Peer { may_remember, ..peer }),
         Err(refusal) => End::Refused { by: RefusedBy::Us, peer: Some((peer.id, peer.identity)), refusal },
     };
@@ -518,7 +518,7 @@ fn holds(handed_back: Option<Incarnation>, registry: &dyn Registry) -> Holds {
 
 /// Decides by the peer's answer to the incarnation that we remember of it. Returns whether its present incarnation may
 /// replace the remembered one, or why the peer is refused.
-fn judge(
+fn check(
     kind: FrameKind,
     peer: &Peer,
     remembered: Option<Incarnation>,

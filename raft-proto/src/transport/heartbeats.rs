@@ -1,6 +1,6 @@
 //! Heartbeats of all groups to a peer, and their replies. Each kind goes in one frame, whatever the number of groups.
 //!
-//! A row is the message of one group's core. Rows gather during a turn, and go out together at its end. Each row
+//! A row is the message of one group's Raft instance. Rows gather during an iteration, and go out together at its end. Each row
 //! concerns only its own group. The receiver passes it to that group, and sends back the replies of the groups that
 //! reply.
 //!
@@ -77,7 +77,7 @@ pub struct Load {
 }
 
 impl HeartbeatRow {
-    /// The group, and the message of its core.
+    /// The group, and the message of its Raft instance.
     pub fn message(self) -> (GroupId, Message) {
         let Self { group, term, round, commit, log_time } = self;
         (group, Message::Heartbeat { term, round, commit, log_time })
@@ -85,7 +85,7 @@ impl HeartbeatRow {
 }
 
 impl HeartbeatReplyRow {
-    /// The group, and the message of its core.
+    /// The group, and the message of its Raft instance.
     pub fn message(self) -> (GroupId, Message) {
         let Self { group, term, round, promise, clock } = self;
         (group, Message::HeartbeatReply { term, round, promise: Duration::from_nanos(promise), clock })

@@ -166,7 +166,7 @@ impl FrameKind {
         )
     }
 
-    /// Whether messages of this kind can be long. These use the bulk lane, in their order.
+    /// Whether messages of this kind can be long. These use the bulk queue, in their order.
     pub(super) fn is_bulk(self) -> bool {
         matches!(
             self,

@@ -11,7 +11,7 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::Violation;
-use super::forward::{self, ForwardAnswer, ForwardRow, RequestId};
+use super::forward::{self, ForwardAnswer, ForwardId, ForwardRow};
 use super::frame::{Frame, FrameCutter, FrameDraft, MAX_FRAME_BYTES, read_metadata};
 use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ServerHeartbeat};
 use super::kind::FrameKind;
@@ -31,7 +31,7 @@ const SMALL_PAYLOAD_BYTES: usize = 1 << 10;
 /// any number of groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerMessage {
-    /// A message of the group's core. The receiver must know the sender's lineage first. Heartbeats and their replies
+    /// A message of the group's Raft instance. The receiver must know the sender's lineage first. Heartbeats and their replies
     /// are sent as this variant, and arrive as one of the next two.
     Raft(Message),
     /// Heartbeats of one or more groups that the sender leads.
@@ -162,9 +162,9 @@ pub enum PeerMessage {
     /// Proposals of the sender's host, for the leader of `term` to append. Sent once and never repeated.
     Forward {
         /// Identifies the request. The answer repeats it.
-        request: RequestId,
+        request: ForwardId,
         /// The leader takes the proposals only if this is the last forward that it took from the sender.
-        previous: Option<RequestId>,
+        previous: Option<ForwardId>,
         /// The term that the receiver leads, as far as the sender knows. A leader of another term refuses the request.
         term: Term,
         /// The proposals, in order. Never empty.
@@ -173,21 +173,21 @@ pub enum PeerMessage {
     /// The answer to a [`PeerMessage::Forward`]. Sent on the leader's own connection, before the entries.
     ForwardReply {
         /// The request that is answered.
-        request: RequestId,
+        request: ForwardId,
         /// The answer.
         answer: ForwardAnswer,
     },
     /// Asks the leader of `term` for the index that a linearizable read must cover (dissertation §6.4).
     ReadIndex {
         /// Identifies the request. The answer repeats it.
-        request: RequestId,
+        request: ForwardId,
         /// The term that the receiver leads, as far as the sender knows.
         term: Term,
     },
     /// The answer to a [`PeerMessage::ReadIndex`].
     ReadIndexReply {
         /// The request that is answered.
-        request: RequestId,
+        request: ForwardId,
         /// The index that the read must cover. `None` if the sender does not lead this term, or no longer does.
         index: Option<Index>,
     },
@@ -385,7 +385,7 @@ impl PeerMessage {
     /// of small payloads.
     ///
     /// # Panics
-    /// If the entries of an Append do not follow `previous` without a gap: then the core is broken. Also for a single
+    /// If the entries of an Append do not follow `previous` without a gap: then Raft is broken. Also for a single
     /// heartbeat or a reply to one, which are only sent as rows.
     pub(super) fn encode(&self) -> Encoded {
         let kind = self.kind();
@@ -591,7 +591,7 @@ impl PeerMessage {
             | FrameKind::OperatorWelcome
             | FrameKind::OperatorRequest
             | FrameKind::OperatorAnswer
-            | FrameKind::Fragment => return Err(Violation::OutOfTurn { kind }),
+            | FrameKind::Fragment => return Err(Violation::OutOfIteration { kind }),
         })
     }
 }
@@ -658,13 +658,13 @@ impl Encoded {
     }
 }
 
-/// The core messages in a frame that this server sends, if it holds complete ones and nothing else: one message of one
+/// The Raft messages in a frame that this server sends, if it holds complete ones and nothing else: one message of one
 /// group, or heartbeats of many.
-pub fn core_messages(frame: &Frame) -> Vec<(GroupId, Message)> {
+pub fn raft_messages(frame: &Frame) -> Vec<(GroupId, Message)> {
     let Ok(Some(whole)) = FrameCutter::default().next(&mut frame.to_bytes(), MAX_FRAME_BYTES) else {
         return Vec::new();
     };
-    let is_core = matches!(
+    let is_raft = matches!(
         whole.kind,
         FrameKind::PreVote
             | FrameKind::PreVoteReply
@@ -677,7 +677,7 @@ pub fn core_messages(frame: &Frame) -> Vec<(GroupId, Message)> {
             | FrameKind::TimeoutNow
             | FrameKind::Removed
     );
-    match is_core.then(|| PeerMessage::decode(whole.kind, &whole.metadata, whole.payload)) {
+    match is_raft.then(|| PeerMessage::decode(whole.kind, &whole.metadata, whole.payload)) {
         Some(Ok(PeerMessage::Raft(message))) => vec![(whole.group, message)],
         Some(Ok(PeerMessage::Heartbeats(rows))) => rows.into_iter().map(HeartbeatRow::message).collect(),
         Some(Ok(PeerMessage::HeartbeatReplies(rows))) => rows.into_iter().map(HeartbeatReplyRow::message).collect(),

@@ -14,7 +14,7 @@
 //! Between servers, a connection carries messages one way. Here it carries requests one way and answers the other way,
 //! one at a time. Instead of a welcome, the server may send `Refused` with a reason.
 //!
-//! This file has both ends, as state machines: bytes go in, frames and requests come out. The driver decides what an
+//! This file has both ends, as state machines: bytes go in, frames and requests come out. The endpoint decides what an
 //! operator gets.
 
 use std::sync::Arc;
@@ -312,11 +312,11 @@ impl OperatorConnection {
     pub fn receive(&mut self, mut bytes: Bytes) -> Result<Option<(GroupId, OperatorRequest)>, Violation> {
         let kind = FrameKind::OperatorRequest;
         if self.is_asked || self.unsent_bytes > 0 {
-            return Err(Violation::OutOfTurn { kind });
+            return Err(Violation::OutOfIteration { kind });
         }
         let Some(frame) = self.cutter.next(&mut bytes, OperatorRequest::MAX_BYTES)? else { return Ok(None) };
         if frame.kind != kind || !bytes.is_empty() {
-            return Err(Violation::OutOfTurn { kind: frame.kind });
+            return Err(Violation::OutOfIteration { kind: frame.kind });
         }
         if !frame.payload.is_empty() {
             return Err(Violation::PayloadLength { kind, named: 0, found: frame.payload.len() });
@@ -446,7 +446,7 @@ impl OperatorClient {
                 answer.make_plain();
                 Ok(OperatorReply::Answer(group, answer))
             }
-            _ => Err(Violation::OutOfTurn { kind }),
+            _ => Err(Violation::OutOfIteration { kind }),
         }
     }
 }

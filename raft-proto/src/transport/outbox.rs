@@ -1,7 +1,7 @@
-//! The messages that wait to be sent on one connection, in two lanes and within a budget.
+//! The messages that wait to be sent on one connection, in two queues and within a budget.
 //!
-//! Heartbeats, votes and replies use the prompt lane and are released at once. Heartbeats of all groups share one
-//! frame. Entries and snapshots use the bulk lane, which releases a frame only while few released bytes are unsent.
+//! Heartbeats, votes and replies use the prompt queue and are released at once. Heartbeats of all groups share one
+//! frame. Entries and snapshots use the bulk queue, which releases a frame only while few released bytes are unsent.
 //! Nothing can overtake a released frame, so a heartbeat waits behind at most [`RELEASE_BELOW_BYTES`] and one frame,
 //! however much is queued. On a slow link, where this would take long, it waits behind a frame or two.
 
@@ -19,7 +19,7 @@ pub(super) const RELEASE_BELOW_BYTES: usize = 256 << 10;
 /// The same, after the system did not take everything at once: the link is slower than this server.
 const RELEASE_BELOW_ON_SLOW_LINKS: usize = 64 << 10;
 
-/// How many bytes the prompt lane can still hold when the bulk lane has used up the budget.
+/// How many bytes the prompt queue can still hold when the bulk queue has used up the budget.
 pub(super) const PROMPT_RESERVE_BYTES: usize = 64 << 10;
 
 /// What a queued frame costs the budget beyond its own bytes.
@@ -91,7 +91,7 @@ impl Outbox {
         self.pending_bytes() + cost_bytes <= self.limit_bytes.max(self.oversize_bytes) + PROMPT_RESERVE_BYTES
     }
 
-    /// Queues a small frame ahead of the bulk lane. Returns `false` and drops it if even the reserve is used up.
+    /// Queues a small frame ahead of the bulk queue. Returns `false` and drops it if even the reserve is used up.
     pub(super) fn push_prompt(&mut self, frame: Frame) -> bool {
         let cost = frame.len() + QUEUED_OVERHEAD_BYTES;
         if !self.has_reserve(cost) {
@@ -114,7 +114,7 @@ impl Outbox {
         true
     }
 
-    /// Queues a message of any length in the bulk lane. Returns `false` and drops it if the budget has no room. A
+    /// Queues a message of any length in the bulk queue. Returns `false` and drops it if the budget has no room. A
     /// message longer than the whole budget is accepted only if nothing else is pending: otherwise it could never be
     /// sent.
     pub(super) fn push_bulk(&mut self, group: GroupId, encoded: Encoded) -> bool {
@@ -160,7 +160,7 @@ impl Outbox {
             }
             Bulk::Fragments(mut fragmenter) => {
                 let before = fragmenter.remaining_bytes();
-                let frame = fragmenter.next_frame().expect("a fragmenter leaves the lane with its last fragment");
+                let frame = fragmenter.next_frame().expect("a fragmenter leaves the queue with its last fragment");
                 let after = fragmenter.remaining_bytes();
                 let overhead = if after == 0 { HEADER_BYTES + QUEUED_OVERHEAD_BYTES } else { 0 };
                 if after > 0 {
@@ -202,7 +202,7 @@ pub fn frame_of(group: GroupId, message: &PeerMessage) -> Frame {
 /// What a frame of rows costs the budget beyond the rows.
 const FRAME_COST_BYTES: usize = HEADER_BYTES + 8 + QUEUED_OVERHEAD_BYTES;
 
-/// Heartbeat rows that wait for the end of the turn.
+/// Heartbeat rows that wait for the end of the iteration.
 #[derive(Default)]
 pub(super) struct Gathered {
     heartbeats: Vec<HeartbeatRow>,

@@ -1,4 +1,4 @@
-//! Time. The layers from the driver down read no clock: they get the time as an argument.
+//! Time. The layers from the endpoint down read no clock: they get the time as an argument.
 
 use std::ops::{Add, Sub};
 use std::sync::Arc;
@@ -103,7 +103,7 @@ mod tests {
     }
 }
 
-/// When a group last heard from its leader. The driver changes it, and any thread may read it. So a heartbeat that brings no
+/// When a group last heard from its leader. The endpoint changes it, and any thread may read it. So a heartbeat that brings no
 /// news needs no new status.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderContact(Arc<AtomicU64>);

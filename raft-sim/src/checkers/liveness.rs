@@ -132,7 +132,7 @@ impl World {
                 return Ok(());
             }
             self.phase = Phase::Done;
-            return (0..self.profile.groups).try_for_each(|group| self.judge_operations(group));
+            return (0..self.profile.groups).try_for_each(|group| self.check_operations(group));
         };
         // A group that cannot form is excused only at the limit. A slow stream may end a leadership just then.
         let is_unformed = self.invariants[..self.profile.groups].iter().any(|group| !group.is_formed());
@@ -195,7 +195,7 @@ impl World {
             let configuration = self.servers[leader]
                 .process
                 .as_ref()
-                .and_then(|process| process.driver.group_status(group_id(group))?.configuration);
+                .and_then(|process| process.endpoint.group_status(group_id(group))?.configuration);
             configuration.is_some_and(|it| is_quorum(&it, |id| reaches(leader, server_at(id))))
         });
         let acknowledged = self.history.acknowledged(group);
@@ -210,8 +210,8 @@ impl World {
                 let servers = (0..self.profile.servers).filter(|&server| self.invariants[group].takes_part(server));
                 let is_latest = servers.map(|server| self.term(server, group)).all(|other| other <= term);
                 // A step of a slow disk takes up to three seconds. A leader whose log waits for it resigns.
-                let lanes = &self.servers[leader].lanes;
-                let is_slow = lanes.has_job() || lanes.is_writing_log();
+                let io_queues = &self.servers[leader].io_queues;
+                let is_slow = io_queues.has_job() || io_queues.is_writing_log();
                 let may_depose = may_depose
                     || self.exemptions.grant(Exemption::LaterTermDeposes, !is_latest)
                     || self.exemptions.grant(Exemption::StalledDiskDeposes, is_slow);
@@ -253,11 +253,11 @@ impl World {
     }
 
     /// Checks whether the answers to a group's clients so far are linearizable.
-    pub(crate) fn judge_operations(&mut self, group: usize) -> Checked {
-        let checked = self.operations[group].judge(&self.history)?;
-        self.coverage.operations_judged += checked.operations;
+    pub(crate) fn check_operations(&mut self, group: usize) -> Checked {
+        let checked = self.operations[group].check(&self.history)?;
+        self.coverage.operations_checked += checked.operations;
         self.coverage.operations_unknown += checked.unknown;
-        self.coverage.keys_judged += checked.keys;
+        self.coverage.keys_checked += checked.keys;
         Ok(())
     }
 
@@ -354,7 +354,7 @@ impl World {
     pub(crate) fn at_rest(&self, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
         let status = |server: usize| {
             let process = self.servers[server].process.as_ref()?;
-            process.driver.group_status(group_id(group))
+            process.endpoint.group_status(group_id(group))
         };
         let of_leader = status(leader).ok_or_else(|| format!("server {leader} is down"))?;
         let configuration = of_leader.configuration.ok_or_else(|| format!("group {group} is not formed"))?;

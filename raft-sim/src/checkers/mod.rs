@@ -1,13 +1,13 @@
-//! What must hold: after every step (`invariants`, `judge`), for every request (`history`, `linearizability`), and when the faults
+//! What must hold: after every step (`invariants`, `observed`), for every request (`history`, `linearizability`), and when the faults
 //! have ended (`liveness`).
 //!
 //! A checker excuses the engine only by an exemption of `crate::exemptions`.
 
 pub(crate) mod history;
 pub(crate) mod invariants;
-mod judge;
 pub(crate) mod linearizability;
 mod liveness;
+mod observed;
 pub(crate) mod operations;
 pub(crate) mod stops;
 pub(crate) mod violation;

@@ -242,7 +242,7 @@ impl Operations {
     }
 
     /// Checks all operations so far, and forgets them. Clients use new keys from now on.
-    pub(crate) fn judge(&mut self, history: &History) -> Result<Checked, Violation> {
+    pub(crate) fn check(&mut self, history: &History) -> Result<Checked, Violation> {
         let mut by_key: BTreeMap<u16, Vec<Operation<Cell>>> = BTreeMap::new();
         let mut checked = Checked::default();
         for record in self.records.drain(..).filter(|record| !record.is_void) {

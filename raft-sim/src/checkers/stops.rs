@@ -53,7 +53,7 @@ impl World {
         let this = &mut self.servers[server];
         let Some(process) = &mut this.process else { return Ok(()) };
         process.started[group_at(group)] = false;
-        let has_stopped = process.driver.server_status().stopped.is_some() && reason.contains("closed or stopped");
+        let has_stopped = process.endpoint.server_status().stopped.is_some() && reason.contains("closed or stopped");
         let blames_members =
             reason.contains("formed with other arguments") || reason.contains("two members have the address");
         if has_stopped || (this.has_other_members && blames_members) {

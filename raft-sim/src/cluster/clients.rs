@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Consistency, Event, Request as Wish, Role, Ticket};
+use raft_proto::endpoint::{Consistency, Event, Request as Wish, RequestId, Role};
 use raft_proto::types::{CommandsBuilder, NewEntry, SessionKey, Time};
 
 use super::{Checked, Phase, Scheduled, World, group_id};
 use crate::calls::OWN_BYTES;
 use crate::checkers::history::Request;
 use crate::checkers::operations::Command;
-use crate::cluster::tickets::ticket;
+use crate::cluster::request_ids::request_id;
 use crate::run::trace::Kind;
 
 /// The origin of proposals to a server that does not lead.
@@ -80,10 +80,10 @@ impl World {
             let together = if self.rng.bool() { 1 } else { self.rng.usize(1..=left) };
             left -= together;
             let wanted: Vec<_> = std::iter::repeat_with(|| Wanted::Plain).take(together).collect();
-            let (ticket, proposed) = self.entry(server, group, origin, &wanted);
+            let (request_id, proposed) = self.entry(server, group, origin, &wanted);
             self.coverage.entries_of_many_commands += u64::from(together > 1);
             total += proposed.payload.len() as u64;
-            proposals.push((ticket, proposed));
+            proposals.push((request_id, proposed));
         }
         self.note(server, Kind::Propose, [count as u64, first_tag, group as u64 + 1, total]);
         // Some have one attempt, among others that are tried again.
@@ -104,21 +104,27 @@ impl World {
         self.feed(server, Event::Propose { group: group_id(group), entries, deadline: None })
     }
 
-    /// What the tickets of a server's proposals say: whether it forwards them.
+    /// What the request ids of a server's proposals say: whether it forwards them.
     pub(crate) fn origin(&self, server: usize, group: usize) -> u64 {
         let process = self.servers[server].process.as_ref();
-        let observed = process.and_then(|process| process.driver.observe(group_id(group)));
+        let observed = process.and_then(|process| process.endpoint.observe(group_id(group)));
         if observed.is_some_and(|it| it.role == Role::Leader) { 0 } else { FORWARDED }
     }
 
     /// An entry with these commands, which have no session, and the requests for them.
-    pub(crate) fn entry(&mut self, server: usize, group: usize, origin: u64, wanted: &[Wanted]) -> (Ticket, NewEntry) {
+    pub(crate) fn entry(
+        &mut self,
+        server: usize,
+        group: usize,
+        origin: u64,
+        wanted: &[Wanted],
+    ) -> (RequestId, NewEntry) {
         let Drawn { proposed, payload_crc, commands } = self.draw(group, wanted);
         let tag = self.begin_entry(server, group, payload_crc, wanted.len());
         for (tag, (command, _)) in (tag..).zip(commands) {
             self.operations[group].asks(tag, command, false);
         }
-        (ticket(origin, tag), proposed)
+        (request_id(origin, tag), proposed)
     }
 
     /// Begins a request for each command of an entry. Returns the tag of the first one; the others follow it.
@@ -208,12 +214,12 @@ impl World {
         if consistency == Consistency::Lease {
             self.count_lease(server, group);
         }
-        let ticket = ticket(1, tag);
+        let request_id = request_id(1, tag);
         self.feed(
             server,
             Event::Request {
                 group: group_id(group),
-                ticket,
+                request_id,
                 request: Wish::Read { consistency, deadline: self.deadline(server) },
             },
         )
@@ -226,6 +232,9 @@ impl World {
         let epoch = self.servers[server].epoch;
         let tag = self.history.begin(group, server, epoch, Request::Snapshot);
         self.note(server, Kind::AskSnapshot, [tag, group as u64 + 1]);
-        self.feed(server, Event::Request { group: group_id(group), ticket: ticket(2, tag), request: Wish::Snapshot })
+        self.feed(
+            server,
+            Event::Request { group: group_id(group), request_id: request_id(2, tag), request: Wish::Snapshot },
+        )
     }
 }

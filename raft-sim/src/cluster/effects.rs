@@ -1,10 +1,10 @@
-//! Carries out the effects of drivers: on the disk, the network and the host.
+//! Carries out the effects of endpoints: on the disk, the network and the host.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_proto::endpoint::{ConnectionId, Effect, Event, Frame, NotApplied, Notice, Outcome, Role, Ticket};
-use raft_proto::memory_disk::Lane;
+use raft_proto::endpoint::{ConnectionId, Effect, Event, Frame, NotApplied, Notice, Outcome, RequestId, Role};
+use raft_proto::memory_disk::IoQueue;
 use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint};
 
 use super::host::{Quick, Task};
@@ -12,7 +12,7 @@ use super::{Checked, Scheduled, World, group_at, group_id, server_at};
 use crate::checkers::history::{Ended, Request};
 use crate::checkers::invariants::Invariants;
 use crate::checkers::violation::Violation;
-use crate::cluster::tickets::{self, origin_of, tag_of};
+use crate::cluster::request_ids::{self, origin_of, tag_of};
 use crate::faults::moments::Moment;
 use crate::network::{Place, Sending};
 use crate::run::trace::Kind;
@@ -26,7 +26,7 @@ impl World {
         let dies_after = self.servers[server].process.as_mut().and_then(|process| process.dies_after.take());
         for (done, effect) in effects.into_iter().enumerate() {
             if dies_after.is_some_and(|dies_after| done >= dies_after) {
-                self.coverage.crashes_inside_a_turn += 1;
+                self.coverage.crashes_inside_an_iteration += 1;
                 if self.rng.bool() {
                     self.kill(server);
                 } else {
@@ -55,30 +55,30 @@ impl World {
                 }
                 self.network.close(server, connection, &mut self.queue, &mut self.rng);
             }
-            Effect::Apply { group, entries, tickets } => {
+            Effect::Apply { group, entries, request_ids } => {
                 let (first, last) = match (entries.first(), entries.last()) {
                     (Some(first), Some(last)) => (first.index, last.index),
                     _ => return Err(Violation::new("a batch of entries is never empty", "an empty batch".into())),
                 };
-                self.note(server, Kind::Apply, [group.0, first, last, tickets.len() as u64]);
+                self.note(server, Kind::Apply, [group.0, first, last, request_ids.len() as u64]);
                 let process = self.servers[server].process.as_ref();
                 let held = process.map_or(0, |process| process.hosts[group_at(group)].held.index);
                 let known = entries.partition_point(|entry| entry.index <= held);
                 self.invariants[group_at(group)].handed(server, &entries[known..])?;
-                let (entries, tickets) = (VecDeque::from(entries), VecDeque::from(tickets));
-                return self.host_task(server, group, Task::Apply { entries, tickets, done: 0 });
+                let (entries, request_ids) = (VecDeque::from(entries), VecDeque::from(request_ids));
+                return self.host_task(server, group, Task::Apply { entries, request_ids, done: 0 });
             }
-            Effect::Complete { group, tickets, outcome } => {
-                for ticket in tickets {
-                    self.complete(server, group, ticket, &outcome)?;
+            Effect::Complete { group, request_ids, outcome } => {
+                for request_id in request_ids {
+                    self.complete(server, group, request_id, &outcome)?;
                 }
             }
             // Only session objects need to know.
             Effect::Repeating { .. } => {}
-            Effect::ReadReady { group, ticket, after } => {
+            Effect::ReadReady { group, request_id, after } => {
                 let (ReadPoint::Index(numbered) | ReadPoint::Revision(numbered)) = after;
-                self.note(server, Kind::ReadReady, [group.0, tag_of(ticket), numbered]);
-                return self.host_task(server, group, Task::Quick(Quick::Read { after, ticket }));
+                self.note(server, Kind::ReadReady, [group.0, tag_of(request_id), numbered]);
+                return self.host_task(server, group, Task::Quick(Quick::Read { after, request_id }));
             }
             Effect::EndReads { group, reason } => {
                 return self.host_task(server, group, Task::Quick(Quick::EndReads { reason }));
@@ -133,17 +133,17 @@ impl World {
         let now = self.queue.now();
         let this = &mut self.servers[server];
         let epoch = this.epoch;
-        match this.lanes.submit(&this.disk, id, work) {
-            Lane::Log => {
+        match this.io_queues.submit(&this.disk, id, work) {
+            IoQueue::Log => {
                 // Log writes complete in the order of their submission. A later one that is done earlier is not
                 // reported earlier.
                 let at = (now + delay).max(this.last_log_at);
                 this.last_log_at = at;
                 self.queue.at(at, Scheduled::DiskLog { server, epoch });
             }
-            Lane::Job { was_idle: true } => self.queue.after(delay, Scheduled::DiskStep { server, epoch }),
-            Lane::Job { was_idle: false } => {}
-            Lane::Read => self.queue.after(delay, Scheduled::DiskRead { server, epoch, id }),
+            IoQueue::Job { was_idle: true } => self.queue.after(delay, Scheduled::DiskStep { server, epoch }),
+            IoQueue::Job { was_idle: false } => {}
+            IoQueue::Read => self.queue.after(delay, Scheduled::DiskRead { server, epoch, id }),
         }
     }
 
@@ -238,26 +238,26 @@ impl World {
         let bytes = frame.to_bytes();
         let crc = u64::from(crc32c::crc32c(&frame.head));
         self.note(server, Kind::SendFrame, [connection.0, to as u64 + 1, bytes.len() as u64, crc]);
-        let core = raft_proto::endpoint::core_messages(frame);
-        for (group, message) in &core {
-            self.judge_message(server, to, group_at(*group), message)?;
+        let messages = raft_proto::endpoint::raft_messages(frame);
+        for (group, message) in &messages {
+            self.check_message(server, to, group_at(*group), message)?;
         }
-        let is_core = !core.is_empty();
+        let is_raft = !messages.is_empty();
         if self.profile.attacks.intrusion_interval.is_some() {
-            self.overheard.note((server, self.servers[server].epoch, connection), &bytes, is_core);
+            self.overheard.note((server, self.servers[server].epoch, connection), &bytes, is_raft);
         }
         let length = bytes.len();
         let sending = match &self.wire {
-            Some(wire) if wire.loses(&self.network, (server, to), &core) => Sending::Lost,
-            _ => self.network.send(server, connection, bytes, is_core, &mut self.queue, &mut self.rng),
+            Some(wire) if wire.loses(&self.network, (server, to), &messages) => Sending::Lost,
+            _ => self.network.send(server, connection, bytes, is_raft, &mut self.queue, &mut self.rng),
         };
         if let Some(wire) = &mut self.wire {
-            wire.sent(self.queue.now(), &self.network, (server, to), (frame, &core), sending);
+            wire.sent(self.queue.now(), &self.network, (server, to), (frame, &messages), sending);
         }
         match sending {
             Sending::OnItsWay => {}
             Sending::Lost => {
-                self.coverage.frames_lost += u64::from(is_core);
+                self.coverage.frames_lost += u64::from(is_raft);
                 self.note(server, Kind::Lost, [length as u64, to as u64 + 1]);
             }
             Sending::Doubled => {
@@ -312,12 +312,12 @@ impl World {
         Ok(())
     }
 
-    fn complete(&mut self, server: usize, group: GroupId, ticket: Ticket, outcome: &Outcome) -> Checked {
+    fn complete(&mut self, server: usize, group: GroupId, request_id: RequestId, outcome: &Outcome) -> Checked {
         let ended = match outcome {
             Outcome::NotApplied(reason) => {
                 self.coverage.proposals_overloaded += u64::from(*reason == NotApplied::Overloaded);
                 self.coverage.proposals_disk_full += u64::from(*reason == NotApplied::DiskFull);
-                self.count_refusal(tag_of(ticket), reason);
+                self.count_refusal(tag_of(request_id), reason);
                 Ended::NotApplied
             }
             Outcome::Unknown(_) => Ended::Unknown,
@@ -325,19 +325,25 @@ impl World {
             Outcome::MembersChanged { index } | Outcome::ChangeCancelled { index } => Ended::Applied(*index),
             Outcome::LeadershipTransferred { .. } | Outcome::TransferCancelled { .. } => Ended::Applied(0),
             Outcome::DigestsChecked(check) => {
-                self.compared(group_at(group), tag_of(ticket), check)?;
+                self.compared(group_at(group), tag_of(request_id), check)?;
                 Ended::Applied(check.index)
             }
         };
-        self.end_ticket(server, group, ticket, ended)
+        self.end_request_id(server, group, request_id, ended)
     }
 
     /// A request ends; if it was an entry, with all commands in it.
-    pub(crate) fn end_ticket(&mut self, server: usize, group: GroupId, ticket: Ticket, ended: Ended) -> Checked {
-        let first = tag_of(ticket);
+    pub(crate) fn end_request_id(
+        &mut self,
+        server: usize,
+        group: GroupId,
+        request_id: RequestId,
+        ended: Ended,
+    ) -> Checked {
+        let first = tag_of(request_id);
         let tags = first..first + self.history.count_with(first);
-        tags.map(|tag| tickets::ticket(origin_of(ticket), tag))
-            .try_for_each(|ticket| self.end_request(server, group, ticket, ended))
+        tags.map(|tag| request_ids::request_id(origin_of(request_id), tag))
+            .try_for_each(|request_id| self.end_request(server, group, request_id, ended))
     }
 
     /// Counts why an operator's request was not carried out.
@@ -361,19 +367,25 @@ impl World {
     }
 
     /// A request of a client ends.
-    pub(crate) fn end_request(&mut self, server: usize, group: GroupId, ticket: Ticket, ended: Ended) -> Checked {
+    pub(crate) fn end_request(
+        &mut self,
+        server: usize,
+        group: GroupId,
+        request_id: RequestId,
+        ended: Ended,
+    ) -> Checked {
         let outcome = match ended {
             Ended::Applied(index) => index,
             Ended::NotApplied => u64::MAX,
             Ended::Unknown => u64::MAX - 1,
         };
-        self.note(server, Kind::Complete, [group.0, tag_of(ticket), origin_of(ticket), outcome]);
-        self.count_outcome(ticket, ended);
+        self.note(server, Kind::Complete, [group.0, tag_of(request_id), origin_of(request_id), outcome]);
+        self.count_outcome(request_id, ended);
         if ended == Ended::NotApplied {
-            self.operations[group_at(group)].not_applied(tag_of(ticket));
+            self.operations[group_at(group)].not_applied(tag_of(request_id));
         }
         let epoch = self.servers[server].epoch;
-        self.history.end(group_at(group), server, epoch, tag_of(ticket), ended)
+        self.history.end(group_at(group), server, epoch, tag_of(request_id), ended)
     }
 
     fn notice(&mut self, server: usize, notice: Notice) -> Checked {
@@ -403,7 +415,7 @@ impl World {
                 }
             }
             Notice::Formed { .. } => self.coverage.joins += u64::from(server >= self.profile.initial),
-            Notice::Diverged { group, check } => self.judge_difference(group_at(*group), check)?,
+            Notice::Diverged { group, check } => self.check_difference(group_at(*group), check)?,
             Notice::Configuration { .. } | Notice::Snapshot { .. } | Notice::Warning { .. } | Notice::Room => {}
         }
         if self.trace.is_read() {

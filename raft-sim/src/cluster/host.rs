@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use raft_proto::apply::{Applier, CommandEnd, Completion, FrozenSessions, Outcome, Results};
-use raft_proto::endpoint::{Extent, ListedFile, Listing, NotApplied, Packer, Ticket};
+use raft_proto::endpoint::{Extent, ListedFile, Listing, NotApplied, Packer, RequestId};
 use raft_proto::types::{
     Entry, FileName, Index, Reached, ReadPoint, Revision, ServerId, SnapshotMeta, SnapshotSection,
 };
@@ -38,7 +38,7 @@ pub(crate) struct State {
 pub(crate) enum Task {
     Apply {
         entries: VecDeque<Entry>,
-        tickets: VecDeque<(u32, Ticket)>,
+        request_ids: VecDeque<(u32, RequestId)>,
         done: u32,
     },
     Restore {
@@ -59,7 +59,7 @@ pub(crate) enum Task {
 #[derive(Debug)]
 pub(crate) enum Quick {
     /// Answer a read once this is applied.
-    Read { after: ReadPoint, ticket: Ticket },
+    Read { after: ReadPoint, request_id: RequestId },
     /// End the reads that wait.
     EndReads { reason: NotApplied },
     /// The server was removed from the group.
@@ -100,7 +100,7 @@ pub(crate) fn files_at(index: Index) -> (Listing, [Bytes; 3]) {
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) state: State,
-    pub(crate) applier: Applier<Ticket>,
+    pub(crate) applier: Applier<RequestId>,
     /// Of the present batch.
     pub(crate) results: Results,
     /// What the host's own durable state held at the start.
@@ -108,7 +108,7 @@ pub(crate) struct Host {
     pub(crate) tasks: VecDeque<Task>,
     pub(crate) source: Option<Source>,
     /// The reads that it was given and that have not ended.
-    pub(crate) reads: BTreeSet<Ticket>,
+    pub(crate) reads: BTreeSet<RequestId>,
     /// Whether a turn of the apply thread is scheduled.
     pub(crate) is_scheduled: bool,
     /// The state machine failed or differs from the majority, or the engine said that the group has stopped.

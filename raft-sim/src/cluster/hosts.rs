@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::apply::{Applier, Batch, Completion, DigestRequest, Failure, Outcome, SessionsReader, Stop, Unknown};
-use raft_proto::endpoint::{Event, Listing, NotApplied, Report, SnapshotReader, Ticket};
+use raft_proto::endpoint::{Event, Listing, NotApplied, Report, RequestId, SnapshotReader};
 use raft_proto::types::{
     Commands, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Reached, ReadFiles, ReadPoint, Revision, SessionKey,
     SnapshotMeta, SnapshotSection,
@@ -15,7 +15,7 @@ use super::{Checked, Phase, Scheduled, World, group_at, group_id};
 use crate::calls::Call;
 use crate::checkers::history::{Ended, Request};
 use crate::checkers::violation::Violation;
-use crate::cluster::tickets::{origin_of, tag_of, ticket};
+use crate::cluster::request_ids::{origin_of, request_id, tag_of};
 use crate::exemptions::Exemption;
 use crate::run::trace::Kind;
 use crate::scenarios::laggard::STATE_BYTES;
@@ -119,18 +119,18 @@ impl World {
     }
 
     fn apply(&mut self, server: usize, group: usize, task: Task) -> Checked {
-        let Task::Apply { mut entries, mut tickets, mut done } = task else { return Ok(()) };
+        let Task::Apply { mut entries, mut request_ids, mut done } = task else { return Ok(()) };
         let count = if self.rng.u8(..4) == 0 { self.rng.usize(1..=entries.len()) } else { entries.len() };
         let now_done: Vec<_> = entries.drain(..count).collect();
-        self.judge_digest_entry(server, &now_done, entries.is_empty())?;
+        self.check_digest_entry(server, &now_done, entries.is_empty())?;
         let mut proposed = Vec::new();
-        while let Some((at, ticket)) = tickets.pop_front_if(|(at, _)| (*at - done) < count as u32) {
-            proposed.push((at - done, ticket));
+        while let Some((at, request_id)) = request_ids.pop_front_if(|(at, _)| (*at - done) < count as u32) {
+            proposed.push((at - done, request_id));
         }
         done += count as u32;
-        if let Some((at, ticket)) = tickets.front().filter(|_| entries.is_empty()) {
-            let what = format!("server {server}: ticket {} at {at} of {done}", tag_of(*ticket));
-            return Err(Violation::new("a ticket belongs to an entry of its batch", what));
+        if let Some((at, request_id)) = request_ids.front().filter(|_| entries.is_empty()) {
+            let what = format!("server {server}: request id {} at {at} of {done}", tag_of(*request_id));
+            return Err(Violation::new("a request id belongs to an entry of its batch", what));
         }
         let last = now_done.last().map_or(0, |last| last.index);
         let (stop, digest_request) = self.apply_batch(server, group, now_done, proposed)?;
@@ -140,7 +140,7 @@ impl World {
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         let host = &mut process.hosts[group];
         if !entries.is_empty() {
-            host.tasks.push_front(Task::Apply { entries, tickets, done });
+            host.tasks.push_front(Task::Apply { entries, request_ids, done });
         }
         let report = Report::Applied(host.applier.reached(), host.applier.clock());
         self.note(server, Kind::HostApplied, [group as u64 + 1, last]);
@@ -153,14 +153,14 @@ impl World {
         }
     }
 
-    /// Applies committed entries, and ends the requests in them. `proposed` has the tickets of those that were proposed here.
+    /// Applies committed entries, and ends the requests in them. `proposed` has the request ids of those that were proposed here.
     /// Returns why the group stops, and the request for a digest.
     pub(crate) fn apply_batch(
         &mut self,
         server: usize,
         group: usize,
         entries: Vec<Entry>,
-        proposed: Vec<(u32, Ticket)>,
+        proposed: Vec<(u32, RequestId)>,
     ) -> Checked<(Option<Stop>, Option<DigestRequest>)> {
         let Some(process) = &mut self.servers[server].process else { return Ok((None, None)) };
         let host = &mut process.hosts[group];
@@ -171,7 +171,7 @@ impl World {
         }
         let (ended, wall_time) = (host.applier.sessions().ended(), host.applier.sessions().wall_time());
         let batch = host.applier.committed(entries.clone(), proposed);
-        self.judge_wall_times((server, group), wall_time, (&entries, &batch))?;
+        self.check_wall_times((server, group), wall_time, (&entries, &batch))?;
         if let Some(calls) = self.calls.as_mut().filter(|_| !self.invariants[group].was_left_behind(server)) {
             calls.apply(self.steps, server, (0..batch.len()).map(|at| batch.command(at)));
         }
@@ -182,10 +182,10 @@ impl World {
         let (stop, digest_request) = (applied.stop.take(), applied.digest_request);
         host.has_stopped |= stop.is_some();
         let mut ends = Vec::new();
-        applied.end_requests(&mut host.results, |ticket, requests| {
+        applied.end_requests(&mut host.results, |request_id, requests| {
             let entry = requests.entry().clone();
             let completions: Vec<_> = (0..entry.count as usize).map(|position| requests.of(position, 0)).collect();
-            ends.push((ticket, entry, completions));
+            ends.push((request_id, entry, completions));
         });
         if !was_over && stop.is_none() {
             let now_ended = host.applier.sessions().ended();
@@ -194,10 +194,10 @@ impl World {
             self.has_applied(server, group, &entries)?;
         }
         if let Some(Stop::Diverged { divergence, .. }) = &stop {
-            self.judge_stop(server, group, entries.last().map_or(0, |verdict| verdict.last_revision), divergence)?;
+            self.check_stop(server, group, entries.last().map_or(0, |verdict| verdict.last_revision), divergence)?;
         }
-        for (ticket, entry, completions) in ends {
-            self.answer_entry(server, group, ticket, &entry, completions)?;
+        for (request_id, entry, completions) in ends {
+            self.answer_entry(server, group, request_id, &entry, completions)?;
         }
         Ok((stop, digest_request))
     }
@@ -208,7 +208,7 @@ impl World {
         server: usize,
         group: usize,
         entries: &[Entry],
-        batch: &Batch<Ticket>,
+        batch: &Batch<RequestId>,
     ) -> Checked<Option<Failure>> {
         let mut requests = 0;
         for entry in entries {
@@ -274,7 +274,7 @@ impl World {
         }
         (host.state.applied, host.state.revision) = (entry.index, entry.last_revision);
         let digest = host.state.digest();
-        self.comparing[group].judge_state(&mut self.invariants[group], server, entry.index, digest, false)
+        self.comparing[group].check_state(&mut self.invariants[group], server, entry.index, digest, false)
     }
 
     /// A host has applied these entries, and its replica does not differ.
@@ -299,7 +299,7 @@ impl World {
             self.count_divergence(server, group, *index);
         }
         self.answer_reads(server, group)?;
-        self.judge_reads_ended(server, group)?;
+        self.check_reads_ended(server, group)?;
         self.feed(server, Event::Report { group: group_id(group), report: Report::Stopped(stop) })
     }
 
@@ -308,7 +308,7 @@ impl World {
         &mut self,
         server: usize,
         group: usize,
-        proposed: Ticket,
+        proposed: RequestId,
         entry: &Entry,
         completions: Vec<Completion>,
     ) -> Checked {
@@ -318,14 +318,14 @@ impl World {
             _ => Request::Session,
         };
         if self.history.request(first) != Some(expected) || self.history.count_with(first) != u64::from(entry.count) {
-            let what = format!("server {server}: ticket {first} with entry {}", entry.index);
-            return Err(Violation::new("a ticket comes back with its own entry", what));
+            let what = format!("server {server}: request id {first} with entry {}", entry.index);
+            return Err(Violation::new("a request id comes back with its own entry", what));
         }
         let keys = keys_of(entry);
         for (position, completion) in completions.into_iter().enumerate() {
             let (tag, revision) = (first + position as u64, entry.revision_before() + 1 + position as u64);
             let key = keys.get(position).copied().flatten();
-            self.judge_reason(server, group, &completion)?;
+            self.check_reason(server, group, &completion)?;
             self.answer_session(server, group, tag, (entry, revision, key), &completion)?;
             let ended = match completion.outcome {
                 Outcome::Applied | Outcome::Rejected { .. } => Ended::Applied(completion.revision),
@@ -333,7 +333,7 @@ impl World {
                 _ => Ended::Unknown,
             };
             if let Ended::Applied(revision) = ended {
-                self.judge_token(server, group, revision)?;
+                self.check_token(server, group, revision)?;
             }
             let is_command = entry.kind == EntryKind::Commands && ended != Ended::Unknown;
             if is_command && !is_right_end(&completion) {
@@ -342,7 +342,7 @@ impl World {
             }
             let answer = if is_command { State::answered(&completion.result) } else { None };
             self.operations[group].answered(tag, answer);
-            self.end_request(server, group_id(group), ticket(origin_of(proposed), tag), ended)?;
+            self.end_request(server, group_id(group), request_id(origin_of(proposed), tag), ended)?;
         }
         Ok(())
     }
@@ -418,7 +418,7 @@ impl World {
         };
         // If the host's own state is newer, it stays.
         let held_wrong = self.comparing[group].is_wrong(server);
-        self.comparing[group].judge_state(&mut self.invariants[group], server, index, state.digest(), true)?;
+        self.comparing[group].check_state(&mut self.invariants[group], server, index, state.digest(), true)?;
         self.exemptions.grant(Exemption::WrongStateInSnapshot, with_host && self.comparing[group].is_wrong(server));
         if !with_host {
             self.comparing[group].set_wrong(server, held_wrong);
@@ -472,22 +472,22 @@ impl World {
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         let host = &mut process.hosts[group];
         match task {
-            Quick::Read { after, ticket } => {
-                host.reads.insert(ticket);
-                match host.applier.read(after, ticket) {
-                    Some(ticket) => self.answer_read(server, group, (after, ticket)),
+            Quick::Read { after, request_id } => {
+                host.reads.insert(request_id);
+                match host.applier.read(after, request_id) {
+                    Some(request_id) => self.answer_read(server, group, (after, request_id)),
                     None => Ok(()),
                 }
             }
             Quick::EndReads { reason } => self.end_reads(server, group, |applier, end| applier.end_reads(reason, end)),
             Quick::Removed => {
                 self.end_reads(server, group, |applier, end| applier.removed(end))?;
-                self.judge_reads_ended(server, group)
+                self.check_reads_ended(server, group)
             }
             Quick::Stopped => {
                 host.has_stopped = true;
                 self.end_reads(server, group, |applier, end| applier.stopped(end))?;
-                self.judge_reads_ended(server, group)
+                self.check_reads_ended(server, group)
             }
         }
     }
@@ -501,15 +501,15 @@ impl World {
         self.end_reads(server, group, |applier, end| applier.closed(end))?;
         for task in tasks {
             match task {
-                Task::Apply { entries, tickets, done } => {
-                    let proposed = tickets.into_iter().map(|(at, ticket)| (at - done, ticket)).collect();
+                Task::Apply { entries, request_ids, done } => {
+                    let proposed = request_ids.into_iter().map(|(at, request_id)| (at - done, request_id)).collect();
                     self.apply_batch(server, group, entries.into(), proposed)?;
                 }
                 Task::Quick(task) => self.quick_task(server, group, task)?,
                 _ => {}
             }
         }
-        self.judge_reads_ended(server, group)
+        self.check_reads_ended(server, group)
     }
 
     /// Answers the reads whose state is applied.
@@ -519,60 +519,60 @@ impl World {
         due.into_iter().try_for_each(|read| self.answer_read(server, group, read))
     }
 
-    fn answer_read(&mut self, server: usize, group: usize, (after, ticket): (ReadPoint, Ticket)) -> Checked {
+    fn answer_read(&mut self, server: usize, group: usize, (after, request_id): (ReadPoint, RequestId)) -> Checked {
         let Some(process) = &self.servers[server].process else { return Ok(()) };
         let (host, operations) = (&process.hosts[group], &mut self.operations[group]);
-        let key = operations.key_of(tag_of(ticket));
+        let key = operations.key_of(tag_of(request_id));
         let completion = host.applier.answer(after, |revision, _, _| {
             if let Some(key) = key {
-                operations.saw(tag_of(ticket), host.state.value(key), revision);
+                operations.saw(tag_of(request_id), host.state.value(key), revision);
             }
             Ok(Bytes::new())
         });
         if let ReadPoint::Revision(revision) = after {
-            self.judge_revision((server, group), revision, &completion)?;
+            self.check_revision((server, group), revision, &completion)?;
         }
-        self.end_read(server, group, ticket, &completion)
+        self.end_read(server, group, request_id, &completion)
     }
 
     fn end_reads(
         &mut self,
         server: usize,
         group: usize,
-        end: impl FnOnce(&mut Applier<Ticket>, &mut dyn FnMut(Ticket, Completion)),
+        end: impl FnOnce(&mut Applier<RequestId>, &mut dyn FnMut(RequestId, Completion)),
     ) -> Checked {
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         let mut ended = Vec::new();
-        end(&mut process.hosts[group].applier, &mut |ticket, completion| ended.push((ticket, completion)));
-        ended.into_iter().try_for_each(|(ticket, completion)| self.end_read(server, group, ticket, &completion))
+        end(&mut process.hosts[group].applier, &mut |request_id, completion| ended.push((request_id, completion)));
+        ended.into_iter().try_for_each(|(request_id, completion)| self.end_read(server, group, request_id, &completion))
     }
 
-    fn end_read(&mut self, server: usize, group: usize, ticket: Ticket, completion: &Completion) -> Checked {
-        self.judge_reason(server, group, completion)?;
+    fn end_read(&mut self, server: usize, group: usize, request_id: RequestId, completion: &Completion) -> Checked {
+        self.check_reason(server, group, completion)?;
         if let Some(process) = &mut self.servers[server].process {
-            process.hosts[group].reads.remove(&ticket);
+            process.hosts[group].reads.remove(&request_id);
         }
         let ended = match completion.outcome {
             Outcome::Answered => Ended::Applied(completion.revision),
             _ => Ended::NotApplied,
         };
-        self.end_request(server, group_id(group), ticket, ended)
+        self.end_request(server, group_id(group), request_id, ended)
     }
 
     /// No more entries will come for this host, so no read may wait for one.
-    fn judge_reads_ended(&mut self, server: usize, group: usize) -> Checked {
+    fn check_reads_ended(&mut self, server: usize, group: usize) -> Checked {
         let Some(process) = &self.servers[server].process else { return Ok(()) };
         match process.hosts[group].reads.first() {
-            Some(ticket) => Err(Violation::new(
+            Some(request_id) => Err(Violation::new(
                 "every read ends when its group does",
-                format!("server {server}: read {} is open", tag_of(*ticket)),
+                format!("server {server}: read {} is open", tag_of(*request_id)),
             )),
             None => Ok(()),
         }
     }
 
     /// A request that ends because the group stopped or the server is closed must say which of both.
-    fn judge_reason(&mut self, server: usize, group: usize, completion: &Completion) -> Checked {
+    fn check_reason(&mut self, server: usize, group: usize, completion: &Completion) -> Checked {
         let Some(process) = &self.servers[server].process else { return Ok(()) };
         let host = &process.hosts[group];
         let is_true = match completion.outcome {

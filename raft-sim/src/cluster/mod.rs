@@ -2,16 +2,16 @@
 //! event.
 //!
 //! Everything happens in one thread, in an order that the seed decides. The world moves bytes and keeps the record. The
-//! drivers decide what servers send and write.
+//! endpoints decide what servers send and write.
 
 pub(crate) mod clients;
 mod effects;
 pub(crate) mod host;
 mod hosts;
 mod process;
+pub(crate) mod request_ids;
 pub(crate) mod scheduled;
 mod sessions;
-pub(crate) mod tickets;
 mod workload;
 
 use self::scheduled::Scheduled;
@@ -19,7 +19,7 @@ use self::sessions::Client;
 pub(crate) use self::workload::Guest;
 use crate::checkers::stops::ExpectedStop;
 use crate::faults::full_disks::FullVoter;
-use crate::faults::strangers::Overheard;
+use crate::faults::unknown_peers::Overheard;
 use crate::faults::wall_clocks::WallClocks;
 use crate::interactive::Wire;
 use crate::scenarios::digests::Comparing;
@@ -47,13 +47,13 @@ use crate::run::panics::caught_panic;
 use crate::run::profile::{Profile, Scale};
 use crate::run::shrink::Reduction;
 use crate::run::trace::{Kind, Trace};
-use raft_proto::endpoint::{ConnectionId, Driver, Event, ForwardCounts, RareCounts};
-use raft_proto::memory_disk::{Disk, Lanes};
+use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, RareCounts};
+use raft_proto::memory_disk::{Disk, IoQueues};
 use raft_proto::types::{GroupId, Identity, Index, Revision, ServerId, Term, Time};
 
 /// A running process.
 pub(crate) struct Process {
-    pub(crate) driver: Driver,
+    pub(crate) endpoint: Endpoint,
     /// What its clock showed at time 0.
     pub(crate) clock_offset: u64,
     /// The rate of its clock. 1,024 is the correct rate.
@@ -63,11 +63,11 @@ pub(crate) struct Process {
     pub(crate) is_ready: bool,
     /// When the next [`Scheduled::Wake`] comes.
     pub(crate) wake_at: Time,
-    /// The driver has taken events, and its turn has not ended.
-    pub(crate) is_turn_open: bool,
+    /// The endpoint has taken events, and its iteration has not ended.
+    pub(crate) is_iteration_open: bool,
     /// Dials under way.
     pub(crate) dialling: std::collections::BTreeSet<ConnectionId>,
-    /// Bytes that the system has sent and that were not reported to the driver yet, by connection.
+    /// Bytes that the system has sent and that were not reported to the endpoint yet, by connection.
     pub(crate) sent: BTreeMap<ConnectionId, usize>,
     pub(crate) is_sent_scheduled: bool,
     pub(crate) next_accepted: u64,
@@ -77,7 +77,7 @@ pub(crate) struct Process {
     pub(crate) forwards: ForwardCounts,
     /// The rare events counted so far.
     pub(crate) rare: RareCounts,
-    /// It dies in its next turn, after this many effects.
+    /// It dies in its next iteration, after this many effects.
     pub(crate) dies_after: Option<usize>,
     /// Why it may stop.
     pub(crate) expected_stops: Vec<ExpectedStop>,
@@ -91,7 +91,7 @@ pub(crate) struct Server {
     pub(crate) process: Option<Process>,
     pub(crate) disk: Disk,
     /// Work that the process submitted to the disk and that is not done.
-    pub(crate) lanes: Lanes,
+    pub(crate) io_queues: IoQueues,
     pub(crate) slow_times: u32,
     pub(crate) paused_until: Time,
     /// Until then, its hosts do nothing.
@@ -120,7 +120,7 @@ impl Server {
             epoch: 0,
             process: None,
             disk: Disk::default(),
-            lanes: Lanes::new(profile.direct_disk),
+            io_queues: IoQueues::new(profile.direct_disk),
             slow_times: 1,
             paused_until: Time(0),
             hosts_stand_until: Time(0),
@@ -146,8 +146,8 @@ pub(crate) struct World {
     /// The random stream of flipped bits.
     pub(crate) damage_rng: Rng,
     pub(crate) remedies: crate::scenarios::remedies::Remedies,
-    /// The random stream of the confused member and of strangers.
-    pub(crate) stranger_rng: Rng,
+    /// The random stream of the confused member and of unknown peers.
+    pub(crate) unknown_peer_rng: Rng,
     /// The random stream of changed limits.
     pub(crate) limit_rng: Rng,
     /// Which limits the servers have.
@@ -255,8 +255,8 @@ impl World {
         let mut damage_rng = Rng::with_seed(options.seed ^ 0x666c_6970);
         profile = profile.with_flipped_bits(&mut damage_rng);
         profile = profile.with_slow_links(&mut Rng::with_seed(options.seed ^ 0x736c_6f77));
-        let mut stranger_rng = Rng::with_seed(options.seed ^ 0x7374_7261_6e67);
-        profile = profile.with_strangers(&mut stranger_rng);
+        let mut unknown_peer_rng = Rng::with_seed(options.seed ^ 0x7374_7261_6e67);
+        profile = profile.with_unknown_peers(&mut unknown_peer_rng);
         let mut limit_rng = Rng::with_seed(options.seed ^ 0x6c69_6d69_7473);
         profile = profile.with_changed_limits(&mut limit_rng);
         profile = profile.with_failing_commands(&mut Rng::with_seed(options.seed ^ 0x6661_696c));
@@ -325,7 +325,7 @@ impl World {
             attack_rng,
             damage_rng,
             remedies: Default::default(),
-            stranger_rng,
+            unknown_peer_rng,
             limit_rng,
             limits: crate::scenarios::limits::Change::Usual,
             overheard: Overheard::default(),
@@ -400,7 +400,7 @@ impl World {
     pub(crate) fn counted_step(&mut self, what: Scheduled) -> Checked {
         self.steps += 1;
         let checked = self.step(what);
-        // A driver catches the panics of its cores. Whatever else is wrong may follow from one.
+        // An endpoint catches the panics of its Raft instances. Whatever else is wrong may follow from one.
         if let Some(panic) = caught_panic() {
             return Err(Violation::new("nothing panics", panic));
         }
@@ -433,8 +433,8 @@ impl World {
         let Some(what) = self.unless_paused(what) else { return Ok(()) };
         match what {
             Scheduled::Wake { server, epoch } => self.wake(server, epoch),
-            Scheduled::EndTurn { server, epoch } => match self.process(server, epoch) {
-                Some(_) => self.end_turn(server),
+            Scheduled::EndIteration { server, epoch } => match self.process(server, epoch) {
+                Some(_) => self.end_iteration(server),
                 None => Ok(()),
             },
             Scheduled::DiskLog { server, epoch } => self.disk_log(server, epoch),
@@ -523,7 +523,7 @@ impl World {
     pub(crate) fn unless_paused(&mut self, what: Scheduled) -> Option<Scheduled> {
         let server = match what {
             Scheduled::Wake { server, .. }
-            | Scheduled::EndTurn { server, .. }
+            | Scheduled::EndIteration { server, .. }
             | Scheduled::DiskLog { server, .. }
             | Scheduled::DiskStep { server, .. }
             | Scheduled::DiskRead { server, .. }

@@ -1,9 +1,9 @@
-//! The processes of servers: their starts, turns and ends.
+//! The processes of servers: their starts, iterations and ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Driver, Event, ForwardCounts, Me, MemberArgument, RareCounts, StartHow};
+use raft_proto::endpoint::{Endpoint, Event, ForwardCounts, Me, MemberArgument, RareCounts, StartHow};
 use raft_proto::memory_disk::{Ending, is_undone};
 use raft_proto::types::{ClusterId, DiskDone, DiskWorkId, Lack, Time};
 
@@ -49,21 +49,21 @@ impl World {
         let (settings, me) = self.arguments(server, settings);
         let this = &mut self.servers[server];
         this.epoch += 1;
-        let opened = Driver::open(settings, me, &mut this.disk, seed);
-        let driver = match opened {
-            Ok(driver) => driver,
+        let opened = Endpoint::open(settings, me, &mut this.disk, seed);
+        let endpoint = match opened {
+            Ok(endpoint) => endpoint,
             Err(error) => return self.refused_to_start(server, &error),
         };
         let groups = self.profile.groups;
         this.process = Some(Process {
-            driver,
+            endpoint,
             clock_offset,
             clock_rate,
             hosts: (0..groups).map(|_| Host::new(server_id(server), State::default())).collect(),
             started: vec![false; groups],
             is_ready: false,
             wake_at: Time::NEVER,
-            is_turn_open: false,
+            is_iteration_open: false,
             dialling: BTreeSet::new(),
             sent: BTreeMap::new(),
             is_sent_scheduled: false,
@@ -76,7 +76,7 @@ impl World {
             may_have_damage: false,
         });
         let epoch = this.epoch;
-        this.identity = this.process.as_ref().map(|process| process.driver.server_status().identity);
+        this.identity = this.process.as_ref().map(|process| process.endpoint.server_status().identity);
         self.note(server, Kind::Open, [u64::from(epoch)]);
         for group in 0..groups {
             self.invariants[group].opened(server);
@@ -84,7 +84,7 @@ impl World {
             self.queue.after(Duration::from_micros(micros), Scheduled::StartGroup { server, epoch, group });
         }
         self.moment(server, 0, Moment::Recovering);
-        self.end_turn(server)
+        self.end_iteration(server)
     }
 
     /// The host starts a group. It makes the same call at the first start and at every later one.
@@ -147,61 +147,61 @@ impl World {
             .collect()
     }
 
-    /// Passes an event to a driver. The turn ends at once, or gathers more events first.
+    /// Passes an event to an endpoint. The iteration ends at once, or gathers more events first.
     pub(crate) fn feed(&mut self, server: usize, event: Event) -> Checked {
         let now = self.queue.now();
         let gathers = self.rng.u8(..8) < self.profile.gather_eighths;
         let this = &mut self.servers[server];
         let Some(process) = &mut this.process else { return Ok(()) };
         let clock = process.clock(now);
-        process.driver.set_wall_clock(clock, self.wall_clocks.read(server, now));
-        process.driver.handle(clock, event);
-        if process.is_turn_open {
+        process.endpoint.set_wall_clock(clock, self.wall_clocks.read(server, now));
+        process.endpoint.handle(clock, event);
+        if process.is_iteration_open {
             return Ok(());
         }
         if gathers {
-            process.is_turn_open = true;
+            process.is_iteration_open = true;
             let epoch = this.epoch;
             let delay = Duration::from_nanos(self.rng.u64(..300_000));
-            self.queue.after(delay, Scheduled::EndTurn { server, epoch });
+            self.queue.after(delay, Scheduled::EndIteration { server, epoch });
             return Ok(());
         }
-        self.end_turn(server)
+        self.end_iteration(server)
     }
 
-    /// Ends a turn: the driver flushes, and its state is checked and its effects are carried out.
-    pub(crate) fn end_turn(&mut self, server: usize) -> Checked {
+    /// Ends an iteration: the endpoint flushes, and its state is checked and its effects are carried out.
+    pub(crate) fn end_iteration(&mut self, server: usize) -> Checked {
         let now = self.queue.now();
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        process.is_turn_open = false;
+        process.is_iteration_open = false;
         let clock = process.clock(now);
-        process.driver.set_wall_clock(clock, self.wall_clocks.read(server, now));
-        process.driver.flush(clock);
-        let effects = process.driver.take_effects();
+        process.endpoint.set_wall_clock(clock, self.wall_clocks.read(server, now));
+        process.endpoint.flush(clock);
+        let effects = process.endpoint.take_effects();
         let was_ready = process.is_ready;
-        if !was_ready && process.driver.server_status().ready {
+        if !was_ready && process.endpoint.server_status().ready {
             process.is_ready = true;
             self.recovering.take_if(|recovering| *recovering == server);
             let Some(process) = &self.servers[server].process else { return Ok(()) };
-            let number = process.driver.server_status().incarnation.number;
+            let number = process.endpoint.server_status().incarnation.number;
             self.note(server, Kind::Ready, [number]);
         }
-        self.judge(server, was_ready)?;
-        self.judge_replacements(server)?;
+        self.check_observed(server, was_ready)?;
+        self.check_replacements(server)?;
         self.carry_out(server, effects)?;
         self.set_alarm(server);
         self.ambush_the_maker(server);
         Ok(())
     }
 
-    /// Schedules a wake-up at the driver's deadline, a little late, as real timers are.
+    /// Schedules a wake-up at the endpoint's deadline, a little late, as real timers are.
     fn set_alarm(&mut self, server: usize) {
         let now = self.queue.now();
         let late = if self.rng.u8(..64) == 0 { self.rng.u64(..20_000_000) } else { self.rng.u64(..200_000) };
         let this = &mut self.servers[server];
         let epoch = this.epoch;
         let Some(process) = &mut this.process else { return };
-        let deadline = process.driver.deadline();
+        let deadline = process.endpoint.deadline();
         if deadline == Time::NEVER {
             return;
         }
@@ -220,12 +220,12 @@ impl World {
             return Ok(());
         }
         process.wake_at = Time::NEVER;
-        if process.driver.deadline() > process.clock(now) {
+        if process.endpoint.deadline() > process.clock(now) {
             self.set_alarm(server);
             return Ok(());
         }
         self.note(server, Kind::Wake, []);
-        self.end_turn(server)
+        self.end_iteration(server)
     }
 
     /// The process dies. What it wrote stays visible.
@@ -234,7 +234,7 @@ impl World {
             return;
         }
         let this = &mut self.servers[server];
-        let report = this.lanes.kill(&mut this.disk, &mut self.rng);
+        let report = this.io_queues.kill(&mut this.disk, &mut self.rng);
         this.was_killed = true;
         self.note(server, Kind::Kill, [report.in_flight]);
         self.coverage.processes_killed += 1;
@@ -246,7 +246,7 @@ impl World {
     /// The power goes.
     pub(crate) fn power_cut(&mut self, server: usize) {
         let this = &mut self.servers[server];
-        let report = this.lanes.cut_power(&mut this.disk, &mut self.rng);
+        let report = this.io_queues.cut_power(&mut this.disk, &mut self.rng);
         let was_killed = std::mem::take(&mut this.was_killed);
         self.note(server, Kind::PowerCut, [report.in_flight]);
         self.coverage.power_cuts += 1;
@@ -285,7 +285,7 @@ impl World {
             return Ok(());
         }
         let this = &mut self.servers[server];
-        let completed = this.lanes.complete_log_write(&mut this.disk, &mut self.rng);
+        let completed = this.io_queues.complete_log_write(&mut this.disk, &mut self.rng);
         let Some((id, result)) = completed else { return Ok(()) };
         self.note(server, Kind::DoneLog, [id.0, u64::from(is_undone(&result))]);
         self.coverage.write_errors += u64::from(result.is_err());
@@ -299,9 +299,9 @@ impl World {
             return Ok(());
         }
         let this = &mut self.servers[server];
-        let Some((id, step, end)) = this.lanes.step_job(&mut this.disk) else { return Ok(()) };
+        let Some((id, step, end)) = this.io_queues.step_job(&mut this.disk) else { return Ok(()) };
         self.count_step(server, id, &step, end.as_ref().is_some_and(is_undone));
-        if self.servers[server].lanes.has_job() {
+        if self.servers[server].io_queues.has_job() {
             let delay = self.disk_delay(server);
             self.queue.after(delay, Scheduled::DiskStep { server, epoch });
         }
@@ -327,7 +327,7 @@ impl World {
             return Ok(());
         }
         let this = &mut self.servers[server];
-        let Some(result) = this.lanes.complete_read(&mut this.disk, id) else { return Ok(()) };
+        let Some(result) = this.io_queues.complete_read(&mut this.disk, id) else { return Ok(()) };
         self.count_lack(server, &result);
         let length = match &result {
             Ok(DiskDone::Read(bytes)) => bytes.len() as u64,

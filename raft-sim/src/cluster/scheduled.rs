@@ -8,10 +8,10 @@ use crate::network::{Masks, Place, StreamEvent};
 /// A future event. It names a process by its server and epoch, and is dropped if that process has ended.
 #[derive(Debug)]
 pub(crate) enum Scheduled {
-    /// The driver's deadline may have come.
+    /// The endpoint's deadline may have come.
     Wake { server: usize, epoch: u32 },
-    /// A turn that gathered events ends.
-    EndTurn { server: usize, epoch: u32 },
+    /// An iteration that gathered events ends.
+    EndIteration { server: usize, epoch: u32 },
     /// The oldest log write completes.
     DiskLog { server: usize, epoch: u32 },
     /// The oldest job does its next step.
@@ -66,7 +66,7 @@ pub(crate) enum Scheduled {
     ProbeLease,
     /// A majority is lost for good.
     QuorumLoss,
-    /// The confused member sends a message, or a stranger comes.
+    /// The confused member sends a message, or an unknown peer comes.
     Intrude,
     /// A named server loses its volume, or gets an earlier one back.
     LoseVolume,

@@ -11,7 +11,7 @@ use raft_proto::types::{Commands, Entry, EntryKind, NewEntry, PortableSession, R
 use super::clients::{Drawn, Said, Wanted};
 use super::{Checked, Phase, Scheduled, World, group_id};
 use crate::checkers::history::Request;
-use crate::cluster::tickets::ticket;
+use crate::cluster::request_ids::request_id;
 use crate::run::trace::Kind;
 
 /// The most commands of a client that wait for their answers.
@@ -219,7 +219,7 @@ impl World {
         if may_repeat {
             self.history.may_repeat(tag);
         }
-        let (group, entries) = (group_id(group), vec![(ticket(3, tag), proposed)]);
+        let (group, entries) = (group_id(group), vec![(request_id(3, tag), proposed)]);
         let event = match deadline {
             // As a session object does.
             Some(deadline) if may_repeat && tag.is_multiple_of(2) => {
@@ -258,7 +258,7 @@ impl World {
                 coverage.sessions_opened += 1;
                 let id = SessionId::read(&completion.result).expect("an opening returns the id");
                 client.session.get_or_insert_with(|| PortableSession::new(id));
-                self.judge_opening(server, group, id)?;
+                self.check_opening(server, group, id)?;
             }
             EntryKind::Commands => {
                 let Some(key) = key else { return Ok(()) };
@@ -283,6 +283,6 @@ impl World {
         }
         let renewed = SessionId::read(&entry.payload).filter(|_| entry.kind == EntryKind::SessionRenewal);
         let used = key.map(|key| key.session).or(renewed);
-        used.map_or(Ok(()), |id| self.judge_use(server, group, id, &completion.outcome))
+        used.map_or(Ok(()), |id| self.check_use(server, group, id, &completion.outcome))
     }
 }

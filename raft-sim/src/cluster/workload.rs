@@ -52,12 +52,12 @@ impl World {
             if self.invariants[0].was_left_behind(server) {
                 continue;
             }
-            let status = running.driver.group_status(group_id(0));
+            let status = running.endpoint.group_status(group_id(0));
             let turn = Turn {
                 lineage: status.and_then(|status| status.lineage.zip(status.may_have_old_holders)),
-                is_leader: running.driver.observe(group_id(0)).is_some_and(|it| it.role == Role::Leader),
-                heard: running.driver.heard_peers(running.clock(now)),
-                dead: running.driver.dead_peers().collect(),
+                is_leader: running.endpoint.observe(group_id(0)).is_some_and(|it| it.role == Role::Leader),
+                heard: running.endpoint.heard_peers(running.clock(now)),
+                dead: running.endpoint.dead_peers().collect(),
             };
             for data in guest.workload.turn(now.since(Time(0)), process, &turn) {
                 if self.is_up(server, 0) {

@@ -6,14 +6,14 @@ use raft_proto::endpoint::{Consistency, Event, Request as Wish, Role};
 
 use super::moments::{Ambush, Clocks, Moment, Shape};
 use crate::checkers::history::Request;
+use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::tickets::ticket;
 use crate::cluster::{Checked, Phase, World, group_id, server_id};
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
 
 impl World {
-    /// A moment has come at a server. If it brings an ambush, that comes after the server's turn.
+    /// A moment has come at a server. If it brings an ambush, that comes after the server's iteration.
     pub(crate) fn moment(&mut self, server: usize, group: usize, moment: Moment) {
         if self.phase != Phase::Faults {
             return;
@@ -154,12 +154,12 @@ impl World {
         let operations = &mut self.operations[group];
         operations.reads(tag, operations.key_of_read(tag));
         self.count_lease(server, group);
-        let ticket = ticket(1, tag);
+        let request_id = request_id(1, tag);
         self.feed(
             server,
             Event::Request {
                 group: group_id(group),
-                ticket,
+                request_id,
                 request: Wish::Read { consistency: Consistency::Lease, deadline: None },
             },
         )
@@ -171,7 +171,7 @@ impl World {
         let Some(process) = &self.servers[server].process else { return };
         let is_leader = self.invariants[group].view(server).is_some_and(|view| view.role == Role::Leader);
         if is_leader {
-            let has_lease = process.driver.observe_lease(group_id(group), process.clock(now)).is_some();
+            let has_lease = process.endpoint.observe_lease(group_id(group), process.clock(now)).is_some();
             self.coverage.leases_held += u64::from(has_lease);
             self.coverage.leases_missing += u64::from(!has_lease);
         }

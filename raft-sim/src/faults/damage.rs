@@ -62,7 +62,7 @@ fn is_snapshot(file: &str) -> bool {
     file.starts_with("snapshot-") && !file.starts_with("snapshot-new")
 }
 
-/// The byte of a batch at this offset, also if a mark has displaced it.
+/// The byte of a batch at this offset, also if a stamp has displaced it.
 fn unmarked(batch: &[u8], at: usize) -> u8 {
     match (at % SECTOR_BYTES).checked_sub(SECTOR_BYTES - 8) {
         Some(within) => unmarked(batch, 96 + 8 * (at / SECTOR_BYTES) + within),
@@ -91,14 +91,15 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
             let (range, rows_start) = (at..at + blocks * BLOCK_BYTES, 96 + 64 * blocks);
             let Some(bytes) = content.get(range.clone()) else { continue };
             let mut kinds = (0..number(16) as usize).map(|row| unmarked(bytes, rows_start + 56 * row));
-            let mut marks = bytes.chunks_exact(SECTOR_BYTES).map(|sector| &sector[SECTOR_BYTES - 8..]);
+            let mut stamps = bytes.chunks_exact(SECTOR_BYTES).map(|sector| &sector[SECTOR_BYTES - 8..]);
             batches.push(Batch {
                 file: file.clone(),
                 tables_end: at + rows_start + records_bytes,
                 payloads_end: at + rows_start + records_bytes + payload_bytes,
                 copy_start: range.end - copy_bytes,
                 names_members: kinds.any(|kind| matches!(kind, 1 | 3 | 8)),
-                is_torn: marks.any(|mark| mark != &block[SECTOR_BYTES - 8..SECTOR_BYTES] && mark.ends_with(&[0xb1; 2])),
+                is_torn: stamps
+                    .any(|stamp| stamp != &block[SECTOR_BYTES - 8..SECTOR_BYTES] && stamp.ends_with(&[0xb1; 2])),
                 range,
             });
         }
@@ -224,9 +225,9 @@ impl World {
 
     /// A server with damage does not campaign, and acknowledges nothing from the entry on that blocks it. A message may be
     /// older than damage that came while the server ran.
-    pub(crate) fn judge_damaged(&self, server: usize, group: usize, message: &Message) -> Checked {
+    pub(crate) fn check_damaged(&self, server: usize, group: usize, message: &Message) -> Checked {
         let process = self.servers[server].process.as_ref().filter(|process| !process.may_have_damage);
-        let Some((damaged, blocked)) = process.and_then(|it| it.driver.observe_damage(group_id(group))) else {
+        let Some((damaged, blocked)) = process.and_then(|it| it.endpoint.observe_damage(group_id(group))) else {
             return Ok(());
         };
         let is_wrong = match *message {
@@ -245,7 +246,7 @@ impl World {
     pub(crate) fn unrepaired(&mut self, server: usize, group: usize) -> Option<String> {
         let (this, id) = (&mut self.servers[server], group_id(group));
         let process = this.process.as_ref()?;
-        if let Some(damage) = process.driver.group_status(id)?.damage {
+        if let Some(damage) = process.endpoint.group_status(id)?.damage {
             return Some(format!("group {group}: {damage}"));
         }
         if !process.may_have_damage || !self.profile.rots {
@@ -275,7 +276,7 @@ impl World {
         loop {
             let this = &mut self.servers[server];
             let Some(process) = &mut this.process else { return Ok(()) };
-            if process.driver.is_log_closed() {
+            if process.endpoint.is_log_closed() {
                 self.coverage.logs_closed += 1;
                 return Ok(());
             }
@@ -283,9 +284,9 @@ impl World {
                 return Ok(());
             }
             left -= 1;
-            let completed = match this.lanes.complete_log_write(&mut this.disk, &mut self.damage_rng) {
+            let completed = match this.io_queues.complete_log_write(&mut this.disk, &mut self.damage_rng) {
                 Some(completed) => Some(completed),
-                None => match this.lanes.step_job(&mut this.disk) {
+                None => match this.io_queues.step_job(&mut this.disk) {
                     Some((id, _, end)) => end.map(|result| (id, result)),
                     None => {
                         let what = format!("server {server}: its disk has no more work, and its log is not closed");
@@ -295,11 +296,11 @@ impl World {
             };
             let Some((id, result)) = completed else { continue };
             let clock = process.clock(now);
-            process.driver.handle(clock, Event::Disk { id, result });
-            process.driver.flush(clock);
-            for effect in process.driver.take_effects() {
+            process.endpoint.handle(clock, Event::Disk { id, result });
+            process.endpoint.flush(clock);
+            for effect in process.endpoint.take_effects() {
                 if let Effect::Disk { id, work } = effect {
-                    this.lanes.submit(&this.disk, id, work);
+                    this.io_queues.submit(&this.disk, id, work);
                 }
             }
         }

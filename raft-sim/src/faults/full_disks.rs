@@ -108,7 +108,7 @@ impl World {
     /// Clients go on until a leader with room has committed more. Then the disk gets room again.
     pub(crate) fn check_full_voter(&mut self, mut full: FullVoter) -> Checked {
         self.queue.after(REQUEST_INTERVAL, Scheduled::CheckConvergence);
-        let has_room = |server: usize| self.servers[server].process.as_ref().map(|it| it.driver.has_room_on_disk());
+        let has_room = |server: usize| self.servers[server].process.as_ref().map(|it| it.endpoint.has_room_on_disk());
         let (passed, acknowledged) = (self.queue.now().since(full.since), self.history.acknowledged(GROUP));
         if has_room(full.server) == Some(false) {
             full.noticed_at.get_or_insert(acknowledged);

@@ -66,7 +66,7 @@ impl World {
             Fault::FailWrite { server } => {
                 if self.expect_stop(server, None, INJECTED_ERROR) {
                     self.note(server, Kind::FailWrite, []);
-                    self.servers[server].lanes.fail_next_log_write();
+                    self.servers[server].io_queues.fail_next_log_write();
                 }
             }
             Fault::FailSync { server } => {
@@ -115,7 +115,7 @@ impl World {
         self.network.block(masks, &mut self.queue, &mut self.rng);
     }
 
-    /// Crashes a server, now or in its next turn.
+    /// Crashes a server, now or in its next iteration.
     fn crash(&mut self, server: usize, is_power_cut: bool) {
         if self.rng.bool() {
             let effects = self.rng.usize(..6);
@@ -197,7 +197,7 @@ impl World {
         self.coverage.closes += 1;
         let epoch = self.servers[server].epoch;
         self.feed(server, Event::Close)?;
-        self.end_turn(server)?;
+        self.end_iteration(server)?;
         if self.process(server, epoch).is_none() {
             return Ok(());
         }

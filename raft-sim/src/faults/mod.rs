@@ -10,5 +10,5 @@ pub(crate) mod full_disks;
 mod injection;
 pub(crate) mod moments;
 pub(crate) mod schedule;
-pub(crate) mod strangers;
+pub(crate) mod unknown_peers;
 pub(crate) mod wall_clocks;

@@ -148,7 +148,7 @@ pub(crate) struct Attacks {
     pub(crate) small_disks: Option<SmallDisks>,
     /// Clients with sessions abandon commands and propose them again, and use keys that clients must not use.
     pub(crate) careless_clients: bool,
-    /// The mean time between two messages of a member with bad memory, or of strangers.
+    /// The mean time between two messages of a member with bad memory, or of unknown peers.
     pub(crate) intrusion_interval: Option<Duration>,
     /// The mean time between two losses of a volume, if the servers have names.
     pub(crate) volume_interval: Option<Duration>,

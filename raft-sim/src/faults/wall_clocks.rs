@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_proto::apply::Batch;
-use raft_proto::endpoint::Ticket;
+use raft_proto::endpoint::RequestId;
 use raft_proto::types::{Entry, Revision, Term, Time, WallTime};
 
 use super::moments::Clocks;
@@ -55,11 +55,11 @@ pub(crate) struct WallClocks {
 }
 
 impl WallClocks {
-    /// `is_trial`: a program's own state machine gets the times.
-    pub(crate) fn new(seed: u64, profile: &Profile, is_trial: bool) -> Self {
+    /// `is_determinism_check`: a program's own state machine gets the times.
+    pub(crate) fn new(seed: u64, profile: &Profile, is_determinism_check: bool) -> Self {
         let mut rng = Rng::with_seed(seed);
         // A confused member has a wrong clock, too.
-        let allows_one = profile.initial > 1 && profile.attacks.intrusion_interval.is_none() && !is_trial;
+        let allows_one = profile.initial > 1 && profile.attacks.intrusion_interval.is_none() && !is_determinism_check;
         let wrong = match rng.u8(..4) {
             0 => Wrong::All,
             1 | 2 if allows_one => Wrong::One(rng.usize(..profile.initial)),
@@ -122,15 +122,15 @@ impl WallClocks {
 
 impl World {
     /// Checks the wall times of a batch. `before` is that of the last command in the server's state.
-    pub(crate) fn judge_wall_times(
+    pub(crate) fn check_wall_times(
         &mut self,
         (server, group): (usize, usize),
         mut before: WallTime,
-        (entries, batch): (&[Entry], &Batch<Ticket>),
+        (entries, batch): (&[Entry], &Batch<RequestId>),
     ) -> Checked {
         let clocks = &mut self.wall_clocks;
         if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {
-            let configurations = process.driver.observe_configurations(group_id(group));
+            let configurations = process.endpoint.observe_configurations(group_id(group));
             if configurations.iter().any(|(_, it)| it.voters().map(server_at).eq([wrong])) {
                 clocks.misled.insert(group);
             }
@@ -168,11 +168,11 @@ impl World {
         let mut of_entries = commands.filter_map(|command| {
             Some((entries.get(entries.partition_point(|it| it.last_revision < command.revision))?, command.wall_time))
         });
-        of_entries.try_for_each(|(entry, time)| self.judge_accuracy(entry, time))
+        of_entries.try_for_each(|(entry, time)| self.check_accuracy(entry, time))
     }
 
     /// An entry was appended after it was proposed, and before a server first applies it. Its wall time is one between the two.
-    fn judge_accuracy(&mut self, entry: &Entry, time: WallTime) -> Checked {
+    fn check_accuracy(&mut self, entry: &Entry, time: WallTime) -> Checked {
         let Some(proposed_at) = self.wall_clocks.proposed.remove(&entry.payload_crc) else { return Ok(()) };
         let (clocks, now) = (&self.wall_clocks, self.queue.now());
         let (behind, ahead) =

@@ -6,7 +6,7 @@ use raft_proto::endpoint::{Event, Request as Wish};
 use raft_proto::types::{Member, MemberChange, MemberRole};
 use serde::Deserialize;
 
-use super::Stage;
+use super::InteractiveRun;
 use super::client::KEYS;
 use super::wire::Topic;
 use crate::checkers::history::Request;
@@ -60,7 +60,7 @@ fn number(id: usize) -> Result<usize, String> {
     number.ok_or_else(|| format!("servers have the ids 1 to {MAX_SERVERS}, and not {id}"))
 }
 
-impl Stage {
+impl InteractiveRun {
     /// Carries out an act now, and the steps that follow from it at the same time.
     ///
     /// # Errors
@@ -112,9 +112,9 @@ impl Stage {
 
     fn time_out(&mut self, server: usize) -> Checked {
         let Some(process) = &mut self.world.servers[server].process else { return Ok(()) };
-        let Some(end) = process.driver.observe_election_timer(group_id(0)) else { return Ok(()) };
+        let Some(end) = process.endpoint.observe_election_timer(group_id(0)) else { return Ok(()) };
         process.clock_offset += end.0.saturating_sub(process.clock(self.world.queue.now()).0);
-        self.world.end_turn(server)
+        self.world.end_iteration(server)
     }
 
     fn cut(&mut self, links: &[(usize, usize)]) -> Result<(), String> {
@@ -143,8 +143,8 @@ impl Stage {
     }
 
     fn change_members(&mut self, leader: usize, change: MemberChange) -> Checked {
-        let Some((_, ticket)) = self.world.begin_operation(leader, 0, Request::Change) else { return Ok(()) };
+        let Some((_, request_id)) = self.world.begin_operation(leader, 0, Request::Change) else { return Ok(()) };
         let request = Wish::ChangeMembers { changes: vec![change], give_up_after: GIVE_UP_AFTER };
-        self.world.feed(leader, Event::Request { group: group_id(0), ticket, request })
+        self.world.feed(leader, Event::Request { group: group_id(0), request_id, request })
     }
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::wire::{CLIENT, Content, Topic};
 use crate::checkers::history::Ended;
 use crate::checkers::operations::Command;
-use crate::cluster::tickets::ticket;
+use crate::cluster::request_ids::request_id;
 use crate::cluster::{Checked, World, group_id};
 
 /// The names of the first keys of the state machine.
@@ -100,7 +100,7 @@ impl Client {
         let tag = world.begin_entry(write.server, 0, payload_crc, 1);
         self.by_payload_crc.insert(payload_crc, number);
         self.open.push((tag, number));
-        let entries = vec![(ticket(0, tag), entry)];
+        let entries = vec![(request_id(0, tag), entry)];
         world.feed(write.server, Event::Propose { group: group_id(0), entries, deadline: None })
     }
 

@@ -29,7 +29,7 @@ impl State {
         match &this.process {
             None if this.epoch == 0 => Self::Unused,
             None => Self::Down,
-            Some(process) if process.driver.server_status().stopped.is_some() => Self::Stopped,
+            Some(process) if process.endpoint.server_status().stopped.is_some() => Self::Stopped,
             Some(_) if this.paused_until > world.queue.now() => Self::Paused,
             Some(_) => Self::Up,
         }

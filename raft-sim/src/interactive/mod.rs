@@ -35,7 +35,7 @@ const TAIL_LINES: usize = 40;
 const MOST_INITIAL: usize = 7;
 
 /// A world, and what a person has seen of one of its groups.
-pub struct Stage {
+pub struct InteractiveRun {
     world: World,
     group: usize,
     is_by_hand: bool,
@@ -45,7 +45,7 @@ pub struct Stage {
     violation: Option<Violation>,
 }
 
-impl Stage {
+impl InteractiveRun {
     /// The world of these options at time zero. `group` is the one to show, counted from 0.
     ///
     /// # Errors
@@ -61,13 +61,13 @@ impl Stage {
         let is_by_hand = options.by_hand.is_some();
         world.wire = Some(Wire::new(group, is_by_hand));
         let (client, journal) = (Client::default(), Journal::default());
-        let mut stage = Self { world, group, is_by_hand, client, journal, violation: None };
+        let mut interactive = Self { world, group, is_by_hand, client, journal, violation: None };
         if let Some(servers) = options.by_hand {
-            stage.world.wall_clocks.set_right();
-            stage.world.invariants[group].waits_for_harm = true;
-            (1..=servers).try_for_each(|server| stage.act(Act::Start { server }))?;
+            interactive.world.wall_clocks.set_right();
+            interactive.world.invariants[group].waits_for_harm = true;
+            (1..=servers).try_for_each(|server| interactive.act(Act::Start { server }))?;
         }
-        Ok(stage)
+        Ok(interactive)
     }
 
     /// Takes every step up to and at this time, unless the run is over before.

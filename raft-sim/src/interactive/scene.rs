@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::client::{KEYS, Shown};
 use super::journal::{Event, State};
 use super::wire::Flight;
-use super::{Stage, millis, shown_id};
+use super::{InteractiveRun, millis, shown_id};
 use crate::checkers::violation::{ELECTION_SAFETY, LEADER_COMPLETENESS, LOG_MATCHING, STATE_MACHINE_SAFETY, Violation};
 use crate::cluster::{Process, group_id};
 
@@ -98,7 +98,7 @@ pub(super) struct Broken {
     trace: String,
 }
 
-impl Stage {
+impl InteractiveRun {
     /// The group now. It takes the events that have happened since the last call.
     pub fn scene(&mut self) -> Scene {
         let events = std::mem::take(&mut self.journal.news);
@@ -134,7 +134,7 @@ impl Stage {
         let Some(view) = invariants.view(server).filter(|_| !has_lost_disk) else { return empty };
         let process = this.process.as_ref();
         let last = if process.is_some() { view.last.index } else { view.durable };
-        let configuration = process.and_then(|it| it.driver.observe_configurations(group_id(self.group)).last());
+        let configuration = process.and_then(|it| it.endpoint.observe_configurations(group_id(self.group)).last());
         Server {
             role: view.role.to_string(),
             term: view.term,
@@ -151,7 +151,7 @@ impl Stage {
     }
 
     fn timer(&self, process: &Process) -> Option<f64> {
-        let end = process.driver.observe_election_timer(group_id(self.group))?;
+        let end = process.endpoint.observe_election_timer(group_id(self.group))?;
         let left = end.since(process.clock(self.world.queue.now()));
         Some(left.div_duration_f64(2 * self.world.profile.settings.election_timeout).min(1.0))
     }

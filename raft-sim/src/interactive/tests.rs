@@ -2,20 +2,20 @@ use std::time::Duration;
 
 use super::client::Outcome;
 use super::wire::Topic;
-use super::{Act, Options, Stage};
+use super::{Act, InteractiveRun, Options};
 use crate::random::Rng;
 use crate::run::report::run;
 
-fn by_hand(seed: u64, servers: usize) -> Stage {
-    Stage::new(&Options { seed, by_hand: Some(servers), ..Options::default() }, 0).unwrap()
+fn by_hand(seed: u64, servers: usize) -> InteractiveRun {
+    InteractiveRun::new(&Options { seed, by_hand: Some(servers), ..Options::default() }, 0).unwrap()
 }
 
-fn pass(stage: &mut Stage, millis: u64) {
-    stage.advance(stage.world.queue.now() + Duration::from_millis(millis));
+fn pass(interactive: &mut InteractiveRun, millis: u64) {
+    interactive.advance(interactive.world.queue.now() + Duration::from_millis(millis));
 }
 
-fn leader(stage: &mut Stage) -> Option<usize> {
-    stage.scene().servers.iter().find(|server| server.role == "leader").map(|server| server.id)
+fn leader(interactive: &mut InteractiveRun) -> Option<usize> {
+    interactive.scene().servers.iter().find(|server| server.role == "leader").map(|server| server.id)
 }
 
 fn write(server: usize, value: u32) -> Act {
@@ -23,8 +23,8 @@ fn write(server: usize, value: u32) -> Act {
 }
 
 /// Any act, also an impossible one.
-fn any_act(stage: &mut Stage, rng: &mut Rng) -> Act {
-    let (server, leader) = (rng.usize(..=9), leader(stage).unwrap_or(1));
+fn any_act(interactive: &mut InteractiveRun, rng: &mut Rng) -> Act {
+    let (server, leader) = (rng.usize(..=9), leader(interactive).unwrap_or(1));
     let links = (0..rng.usize(..6)).map(|_| (rng.usize(1..=8), rng.usize(1..=8))).collect();
     match rng.u8(..20) {
         0 => Act::Kill { server },
@@ -45,25 +45,25 @@ fn any_act(stage: &mut Stage, rng: &mut Rng) -> Act {
 fn a_seed_that_is_watched_takes_its_usual_course() {
     for seed in 1..3 {
         let options = Options { seed, ..Options::default() };
-        let mut stage = Stage::new(&options, 0).unwrap();
-        while !stage.is_over() {
-            pass(&mut stage, 7);
-            stage.scene();
+        let mut interactive = InteractiveRun::new(&options, 0).unwrap();
+        while !interactive.is_over() {
+            pass(&mut interactive, 7);
+            interactive.scene();
         }
-        let (scene, report) = (stage.scene(), run(options));
+        let (scene, report) = (interactive.scene(), run(options));
         assert_eq!((scene.steps, scene.hash), (report.steps, format!("{:016x}", report.trace_hash)));
     }
 }
 
 #[test]
 fn a_write_reaches_every_state_machine() {
-    let mut stage = by_hand(1, 3);
-    pass(&mut stage, 2_000);
-    let leader = leader(&mut stage).unwrap();
-    stage.act(write(leader, 7)).unwrap();
-    assert_eq!(stage.scene().writes[0].outcome, Outcome::Waiting);
-    pass(&mut stage, 500);
-    let scene = stage.scene();
+    let mut interactive = by_hand(1, 3);
+    pass(&mut interactive, 2_000);
+    let leader = leader(&mut interactive).unwrap();
+    interactive.act(write(leader, 7)).unwrap();
+    assert_eq!(interactive.scene().writes[0].outcome, Outcome::Waiting);
+    pass(&mut interactive, 500);
+    let scene = interactive.scene();
     assert_eq!(scene.writes[0].outcome, Outcome::Applied);
     assert!(scene.servers.iter().all(|server| server.machine == "x=7"), "{scene:?}");
 }
@@ -72,24 +72,25 @@ fn a_write_reaches_every_state_machine() {
 fn no_acts_break_a_rule_and_the_same_acts_give_the_same_run() {
     for seed in 0..10 {
         let servers = 3 + seed as usize % 5;
-        let (mut stage, mut again, mut rng) = (by_hand(seed, servers), by_hand(seed, servers), Rng::with_seed(seed));
+        let (mut interactive, mut again, mut rng) =
+            (by_hand(seed, servers), by_hand(seed, servers), Rng::with_seed(seed));
         for _ in 0..80 {
-            (0..rng.usize(..8)).for_each(|_| pass(&mut stage, rng.u64(..40)));
-            again.advance(stage.world.queue.now());
-            let act = any_act(&mut stage, &mut rng);
-            assert_eq!(stage.act(act.clone()), again.act(act));
+            (0..rng.usize(..8)).for_each(|_| pass(&mut interactive, rng.u64(..40)));
+            again.advance(interactive.world.queue.now());
+            let act = any_act(&mut interactive, &mut rng);
+            assert_eq!(interactive.act(act.clone()), again.act(act));
         }
-        assert_eq!(stage.violation, None, "seed {seed}");
-        assert_eq!(stage.scene().hash, again.scene().hash, "seed {seed}");
+        assert_eq!(interactive.violation, None, "seed {seed}");
+        assert_eq!(interactive.scene().hash, again.scene().hash, "seed {seed}");
     }
 }
 
 #[test]
 fn an_impossible_act_is_refused_with_its_reason() {
-    let mut stage = by_hand(1, 3);
-    assert!(stage.act(Act::Kill { server: 0 }).unwrap_err().contains("ids 1 to 8"));
-    assert!(stage.act(Act::Pause { server: 4 }).unwrap_err().contains("does not run"));
-    assert!(Stage::new(&Options::default(), 0).unwrap().act(write(1, 1)).is_err());
-    assert!(Stage::new(&Options::default(), 5).is_err());
-    assert!(Stage::new(&Options { by_hand: Some(8), ..Options::default() }, 0).is_err());
+    let mut interactive = by_hand(1, 3);
+    assert!(interactive.act(Act::Kill { server: 0 }).unwrap_err().contains("ids 1 to 8"));
+    assert!(interactive.act(Act::Pause { server: 4 }).unwrap_err().contains("does not run"));
+    assert!(InteractiveRun::new(&Options::default(), 0).unwrap().act(write(1, 1)).is_err());
+    assert!(InteractiveRun::new(&Options::default(), 5).is_err());
+    assert!(InteractiveRun::new(&Options { by_hand: Some(8), ..Options::default() }, 0).is_err());
 }

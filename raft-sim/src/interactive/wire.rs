@@ -90,7 +90,7 @@ pub(super) struct Flight {
 /// The messages of one group.
 pub(crate) struct Wire {
     group: GroupId,
-    /// A blocked link loses every message of the cores. In a seed, it holds some until it heals.
+    /// A blocked link loses every message of the Raft instances. In a seed, it holds some until it heals.
     has_clean_cuts: bool,
     /// The links, from and to, that lose the requests of a topic.
     pub(super) losses: BTreeMap<Topic, Vec<(usize, usize)>>,

@@ -22,6 +22,6 @@ pub struct Options {
     pub records_calls: bool,
     /// A workload takes part, and the group may lose its quorum.
     pub has_workload: bool,
-    /// So many servers, without faults, clients or operators of their own: a person acts ([`crate::Stage::act`]).
+    /// So many servers, without faults, clients or operators of their own: a person acts ([`crate::InteractiveRun::act`]).
     pub by_hand: Option<usize>,
 }

@@ -9,8 +9,8 @@ thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Runs a closure. Returns a panic in it as a text with its place, and prints nothing. Drivers catch the panics of
-/// their cores and report them in notices, without a text: `caught_panic` has it.
+/// Runs a closure. Returns a panic in it as a text with its place, and prints nothing. Endpoints catch the panics of
+/// their Raft instances and report them in notices, without a text: `caught_panic` has it.
 ///
 /// # Errors
 /// The text of the panic.

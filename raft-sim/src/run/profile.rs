@@ -98,7 +98,7 @@ pub(crate) struct Profile {
     pub(crate) durable_host: bool,
     /// The snapshots of the hosts have files.
     pub(crate) has_files: bool,
-    /// Of eight events, how many wait for later ones before the turn ends.
+    /// Of eight events, how many wait for later ones before the iteration ends.
     pub(crate) gather_eighths: u8,
     /// One server is first started with another list of members than the rest.
     pub(crate) other_members: bool,
@@ -377,8 +377,8 @@ impl Profile {
         self
     }
 
-    /// In a third of the runs, a member is confused and strangers come. Drawn from a random stream of its own.
-    pub(crate) fn with_strangers(mut self, rng: &mut Rng) -> Self {
+    /// In a third of the runs, a member is confused and unknown peers come. Drawn from a random stream of its own.
+    pub(crate) fn with_unknown_peers(mut self, rng: &mut Rng) -> Self {
         let interval = Duration::from_millis(rng.u64(10..400));
         self.attacks.intrusion_interval = (rng.u8(..3) == 0 && self.initial > 1).then_some(interval);
         self

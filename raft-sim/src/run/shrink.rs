@@ -25,7 +25,7 @@ pub enum Reduction {
     FlippedBits,
     /// Log writes that overlap.
     Overlap,
-    /// Turns that gather events.
+    /// Iterations that gather events.
     Gathering,
     /// Clocks of different rates.
     Drift,
@@ -49,7 +49,7 @@ pub enum Reduction {
     LeaseReads,
     /// Clients that break the rules of their sessions.
     CarelessClients,
-    /// The confused member, and strangers.
+    /// The confused member, and unknown peers.
     Intruders,
     /// The change of limits when faults have ended.
     Limits,

@@ -17,8 +17,8 @@ use raft_proto::types::{
 use crate::checkers::history::Request;
 use crate::checkers::invariants::{Invariants, at as server_at};
 use crate::checkers::violation::Violation;
+use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::tickets::ticket;
 use crate::cluster::{Checked, Phase, World, group_id};
 use crate::exemptions::Exemption;
 use crate::run::trace::Kind;
@@ -92,7 +92,7 @@ impl Comparing {
     }
 
     /// Checks the state of a host at an index, which it reached entry by entry or by a snapshot.
-    pub(crate) fn judge_state(
+    pub(crate) fn check_state(
         &mut self,
         invariants: &mut Invariants,
         server: usize,
@@ -138,10 +138,10 @@ impl World {
         let epoch = self.servers[server].epoch;
         let tag = self.history.begin(group, server, epoch, Request::CheckDigests);
         self.note(server, Kind::CheckDigests, [tag, group as u64 + 1]);
-        let ticket = ticket(4, tag);
+        let request_id = request_id(4, tag);
         self.feed(
             server,
-            Event::Request { group: group_id(group), ticket, request: Wish::CheckDigests { give_up_after } },
+            Event::Request { group: group_id(group), request_id, request: Wish::CheckDigests { give_up_after } },
         )?;
         Ok(Some(tag))
     }
@@ -168,7 +168,7 @@ impl World {
     // ---- at a host ----
 
     /// An entry about digests must be the last of its batch.
-    pub(crate) fn judge_digest_entry(&self, server: usize, entries: &[Entry], is_end: bool) -> Checked {
+    pub(crate) fn check_digest_entry(&self, server: usize, entries: &[Entry], is_end: bool) -> Checked {
         let Some(at) = entries.iter().position(|entry| entry.kind.ends_batch()) else { return Ok(()) };
         if at + 1 != entries.len() || !is_end {
             let what = format!("server {server}: entry {} is followed by others", entries[at].index);
@@ -198,7 +198,7 @@ impl World {
         self.note(server, Kind::Diverged, [group as u64 + 1, index]);
         let Some(process) = &self.servers[server].process else { return };
         let is_leader =
-            process.driver.observe(group_id(group)).is_some_and(|it| it.role == raft_proto::endpoint::Role::Leader);
+            process.endpoint.observe(group_id(group)).is_some_and(|it| it.role == raft_proto::endpoint::Role::Leader);
         self.coverage.diverged_replicas_stopped += 1;
         self.coverage.diverged_leaders_stopped += u64::from(is_leader);
         self.coverage.diverged_replicas_stopped_again += u64::from(!self.comparing[group].stopped.insert(server));
@@ -208,7 +208,7 @@ impl World {
 
     /// A replica that is stopped has a wrong state, or gave another digest than the majority. Its host has no command behind
     /// the verdict, which has this revision.
-    pub(crate) fn judge_stop(
+    pub(crate) fn check_stop(
         &self,
         server: usize,
         group: usize,
@@ -233,16 +233,16 @@ impl World {
 
     /// A comparison says that replicas differ. They must differ, must have given these digests, and the majority must
     /// be one.
-    pub(crate) fn judge_difference(&mut self, group: usize, check: &DigestCheck) -> Checked {
+    pub(crate) fn check_difference(&mut self, group: usize, check: &DigestCheck) -> Checked {
         self.coverage.digests_differ += 1;
         self.coverage.digests_split += u64::from(check.verdict() == DigestVerdict::Split);
         if !self.comparing[group].is_corrupted {
             return Err(Violation::new("healthy replicas never differ", format!("group {group}: {check}")));
         }
-        self.judge_check(group, check)
+        self.check_comparison(group, check)
     }
 
-    fn judge_check(&self, group: usize, check: &DigestCheck) -> Checked {
+    fn check_comparison(&self, group: usize, check: &DigestCheck) -> Checked {
         let rule = "a comparison reports the digests that replicas gave, and a true majority";
         for (id, answer) in &check.replicas {
             let DigestAnswer::Given(digest) = answer else { continue };
@@ -269,7 +269,7 @@ impl World {
 
     /// A comparison ended.
     pub(crate) fn compared(&mut self, group: usize, tag: u64, check: &DigestCheck) -> Checked {
-        self.judge_check(group, check)?;
+        self.check_comparison(group, check)?;
         match check.verdict() {
             DigestVerdict::Agreed => self.coverage.digests_agreed += 1,
             DigestVerdict::Undecided => self.coverage.digests_undecided += 1,
@@ -296,7 +296,7 @@ impl World {
     /// Whether a group stopped on a server because its state differs from the majority's.
     pub(crate) fn has_diverged(&self, server: usize, group: usize) -> bool {
         let process = self.servers[server].process.as_ref();
-        let status = process.and_then(|process| process.driver.group_status(group_id(group)));
+        let status = process.and_then(|process| process.endpoint.group_status(group_id(group)));
         status.is_some_and(|status| status.divergence.is_some())
     }
 

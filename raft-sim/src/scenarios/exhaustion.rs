@@ -1,4 +1,4 @@
-//! The end of runs with intruders: for some seconds, the confused member and strangers send messages with the greatest values
+//! The end of runs with intruders: for some seconds, the confused member and unknown peers send messages with the greatest values
 //! that fields may have. They may depose leaders, but must not use up what only grows. Then all servers converge once more.
 
 use std::time::Duration;
@@ -41,24 +41,24 @@ impl World {
             self.expect_convergence();
             return self.is_nothing_used_up();
         }
-        let (confused, to) = (self.profile.initial - 1, self.stranger_rng.usize(..self.profile.servers));
-        let group = self.stranger_rng.usize(..self.profile.groups);
+        let (confused, to) = (self.profile.initial - 1, self.unknown_peer_rng.usize(..self.profile.servers));
+        let group = self.unknown_peer_rng.usize(..self.profile.groups);
         // No leader speaks to a server that a recovery has left behind.
         if !self.invariants[group].takes_part(to) {
             return Ok(());
         }
         let Some(place) = self.network.dialled(confused, to) else { return Ok(()) };
         let Some(process) = self.process(to, place.epoch) else { return Ok(()) };
-        let Some(observed) = process.driver.observe(group_id(group)) else { return Ok(()) };
-        let message = greatest(&observed, &mut self.stranger_rng);
+        let Some(observed) = process.endpoint.observe(group_id(group)) else { return Ok(()) };
+        let message = greatest(&observed, &mut self.unknown_peer_rng);
         self.coverage.greatest_values += 1;
         self.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
         if self.trace.is_read() {
             self.trace.comment(self.queue.now(), to, format!("    {message:?}"));
         }
         let bytes = frame_of(group_id(group), &message).to_bytes();
-        // Without encryption, strangers who pose as a majority can break any rule. As to terms, only one member lies.
-        if matches!(message, Message::VoteReply { .. }) || self.stranger_rng.bool() {
+        // Without encryption, unknown peers who pose as a majority can break any rule. As to terms, only one member lies.
+        if matches!(message, Message::VoteReply { .. }) || self.unknown_peer_rng.bool() {
             return self.feed(to, Event::Received { connection: place.connection, bytes });
         }
         self.pose_as_a_member(to, bytes)
@@ -69,7 +69,9 @@ impl World {
             (0..self.profile.servers).flat_map(|it| (0..self.profile.groups).map(move |group| (it, group)))
         {
             let process = self.servers[server].process.as_ref();
-            let Some(observed) = process.and_then(|process| process.driver.observe(group_id(group))) else { continue };
+            let Some(observed) = process.and_then(|process| process.endpoint.observe(group_id(group))) else {
+                continue;
+            };
             let (last, log_time) = (observed.last, observed.log_time);
             if log_time > MAX_LOG_TIME || last.index > MAX_ENTRIES || last.term > MAX_TERM / 2 {
                 let what = format!("the log of server {} ends at {last:?} and {log_time:?}", server_id(server));

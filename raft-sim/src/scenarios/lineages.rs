@@ -99,7 +99,7 @@ impl World {
     }
 
     /// A read that names a revision has ended.
-    pub(crate) fn judge_revision(
+    pub(crate) fn check_revision(
         &mut self,
         (server, group): (usize, usize),
         revision: Revision,
@@ -121,7 +121,7 @@ impl World {
     }
 
     /// A request has opened a session.
-    pub(crate) fn judge_opening(&mut self, server: usize, group: usize, id: SessionId) -> Checked {
+    pub(crate) fn check_opening(&mut self, server: usize, group: usize, id: SessionId) -> Checked {
         if self.lineages.given.insert((group, id)) {
             return Ok(());
         }
@@ -130,7 +130,7 @@ impl World {
     }
 
     /// The group has answered a command or a renewal of a session.
-    pub(crate) fn judge_use(&mut self, server: usize, group: usize, id: SessionId, outcome: &Outcome) -> Checked {
+    pub(crate) fn check_use(&mut self, server: usize, group: usize, id: SessionId, outcome: &Outcome) -> Checked {
         if !self.lineages.former.contains(&(group, id)) {
             return Ok(());
         }
@@ -143,7 +143,7 @@ impl World {
     }
 
     /// A client has got a revision for its command.
-    pub(crate) fn judge_token(&self, server: usize, group: usize, revision: Revision) -> Checked {
+    pub(crate) fn check_token(&self, server: usize, group: usize, revision: Revision) -> Checked {
         match self.lineages.kept.get(&group).filter(|kept| revision <= **kept) {
             None => Ok(()),
             Some(kept) => Err(Violation::new(

@@ -56,14 +56,14 @@ impl World {
             Mistake::RemoveLiving => MemberChange::Remove { id: server_id(living) },
             Mistake::DemoteLiving => MemberChange::SetRole { id: server_id(living), role: MemberRole::Learner },
         };
-        let Some((tag, ticket)) = self.begin_operation(leader, GROUP, Request::Change) else { return Ok(()) };
+        let Some((tag, request_id)) = self.begin_operation(leader, GROUP, Request::Change) else { return Ok(()) };
         self.note(leader, Kind::ChangeMembers, [tag, GROUP as u64 + 1, 1]);
         let give_up_after = Duration::from_secs(3);
         self.feed(
             leader,
             Event::Request {
                 group: group_id(GROUP),
-                ticket,
+                request_id,
                 request: Wish::ChangeMembers { changes: vec![change], give_up_after },
             },
         )

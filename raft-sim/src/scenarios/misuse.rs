@@ -45,12 +45,12 @@ impl World {
             self.expect_stop(new, None, "the directory is a copy");
             // It never starts again.
             self.servers[new].is_gone = true;
-        } else if let Some((_, ticket)) = self.begin_operation(leader, 0, Request::Change) {
+        } else if let Some((_, request_id)) = self.begin_operation(leader, 0, Request::Change) {
             self.coverage.outsiders += 1;
             let (id, role, address, context) = (self.id_of(new), MemberRole::Voter, address(place), Vec::new());
             let changes = vec![MemberChange::Add { id, role, priority: 1, address, context }];
             let request = Wish::ChangeMembers { changes, give_up_after: Duration::from_secs(5) };
-            self.feed(leader, Event::Request { group: group_id(0), ticket, request })?;
+            self.feed(leader, Event::Request { group: group_id(0), request_id, request })?;
         }
         self.expect_convergence();
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
@@ -61,7 +61,7 @@ impl World {
     fn is_connected(&self, server: usize, other: usize) -> bool {
         let process = self.servers[server].process.as_ref();
         server == other
-            || process.is_some_and(|it| it.driver.server_status().connected_peers.contains(&self.id_of(other)))
+            || process.is_some_and(|it| it.endpoint.server_status().connected_peers.contains(&self.id_of(other)))
     }
 
     /// The clone, while the address of this place leads to it.

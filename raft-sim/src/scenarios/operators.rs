@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Event, Request as Wish, Ticket};
+use raft_proto::endpoint::{Event, Request as Wish, RequestId};
 use raft_proto::types::{Configuration, MemberChange, MemberRole, ServerId};
 
 use crate::checkers::history::Request;
 use crate::checkers::invariants::at as server_at;
+use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::tickets::ticket;
 use crate::cluster::{Checked, Phase, World, group_id, server_id};
 use crate::run::trace::Kind;
 
@@ -44,33 +44,41 @@ impl World {
         to: Option<ServerId>,
         give_up_after: Duration,
     ) -> Checked {
-        let Some((tag, ticket)) = self.begin_operation(server, group, Request::Transfer) else { return Ok(()) };
+        let Some((tag, request_id)) = self.begin_operation(server, group, Request::Transfer) else { return Ok(()) };
         self.note(server, Kind::TransferLeadership, [tag, group as u64 + 1, to.map_or(0, |to| to.0)]);
         self.feed(
             server,
-            Event::Request { group: group_id(group), ticket, request: Wish::TransferLeadership { to, give_up_after } },
+            Event::Request {
+                group: group_id(group),
+                request_id,
+                request: Wish::TransferLeadership { to, give_up_after },
+            },
         )
     }
 
     fn cancel(&mut self, server: usize, group: usize) -> Checked {
-        let Some((tag, ticket)) = self.begin_operation(server, group, Request::Change) else { return Ok(()) };
+        let Some((tag, request_id)) = self.begin_operation(server, group, Request::Change) else { return Ok(()) };
         self.note(server, Kind::CancelChange, [tag, group as u64 + 1]);
-        self.feed(server, Event::Request { group: group_id(group), ticket, request: Wish::CancelChange })
+        self.feed(server, Event::Request { group: group_id(group), request_id, request: Wish::CancelChange })
     }
 
     fn change(&mut self, server: usize, group: usize, give_up_after: Duration) -> Checked {
         let Some(process) = &self.servers[server].process else { return Ok(()) };
-        let status = process.driver.group_status(group_id(group));
+        let status = process.endpoint.group_status(group_id(group));
         let Some(configuration) = status.and_then(|status| status.configuration) else { return Ok(()) };
         let changes: Vec<_> = (0..self.rng.usize(1..=3)).map(|_| self.draw_change(&configuration)).collect();
-        let Some((tag, ticket)) = self.begin_operation(server, group, Request::Change) else { return Ok(()) };
+        let Some((tag, request_id)) = self.begin_operation(server, group, Request::Change) else { return Ok(()) };
         self.note(server, Kind::ChangeMembers, [tag, group as u64 + 1, changes.len() as u64]);
         if self.trace.is_read() {
             self.trace.comment(self.queue.now(), server, format!("    {changes:?} within {give_up_after:?}"));
         }
         self.feed(
             server,
-            Event::Request { group: group_id(group), ticket, request: Wish::ChangeMembers { changes, give_up_after } },
+            Event::Request {
+                group: group_id(group),
+                request_id,
+                request: Wish::ChangeMembers { changes, give_up_after },
+            },
         )
     }
 
@@ -119,11 +127,16 @@ impl World {
     }
 
     /// Begins a request of the operator, if the server runs the group.
-    pub(crate) fn begin_operation(&mut self, server: usize, group: usize, request: Request) -> Option<(u64, Ticket)> {
+    pub(crate) fn begin_operation(
+        &mut self,
+        server: usize,
+        group: usize,
+        request: Request,
+    ) -> Option<(u64, RequestId)> {
         let process = self.servers[server].process.as_ref().filter(|process| process.started[group]);
         process?;
         let epoch = self.servers[server].epoch;
         let tag = self.history.begin(group, server, epoch, request);
-        Some((tag, ticket(3, tag)))
+        Some((tag, request_id(3, tag)))
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Driver, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
+use raft_proto::endpoint::{Endpoint, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use raft_proto::memory_disk::Disk;
 use raft_proto::types::{ClusterId, RecoveryOptions, ServerId};
 
@@ -54,7 +54,7 @@ impl World {
             return Ok(());
         };
         self.coverage.quorum_losses += 1;
-        self.judge_operations(GROUP)?;
+        self.check_operations(GROUP)?;
         for server in 0..self.profile.servers {
             // The remaining servers are stopped, too: they can be the other half of the old group.
             if self.attack_rng.bool() { self.kill(server) } else { self.power_cut(server) }
@@ -115,9 +115,9 @@ impl World {
             let Some(process) = self.servers[server].process.as_ref().filter(|process| process.is_ready) else {
                 continue;
             };
-            let configurations = process.driver.observe_configurations(group_id(GROUP));
+            let configurations = process.endpoint.observe_configurations(group_id(GROUP));
             let Some((index, last)) = configurations.last() else { continue };
-            let durable = process.driver.observe(group_id(GROUP)).map_or(0, |observed| observed.durable);
+            let durable = process.endpoint.observe(group_id(GROUP)).map_or(0, |observed| observed.durable);
             // A learner will do if its log is the longest. Only durable configurations count: the server is stopped
             // before it is recovered.
             let is_member = last.member(server_id(server)).is_some() && *index <= durable;
@@ -172,7 +172,7 @@ impl World {
     /// the recovery is refused.
     fn recover_on(&mut self, group: usize, server: usize) -> Checked<Option<GroupReport>> {
         let mut before = self.inspected(group, server)?;
-        let id = Driver::id_in(&mut self.servers[server].disk).ok().flatten().expect("it was inspected");
+        let id = Endpoint::id_in(&mut self.servers[server].disk).ok().flatten().expect("it was inspected");
         loop {
             let request = RecoveryRequest {
                 cluster: ClusterId::new("simulated").expect("a valid name"),
@@ -236,35 +236,35 @@ impl World {
     /// Carries out the disk work of a recovery, to its end or until a crash.
     fn carry_out_recovery(&mut self, server: usize, mut recovery: Recovery, mut death: Death) -> Checked<End> {
         loop {
-            let Server { disk, lanes, .. } = &mut self.servers[server];
+            let Server { disk, io_queues, .. } = &mut self.servers[server];
             for (id, work) in recovery.take_work() {
-                lanes.submit(disk, id, work);
+                io_queues.submit(disk, id, work);
             }
             if let Some(outcome) = recovery.outcome() {
                 outcome.clone().map_err(|refusal| broken(server, &refusal))?;
                 // Work that is still under way ends with the process.
-                lanes.kill(disk, &mut self.attack_rng);
+                io_queues.kill(disk, &mut self.attack_rng);
                 return Ok(End::Done);
             }
             let left = match &mut death {
                 Death::AfterSteps(left) => Some(left),
-                Death::InLogWrite(left) if lanes.is_writing_log() => Some(left),
+                Death::InLogWrite(left) if io_queues.is_writing_log() => Some(left),
                 Death::InLogWrite(_) | Death::Never => None,
             };
             if let Some(left) = left {
                 if *left == 0 {
                     if matches!(death, Death::InLogWrite(_)) || self.attack_rng.bool() {
-                        lanes.kill(disk, &mut self.attack_rng);
+                        io_queues.kill(disk, &mut self.attack_rng);
                         return Ok(End::Killed);
                     }
-                    lanes.cut_power(disk, &mut self.attack_rng);
+                    io_queues.cut_power(disk, &mut self.attack_rng);
                     return Ok(End::PowerCut);
                 }
                 *left -= 1;
             }
-            let completed = match lanes.complete_log_write(disk, &mut self.attack_rng) {
+            let completed = match io_queues.complete_log_write(disk, &mut self.attack_rng) {
                 Some((id, result)) => Some((id, result)),
-                None => lanes.step_job(disk).and_then(|(id, _, end)| end.map(|result| (id, result))),
+                None => io_queues.step_job(disk).and_then(|(id, _, end)| end.map(|result| (id, result))),
             };
             if let Some((id, result)) = completed {
                 recovery.complete(id, result);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Driver, Event, OpenError, Request as Wish};
+use raft_proto::endpoint::{Endpoint, Event, OpenError, Request as Wish};
 use raft_proto::types::{Configuration, Member, MemberChange, Position};
 
 use crate::checkers::history::Request;
@@ -69,13 +69,13 @@ impl World {
         let successor = successor.filter(|&new| !members.removed.contains(&server_id(new)));
         let Some(new) = successor.or_else(|| self.add_server()) else { return Ok(false) };
         self.remedies.successors.insert(server_at(old.id), Some(new));
-        let Some((tag, ticket)) = self.begin_operation(leader, group, Request::Change) else { return Ok(true) };
+        let Some((tag, request_id)) = self.begin_operation(leader, group, Request::Change) else { return Ok(true) };
         let (id, address) = (server_id(new), format!("s{new}:1"));
         let add = MemberChange::Add { id, role: old.role, priority: old.priority, address, context: Vec::new() };
         let request =
             Wish::ChangeMembers { changes: vec![add, MemberChange::Remove { id: old.id }], give_up_after: WAIT };
         self.note(leader, Kind::ChangeMembers, [tag, group as u64 + 1, 2]);
-        self.feed(leader, Event::Request { group: group_id(group), ticket, request })?;
+        self.feed(leader, Event::Request { group: group_id(group), request_id, request })?;
         Ok(true)
     }
 
@@ -103,7 +103,7 @@ impl World {
         if self.restart_damaged() {
             return Ok(());
         }
-        self.judge_operations(group)?;
+        self.check_operations(group)?;
         (0..self.profile.servers).for_each(|server| self.kill(server));
         let Some((recovered, _)) = self.recover_one_of(group, &left)? else {
             self.exemptions.grant(Exemption::NoDirectoryLeft, true);
@@ -119,11 +119,11 @@ impl World {
         Ok(())
     }
 
-    /// The driver of a server, if the group runs there.
-    fn active(&self, server: usize, group: usize) -> Option<&Driver> {
-        let driver = &self.servers[server].process.as_ref()?.driver;
-        let runs = self.invariants[group].takes_part(server) && !driver.observe(group_id(group))?.is_stopped;
-        runs.then_some(driver)
+    /// The endpoint of a server, if the group runs there.
+    fn active(&self, server: usize, group: usize) -> Option<&Endpoint> {
+        let endpoint = &self.servers[server].process.as_ref()?.endpoint;
+        let runs = self.invariants[group].takes_part(server) && !endpoint.observe(group_id(group))?.is_stopped;
+        runs.then_some(endpoint)
     }
 
     /// Whether a quorum would vote for a server, and that can repair its log.
@@ -138,20 +138,20 @@ impl World {
     /// Whether a server waits for an entry that none of the members that it knows can give it.
     fn lacks_a_copy(&self, server: usize, group: usize) -> bool {
         let id = group_id(group);
-        let Some(driver) = self.active(server, group) else { return false };
-        let Some(index) = driver.observe_damage(id).and_then(|(_, blocked)| blocked) else { return false };
-        let position = Position { term: driver.observe_entry(id, index).map_or(0, |(term, _)| term), index };
-        let members = &driver.observe_configurations(id).last().expect("the group is formed").1.members;
+        let Some(endpoint) = self.active(server, group) else { return false };
+        let Some(index) = endpoint.observe_damage(id).and_then(|(_, blocked)| blocked) else { return false };
+        let position = Position { term: endpoint.observe_entry(id, index).map_or(0, |(term, _)| term), index };
+        let members = &endpoint.observe_configurations(id).last().expect("the group is formed").1.members;
         !members.iter().any(|member| self.can_give(server_at(member.id), server, group, position))
     }
 
     /// Whether a member has an intact copy of an entry, or a snapshot that includes it, and gives it to `server`.
     fn can_give(&self, member: usize, server: usize, group: usize, Position { term, index }: Position) -> bool {
-        let (id, Some(driver)) = (group_id(group), self.active(member, group)) else { return false };
-        let knows = driver.observe_configurations(id).iter().any(|(_, it)| it.member(self.id_of(server)).is_some());
-        let is_intact = driver.observe_damage(id).is_some_and(|(damaged, _)| !damaged.contains(&index));
-        let has_entry = is_intact && driver.observe_entry(id, index).is_some_and(|(found, _)| found == term);
-        knows && (has_entry || driver.group_status(id).is_some_and(|status| index <= status.snapshot))
+        let (id, Some(endpoint)) = (group_id(group), self.active(member, group)) else { return false };
+        let knows = endpoint.observe_configurations(id).iter().any(|(_, it)| it.member(self.id_of(server)).is_some());
+        let is_intact = endpoint.observe_damage(id).is_some_and(|(damaged, _)| !damaged.contains(&index));
+        let has_entry = is_intact && endpoint.observe_entry(id, index).is_some_and(|(found, _)| found == term);
+        knows && (has_entry || endpoint.group_status(id).is_some_and(|status| index <= status.snapshot))
     }
 
     /// Restarts a replica that differs without the host's own state, once. Returns whether there is one.

@@ -50,8 +50,9 @@ impl World {
     pub(crate) fn check_rest(&mut self, cut: Cut) -> Checked {
         self.queue.after(INTERVAL, Scheduled::CheckConvergence);
         let leads = |server| self.invariants[0].view(server).is_some_and(|view| view.role == Role::Leader);
-        let rests =
-            |server: usize| self.servers[server].process.as_ref().is_some_and(|it| it.driver.observe_rest(group_id(0)));
+        let rests = |server: usize| {
+            self.servers[server].process.as_ref().is_some_and(|it| it.endpoint.observe_rest(group_id(0)))
+        };
         match (cut.leader, self.leader(0)) {
             (None, Some(leader)) if rests(leader) => self.cut_off_at_rest(leader),
             (Some(former), Some(leader)) if leader != former && !leads(former) => {

@@ -49,7 +49,7 @@ impl World {
         }
         if self
             .exemptions
-            .grant(Exemption::StalledDiskDeposes, self.servers.iter().any(|server| server.lanes.has_job()))
+            .grant(Exemption::StalledDiskDeposes, self.servers.iter().any(|server| server.io_queues.has_job()))
         {
             // It may have begun while the disk was slow.
             self.queue.after(CHECK_INTERVAL, Scheduled::CheckConvergence);

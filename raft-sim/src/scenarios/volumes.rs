@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_proto::endpoint::{Driver, Founder, GroupStatus, Me, Role, Settings};
+use raft_proto::endpoint::{Endpoint, Founder, GroupStatus, Me, Role, Settings};
 use raft_proto::types::{Configuration, Index, Member, MemberRole, ServerId, ServerName, Term, Time};
 
 use crate::checkers::invariants::{SERVER_BITS, at as server_at, is_quorum};
@@ -46,8 +46,8 @@ pub(crate) struct Volumes {
     pub(crate) has_clone_the_address: bool,
     /// What each leader has heard, by server and group.
     heard: BTreeMap<(usize, usize), Heard>,
-    /// When the last turn of each server ended. What a turn shows has happened since.
-    turns: [Time; MAX_SERVERS],
+    /// When the last iteration of each server ended. What an iteration shows has happened since.
+    iterations: [Time; MAX_SERVERS],
 }
 
 /// What a leader has heard in its term.
@@ -63,7 +63,7 @@ struct Heard {
 impl Volumes {
     pub(crate) fn new(places: usize, mut rng: Rng) -> Self {
         let (kept, all) = (rng.usize(..places), Vec::from_iter(0..places));
-        let (heard, turns) = (BTreeMap::new(), [Time(0); MAX_SERVERS]);
+        let (heard, iterations) = (BTreeMap::new(), [Time(0); MAX_SERVERS]);
         let is_maker_doomed = kept != MAKER && rng.u8(..3) == 0;
         Self {
             rng,
@@ -76,7 +76,7 @@ impl Volumes {
             misused: None,
             has_clone_the_address: false,
             heard,
-            turns,
+            iterations,
         }
     }
 
@@ -99,7 +99,7 @@ impl World {
     pub(crate) fn arguments(&mut self, server: usize, settings: Settings) -> (Settings, Me) {
         let Some(volumes) = &mut self.volumes else { return (settings, Self::me(server)) };
         let drawn = ServerId(volumes.rng.u64(..4) << SERVER_BITS | server_id(server).0);
-        let id = Driver::id_in(&mut self.servers[server].disk).ok().flatten().unwrap_or(drawn);
+        let id = Endpoint::id_in(&mut self.servers[server].disk).ok().flatten().unwrap_or(drawn);
         let founder = |place| Founder { name: name(place), address: address(place), context: Vec::new() };
         let founders = (0..volumes.holders.len()).map(founder).collect();
         (Settings { name: Some(name(volumes.places[server])), founders, ..settings }, Me { id, ..Self::me(server) })
@@ -108,11 +108,11 @@ impl World {
     /// The id under which a server runs.
     pub(crate) fn id_of(&self, server: usize) -> ServerId {
         let process = self.servers[server].process.as_ref().filter(|_| self.volumes.is_some());
-        process.map_or(server_id(server), |process| process.driver.server_status().id)
+        process.map_or(server_id(server), |process| process.endpoint.server_status().id)
     }
 
     pub(crate) fn status_of(&self, server: usize, group: usize) -> Option<GroupStatus> {
-        self.servers[server].process.as_ref()?.driver.group_status(group_id(group))
+        self.servers[server].process.as_ref()?.endpoint.group_status(group_id(group))
     }
 
     // ---- faults ----
@@ -196,9 +196,10 @@ impl World {
 
     /// Whether these servers are a quorum in the last configurations of the longest of their logs. `None`: none has the group.
     fn have_quorum(&self, servers: &[usize], group: usize) -> Option<bool> {
-        let drivers = servers.iter().filter_map(|&server| Some(&self.servers[server].process.as_ref()?.driver));
-        let drivers: Vec<_> = drivers.filter_map(|driver| Some((driver.observe(group_id(group))?, driver))).collect();
-        let (observed, longest) = drivers.iter().max_by_key(|(observed, _)| observed.last)?;
+        let endpoints = servers.iter().filter_map(|&server| Some(&self.servers[server].process.as_ref()?.endpoint));
+        let endpoints: Vec<_> =
+            endpoints.filter_map(|endpoint| Some((endpoint.observe(group_id(group))?, endpoint))).collect();
+        let (observed, longest) = endpoints.iter().max_by_key(|(observed, _)| observed.last)?;
         let configurations = longest.observe_configurations(group_id(group));
         let committed = configurations.iter().rposition(|(index, _)| *index <= observed.commit).unwrap_or(0);
         let is_there = |id| servers.contains(&server_at(id));
@@ -252,13 +253,13 @@ impl World {
         Ok(())
     }
 
-    // ---- what must hold after every turn ----
+    // ---- what must hold after every iteration ----
 
     /// Checks the configurations that a server has appended as a leader.
-    pub(crate) fn judge_replacements(&mut self, server: usize) -> Checked {
+    pub(crate) fn check_replacements(&mut self, server: usize) -> Checked {
         let now = self.queue.now();
         let Some(volumes) = &mut self.volumes else { return Ok(()) };
-        let since = std::mem::replace(&mut volumes.turns[server], now);
+        let since = std::mem::replace(&mut volumes.iterations[server], now);
         for group in 0..self.profile.groups {
             let status = self.status_of(server, group).filter(|status| status.role == Role::Leader);
             let (Some(status), Some(volumes), Some(process)) =
@@ -266,7 +267,7 @@ impl World {
             else {
                 continue;
             };
-            let configurations = process.driver.observe_configurations(group_id(group));
+            let configurations = process.endpoint.observe_configurations(group_id(group));
             let latest = configurations.last().map_or(0, |(index, _)| *index);
             let known = volumes.heard.remove(&(server, group)).filter(|heard| heard.term == status.term);
             let mut heard =
@@ -276,7 +277,7 @@ impl World {
             for pair in configurations.windows(2).filter(|pair| pair[1].0 > heard.checked) {
                 let (before, after) = (&pair[0].1, &pair[1].1);
                 let silence = |id| now.since(heard.signs.get(&id).map_or(heard.since, |(_, at)| *at));
-                judge_step(before, after, |id| silence(id) >= least)
+                check_step(before, after, |id| silence(id) >= least)
                     .map_err(|rule| Violation::new(rule, format!("server {server}: {after:?} after {before:?}")))?;
                 self.coverage.replacements += u64::from(after.is_joint());
                 self.coverage.replacements_cancelled +=
@@ -299,7 +300,7 @@ impl World {
 }
 
 /// Checks one step of a leader. `is_silent`: the leader has not heard this member for long enough. Returns the broken rule.
-fn judge_step(
+fn check_step(
     before: &Configuration,
     after: &Configuration,
     is_silent: impl Fn(ServerId) -> bool,

@@ -11,7 +11,7 @@ use raft_proto::transport::{
 use raft_proto::types::Time;
 use raft_tests::cluster::{pause, poll};
 
-use crate::strangers::{PATIENCE, connect};
+use crate::unknown_peers::{PATIENCE, connect};
 
 /// The group of the example servers.
 pub(crate) const GROUP: GroupId = GroupId(1);

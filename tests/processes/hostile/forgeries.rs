@@ -1,4 +1,4 @@
-//! Attacks by forgers, on servers without encryption. What a stranger says, and what a false member says that no correct
+//! Attacks by forgers, on servers without encryption. What an unknown peer says, and what a false member says that no correct
 //! one would, changes nothing.
 
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_engine::{Bytes, ClusterId, Configuration, GroupId, GroupSettings, Lineage, ServerId};
 use raft_proto::transport::{
-    ForwardAnswer, ForwardRefusal, HeartbeatReplyRow, HeartbeatRow, PeerMessage, Purpose, RequestId, SnapshotRefusal,
+    ForwardAnswer, ForwardId, ForwardRefusal, HeartbeatReplyRow, HeartbeatRow, PeerMessage, Purpose, SnapshotRefusal,
 };
 use raft_proto::types::{
     AppendOutcome, Entry, LogTime, MAX_INDEX, MAX_TERM, Message, NewEntry, Position, SnapshotMeta, WallTime,
@@ -87,7 +87,7 @@ pub(crate) fn strange_leaders(targets: &Targets) {
     }
 }
 
-/// Says impossible things of every kind, as a stranger and as each of the members.
+/// Says impossible things of every kind, as an unknown peer and as each of the members.
 pub(crate) fn impossible_messages(targets: &Targets) {
     let lineage = learn_lineage(targets.any());
     let members: Vec<Mask> = (targets.servers.iter())
@@ -126,7 +126,7 @@ pub(crate) fn greatest_values(targets: &Targets) {
     let (_, leader) = *targets.servers.iter().find(is_leader).expect("a leader");
     let (term, last) = (targets.term, MAX_INDEX - 1);
     let heartbeat = |round| Message::Heartbeat { term, round, commit: 0, log_time: LogTime::LAST };
-    let request = RequestId { incarnation: u64::MAX, number: u64::MAX };
+    let request = ForwardId { incarnation: u64::MAX, number: u64::MAX };
     let unknown = vec![NewEntry::command(None, b"a command that the state machine does not know")];
     let of_leader = [heartbeat(0), heartbeat(last), Message::Removed { index: last }].map(PeerMessage::Raft);
     // Two members that name a far term would be a quorum.
@@ -161,7 +161,7 @@ pub(crate) fn greatest_values(targets: &Targets) {
 /// A message of each kind that no correct server sends in this term.
 fn impossible(term: u64) -> Vec<PeerMessage> {
     const MOST: u64 = u64::MAX;
-    let request = RequestId { incarnation: MOST, number: MOST };
+    let request = ForwardId { incarnation: MOST, number: MOST };
     let last = at(term, MOST);
     let nowhere = Configuration {
         members: Vec::new(),
@@ -266,9 +266,9 @@ pub(crate) fn invented_identities(targets: &Targets) {
     }
 }
 
-/// Strangers that begin long messages and do not end them.
+/// Unknown peers that begin long messages and do not end them.
 pub(crate) fn endless_messages(targets: &Targets) {
-    let (request, command) = (RequestId { incarnation: 1, number: 1 }, NewEntry::command(None, &vec![7; 7 << 20]));
+    let (request, command) = (ForwardId { incarnation: 1, number: 1 }, NewEntry::command(None, &vec![7; 7 << 20]));
     let message = PeerMessage::Forward { request, previous: None, term: 1, proposals: vec![command] };
     hoard(targets, |to| {
         let mut forger = Forger::dial(to, Mask::invented())?;
@@ -276,7 +276,7 @@ pub(crate) fn endless_messages(targets: &Targets) {
     });
 }
 
-/// Strangers that name the lineages of as many groups as a connection may have.
+/// Unknown peers that name the lineages of as many groups as a connection may have.
 pub(crate) fn endless_groups(targets: &Targets) {
     let lineages: Vec<_> = (10..60_000).map(|group| (GroupId(group), PeerMessage::Lineage(Lineage([7; 32])))).collect();
     hoard(targets, |to| {
@@ -285,7 +285,7 @@ pub(crate) fn endless_groups(targets: &Targets) {
     });
 }
 
-/// Strangers that ask thousands of questions, and do not read the answers.
+/// Unknown peers that ask thousands of questions, and do not read the answers.
 pub(crate) fn unread_answers(targets: &Targets) {
     let questions = vec![(GROUP, PeerMessage::EntryOneRequest { digest: None }); 50_000];
     hoard(targets, |to| {

@@ -10,20 +10,20 @@ mod forger;
 mod forgeries;
 mod replay;
 mod siege;
-mod strangers;
 mod tls;
+mod unknown_peers;
 
 use raft_engine::generate_secret;
 
 use self::siege::{Plan, Siege, Story};
 
 /// Attacks that need nothing but the address of a server.
-const BY_STRANGERS: [Story; 7] = [
-    Story::new("garbage", strangers::garbage),
-    Story::new("the greatest lengths", strangers::greatest_lengths),
-    Story::new("truncated TLS hellos", strangers::truncated_hellos).otherwise(strangers::hellos_elsewhere),
-    Story::new("a thousand slow connections", strangers::slow_connections).is_slow(),
-    Story::new("a flood of connections", strangers::flood),
+const BY_UNKNOWN_PEERS: [Story; 7] = [
+    Story::new("garbage", unknown_peers::garbage),
+    Story::new("the greatest lengths", unknown_peers::greatest_lengths),
+    Story::new("truncated TLS hellos", unknown_peers::truncated_hellos).otherwise(unknown_peers::hellos_elsewhere),
+    Story::new("a thousand slow connections", unknown_peers::slow_connections).is_slow(),
+    Story::new("a flood of connections", unknown_peers::flood),
     Story::new("a flood of handshakes", tls::handshake_flood),
     Story::new("hundreds of silent handshakes", tls::silent_handshakes),
 ];
@@ -32,7 +32,7 @@ const BY_STRANGERS: [Story; 7] = [
 const BY_FORGERS: [Story; 9] = [
     Story::new("questions for the cluster's name", forgeries::questions),
     Story::new("directories that are said to be copies", forgeries::false_copies),
-    Story::new("a stranger that claims to lead", forgeries::strange_leaders),
+    Story::new("an unknown peer that claims to lead", forgeries::strange_leaders),
     Story::new("impossible messages of every kind", forgeries::impossible_messages).is_slow().may_disconnect(),
     Story::new("the greatest values of every field", forgeries::greatest_values)
         .is_slow()
@@ -70,13 +70,13 @@ fn secret() -> [(&'static str, String); 1] {
 }
 
 #[test]
-fn encrypted_servers_withstand_strangers() {
-    withstand(&BY_STRANGERS, &secret(), false);
+fn encrypted_servers_withstand_unknown_peers() {
+    withstand(&BY_UNKNOWN_PEERS, &secret(), false);
 }
 
 #[test]
-fn servers_without_encryption_withstand_strangers_and_forgers() {
-    withstand(&[&BY_STRANGERS[..], &BY_FORGERS[..]].concat(), &[], false);
+fn plaintext_servers_withstand_unknown_peers_and_forgers() {
+    withstand(&[&BY_UNKNOWN_PEERS[..], &BY_FORGERS[..]].concat(), &[], false);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use crate::siege::Targets;
-use crate::strangers::connect;
+use crate::unknown_peers::connect;
 
 /// How much of each connection is kept.
 const MAX_KEPT_BYTES: usize = 4 << 20;

@@ -10,13 +10,13 @@ use raft_tests::process::{connections, only_idle_time, resident_bytes};
 use raft_tests::workload::Workload;
 
 use crate::replay::Recorders;
-use crate::strangers::{CONNECTIONS, elsewhere};
+use crate::unknown_peers::{CONNECTIONS, elsewhere};
 
 /// Clients of the cluster. Their work is fixed by the disk, so that the processors have some time left.
 const CLIENTS: u32 = 4;
 /// Threads that attack at once.
 const ATTACKERS: u64 = 2;
-/// How much more memory a server may take than before an attack. Strangers cost at most 64 handshakes of 64 KiB (4 MiB),
+/// How much more memory a server may take than before an attack. Unknown peers cost at most 64 handshakes of 64 KiB (4 MiB),
 /// 128 connections with an unfinished frame of 128 KiB each (16 MiB), and unfinished messages of 8 MiB together. The rest is
 /// for the growing state of the clients.
 const MOST_MORE_BYTES: u64 = 40 << 20;

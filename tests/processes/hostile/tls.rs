@@ -1,4 +1,4 @@
-//! Attacks by strangers that speak TLS, and have no certificate that the servers trust.
+//! Attacks by unknown peers that speak TLS, and have no certificate that the servers trust.
 
 use std::collections::VecDeque;
 use std::io::{Read, Write};
@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
 
 use crate::siege::Targets;
-use crate::strangers::connect;
+use crate::unknown_peers::connect;
 
 /// Accepts every server.
 #[derive(Debug)]

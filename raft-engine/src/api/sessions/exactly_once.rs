@@ -1,4 +1,4 @@
-//! The session object: gives every command a key, so that the driver can repeat it until its end is known.
+//! The session object: gives every command a key, so that the endpoint can repeat it until its end is known.
 //!
 //! The answers arrive on the thread that calls the state machines, or on the loop. They bring the next commands on. If
 //! there is none to wait for, the loop calls [`Inner::wake`] after a pause.

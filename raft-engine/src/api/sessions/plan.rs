@@ -1,6 +1,6 @@
 //! The commands of a session, and which of them to propose next. Pure bookkeeping: no lock, no clock, no thread.
 //!
-//! Commands are proposed in the order of the calls. The driver repeats them with the same key, and keeps their order. So a
+//! Commands are proposed in the order of the calls. The endpoint repeats them with the same key, and keeps their order. So a
 //! command is proposed here a second time only if its session has ended: it continues in the next one, unless it may have been
 //! applied. The next session is opened behind all commands of the last one, so they are all back by then.
 

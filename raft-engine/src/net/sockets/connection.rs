@@ -25,7 +25,7 @@ const PIECES: usize = 64;
 /// it reads why the connection is closed always gets the reason.
 const LINGER_BYTES: usize = 16 << 20;
 /// The same, if the peer has not shown who it is, or has got no answer. rustls takes a handshake of at most this length.
-const STRANGERS_LINGER_BYTES: usize = 64 << 10;
+const UNKNOWN_PEERS_LINGER_BYTES: usize = 64 << 10;
 /// The first byte of a TLS alert and of a TLS handshake (RFC 8446, section 5.1). No frame begins with them.
 const TLS_RECORDS: [u8; 2] = [21, 22];
 
@@ -41,7 +41,7 @@ pub(super) enum State {
     Securing { until: Time },
     /// Open in both directions.
     Open,
-    /// The driver has closed it. What was queued is still sent, until `until`.
+    /// The endpoint has closed it. What was queued is still sent, until `until`.
     Draining { until: Time },
     /// Everything was sent. Received bytes are dropped until the peer closes the connection, too.
     /// At most `left_bytes` more: then it is reset, because a peer that sends more has no end.
@@ -128,7 +128,7 @@ impl Connection {
 
     /// Which peer a notice about this connection is about. The address of a dialler proves nothing.
     pub(super) fn about(&self) -> About {
-        if self.is_named { About::Address(self.address.to_string()) } else { About::Stranger }
+        if self.is_named { About::Address(self.address.to_string()) } else { About::UnknownPeer }
     }
 
     /// Whether this server dialled.
@@ -136,8 +136,8 @@ impl Connection {
         self.id.0.is_multiple_of(2)
     }
 
-    /// Whether the driver expects events from this connection.
-    pub(super) fn is_known_to_driver(&self) -> bool {
+    /// Whether the endpoint expects events from this connection.
+    pub(super) fn is_known_to_endpoint(&self) -> bool {
         match self.state {
             State::Connecting { .. } | State::Open => true,
             State::Securing { .. } => self.is_dialled(),
@@ -145,23 +145,23 @@ impl Connection {
         }
     }
 
-    /// Whether the driver has closed it.
+    /// Whether the endpoint has closed it.
     pub(super) fn is_closed(&self) -> bool {
         matches!(self.state, State::Draining { .. } | State::Lingering { .. })
     }
 
     /// Whether a peer dialled, and has not shown yet which server it is.
-    pub(super) fn is_stranger(&self) -> bool {
+    pub(super) fn is_unknown_peer(&self) -> bool {
         matches!(self.state, State::Securing { .. }) && !self.is_dialled()
     }
 
     /// How many bytes the connection still takes when it lingers.
     pub(super) fn linger_bytes(&self) -> usize {
         match &self.layer {
-            Layer::Tls(session) if session.is_handshaking() => STRANGERS_LINGER_BYTES,
-            Layer::Awaited { .. } => STRANGERS_LINGER_BYTES,
+            Layer::Tls(session) if session.is_handshaking() => UNKNOWN_PEERS_LINGER_BYTES,
+            Layer::Awaited { .. } => UNKNOWN_PEERS_LINGER_BYTES,
             // Its first bytes were no frame, and it need not read why.
-            Layer::Plain if !self.has_sent => STRANGERS_LINGER_BYTES,
+            Layer::Plain if !self.has_sent => UNKNOWN_PEERS_LINGER_BYTES,
             Layer::Tls(_) | Layer::Plain => LINGER_BYTES,
         }
     }

@@ -1,6 +1,6 @@
 //! How this server dials: it looks up the name of a peer, and tries its addresses one after the other.
 //!
-//! The driver gives a dial up after two seconds. A name server or an address that does not answer takes longer than that. So a
+//! The endpoint gives a dial up after two seconds. A name server or an address that does not answer takes longer than that. So a
 //! dial also goes on with the last addresses of the name, and each address has only a part of the time.
 
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use super::super::resolve::Resolved;
 use super::connection::{Connection, Layer, State, Untried};
 use super::{Sockets, is_refusal};
 
-/// The time after which the driver gives a dial up.
+/// The time after which the endpoint gives a dial up.
 const DIAL_TIME: Duration = Duration::from_secs(2);
 /// How long a dial waits for the look-up of a name whose last addresses are known.
 const LOOK_UP_TIME: Duration = Duration::from_millis(250);
@@ -23,28 +23,40 @@ const LOOK_UP_TIME: Duration = Duration::from_millis(250);
 pub(super) struct Unresolved {
     /// What the look-up before found.
     last: Vec<SocketAddr>,
-    is_of_stranger: bool,
+    is_of_unknown_peer: bool,
     /// When the dial goes on with that.
     pub(super) until: Time,
 }
 
 impl Sockets {
     /// Dials `host:port`. Success or failure is reported as an event.
-    pub(crate) fn dial(&mut self, id: ConnectionId, address: String, is_of_stranger: bool, events: &mut Vec<Event>) {
+    pub(crate) fn dial(
+        &mut self,
+        id: ConnectionId,
+        address: String,
+        is_of_unknown_peer: bool,
+        events: &mut Vec<Event>,
+    ) {
         if let Ok(address) = address.parse::<SocketAddr>() {
-            return self.try_addresses(id, vec![(address, Time::NEVER)].into_iter(), !is_of_stranger, false, events);
+            return self.try_addresses(
+                id,
+                vec![(address, Time::NEVER)].into_iter(),
+                !is_of_unknown_peer,
+                false,
+                events,
+            );
         }
-        let last = self.resolver.last(&address, is_of_stranger);
+        let last = self.resolver.last(&address, is_of_unknown_peer);
         let until = if last.is_empty() { Time::NEVER } else { self.now + LOOK_UP_TIME };
-        self.resolving.insert(id, Unresolved { last, is_of_stranger, until });
-        self.resolver.resolve(id, address, is_of_stranger);
+        self.resolving.insert(id, Unresolved { last, is_of_unknown_peer, until });
+        self.resolver.resolve(id, address, is_of_unknown_peer);
     }
 
     /// Continues a dial with the result of the resolver.
     pub(crate) fn resolved(&mut self, (id, result): Resolved, events: &mut Vec<Event>) {
         // The dial may have ended in the meantime, or gone on.
         if let Some(dial) = self.resolving.remove(&id) {
-            self.connect(id, result.unwrap_or(dial.last), dial.is_of_stranger, events);
+            self.connect(id, result.unwrap_or(dial.last), dial.is_of_unknown_peer, events);
         }
     }
 
@@ -54,16 +66,22 @@ impl Sockets {
         let late: Vec<_> = self.resolving.extract_if(.., |_, dial| dial.until <= now).collect();
         for (id, dial) in late {
             self.resolver.cancel(id);
-            self.connect(id, dial.last, dial.is_of_stranger, events);
+            self.connect(id, dial.last, dial.is_of_unknown_peer, events);
         }
     }
 
-    fn connect(&mut self, id: ConnectionId, addresses: Vec<SocketAddr>, is_of_stranger: bool, events: &mut Vec<Event>) {
+    fn connect(
+        &mut self,
+        id: ConnectionId,
+        addresses: Vec<SocketAddr>,
+        is_of_unknown_peer: bool,
+        events: &mut Vec<Event>,
+    ) {
         let count = addresses.len() as u32;
         // The name may lead elsewhere by now. So even its only address has half of the time, and the next dial looks it up again.
         let ends = (1..=count).map(|number| self.now + DIAL_TIME * number / count.max(2));
         let addresses: Vec<_> = addresses.into_iter().zip(ends).collect();
-        self.try_addresses(id, addresses.into_iter(), !is_of_stranger, false, events);
+        self.try_addresses(id, addresses.into_iter(), !is_of_unknown_peer, false, events);
     }
 
     /// Tries the addresses in order, until a connect has begun. `is_named`: as [`Connection::is_named`]. `refused`: whether
@@ -78,7 +96,7 @@ impl Sockets {
     ) {
         while let Some((address, until)) = addresses.next() {
             if !self.security.allows(&address) {
-                let about = if is_named { About::Address(address.to_string()) } else { About::Stranger };
+                let about = if is_named { About::Address(address.to_string()) } else { About::UnknownPeer };
                 let text = format_args!(
                     "{address} is not dialled: it is beyond this machine, where everything would travel unencrypted. Give \
                      every server of the cluster the same secret (settings `secret_file` or `secret`), or certificates \

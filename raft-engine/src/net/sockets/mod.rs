@@ -1,5 +1,5 @@
-//! TCP connections to and from peers, on mio. Frames of the driver are sent in order, and received bytes are passed to
-//! the driver unchanged, both through TLS if the server has credentials. Nothing here knows what is in a frame. No call
+//! TCP connections to and from peers, on mio. Frames of the endpoint are sent in order, and received bytes are passed to
+//! the endpoint unchanged, both through TLS if the server has credentials. Nothing here knows what is in a frame. No call
 //! blocks or raises SIGPIPE.
 
 mod connection;
@@ -22,14 +22,14 @@ use socket2::SockRef;
 use self::connection::{Connection, Layer, Progress, State};
 use self::dials::Unresolved;
 use self::rate_limit::RateLimit;
-use self::security::HANDSHAKES_PER_TURN;
+use self::security::HANDSHAKES_PER_ITERATION;
 pub(crate) use self::security::Security;
 use super::resolve::Resolver;
 use crate::os::forks::Unshared;
 use raft_proto::endpoint::{About, ConnectionId, Event, Frame, Notice, NoticeLimit, Topic};
 use raft_proto::types::Time;
 
-/// The most accepted connections at once: 256 of servers, and the 8 that the driver grants to operators. Further ones are
+/// The most accepted connections at once: 256 of servers, and the 8 that the endpoint grants to operators. Further ones are
 /// closed immediately.
 const MAX_ACCEPTED: usize = 256 + 8;
 /// The most connections that are accepted at once.
@@ -51,8 +51,8 @@ const MOST_UNSENT_BYTES: u32 = 512 << 10;
 const BUFFER_BYTES: usize = 256 << 10;
 /// The least free space in the buffer that is worth a system call. Encrypted bytes are received in pieces of this length.
 const LEAST_ROOM_BYTES: usize = 64 << 10;
-/// A connection that has read this much in a turn waits for the next turn.
-const TURN_BYTES: usize = 1 << 20;
+/// A connection that has read this much in an iteration waits for the next iteration.
+const ITERATION_BYTES: usize = 1 << 20;
 
 /// All connections of a server, and its listener.
 pub(crate) struct Sockets {
@@ -63,11 +63,11 @@ pub(crate) struct Sockets {
     first_token: usize,
     connections: Vec<Option<Connection>>,
     free: Vec<usize>,
-    /// The places of the connections that the driver knows.
+    /// The places of the connections that the endpoint knows.
     places: BTreeMap<ConnectionId, usize>,
     resolver: Resolver,
     resolving: BTreeMap<ConnectionId, Unresolved>,
-    /// When the present turn began: the time of the last [`Sockets::tick`].
+    /// When the present iteration began: the time of the last [`Sockets::tick`].
     now: Time,
     /// The places of connections that have something to write.
     to_write: Vec<usize>,
@@ -77,7 +77,7 @@ pub(crate) struct Sockets {
     buffer: BytesMut,
     /// For bytes that are not decrypted yet. Empty between two reads.
     encrypted: BytesMut,
-    /// The id of the next accepted connection. It is odd, because the driver gives even ids to the ones that it dials.
+    /// The id of the next accepted connection. It is odd, because the endpoint gives even ids to the ones that it dials.
     next_accepted: u64,
     /// The listener rests until then, and the poll does not report it.
     accept_at: Option<Time>,
@@ -140,7 +140,7 @@ impl Sockets {
             self.free.push(place);
             return Err(error);
         }
-        if connection.is_known_to_driver() {
+        if connection.is_known_to_endpoint() {
             self.places.insert(connection.id, place);
         }
         self.connections[place] = Some(connection);
@@ -158,7 +158,7 @@ impl Sockets {
 
     fn fail(&mut self, place: usize, refused: bool, events: &mut Vec<Event>) {
         if let Some(connection) = self.remove(place)
-            && connection.is_known_to_driver()
+            && connection.is_known_to_endpoint()
         {
             events.push(Event::Closed { connection: connection.id, refused });
         }
@@ -166,7 +166,7 @@ impl Sockets {
 
     /// Queues a frame. [`Sockets::write`] sends it.
     pub(crate) fn send(&mut self, id: ConnectionId, frame: Frame) {
-        // The connection broke in this turn. The driver will get an event for it.
+        // The connection broke in this iteration. The endpoint will get an event for it.
         let Some(&place) = self.places.get(&id) else { return };
         let Some(connection) = &mut self.connections[place] else { return };
         connection.queue(frame);
@@ -189,7 +189,7 @@ impl Sockets {
         }
     }
 
-    /// Closes a connection after its queue is sent. The driver hears no more of it.
+    /// Closes a connection after its queue is sent. The endpoint hears no more of it.
     fn drain(&mut self, place: usize) {
         let Some(connection) = &mut self.connections[place] else { return };
         connection.state = State::Draining { until: self.now + DRAIN };
@@ -243,7 +243,11 @@ impl Sockets {
                     }
                     let id = ConnectionId(self.next_accepted);
                     self.next_accepted += 2;
-                    self.admit_stranger(Connection::new(id, stream, address, State::Open, Layer::Plain), now, events);
+                    self.admit_unknown_peer(
+                        Connection::new(id, stream, address, State::Open, Layer::Plain),
+                        now,
+                        events,
+                    );
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted) => {
@@ -273,7 +277,7 @@ impl Sockets {
         }
     }
 
-    /// How many accepted connections the driver knows.
+    /// How many accepted connections the endpoint knows.
     fn accepted(&self) -> usize {
         self.places.keys().filter(|id| id.0 % 2 == 1).count()
     }
@@ -312,9 +316,9 @@ impl Sockets {
         let mut places = std::mem::take(&mut self.to_read);
         for place in places.drain(..) {
             let Some(connection) = &mut self.connections[place] else { continue };
-            if connection.is_stranger() {
+            if connection.is_unknown_peer() {
                 handshakes += 1;
-                if handshakes > HANDSHAKES_PER_TURN {
+                if handshakes > HANDSHAKES_PER_ITERATION {
                     self.to_read.push(place);
                     continue;
                 }
@@ -343,12 +347,12 @@ impl Sockets {
         keep_memory(&mut self.to_read, places);
     }
 
-    /// Reads from one connection, up to its share of the turn. `paced`: its bytes can wait, and now is this time.
+    /// Reads from one connection, up to its share of the iteration. `paced`: its bytes can wait, and now is this time.
     fn read_one(&mut self, place: usize, paced: Option<Time>, events: &mut Vec<Event>) -> Progress {
         let connection = self.connections[place].as_ref();
         // Before the first answer, one read is enough for what an honest peer has to say.
         let is_answered = connection.is_some_and(|connection| connection.is_dialled() || connection.has_sent);
-        let mut share_bytes = if is_answered && paced.is_none() { TURN_BYTES } else { 0 };
+        let mut share_bytes = if is_answered && paced.is_none() { ITERATION_BYTES } else { 0 };
         loop {
             if self.buffer.capacity() - self.buffer.len() < LEAST_ROOM_BYTES {
                 // This uses the same memory again if everything that was read into it was dropped.
@@ -373,7 +377,7 @@ impl Sockets {
                     None => return Progress::Ended { refused: false },
                 }
             }
-            if !bytes.is_empty() && connection.is_known_to_driver() {
+            if !bytes.is_empty() && connection.is_known_to_endpoint() {
                 events.push(Event::Received { connection: connection.id, bytes });
             }
             match progress {
@@ -393,11 +397,11 @@ impl Sockets {
                 continue;
             }
             let (bytes, result) = connection.write();
-            if bytes > 0 && connection.is_known_to_driver() {
+            if bytes > 0 && connection.is_known_to_endpoint() {
                 events.push(Event::Sent { connection: connection.id, bytes });
             }
             if result.is_err() {
-                if !connection.is_known_to_driver() {
+                if !connection.is_known_to_endpoint() {
                     self.remove(place);
                 } else if !std::mem::replace(&mut connection.is_to_read, true) {
                     // Read what the peer sent last, and then the end of the connection.

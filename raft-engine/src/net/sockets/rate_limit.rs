@@ -7,7 +7,7 @@ use raft_proto::types::Time;
 
 /// How many such bytes are read in a second.
 const BYTES_A_SECOND: u64 = 16 << 20;
-/// After a pause, so much is read at once. So a turn can hear many peers that say little.
+/// After a pause, so much is read at once. So an iteration can hear many peers that say little.
 const CREDIT: Duration = Duration::from_millis(1);
 
 /// Decides when bytes that can wait are read.

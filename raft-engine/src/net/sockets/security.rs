@@ -1,8 +1,8 @@
 //! How a connection becomes one with a known server: the TLS handshake, its limits, and what happens without TLS.
 //!
-//! A peer that dialled is a *stranger* until its handshake is done. Strangers take no places of members, and a flood of
+//! A peer that dialled is an *unknown peer* until its handshake is done. Unknown peers take no places of members, and a flood of
 //! them delays no heartbeat: their number, their time, their memory (rustls keeps at most 64 KiB of a handshake) and
-//! their work in a turn have limits.
+//! their work in an iteration have limits.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use super::connection::{Connection, Layer, State, Untried};
 use super::{MAX_ACCEPTED, Sockets, is_refusal};
 use crate::net::plaintext::Plaintext;
 
-/// The most strangers at once. When another one comes, a random one goes: so a flood cannot keep members out.
-const MAX_STRANGERS: usize = 64;
+/// The most unknown peers at once. When another one comes, a random one goes: so a flood cannot keep members out.
+const MAX_UNKNOWN_PEERS: usize = 64;
 /// How long a handshake may take.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
-/// From how many strangers a turn reads. Each may cost a millisecond, if the server's key is an RSA key.
-pub(super) const HANDSHAKES_PER_TURN: usize = 1;
+/// From how many unknown peers an iteration reads. Each may cost a millisecond, if the server's key is an RSA key.
+pub(super) const HANDSHAKES_PER_ITERATION: usize = 1;
 
 /// Which connections are encrypted, and with what.
 pub(crate) struct Security {
@@ -32,7 +32,7 @@ pub(crate) struct Security {
 }
 
 impl Security {
-    /// `seed` decides which strangers go when there are too many.
+    /// `seed` decides which unknown peers go when there are too many.
     pub(crate) fn new(credentials: Option<Arc<Credentials>>, plaintext: Plaintext, seed: u64) -> Self {
         Self { credentials, plaintext, random: fastrand::Rng::with_seed(seed) }
     }
@@ -50,7 +50,7 @@ impl Security {
     pub(super) fn dialled(&self, connection: &mut Connection, events: &mut Vec<Event>) -> Result<(), String> {
         if let Some(credentials) = self.credentials.as_ref().filter(|_| !connection.falls_back) {
             connection.layer = Layer::Tls(Box::new(Session::dial(credentials)?));
-            // The driver has a deadline for what it dials.
+            // The endpoint has a deadline for what it dials.
             connection.state = State::Securing { until: Time::NEVER };
         } else {
             connection.state = State::Open;
@@ -78,7 +78,7 @@ impl Sockets {
     }
 
     /// Takes a connection that a peer dialled.
-    pub(super) fn admit_stranger(&mut self, mut connection: Connection, now: Time, events: &mut Vec<Event>) {
+    pub(super) fn admit_unknown_peer(&mut self, mut connection: Connection, now: Time, events: &mut Vec<Event>) {
         let Some(credentials) = &self.security.credentials else {
             if self.accepted() < MAX_ACCEPTED {
                 let id = connection.id;
@@ -91,16 +91,17 @@ impl Sockets {
         let may_be_plain = self.security.is_migrating();
         connection.layer = Layer::Awaited { credentials: credentials.clone(), may_be_plain };
         connection.state = State::Securing { until: now + HANDSHAKE_TIME };
-        let is_stranger = |place: &usize| self.connections[*place].as_ref().is_some_and(Connection::is_stranger);
-        let strangers: Vec<usize> = (0..self.connections.len()).filter(is_stranger).collect();
-        if strangers.len() >= MAX_STRANGERS {
-            let one = self.security.random.usize(..strangers.len());
-            self.remove(strangers[one]);
+        let is_unknown_peer =
+            |place: &usize| self.connections[*place].as_ref().is_some_and(Connection::is_unknown_peer);
+        let unknown_peers: Vec<usize> = (0..self.connections.len()).filter(is_unknown_peer).collect();
+        if unknown_peers.len() >= MAX_UNKNOWN_PEERS {
+            let one = self.security.random.usize(..unknown_peers.len());
+            self.remove(unknown_peers[one]);
         }
         let _ = self.insert(connection);
     }
 
-    /// Goes on with a connection after its peer has sent a part of the handshake. If the handshake is done, the driver
+    /// Goes on with a connection after its peer has sent a part of the handshake. If the handshake is done, the endpoint
     /// learns of the connection.
     pub(super) fn secured(&mut self, place: usize, events: &mut Vec<Event>) -> Result<(), String> {
         let Some(connection) = &mut self.connections[place] else { return Ok(()) };
@@ -135,7 +136,7 @@ impl Sockets {
                 "a server at {address} connected without encryption, which plaintext=migrate allows: give it the secret or \
                  certificates, too, and then remove plaintext=migrate everywhere"
             );
-            self.warn_about(About::Stranger, Topic::Plaintext, text);
+            self.warn_about(About::UnknownPeer, Topic::Plaintext, text);
         }
         if let Some(connection) = &mut self.connections[place] {
             connection.state = State::Open;
@@ -176,7 +177,7 @@ impl Sockets {
             // Its port is another one each time.
             false => format!("refused a connection from {}: {reason}", address.ip()),
         };
-        if connection.is_known_to_driver() {
+        if connection.is_known_to_endpoint() {
             events.push(Event::Closed { connection: id, refused: false });
         }
         connection.clear_queue();

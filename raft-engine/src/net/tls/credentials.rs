@@ -140,7 +140,7 @@ impl Credentials {
 /// The cryptography of all connections. Not the default of the process: that belongs to the host, and may be missing.
 ///
 /// Both sides are servers of this library, so one key exchange is enough. The others would cost a server up to ten times as
-/// much, and strangers could ask for them.
+/// much, and unknown peers could ask for them.
 #[expect(
     deprecated,
     reason = "it has no key exchange against quantum computers (docs/dependencies.md says why it is used)"

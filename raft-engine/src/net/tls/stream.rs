@@ -1,4 +1,4 @@
-//! One TLS session, between the frames of the driver and the bytes of a stream. There is no socket here: received bytes
+//! One TLS session, between the frames of the endpoint and the bytes of a stream. There is no socket here: received bytes
 //! come as slices, and bytes to send go to a writer.
 
 use std::collections::VecDeque;

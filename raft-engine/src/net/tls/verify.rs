@@ -206,7 +206,7 @@ impl ServerCertVerifier for Trust {
 /// The check of a dialler, by its acceptor.
 impl ClientCertVerifier for Trust {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // A server has one certificate, and needs no hint. A stranger need not learn which authorities count here.
+        // A server has one certificate, and needs no hint. An unknown peer need not learn which authorities count here.
         &[]
     }
 

@@ -110,7 +110,7 @@ impl Shared {
             {
                 let mut state = lock(&self.state);
                 let result = self.look(&mut state);
-                self.judge(&mut state, result);
+                self.check(&mut state, result);
                 if looks % LOOKS_BETWEEN_AGES == 0
                     && let Some(warning) = state.credentials.expiry(UnixTime::now())
                 {
@@ -150,7 +150,7 @@ impl Shared {
     }
 
     /// Warns of files that cannot be used, if two looks found the same: the operator may still be replacing them.
-    fn judge(&self, state: &mut State, result: Result<(), String>) {
+    fn check(&self, state: &mut State, result: Result<(), String>) {
         let failure = result.err();
         let is_lasting = failure.is_some() && failure == state.failure;
         if let Some(reason) = failure.as_ref().filter(|_| is_lasting) {

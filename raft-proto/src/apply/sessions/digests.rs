@@ -45,7 +45,7 @@ impl Sessions {
     ///
     /// # Errors
     /// The state differs from the majority's. The server must not serve it.
-    pub fn judge(&self, check: &DigestCheck, me: ServerId) -> Result<(), Divergence> {
+    pub fn check_state(&self, check: &DigestCheck, me: ServerId) -> Result<(), Divergence> {
         let own = self.digests.0.get(&check.index).copied();
         let differs_from_majority = match (own, check.majority) {
             (_, None) => false,

@@ -186,7 +186,7 @@ impl Table {
         let session = self.sessions.get_mut(&key.session).expect("`touch` found the session");
         let session = Arc::make_mut(session);
         session.raise_lowest(key.lowest_outstanding.min(key.sequence), forgotten);
-        let verdict = session.judge(key.sequence);
+        let verdict = session.classify(key.sequence);
         if verdict == Verdict::New {
             session.applied.insert(key.sequence, revision);
         }
@@ -201,7 +201,7 @@ impl Session {
         Self { used, lowest: 1, applied: BTreeMap::new(), abandoned: VecDeque::new(), known_from: 1 }
     }
 
-    fn judge(&self, sequence: u64) -> Verdict {
+    fn classify(&self, sequence: u64) -> Verdict {
         if sequence < self.known_from {
             Verdict::Ignored
         } else if sequence < self.lowest {

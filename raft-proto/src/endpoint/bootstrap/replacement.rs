@@ -12,22 +12,23 @@ use crate::transport::{Peer, PeerMessage};
 use crate::types::{Index, Member, ServerId, Time};
 
 /// One address of a place is dialled for so many election timeouts, and then the other one.
-const TIMEOUTS_OF_A_TURN: u32 = 3;
+const TIMEOUTS_OF_A_ITERATION: u32 = 3;
 
 /// Whether this server has the group, and has reason to doubt that the group counts it.
 pub(crate) fn is_in_doubt(cx: &Context<'_>) -> bool {
-    cx.settings.name.is_some() && cx.core.raft().is_some_and(|raft| raft.leader().is_none() && raft.removed().is_none())
+    cx.settings.name.is_some()
+        && cx.common.raft().is_some_and(|raft| raft.leader().is_none() && raft.removed().is_none())
 }
 
 /// Asks a peer for the place of this server's name.
 pub(crate) fn ask(cx: &mut Context<'_>, peer: ServerId) {
-    let lineage = cx.core.active().map(|formed| formed.lineage);
+    let lineage = cx.common.active().map(|formed| formed.lineage);
     cx.send(peer, &PeerMessage::PlaceRequest { lineage });
 }
 
 /// A server that has no other lineage asks for the place of its name. Returns whether a committed configuration counts it.
 pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
-    let (Some(raft), Some(name)) = (cx.core.raft(), peer.name) else { return false };
+    let (Some(raft), Some(name)) = (cx.common.raft(), peer.name) else { return false };
     let (configuration, leader) = (raft.configuration().clone(), raft.leader());
     let (index, committed) = raft.configuration_at(raft.commit_index());
     let is_counted = committed.member(peer.id).is_some();
@@ -37,7 +38,7 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
     let (now, id) = (cx.now, peer.id);
     let reason = match (configuration.named(name), cx.settings.replace_after) {
         _ if configuration.removed.contains(&id) => {
-            cx.core.run(|raft| raft.tell_if_removed(id));
+            cx.common.run(|raft| raft.tell_if_removed(id));
             format!("the group has removed server {id}: to add {name} again, start it with an empty directory")
         }
         _ if leader.is_none() => {
@@ -56,7 +57,7 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
         ),
         (Some(holder), Some(after)) => {
             let admit = |place| move |raft: &mut Raft| raft.admit_successor(now, (id, peer.identity, name), place);
-            if find(cx, peer, holder).and_then(|place| cx.core.run(admit(place))) == Some(true) {
+            if find(cx, peer, holder).and_then(|place| cx.common.run(admit(place))) == Some(true) {
                 cx.warn(format_args!(
                     "server {} was silent for {after:?}: server {id} replaces it as {name}",
                     holder.id
@@ -86,7 +87,7 @@ fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, V
         let dialled = cx.peers.address_of(peer.id)?;
         return places.into_iter().find(|(address, _)| *address == dialled);
     }
-    let turn = cx.now.since(Time(0)).div_duration_f64(cx.settings.election_timeout * TIMEOUTS_OF_A_TURN) as usize;
+    let turn = cx.now.since(Time(0)).div_duration_f64(cx.settings.election_timeout * TIMEOUTS_OF_A_ITERATION) as usize;
     cx.know_peer(peer.id, &places[turn % places.len()].0);
     None
 }
@@ -94,11 +95,11 @@ fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, V
 /// A member said that the configuration at `index` does not count this server. That changes only its status, and whom it asks.
 pub(crate) fn on_not_member(cx: &mut Context<'_>, index: Index, leader: Option<(ServerId, String)>, reason: String) {
     let knows_better =
-        cx.core.raft().is_some_and(|raft| !is_in_doubt(cx) || raft.configuration_at(Index::MAX).0 > index);
+        cx.common.raft().is_some_and(|raft| !is_in_doubt(cx) || raft.configuration_at(Index::MAX).0 > index);
     if cx.settings.name.is_none() || knows_better {
         return;
     }
-    cx.core.left_out = Some(reason);
+    cx.common.left_out = Some(reason);
     // The leader may be no founder, and no member that this server knows.
     let is_new = |(id, address): &(ServerId, String)| {
         id.0 != 0 && cx.peers.address_of(*id).is_none() && MemberArgument::check_address(address).is_ok()
@@ -110,9 +111,9 @@ pub(crate) fn on_not_member(cx: &mut Context<'_>, index: Index, leader: Option<(
 
 /// A peer has the group in another lineage. Nothing tells which of the two has the data that people want, so both stay as they are.
 pub(crate) fn on_other_lineage(cx: &mut Context<'_>, peer: ServerId) {
-    let is_member = cx.core.raft().is_some_and(|raft| raft.identity_of(peer).is_some());
+    let is_member = cx.common.raft().is_some_and(|raft| raft.identity_of(peer).is_some());
     if is_in_doubt(cx) && !is_member {
-        cx.core.left_out = Some(format!(
+        cx.common.left_out = Some(format!(
             "server {peer} has another lineage of the group, so the two do not talk: `raftctl status` names the choice"
         ));
     }

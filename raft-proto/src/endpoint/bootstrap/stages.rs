@@ -19,7 +19,7 @@ use super::founding::{Founding, check_ballot, is_chosen};
 use super::replacement;
 use crate::endpoint::bootstrap::entry_one::{EntryOne, lineage_of};
 use crate::endpoint::context::WARN_AFTER;
-use crate::endpoint::context::{Context, Core, Formed};
+use crate::endpoint::context::{Common, Context, Formed};
 use crate::endpoint::event::{ConnectionId, Notice};
 use crate::endpoint::peers::Peers;
 use crate::raft::{Raft, Restored};
@@ -51,8 +51,8 @@ pub(crate) struct Joining {
 
 impl Bootstrap {
     /// Why the role of this server is still [`Role::Forming`].
-    pub(crate) fn obstacle(&self, core: &Core, me: ServerId, peers: &Peers) -> String {
-        if let Some(reason) = &core.left_out {
+    pub(crate) fn obstacle(&self, common: &Common, me: ServerId, peers: &Peers) -> String {
+        if let Some(reason) = &common.left_out {
             return reason.clone();
         }
         let refusal = match self {
@@ -75,13 +75,13 @@ impl Bootstrap {
     pub(crate) fn warn(&self, cx: &mut Context<'_>) {
         match self {
             Self::Forming(_) => {
-                let obstacle = self.obstacle(cx.core, cx.me(), cx.peers);
+                let obstacle = self.obstacle(cx.common, cx.me(), cx.peers);
                 cx.warn(format_args!("it is not formed yet, which needs all its members once: {obstacle}"));
             }
-            _ if cx.core.role() == Role::Forming => cx.warn(self.obstacle(cx.core, cx.me(), cx.peers)),
+            _ if cx.common.role() == Role::Forming => cx.warn(self.obstacle(cx.common, cx.me(), cx.peers)),
             _ => {
                 let is_waiting = |raft: &&Raft| raft.leader().is_none() && raft.removed().is_none();
-                let Some(raft) = cx.core.raft().filter(is_waiting) else { return };
+                let Some(raft) = cx.common.raft().filter(is_waiting) else { return };
                 let members = &raft.configuration().members;
                 let members = members.iter().map(|member| (member.id, &*member.address));
                 let obstacle = missing(cx.me(), cx.peers, members);
@@ -97,7 +97,7 @@ impl Bootstrap {
     /// every new connection, because an answer may have been lost with the old one.
     pub(crate) fn introduce(&self, cx: &mut Context<'_>, to: ServerId) {
         let message = match self {
-            _ if cx.core.stopped.is_some() => return,
+            _ if cx.common.stopped.is_some() => return,
             Self::Joining(joining) => {
                 joining.founding.iter().for_each(|founding| founding.introduce(cx, to));
                 return self.ask_to_join(cx, to);
@@ -107,9 +107,9 @@ impl Bootstrap {
             }
             Self::Forming(_) => return,
             Self::Done => {
-                let Some(formed) = cx.core.active() else { return };
+                let Some(formed) = cx.common.active() else { return };
                 let lineage = formed.lineage;
-                if cx.peers.has_other_lineage(to, cx.core.id, lineage) {
+                if cx.peers.has_other_lineage(to, cx.common.id, lineage) {
                     PeerMessage::LineageRefused(lineage)
                 } else if formed.raft.configuration().member(to).is_some() {
                     PeerMessage::Introduce { digest: formed.digest, formed: Some(lineage) }
@@ -132,7 +132,7 @@ impl Bootstrap {
 
     /// A peer said with which arguments it was started.
     pub(crate) fn on_introduce(&mut self, cx: &mut Context<'_>, from: ServerId, digest: [u8; 32], said: Introduction) {
-        let (own_digest, formed) = match (&*self, cx.core.formed.as_ref()) {
+        let (own_digest, formed) = match (&*self, cx.common.formed.as_ref()) {
             (Self::Joining(_), _) | (Self::Done, None) => return,
             (Self::Forming(forming), _) => (forming.digest, None),
             (Self::Done, Some(formed)) => (formed.digest, Some(formed.lineage)),
@@ -209,7 +209,7 @@ impl Bootstrap {
             return joining.found(cx);
         }
         let Self::Forming(forming) = self else { return };
-        let may_form = cx.server.takes_part() && cx.core.stopped.is_none() && forming.entry.is_none();
+        let may_form = cx.server.takes_part() && cx.common.stopped.is_none() && forming.entry.is_none();
         if !may_form || !forming.makes_entry_one(cx.me()) {
             return;
         }
@@ -232,7 +232,7 @@ impl Bootstrap {
 
     /// A peer asks for entry 1.
     pub(crate) fn on_entry_one_request(cx: &mut Context<'_>, from: ServerId, digest: Option<[u8; 32]>) {
-        let Some(formed) = cx.core.active() else { return };
+        let Some(formed) = cx.common.active() else { return };
         if digest.is_none_or(|digest| digest == formed.digest) {
             let (lineage, is_chosen, entry) = (formed.lineage, is_chosen(formed), formed.entry_one.clone());
             cx.send(from, &PeerMessage::EntryOne { lineage, is_chosen, entry });
@@ -248,7 +248,7 @@ impl Bootstrap {
         lineage: Lineage,
         is_chosen: bool,
     ) {
-        if cx.core.stopped.is_some() {
+        if cx.common.stopped.is_some() {
             return;
         }
         let taken = match self {
@@ -281,7 +281,7 @@ impl Bootstrap {
 
     /// Asks a peer for entry 1, if this server is to join the group.
     pub(crate) fn ask_to_join(&self, cx: &mut Context<'_>, peer: ServerId) {
-        if matches!(self, Self::Joining(Joining { entry: None, .. })) && cx.core.stopped.is_none() {
+        if matches!(self, Self::Joining(Joining { entry: None, .. })) && cx.common.stopped.is_none() {
             match cx.settings.name {
                 Some(_) => replacement::ask(cx, peer),
                 None => _ = cx.send(peer, &PeerMessage::EntryOneRequest { digest: None }),
@@ -324,11 +324,11 @@ impl Bootstrap {
             configurations: vec![(entry_one.index, payload.configuration().clone())],
             tail: vec![entry_one.clone()],
         };
-        let raft = Raft::new(cx.me(), cx.settings.core_options(), restored, seed, cx.now);
+        let raft = Raft::new(cx.me(), cx.settings.raft_options(), restored, seed, cx.now);
         let may_have_old_holders = lineage != lineage_of(&entry_one);
-        cx.core.formed =
+        cx.common.formed =
             Some(Box::new(Formed { raft, entry_one, lineage, digest: payload.digest(), may_have_old_holders }));
-        (*self, cx.core.left_out) = (Self::Done, None);
+        (*self, cx.common.left_out) = (Self::Done, None);
         cx.log.set_recorded_commit(cx.id(), 1);
         cx.notice(Notice::Formed { group: cx.id() });
         cx.know_members();
@@ -344,7 +344,7 @@ impl Joining {
 
     /// Makes entry 1, if this server is the maker and all other founders are empty.
     fn found(&mut self, cx: &mut Context<'_>) {
-        let founding = self.founding.as_ref().filter(|_| cx.server.takes_part() && cx.core.stopped.is_none());
+        let founding = self.founding.as_ref().filter(|_| cx.server.takes_part() && cx.common.stopped.is_none());
         if let Some(entry) = founding.and_then(|founding| founding.entry_one(cx)).map(|payload| payload.to_entry()) {
             let lineage = lineage_of(&entry);
             self.take_entry(cx, entry, lineage);

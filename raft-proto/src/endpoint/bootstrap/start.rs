@@ -5,8 +5,8 @@ use super::forming::Forming;
 use super::founding::{Founding, check_voters};
 use super::stages::{Bootstrap, Joining};
 use crate::codec;
-use crate::endpoint::Driver;
-use crate::endpoint::context::{Core, Formed, Machine};
+use crate::endpoint::Endpoint;
+use crate::endpoint::context::{Common, Formed, Machine};
 use crate::endpoint::event::{MemberArgument, StartHow};
 use crate::endpoint::group::Group;
 use crate::endpoint::notices::Topic;
@@ -35,7 +35,7 @@ pub(crate) fn configurations_of(
     Ok(configurations)
 }
 
-impl Driver {
+impl Endpoint {
     /// Before any group is started: whether the log has a damaged entry of a group that has no other member.
     pub fn has_damage_alone(&self) -> bool {
         let is_alone = |group: &RecoveredGroup| {
@@ -118,7 +118,7 @@ impl Driver {
     fn begin_forming(&mut self, now: Time, id: GroupId, forming: Forming) {
         let me = self.shared.server.me.id;
         let members = forming.members.clone();
-        self.groups.insert(Core::new(id, None), Group::new(now, Bootstrap::Forming(forming)));
+        self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Forming(forming)));
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return };
         members.iter().for_each(|member| cx.know_peer(member.id, &member.address));
         let others = members.iter().map(|member| member.id).filter(|&other| other != me);
@@ -151,7 +151,7 @@ impl Driver {
             return Err("joining needs the address of at least one member".into());
         }
         contacts.iter().try_for_each(|address| MemberArgument::check_address(address))?;
-        self.groups.insert(Core::new(id, None), Group::new(now, Bootstrap::Joining(Joining::new(founding))));
+        self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Joining(Joining::new(founding))));
         for address in contacts {
             let seed = self.shared.random.u64(..);
             self.shared.peers.know_contact(address, seed);
@@ -185,15 +185,15 @@ impl Driver {
         };
         let me = self.shared.server.me.id;
         let seed = self.shared.random.u64(..);
-        let raft = Raft::new(me, self.shared.settings.core_options(), restored, seed, now);
+        let raft = Raft::new(me, self.shared.settings.raft_options(), restored, seed, now);
         let lineage = recovered.lineage.unwrap_or_else(|| lineage_of(&entry_one));
         let recovery = recovered.configurations.iter().rfind(|entry| lineage_of(entry) == lineage);
         let recovery = recovery.and_then(|entry| codec::decode::<QuorumRecovery>(&entry.payload).ok());
         let are_holders_gone = recovery.is_some_and(|recovery| recovery.options.are_holders_gone);
         let may_have_old_holders = lineage != lineage_of(&entry_one) && !are_holders_gone;
-        let mut core =
-            Core::new(id, Some(Formed { raft, entry_one, lineage, digest: payload.digest(), may_have_old_holders }));
-        core.machine =
+        let mut common =
+            Common::new(id, Some(Formed { raft, entry_one, lineage, digest: payload.digest(), may_have_old_holders }));
+        common.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..Machine::default() };
         let mut group = Group::new(now, Bootstrap::Done);
         self.shared.log.set_recorded_commit(id, recovered.commit);
@@ -201,13 +201,13 @@ impl Driver {
         // and take every entry from there on.
         if let Some((meta, file)) = recovered.snapshot {
             group.snapshots.starts_from(meta.file_bytes);
-            self.shared.effects.push(core.machine.restore(id, file, meta));
+            self.shared.effects.push(common.machine.restore(id, file, meta));
         }
-        self.groups.insert(core, group);
+        self.groups.insert(common, group);
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };
         cx.know_members();
         // A member that waits for entry 1 may have asked before the group was started here.
-        let members = cx.core.raft().map(|raft| raft.configuration().members.clone()).unwrap_or_default();
+        let members = cx.common.raft().map(|raft| raft.configuration().members.clone()).unwrap_or_default();
         let others = members.iter().map(|member| member.id).filter(|&other| other != me);
         others.for_each(|other| group.bootstrap.introduce(&mut cx, other));
         let voters = members.iter().filter(|member| member.role == MemberRole::Voter);

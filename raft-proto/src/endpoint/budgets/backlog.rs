@@ -42,8 +42,8 @@ impl Unapplied {
 impl Backlog {
     /// Counts what a group has not applied, and decides whether it may take more entries.
     pub(crate) fn count(&mut self, groups: &mut Groups, shared: &Shared, id: GroupId) {
-        let Some(core) = groups.core_mut(id) else { return };
-        let Some(raft) = core.raft() else {
+        let Some(common) = groups.common_mut(id) else { return };
+        let Some(raft) = common.raft() else {
             // A group that has stopped takes no entries.
             self.total_bytes -= self.groups.remove(&id).map_or(0, |unapplied| unapplied.bytes);
             return;
@@ -52,11 +52,12 @@ impl Backlog {
         let unapplied = self.groups.get_or_default(id);
         self.total_bytes -= unapplied.bytes;
         let storage = &shared.log.storage;
-        unapplied.advance(core.machine.applied.index, through, |from, through| storage.entry_bytes(id, from, through));
+        unapplied
+            .advance(common.machine.applied.index, through, |from, through| storage.entry_bytes(id, from, through));
         self.total_bytes += unapplied.bytes;
         let (bytes, settings) = (unapplied.bytes, &shared.settings);
         let most_bytes = settings.log_bytes + settings.max_entry_bytes as u64;
-        core.machine.is_far_behind = self.total_bytes > most_bytes && bytes > most_bytes / self.groups.len() as u64;
+        common.machine.is_far_behind = self.total_bytes > most_bytes && bytes > most_bytes / self.groups.len() as u64;
     }
 }
 

@@ -7,7 +7,7 @@
 //!   snapshotted. If their snapshots are slow or hang while the log grows on, they are copied, too.
 //! - If more than half of the log is live, copying would free little. Snapshot the groups that have most of it.
 //!
-//! Segments that are free leave the log at the next switch. The work does not wait for that: with one segment freed for each
+//! Segments that are free leave the log at the next rotation. The work does not wait for that: with one segment freed for each
 //! that is written, the log would never get shorter.
 //!
 //! A full disk counts as a log that is too long: then only snapshots free anything, and only those that are shorter than the
@@ -160,7 +160,7 @@ impl LogLength {
     }
 }
 
-/// The length of the log without the segments that the next switch removes.
+/// The length of the log without the segments that the next rotation removes.
 fn bytes_in_use(storage: &Storage) -> u64 {
     storage.log_bytes() - storage.freed_bytes()
 }
@@ -198,11 +198,11 @@ fn free_oldest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
 fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
     let storage = &shared.log.storage;
     let has_news = |slot: &&Slot| {
-        let stored: Index = storage.snapshot(slot.core.id).map_or(0, |(meta, _)| meta.position.index);
-        let is_behind = slot.core.raft().is_some_and(|raft| raft.delivered_index() > stored);
+        let stored: Index = storage.snapshot(slot.common.id).map_or(0, |(meta, _)| meta.position.index);
+        let is_behind = slot.common.raft().is_some_and(|raft| raft.delivered_index() > stored);
         !slot.group.snapshots.has_failed() && is_behind
     };
-    let lengths = groups.iter().filter(has_news).map(|slot| (slot, storage.group_log_bytes(slot.core.id)));
+    let lengths = groups.iter().filter(has_news).map(|slot| (slot, storage.group_log_bytes(slot.common.id)));
     let pinned = if storage.has_room() { Vec::new() } else { storage.groups_in_oldest_segment() };
     let pinned: BTreeSet<_> = pinned.into_iter().map(|pinned| pinned.group).collect();
     let is_worth = |slot: &Slot, bytes: u64| {
@@ -211,11 +211,11 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
             true => bytes >= state_bytes.min(shared.settings.log_bytes / 8),
             // Short entries take much more of the disk than they have bytes, because each write takes whole blocks.
             // A snapshot of a group that is not in the oldest segment frees nothing, and takes of the last room.
-            false => storage.log_bytes() >= state_bytes && pinned.contains(&slot.core.id),
+            false => storage.log_bytes() >= state_bytes && pinned.contains(&slot.common.id),
         }
     };
     let worth = lengths.filter(|(slot, bytes)| is_worth(slot, *bytes));
-    let worth: Vec<_> = worth.map(|(slot, bytes)| (slot.core.id, bytes)).collect();
+    let worth: Vec<_> = worth.map(|(slot, bytes)| (slot.common.id, bytes)).collect();
     let longest = worth.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
     let long = worth.into_iter().filter(|(_, bytes)| 2 * bytes >= longest);
     long.map(|(group, _)| Step::Snapshot { group, or_move: false }).collect()
@@ -223,7 +223,7 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
 
 /// Steps that free the oldest segment of a full disk, if only a few entries keep it that are not applied.
 fn move_unapplied(groups: &Groups, storage: &Storage) -> VecDeque<Step> {
-    let delivered = |id: GroupId| groups.get(id).and_then(|slot| slot.core.raft()).map(|raft| raft.delivered_index());
+    let delivered = |id: GroupId| groups.get(id).and_then(|slot| slot.common.raft()).map(|raft| raft.delivered_index());
     let mut pinned = storage.groups_in_oldest_segment();
     let are_unapplied = pinned.iter().all(|it| delivered(it.group).is_some_and(|index| index < it.last));
     if !are_unapplied || !storage.can_spare(pinned.iter().map(|it| it.bytes).sum()) {

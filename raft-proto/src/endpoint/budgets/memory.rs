@@ -30,7 +30,7 @@ struct Cached {
 impl Memory {
     /// Counts what a group keeps.
     pub(crate) fn count(&mut self, groups: &Groups, id: GroupId) {
-        let Some(raft) = groups.get(id).and_then(|slot| slot.core.raft()) else { return };
+        let Some(raft) = groups.get(id).and_then(|slot| slot.common.raft()) else { return };
         let bytes = raft.cache_bytes();
         let cached = self.groups.get_or_default(id);
         self.total_bytes = self.total_bytes - cached.bytes + bytes;
@@ -44,7 +44,7 @@ impl Memory {
     }
 
     /// Drops entries until all groups together are within the limit. An entry stays until it is committed and on this
-    /// server's own disk. Runs at the beginning of a turn's end, so that the entries of a turn can be seen after it.
+    /// server's own disk. Runs at the beginning of an iteration's end, so that the entries of an iteration can be seen after it.
     pub(crate) fn trim(&mut self, groups: &mut Groups, limit_bytes: usize) {
         for spares_needed in [true, false] {
             let mut from = 0;
@@ -52,9 +52,9 @@ impl Memory {
                 && let Some((&place, &id)) = self.order.range(from..).next()
             {
                 from = place + 1;
-                let (Some(cached), Some(core)) = (self.groups.get_mut(&id), groups.core_mut(id)) else { continue };
+                let (Some(cached), Some(common)) = (self.groups.get_mut(&id), groups.common_mut(id)) else { continue };
                 let kept_bytes = cached.bytes.saturating_sub(self.total_bytes - limit_bytes);
-                let bytes = core.run(|raft| {
+                let bytes = common.run(|raft| {
                     raft.shrink_cache(kept_bytes.max(if spares_needed { raft.needed_cache_bytes() } else { 0 }));
                     raft.cache_bytes()
                 });

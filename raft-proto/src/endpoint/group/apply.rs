@@ -28,7 +28,7 @@ pub(crate) struct Apply {
 pub(crate) fn is_final(cx: &Context<'_>, error: &ReadError) -> bool {
     match error {
         ReadError::Changed { .. } | ReadError::Damaged { .. } => false,
-        ReadError::NotThere { index, .. } => cx.core.raft().is_some_and(|raft| *index > raft.compacted_index()),
+        ReadError::NotThere { index, .. } => cx.common.raft().is_some_and(|raft| *index > raft.compacted_index()),
         ReadError::Storage(_) => true,
     }
 }
@@ -36,15 +36,15 @@ pub(crate) fn is_final(cx: &Context<'_>, error: &ReadError) -> bool {
 impl Apply {
     /// The next batch of committed entries, unless the state machine is busy or there is none.
     pub(crate) fn next_batch(&mut self, cx: &mut Context<'_>) -> Option<Vec<Entry>> {
-        let is_busy = cx.core.machine.is_restoring || self.is_reading || self.outstanding_bytes >= OUTSTANDING_BYTES;
+        let is_busy = cx.common.machine.is_restoring || self.is_reading || self.outstanding_bytes >= OUTSTANDING_BYTES;
         if is_busy || cx.server.is_closed {
             return None;
         }
-        match cx.core.run(|raft| raft.deliverable(BATCH_BYTES))? {
+        match cx.common.run(|raft| raft.deliverable(BATCH_BYTES))? {
             Ok(entries) => self.cut_batch(cx, entries),
             Err(range) => {
                 self.is_reading = true;
-                cx.log.read_entries(ReadPurpose::Apply, cx.core.id, range, BATCH_BYTES);
+                cx.log.read_entries(ReadPurpose::Apply, cx.common.id, range, BATCH_BYTES);
                 None
             }
         }
@@ -53,9 +53,9 @@ impl Apply {
     /// Entries were read from the disk. They are the next batch, unless a snapshot replaced the log in the meantime.
     pub(crate) fn entries_read(&mut self, cx: &mut Context<'_>, entries: Vec<Entry>) -> Option<Vec<Entry>> {
         self.is_reading = false;
-        let next = cx.core.raft().map(|raft| raft.delivered_index() + 1);
+        let next = cx.common.raft().map(|raft| raft.delivered_index() + 1);
         let is_next = entries.first().map(|entry| entry.index) == next;
-        if is_next && !cx.core.machine.is_restoring && !cx.server.is_closed {
+        if is_next && !cx.common.machine.is_restoring && !cx.server.is_closed {
             self.cut_batch(cx, entries)
         } else {
             None
@@ -69,11 +69,11 @@ impl Apply {
             entries.truncate(end + 1);
         }
         let &Entry { index: last, log_time, last_revision, .. } = entries.last()?;
-        cx.core.run(|raft| raft.delivered(last))?;
+        cx.common.run(|raft| raft.delivered(last))?;
         let bytes = entries.iter().map(Entry::cost_bytes).sum();
         self.outstanding.push_back((last, bytes));
         self.outstanding_bytes += bytes;
-        cx.core.machine.given = Given { log_time, last_revision };
+        cx.common.machine.given = Given { log_time, last_revision };
         Some(entries)
     }
 
@@ -82,16 +82,16 @@ impl Apply {
         while let Some((_, bytes)) = self.outstanding.pop_front_if(|(last, _)| *last <= reached.index) {
             self.outstanding_bytes -= bytes;
         }
-        cx.core.machine.applied.advance(reached);
+        cx.common.machine.applied.advance(reached);
     }
 
     /// A snapshot at `index` has replaced the state machine, and with it everything that was on its way.
     pub(crate) fn restored(&mut self, cx: &mut Context<'_>, index: Index) {
-        cx.core.machine.is_restoring = false;
+        cx.common.machine.is_restoring = false;
         self.outstanding.clear();
         self.outstanding_bytes = 0;
-        if cx.core.run(|raft| raft.restored(index)).is_some() {
-            let machine = &mut cx.core.machine;
+        if cx.common.run(|raft| raft.restored(index)).is_some() {
+            let machine = &mut cx.common.machine;
             machine.applied.advance(Reached { index, revision: machine.given.last_revision });
         }
     }

@@ -21,7 +21,7 @@ use crate::codec;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::Notice;
 use crate::endpoint::notices::Topic;
-use crate::endpoint::requests::outcome::{NotApplied, Outcome, Ticket, Unknown};
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::transport::PeerMessage;
 use crate::types::{
     DigestAnswer, DigestCheck, Divergence, Entry, EntryKind, Index, NewEntry, ServerId, StateDigest, Term, Time,
@@ -56,7 +56,7 @@ struct Check {
     index: Index,
     term: Term,
     /// The operator's request, until it is answered.
-    ticket: Option<Ticket>,
+    request_id: Option<RequestId>,
     deadline: Time,
     /// When silent replicas are asked again: never before this server has its own digest.
     ask_at: Time,
@@ -75,7 +75,7 @@ impl Check {
 
     /// The operator still waits, and no verdict is on its way.
     fn is_waiting(&self) -> bool {
-        self.ticket.is_some() && self.logged.is_none()
+        self.request_id.is_some() && self.logged.is_none()
     }
 
     /// Takes an answer. A server that restarted may have lost its digest; that does not undo what it said before.
@@ -115,18 +115,23 @@ impl Digests {
     }
 
     /// An operator asks for a comparison.
-    pub(crate) fn check(&mut self, cx: &mut Context<'_>, ticket: Ticket, give_up_after: Duration) {
-        if let Err(refusal) = cx.check_open().and_then(|()| self.begin(cx, ticket, give_up_after)) {
-            cx.refuse([ticket], refusal);
+    pub(crate) fn check(&mut self, cx: &mut Context<'_>, request_id: RequestId, give_up_after: Duration) {
+        if let Err(refusal) = cx.check_open().and_then(|()| self.begin(cx, request_id, give_up_after)) {
+            cx.refuse([request_id], refusal);
         }
     }
 
-    fn begin(&mut self, cx: &mut Context<'_>, ticket: Ticket, give_up_after: Duration) -> Result<(), NotApplied> {
-        let raft = cx.core.raft().ok_or(NotApplied::Stopped)?;
+    fn begin(
+        &mut self,
+        cx: &mut Context<'_>,
+        request_id: RequestId,
+        give_up_after: Duration,
+    ) -> Result<(), NotApplied> {
+        let raft = cx.common.raft().ok_or(NotApplied::Stopped)?;
         if !raft.is_leader() {
             return Err(NotApplied::NotLeader { leader: raft.leader() });
         }
-        if self.check.as_ref().is_some_and(|check| check.ticket.is_some()) {
+        if self.check.as_ref().is_some_and(|check| check.request_id.is_some()) {
             return Err(NotApplied::Busy);
         }
         if let Some(refusal) = cx.lacks_room() {
@@ -139,7 +144,7 @@ impl Digests {
         self.check = Some(Check {
             index,
             term,
-            ticket: Some(ticket),
+            request_id: Some(request_id),
             deadline: cx.now + give_up_after,
             ask_at: Time::NEVER,
             replicas,
@@ -162,8 +167,8 @@ impl Digests {
         self.latest = Some(verdict.clone());
         cx.notice(Notice::Diverged { group: cx.id(), check: verdict.clone() });
         let is_own = |check: &&mut Check| check.logged.as_ref().is_some_and(|(at, _)| *at == entry.index);
-        let ticket = self.check.as_mut().filter(is_own).and_then(|check| check.ticket.take());
-        cx.complete(ticket, Outcome::DigestsChecked(verdict));
+        let request_id = self.check.as_mut().filter(is_own).and_then(|check| check.request_id.take());
+        cx.complete(request_id, Outcome::DigestsChecked(verdict));
     }
 
     /// The state machine gave its digest at a request.
@@ -174,7 +179,7 @@ impl Digests {
             cx.warn_about(cx.me(), Topic::Digest(cx.id()), text);
             None
         });
-        let Some(leader) = cx.core.raft().map(crate::raft::Raft::leader) else { return };
+        let Some(leader) = cx.common.raft().map(crate::raft::Raft::leader) else { return };
         if let Some(own) = self.own.get_mut(&index) {
             *own = Some(digest);
         }
@@ -194,7 +199,7 @@ impl Digests {
         let digest = match self.own.get(&index) {
             Some(Some(digest)) => *digest,
             // The state has passed the entry, and no digest was computed there.
-            None if index <= cx.core.machine.applied.index => None,
+            None if index <= cx.common.machine.applied.index => None,
             // The report follows once the digest is known.
             _ => return,
         };
@@ -212,17 +217,17 @@ impl Digests {
     /// Continues the check of this leader, if it is time.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         let Some(check) = &mut self.check else { return };
-        let leads = cx.core.raft().is_some_and(|raft| raft.is_leader() && raft.hard_state().term == check.term);
+        let leads = cx.common.raft().is_some_and(|raft| raft.is_leader() && raft.hard_state().term == check.term);
         if !leads {
             return self.end(cx, Unknown::LeadershipLost);
         }
-        let is_over = check.ticket.is_some() && cx.now >= check.deadline;
+        let is_over = check.request_id.is_some() && cx.now >= check.deadline;
         if check.replicas.get(&cx.me()).copied().flatten().is_none() {
             if is_over {
                 let reason = format!("entry {} was not applied here in time: nothing was compared", check.index);
-                let ticket = check.ticket.take();
+                let request_id = check.request_id.take();
                 self.check = None;
-                cx.refuse(ticket, NotApplied::GivenUp(reason));
+                cx.refuse(request_id, NotApplied::GivenUp(reason));
             }
             return;
         }
@@ -231,10 +236,10 @@ impl Digests {
             self.conclude(cx);
         }
         let Some(check) = self.check.as_mut().filter(|check| cx.now >= check.ask_at) else { return };
-        let interval = if check.ticket.is_some() { cx.settings.heartbeat_interval } else { LATE_INTERVAL };
+        let interval = if check.request_id.is_some() { cx.settings.heartbeat_interval } else { LATE_INTERVAL };
         check.ask_at = cx.now + interval;
         let (index, silent) = (check.index, check.silent().collect::<Vec<_>>());
-        if silent.is_empty() && check.ticket.is_none() && !check.has_news {
+        if silent.is_empty() && check.request_id.is_none() && !check.has_news {
             // Nothing more will come, unless a replica changes its answer.
             check.ask_at = Time::NEVER;
         }
@@ -245,7 +250,7 @@ impl Digests {
 
     /// Compares the answers. If replicas differ, a verdict goes into the log; otherwise the operator is answered.
     fn conclude(&mut self, cx: &mut Context<'_>) {
-        let (Some(check), Some(raft)) = (&mut self.check, cx.core.raft()) else { return };
+        let (Some(check), Some(raft)) = (&mut self.check, cx.common.raft()) else { return };
         let result = check.compare(|agrees| raft.is_quorum(agrees));
         let is_logged = check.logged.as_ref().is_some_and(|(_, logged)| *logged == result);
         if result.is_difference() && !is_logged {
@@ -260,7 +265,7 @@ impl Digests {
         if check.logged.is_none() {
             let result = Arc::new(result);
             self.latest = Some(result.clone());
-            cx.complete(check.ticket.take(), Outcome::DigestsChecked(result));
+            cx.complete(check.request_id.take(), Outcome::DigestsChecked(result));
         }
     }
 
@@ -272,7 +277,7 @@ impl Digests {
             given.is_some() && given == divergence.check.majority
         };
         let now = cx.now;
-        cx.core.run(|raft| raft.resign(now, agrees));
+        cx.common.run(|raft| raft.resign(now, agrees));
         self.divergence = Some(Arc::new(divergence));
     }
 
@@ -283,8 +288,8 @@ impl Digests {
 
     /// The check ends here.
     pub(crate) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown) {
-        let ticket = self.check.take().and_then(|check| check.ticket);
-        cx.complete(ticket, Outcome::Unknown(unknown));
+        let request_id = self.check.take().and_then(|check| check.request_id);
+        cx.complete(request_id, Outcome::Unknown(unknown));
     }
 }
 

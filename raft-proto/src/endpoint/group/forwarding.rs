@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
-use crate::endpoint::requests::outcome::{NotApplied, Outcome, Ticket, Unknown};
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::raft::Raft;
-use crate::transport::{ForwardAnswer, ForwardRefusal, PeerMessage, RequestId};
+use crate::transport::{ForwardAnswer, ForwardId, ForwardRefusal, PeerMessage};
 use crate::types::{Index, NewEntry, Position, ReadPoint, ServerId, Term};
 
 /// Proposals of one message, in bytes, so that it fits a frame. A longer proposal goes alone.
@@ -41,28 +41,28 @@ struct Route {
 #[derive(Debug)]
 struct Forward {
     /// Empty if they have ended, because an earlier forward was refused.
-    tickets: Vec<Ticket>,
+    request_ids: Vec<RequestId>,
     bytes: usize,
 }
 
 /// The requests of one group that go to its leader.
 #[derive(Debug, Default)]
 pub(crate) struct Forwarding {
-    /// Proposals that are not sent yet: they go at the end of the turn, together.
-    fresh: Vec<(Ticket, NewEntry)>,
-    /// Reads that are not sent yet. The leader is asked once for all reads of a turn.
-    fresh_reads: Vec<Ticket>,
+    /// Proposals that are not sent yet: they go at the end of the iteration, together.
+    fresh: Vec<(RequestId, NewEntry)>,
+    /// Reads that are not sent yet. The leader is asked once for all reads of an iteration.
+    fresh_reads: Vec<RequestId>,
     /// The route of everything below.
     route: Option<Route>,
     /// Sent and not answered, by number.
     proposals: BTreeMap<u64, Forward>,
-    reads: BTreeMap<u64, Vec<Ticket>>,
+    reads: BTreeMap<u64, Vec<RequestId>>,
     /// Of all proposals that are not answered, in bytes.
     bytes: usize,
     /// No number is used twice.
     last_number: u64,
     /// At a leader: the last forward that it took from each server. A new server removes those that are not connected.
-    taken: BTreeMap<ServerId, RequestId>,
+    taken: BTreeMap<ServerId, ForwardId>,
 }
 
 /// Proposals that the leader appended.
@@ -70,27 +70,27 @@ pub(crate) struct Forwarding {
 pub(crate) struct Taken {
     /// The place of the first one in the log.
     pub(crate) first: Position,
-    pub(crate) tickets: Vec<Ticket>,
+    pub(crate) request_ids: Vec<RequestId>,
 }
 
 /// Whether requests that only a leader can serve go to another server.
 pub(crate) fn forwards(cx: &Context<'_>) -> bool {
-    let is_follower = cx.core.raft().is_some_and(|raft| !raft.is_leader());
+    let is_follower = cx.common.raft().is_some_and(|raft| !raft.is_leader());
     cx.settings.forwarding && cx.server.is_running() && is_follower
 }
 
 /// Whether the leader is this server, or can be reached.
 pub(crate) fn reaches_leader(cx: &Context<'_>) -> bool {
-    cx.core.raft().is_some_and(Raft::is_leader) || route(cx).is_some()
+    cx.common.raft().is_some_and(Raft::is_leader) || route(cx).is_some()
 }
 
 /// The route to the leader that this server follows, if both connections are open. A removed server has none: its former
 /// leader does not answer it any more.
 fn route(cx: &Context<'_>) -> Option<Route> {
-    let formed = cx.core.active().filter(|formed| formed.raft.removed().is_none())?;
+    let formed = cx.common.active().filter(|formed| formed.raft.removed().is_none())?;
     let leader = formed.raft.leader().filter(|&leader| leader != cx.me())?;
-    let identity = cx.core.identity_of(leader)?;
-    let (there, back) = cx.peers.route(cx.core.id, formed.lineage, leader, identity)?;
+    let identity = cx.common.identity_of(leader)?;
+    let (there, back) = cx.peers.route(cx.common.id, formed.lineage, leader, identity)?;
     Some(Route { leader, term: formed.raft.hard_state().term, there, back })
 }
 
@@ -98,26 +98,26 @@ impl Forwarding {
     // ---- at a follower ----
 
     /// Takes proposals for the leader.
-    pub(crate) fn propose(&mut self, cx: &mut Context<'_>, entries: Vec<(Ticket, NewEntry)>) {
+    pub(crate) fn propose(&mut self, cx: &mut Context<'_>, entries: Vec<(RequestId, NewEntry)>) {
         let bytes: usize = entries.iter().map(|(_, entry)| entry.cost_bytes()).sum();
         let refusal = if self.follow_route(cx).is_none() {
-            NotApplied::NotLeader { leader: cx.core.leader() }
+            NotApplied::NotLeader { leader: cx.common.leader() }
         } else if self.bytes > 0 && self.bytes + bytes > cx.settings.forward_bytes {
             NotApplied::Overloaded
         } else {
             self.bytes += bytes;
             return self.fresh.extend(entries);
         };
-        cx.refuse(entries.into_iter().map(|(ticket, _)| ticket), refusal);
+        cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), refusal);
     }
 
     /// Takes a linearizable read, about which the leader must be asked.
-    pub(crate) fn read(&mut self, cx: &mut Context<'_>, ticket: Ticket) {
+    pub(crate) fn read(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
         if route(cx).is_some() {
-            return self.fresh_reads.push(ticket);
+            return self.fresh_reads.push(request_id);
         }
-        let leader = cx.core.leader();
-        cx.refuse([ticket], NotApplied::NotLeader { leader });
+        let leader = cx.common.leader();
+        cx.refuse([request_id], NotApplied::NotLeader { leader });
     }
 
     /// The length of all proposals that the leader has not answered.
@@ -134,7 +134,7 @@ impl Forwarding {
     fn follow_route(&mut self, cx: &mut Context<'_>) -> Option<Route> {
         let present = route(cx);
         if self.route != present {
-            let lost = NotApplied::NotLeader { leader: cx.core.leader() };
+            let lost = NotApplied::NotLeader { leader: cx.common.leader() };
             let (proposals, reads) = self.take_unanswered(cx);
             cx.counts.forwards.broken += proposals.len() as u64;
             cx.complete(proposals, Outcome::Unknown(Unknown::LeadershipLost));
@@ -153,18 +153,18 @@ impl Forwarding {
         }
     }
 
-    /// Ends the requests whose route is lost, and sends those of this turn.
+    /// Ends the requests whose route is lost, and sends those of this iteration.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         let reads = std::mem::take(&mut self.fresh_reads);
         let Some(route) = self.follow_route(cx) else {
-            return cx.refuse(reads, NotApplied::NotLeader { leader: cx.core.leader() });
+            return cx.refuse(reads, NotApplied::NotLeader { leader: cx.common.leader() });
         };
         let fresh = std::mem::take(&mut self.fresh);
         self.send_proposals(cx, route, fresh);
         self.send_reads(cx, route, reads);
     }
 
-    fn send_proposals(&mut self, cx: &mut Context<'_>, route: Route, entries: Vec<(Ticket, NewEntry)>) {
+    fn send_proposals(&mut self, cx: &mut Context<'_>, route: Route, entries: Vec<(RequestId, NewEntry)>) {
         // A leader takes or refuses a message as a whole. So none may exceed what the leader lets be uncommitted.
         let most_bytes = MESSAGE_BYTES.min(cx.settings.uncommitted_bytes);
         let mut rest = entries.into_iter();
@@ -176,45 +176,45 @@ impl Forwarding {
             });
             let count = fitting.count().max(1);
             let bytes = rest.as_slice()[..count].iter().map(|(_, entry)| entry.cost_bytes()).sum();
-            let (tickets, proposals): (Vec<_>, Vec<_>) = rest.by_ref().take(count).unzip();
+            let (request_ids, proposals): (Vec<_>, Vec<_>) = rest.by_ref().take(count).unzip();
             let request = self.next_request(cx);
-            let previous = self.proposals.last_key_value().filter(|(_, last)| !last.tickets.is_empty());
-            let previous = previous.map(|(&number, _)| RequestId { number, ..request });
+            let previous = self.proposals.last_key_value().filter(|(_, last)| !last.request_ids.is_empty());
+            let previous = previous.map(|(&number, _)| ForwardId { number, ..request });
             let message = PeerMessage::Forward { request, previous, term: route.term, proposals };
-            let may_forward = cx.peers.may_forward(route.there, cx.core.id, bytes);
+            let may_forward = cx.peers.may_forward(route.there, cx.common.id, bytes);
             if may_forward && cx.send_on(route.there, &message) {
                 cx.peers.forwarded(route.there, bytes);
-                self.proposals.insert(request.number, Forward { tickets, bytes });
+                self.proposals.insert(request.number, Forward { request_ids, bytes });
             } else if !may_forward || cx.peers.pending_on(route.there) > 0 {
                 // These and all that follow wait until the connection has room.
                 let PeerMessage::Forward { proposals, .. } = message else { return };
-                self.fresh = tickets.into_iter().zip(proposals).chain(rest).collect();
+                self.fresh = request_ids.into_iter().zip(proposals).chain(rest).collect();
                 return cx.peers.wait_for_room();
             } else {
                 // The connection has room, and refuses the message all the same: nothing would tell when to try again.
                 self.bytes -= bytes;
-                cx.refuse(tickets, NotApplied::Overloaded);
+                cx.refuse(request_ids, NotApplied::Overloaded);
                 self.fresh = rest.collect();
                 return self.refuse_fresh(cx, NotApplied::Overloaded);
             }
         }
     }
 
-    fn send_reads(&mut self, cx: &mut Context<'_>, route: Route, tickets: Vec<Ticket>) {
-        if tickets.is_empty() {
+    fn send_reads(&mut self, cx: &mut Context<'_>, route: Route, request_ids: Vec<RequestId>) {
+        if request_ids.is_empty() {
             return;
         }
         let request = self.next_request(cx);
         if cx.send_on(route.there, &PeerMessage::ReadIndex { request, term: route.term }) {
-            self.reads.insert(request.number, tickets);
+            self.reads.insert(request.number, request_ids);
         } else {
-            cx.refuse(tickets, NotApplied::Overloaded);
+            cx.refuse(request_ids, NotApplied::Overloaded);
         }
     }
 
-    fn next_request(&mut self, cx: &Context<'_>) -> RequestId {
+    fn next_request(&mut self, cx: &Context<'_>) -> ForwardId {
         self.last_number += 1;
-        RequestId { incarnation: cx.server.incarnation.number, number: self.last_number }
+        ForwardId { incarnation: cx.server.incarnation.number, number: self.last_number }
     }
 
     /// The leader answered proposals; it does so before it sends the entries. Returns those that it appended.
@@ -222,37 +222,37 @@ impl Forwarding {
         &mut self,
         cx: &mut Context<'_>,
         connection: ConnectionId,
-        request: RequestId,
+        request: ForwardId,
         answer: ForwardAnswer,
     ) -> Option<Taken> {
         let route = self.route_of(cx, connection, request)?;
-        let Forward { tickets, bytes } = self.proposals.remove(&request.number)?;
+        let Forward { request_ids, bytes } = self.proposals.remove(&request.number)?;
         self.bytes -= bytes;
         cx.peers.answered(route.there, bytes);
-        let count = tickets.len() as u64;
+        let count = request_ids.len() as u64;
         match answer {
-            _ if tickets.is_empty() => None,
+            _ if request_ids.is_empty() => None,
             ForwardAnswer::Refused(refusal) => {
                 cx.counts.forwards.refused += count;
-                cx.refuse(tickets, refusal.into());
+                cx.refuse(request_ids, refusal.into());
                 let reason = if refusal == ForwardRefusal::TooLarge { NotApplied::Overloaded } else { refusal.into() };
                 self.refuse_behind(cx, request, reason);
                 None
             }
             ForwardAnswer::Taken(first) if first.term == route.term && first.index.checked_add(count).is_some() => {
-                Some(Taken { first, tickets })
+                Some(Taken { first, request_ids })
             }
             ForwardAnswer::Taken(_) => {
                 cx.counts.forwards.late += count;
-                cx.complete(tickets, Outcome::Unknown(Unknown::LeadershipLost));
+                cx.complete(request_ids, Outcome::Unknown(Unknown::LeadershipLost));
                 None
             }
         }
     }
 
     /// The leader refused a forward, so it refuses all that follow. Their bytes count until its answers come.
-    fn refuse_behind(&mut self, cx: &mut Context<'_>, refused: RequestId, reason: NotApplied) {
-        let behind = self.proposals.range_mut(refused.number..).flat_map(|(_, it)| std::mem::take(&mut it.tickets));
+    fn refuse_behind(&mut self, cx: &mut Context<'_>, refused: ForwardId, reason: NotApplied) {
+        let behind = self.proposals.range_mut(refused.number..).flat_map(|(_, it)| std::mem::take(&mut it.request_ids));
         let behind: Vec<_> = behind.collect();
         cx.counts.forwards.refused += behind.len() as u64;
         cx.refuse(behind, reason.clone());
@@ -262,10 +262,10 @@ impl Forwarding {
     /// Refuses the proposals that are not sent yet.
     fn refuse_fresh(&mut self, cx: &mut Context<'_>, reason: NotApplied) {
         if let Some(route) = self.route {
-            cx.peers.stop_forwarding(route.there, cx.core.id);
+            cx.peers.stop_forwarding(route.there, cx.common.id);
         }
         self.bytes -= self.fresh.iter().map(|(_, entry)| entry.cost_bytes()).sum::<usize>();
-        cx.refuse(self.fresh.drain(..).map(|(ticket, _)| ticket), reason);
+        cx.refuse(self.fresh.drain(..).map(|(request_id, _)| request_id), reason);
     }
 
     /// The leader said what reads must cover: they may be answered once that is applied here.
@@ -273,38 +273,39 @@ impl Forwarding {
         &mut self,
         cx: &mut Context<'_>,
         connection: ConnectionId,
-        request: RequestId,
+        request: ForwardId,
         index: Option<Index>,
     ) {
         if self.route_of(cx, connection, request).is_none() {
             return;
         }
-        let Some(tickets) = self.reads.remove(&request.number) else { return };
+        let Some(request_ids) = self.reads.remove(&request.number) else { return };
         let Some(index) = index else {
-            let is_placed = cx.core.raft().is_some_and(|raft| raft.is_placed(cx.me()) || raft.removed().is_some());
-            let leader = cx.core.leader();
-            return cx.refuse(tickets, if is_placed { NotApplied::NotLeader { leader } } else { NotApplied::Forming });
+            let is_placed = cx.common.raft().is_some_and(|raft| raft.is_placed(cx.me()) || raft.removed().is_some());
+            let leader = cx.common.leader();
+            return cx
+                .refuse(request_ids, if is_placed { NotApplied::NotLeader { leader } } else { NotApplied::Forming });
         };
-        cx.counts.forwards.reads += tickets.len() as u64;
-        tickets.into_iter().for_each(|ticket| cx.read_ready(ticket, ReadPoint::Index(index)));
+        cx.counts.forwards.reads += request_ids.len() as u64;
+        request_ids.into_iter().for_each(|request_id| cx.read_ready(request_id, ReadPoint::Index(index)));
     }
 
     /// The route of a request, if this server sent the request since it last started, and the answer comes on the right
     /// connection.
-    fn route_of(&self, cx: &Context<'_>, connection: ConnectionId, request: RequestId) -> Option<Route> {
+    fn route_of(&self, cx: &Context<'_>, connection: ConnectionId, request: ForwardId) -> Option<Route> {
         let is_own = request.incarnation == cx.server.incarnation.number;
         self.route.filter(|route| is_own && route.back == connection)
     }
 
-    /// Takes the tickets of all requests without an answer: of proposals, and of reads.
-    fn take_unanswered(&mut self, cx: &mut Context<'_>) -> (Vec<Ticket>, Vec<Ticket>) {
+    /// Takes the request ids of all requests without an answer: of proposals, and of reads.
+    fn take_unanswered(&mut self, cx: &mut Context<'_>) -> (Vec<RequestId>, Vec<RequestId>) {
         let forwards = std::mem::take(&mut self.proposals);
         let bytes: usize = forwards.values().map(|forward| forward.bytes).sum();
         self.bytes -= bytes;
         if let Some(route) = self.route {
             cx.peers.answered(route.there, bytes);
         }
-        let proposals = forwards.into_values().flat_map(|forward| forward.tickets);
+        let proposals = forwards.into_values().flat_map(|forward| forward.request_ids);
         (proposals.collect(), std::mem::take(&mut self.reads).into_values().flatten().collect())
     }
 
@@ -338,7 +339,7 @@ impl Forwarding {
         &mut self,
         cx: &mut Context<'_>,
         from: ServerId,
-        (request, previous): (RequestId, Option<RequestId>),
+        (request, previous): (ForwardId, Option<ForwardId>),
         term: Term,
         proposals: Vec<NewEntry>,
     ) {
@@ -359,7 +360,7 @@ fn append(
     proposals: Vec<NewEntry>,
 ) -> Option<ForwardAnswer> {
     let (now, most_bytes) = (cx.now, cx.settings.max_entry_bytes);
-    let raft = cx.core.raft()?;
+    let raft = cx.common.raft()?;
     let refusal = if !raft.is_leader() || raft.hard_state().term != term {
         ForwardRefusal::NotLeader(raft.leader())
     } else if raft.has_lost_data(from) {
@@ -372,7 +373,7 @@ fn append(
     } else if !is_next {
         ForwardRefusal::Overloaded
     } else {
-        let appended = cx.core.run(|raft| {
+        let appended = cx.common.run(|raft| {
             let indexes = raft.propose(now, proposals)?;
             raft.peer_awaits_commit(from, indexes.end - 1);
             Ok(indexes.start)
@@ -389,12 +390,12 @@ fn append(
 pub(crate) fn answer_read(
     cx: &mut Context<'_>,
     (from, connection): (ServerId, ConnectionId),
-    request: RequestId,
+    request: ForwardId,
     index: Option<Index>,
 ) {
     if cx.peers.is_open(connection) {
         if let Some(index) = index {
-            cx.core.run(|raft| raft.peer_awaits_commit(from, index));
+            cx.common.run(|raft| raft.peer_awaits_commit(from, index));
         }
         answer_follower(cx, from, &PeerMessage::ReadIndexReply { request, index });
     }

@@ -4,8 +4,8 @@ use super::{Group, forwarding, prospect};
 use crate::apply::Stop;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{Consistency, Report, Request};
-use crate::endpoint::requests::attempts::{Asked, Queue};
-use crate::endpoint::requests::outcome::{NotApplied, Ticket};
+use crate::endpoint::requests::outcome::{NotApplied, RequestId};
+use crate::endpoint::requests::retries::{Asked, Queue};
 use crate::types::{NewEntry, Time};
 
 impl Group {
@@ -13,20 +13,20 @@ impl Group {
     pub(crate) fn begin_proposals(
         &mut self,
         cx: &mut Context<'_>,
-        entries: Vec<(Ticket, NewEntry)>,
+        entries: Vec<(RequestId, NewEntry)>,
         deadline: Option<Time>,
         is_persistent: bool,
     ) {
         self.end_lost_attempts(cx);
         if let Some(deadline) = deadline {
-            for (ticket, entry) in &entries {
-                cx.core.attempts.begin(*ticket, Asked::Entry(entry.clone()), deadline, is_persistent);
+            for (request_id, entry) in &entries {
+                cx.common.retries.begin(*request_id, Asked::Entry(entry.clone()), deadline, is_persistent);
             }
         }
-        let Some(refusal) = cx.core.attempts.refusal() else { return self.propose(cx, entries) };
+        let Some(refusal) = cx.common.retries.refusal() else { return self.propose(cx, entries) };
         // They wait behind the earlier ones, or end if they have one attempt.
         let refusal = if refusal.passes_by_itself(cx.settings.forwarding) { refusal } else { NotApplied::Overloaded };
-        cx.refuse(entries.into_iter().map(|(ticket, _)| ticket), cx.stall_reason().unwrap_or(refusal));
+        cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), cx.stall_reason().unwrap_or(refusal));
     }
 
     /// Ends the attempts whose leader or route is lost. This comes before any new attempt, which would overtake their retries.
@@ -38,11 +38,11 @@ impl Group {
     /// Tries again what was refused, and ends what is late.
     pub(crate) fn try_again(&mut self, cx: &mut Context<'_>) {
         cx.end_late_requests();
-        if !cx.core.attempts.are_refused() {
+        if !cx.common.retries.are_refused() {
             return;
         }
         let prospect = prospect(cx);
-        if !cx.core.attempts.are_due(cx.now, prospect) {
+        if !cx.common.retries.are_due(cx.now, prospect) {
             return;
         }
         self.end_lost_attempts(cx);
@@ -51,28 +51,28 @@ impl Group {
     }
 
     fn try_queue(&mut self, cx: &mut Context<'_>, queue: Queue) {
-        while let Some((ticket, asked)) = cx.core.attempts.next(queue) {
+        while let Some((request_id, asked)) = cx.common.retries.next(queue) {
             match asked {
-                Asked::Entry(entry) => self.propose(cx, vec![(ticket, entry)]),
-                Asked::Read(consistency) => self.read(cx, ticket, consistency),
+                Asked::Entry(entry) => self.propose(cx, vec![(request_id, entry)]),
+                Asked::Read(consistency) => self.read(cx, request_id, consistency),
                 Asked::Nothing => unreachable!("its entry is in a log"),
             }
-            if cx.core.attempts.is_refused(ticket) {
+            if cx.common.retries.is_refused(request_id) {
                 // The others wait behind it.
                 return;
             }
         }
     }
 
-    fn propose(&mut self, cx: &mut Context<'_>, mut entries: Vec<(Ticket, NewEntry)>) {
+    fn propose(&mut self, cx: &mut Context<'_>, mut entries: Vec<(RequestId, NewEntry)>) {
         let most_bytes = cx.settings.max_entry_bytes;
         let too_large: Vec<_> = entries.extract_if(.., |(_, entry)| entry.has_longer_command(most_bytes)).collect();
-        cx.refuse(too_large.into_iter().map(|(ticket, _)| ticket), NotApplied::TooLarge);
+        cx.refuse(too_large.into_iter().map(|(request_id, _)| request_id), NotApplied::TooLarge);
         if entries.is_empty() {
             return;
         }
         if let Some(reason) = cx.stall_reason() {
-            return cx.refuse(entries.into_iter().map(|(ticket, _)| ticket), reason);
+            return cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), reason);
         }
         match forwarding::forwards(cx) {
             // The entries would come back too late: their results are those of this server's state machine.
@@ -83,43 +83,43 @@ impl Group {
     }
 
     /// The host asks for something.
-    pub(crate) fn request(&mut self, cx: &mut Context<'_>, ticket: Ticket, request: Request) {
+    pub(crate) fn request(&mut self, cx: &mut Context<'_>, request_id: RequestId, request: Request) {
         if let Request::Read { consistency, deadline } = request {
             if let Some(deadline) = deadline {
-                cx.core.attempts.begin(ticket, Asked::Read(consistency), deadline, false);
+                cx.common.retries.begin(request_id, Asked::Read(consistency), deadline, false);
             }
-            return self.read(cx, ticket, consistency);
+            return self.read(cx, request_id, consistency);
         }
         if let Some(reason) = cx.stall_reason() {
-            return cx.refuse([ticket], reason);
+            return cx.refuse([request_id], reason);
         }
         match request {
             Request::Read { .. } => unreachable!("it was taken above"),
-            Request::Snapshot => self.snapshots.take_for(cx, ticket),
+            Request::Snapshot => self.snapshots.take_for(cx, request_id),
             Request::ChangeMembers { changes, give_up_after } => {
-                self.membership.change(cx, ticket, changes, give_up_after);
+                self.membership.change(cx, request_id, changes, give_up_after);
             }
-            Request::CancelChange => self.membership.cancel_change(cx, ticket),
+            Request::CancelChange => self.membership.cancel_change(cx, request_id),
             Request::TransferLeadership { to, give_up_after } => {
-                self.membership.transfer(cx, ticket, to, give_up_after);
+                self.membership.transfer(cx, request_id, to, give_up_after);
             }
-            Request::CancelTransfer => self.membership.cancel_transfer(cx, ticket),
-            Request::CheckDigests { give_up_after } => self.digests.check(cx, ticket, give_up_after),
+            Request::CancelTransfer => self.membership.cancel_transfer(cx, request_id),
+            Request::CheckDigests { give_up_after } => self.digests.check(cx, request_id, give_up_after),
         }
     }
 
-    fn read(&mut self, cx: &mut Context<'_>, ticket: Ticket, consistency: Consistency) {
+    fn read(&mut self, cx: &mut Context<'_>, request_id: RequestId, consistency: Consistency) {
         let needs_disk = match consistency {
             Consistency::Stale => false,
-            Consistency::AtLeast(revision) => revision > cx.core.machine.given.last_revision,
+            Consistency::AtLeast(revision) => revision > cx.common.machine.given.last_revision,
             Consistency::Linearizable | Consistency::Lease => true,
         };
         match consistency {
-            _ if needs_disk && let Some(reason) = cx.stall_reason() => cx.refuse([ticket], reason),
+            _ if needs_disk && let Some(reason) = cx.stall_reason() => cx.refuse([request_id], reason),
             Consistency::Linearizable | Consistency::Lease if forwarding::forwards(cx) => {
-                self.forwarding.read(cx, ticket);
+                self.forwarding.read(cx, request_id);
             }
-            _ => self.reads.read(cx, ticket, consistency),
+            _ => self.reads.read(cx, request_id, consistency),
         }
     }
 

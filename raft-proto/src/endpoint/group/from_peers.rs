@@ -22,7 +22,7 @@ impl Group {
         self.bootstrap.form_if_complete(cx);
         self.snapshots.on_peer_connected(cx.now, peer);
         let now = cx.now;
-        cx.core.run(|raft| raft.peer_reconnected(now, peer));
+        cx.common.run(|raft| raft.peer_reconnected(now, peer));
     }
 
     /// A message about the forming of the group.
@@ -42,7 +42,7 @@ impl Group {
                     None => self.bootstrap.on_introduce(cx, from, digest, said),
                 }
                 // From now on, the peer can answer. Before, its vote had no connection on which to leave.
-                cx.core.run(|raft| raft.ask_again(from));
+                cx.common.run(|raft| raft.ask_again(from));
             }
             PeerMessage::Founding { digest, ballot } => {
                 self.bootstrap.on_founding(cx, (&peer, connection), digest, ballot)
@@ -70,7 +70,7 @@ impl Group {
 
     /// Whether this server follows a peer to a term. If not, warns the host once.
     pub(crate) fn follows(&mut self, cx: &mut Context<'_>, from: ServerId, term: Term) -> bool {
-        let Some(raft) = cx.core.raft() else { return false };
+        let Some(raft) = cx.common.raft() else { return false };
         let own = raft.hard_state().term;
         let follows = self.claims.follows(cx.now, raft, from, term);
         if follows == (Follows::NotYet { is_news: true }) {
@@ -83,7 +83,7 @@ impl Group {
         }
         if let Follows::Toward(earlier) = follows {
             let now = cx.now;
-            cx.core.run(|raft| raft.skip_terms(now, earlier));
+            cx.common.run(|raft| raft.skip_terms(now, earlier));
         }
         follows == Follows::Yes
     }
@@ -99,7 +99,7 @@ impl Group {
         match message {
             PeerMessage::Raft(message) => {
                 let (now, has_room) = (cx.now, cx.lacks_room().is_none());
-                cx.core.run(|raft| {
+                cx.common.run(|raft| {
                     raft.note_room(has_room);
                     raft.receive(now, from, message);
                 });
@@ -150,16 +150,16 @@ impl Group {
     }
 
     /// The leader appended proposals of this server.
-    pub(crate) fn forwarded(&mut self, cx: &mut Context<'_>, Taken { first, tickets }: Taken) {
-        let count = tickets.len() as u64;
-        let delivered = cx.core.raft().map(|raft| raft.delivered_index().max(raft.base().index));
+    pub(crate) fn forwarded(&mut self, cx: &mut Context<'_>, Taken { first, request_ids }: Taken) {
+        let count = request_ids.len() as u64;
+        let delivered = cx.common.raft().map(|raft| raft.delivered_index().max(raft.base().index));
         if delivered.is_some_and(|delivered| first.index > delivered.max(self.proposals.last_index())) {
             cx.counts.forwards.taken += count;
-            self.proposals.wait_for(cx, first, tickets);
+            self.proposals.wait_for(cx, first, request_ids);
         } else {
             // The entries came before this answer, and the results of the state machine are lost.
             cx.counts.forwards.late += count;
-            cx.complete(tickets, Outcome::Unknown(Unknown::LeadershipLost));
+            cx.complete(request_ids, Outcome::Unknown(Unknown::LeadershipLost));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Membership changes and leadership transfers, from the host's request to its end.
 //!
-//! The core decides what a configuration may become. This module adds what the core cannot know: a leader appends
+//! Raft decides what a configuration may become. This module adds what Raft cannot know: a leader appends
 //! nothing about a new server before a handshake with it told which data directory answers at the address. The entry
 //! then binds the id to that directory for ever.
 
@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::endpoint::bootstrap::founding::check_voters;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::MemberArgument;
-use crate::endpoint::requests::outcome::{NotApplied, Outcome, Ticket, Unknown};
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::raft::{ChangeEnd, ChangeRefusal, Identities, TransferEnd};
 use crate::types::{Configuration, Index, MemberChange, MemberRole, ServerId, ServerName, Term, Time};
 
@@ -21,20 +21,20 @@ pub(crate) struct Membership {
     /// A change in the log, which this leader appended.
     in_log: Option<Appended>,
     /// Requests to cancel the change in the log.
-    cancelling: Vec<Ticket>,
+    cancelling: Vec<RequestId>,
     transfer: Option<Transfer>,
 }
 
 #[derive(Debug)]
 struct Waiting {
-    ticket: Ticket,
+    request_id: RequestId,
     changes: Vec<MemberChange>,
     deadline: Time,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Appended {
-    ticket: Ticket,
+    request_id: RequestId,
     term: Term,
     /// The index of its first configuration.
     index: Index,
@@ -43,7 +43,7 @@ struct Appended {
 /// A leadership transfer that this server began.
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
-    ticket: Ticket,
+    request_id: RequestId,
     term: Term,
     to: ServerId,
     deadline: Time,
@@ -80,7 +80,7 @@ fn unless_not_ready(begun: Result<(), ChangeRefusal>) -> Result<Option<()>, Chan
     }
 }
 
-/// Checks the parts of a change that the core never reads.
+/// Checks the parts of a change that Raft never reads.
 fn check(changes: &[MemberChange]) -> Result<(), NotApplied> {
     const MAX_CONTEXT_BYTES: usize = MemberArgument::MAX_CONTEXT_BYTES;
     for change in changes {
@@ -119,25 +119,25 @@ impl Membership {
     pub(crate) fn change(
         &mut self,
         cx: &mut Context<'_>,
-        ticket: Ticket,
+        request_id: RequestId,
         changes: Vec<MemberChange>,
         give_up_after: Duration,
     ) {
         let now = cx.now;
-        // A change that the core would refuse in any case is refused before a server is dialled for it.
+        // A change that Raft would refuse in any case is refused before a server is dialled for it.
         let checked = cx
             .check_open()
             .and_then(|()| check(&changes))
             .and_then(|()| cx.ask(|raft| unless_not_ready(raft.check_change(now, &changes))).map(drop))
             .and_then(|()| if self.is_busy() { Err(NotApplied::Busy) } else { Ok(()) });
         if let Err(refusal) = checked {
-            return cx.refuse([ticket], refusal);
+            return cx.refuse([request_id], refusal);
         }
         for (id, address) in added(&changes) {
             cx.know_peer(id, address);
             cx.peers.dial_soon(id);
         }
-        self.waiting = Some(Waiting { ticket, changes, deadline: now + give_up_after });
+        self.waiting = Some(Waiting { request_id, changes, deadline: now + give_up_after });
         self.begin_if_ready(cx);
     }
 
@@ -145,7 +145,7 @@ impl Membership {
         self.waiting.is_some() || self.in_log.is_some()
     }
 
-    /// Gives the change to the core, if every server that it adds is connected, and this leader has committed an entry in
+    /// Gives the change to Raft, if every server that it adds is connected, and this leader has committed an entry in
     /// its term.
     pub(crate) fn begin_if_ready(&mut self, cx: &mut Context<'_>) {
         let Some(change) = &self.waiting else { return };
@@ -163,10 +163,10 @@ impl Membership {
         if matches!(begun, Ok(None)) {
             return;
         }
-        let Some(Waiting { ticket, .. }) = self.waiting.take() else { return };
+        let Some(Waiting { request_id, .. }) = self.waiting.take() else { return };
         match begun {
-            Ok(begun) => self.in_log = begun.map(|(term, index)| Appended { ticket, term, index }),
-            Err(refusal) => cx.refuse([ticket], refusal),
+            Ok(begun) => self.in_log = begun.map(|(term, index)| Appended { request_id, term, index }),
+            Err(refusal) => cx.refuse([request_id], refusal),
         }
     }
 
@@ -174,25 +174,25 @@ impl Membership {
     pub(crate) fn peer_refused(&mut self, cx: &mut Context<'_>, peer: ServerId, reason: &str) {
         if let Some(change) = self.waiting.take() {
             cx.peers.choose_again();
-            cx.refuse([change.ticket], NotApplied::Invalid(format!("server {peer} cannot be added: {reason}")));
+            cx.refuse([change.request_id], NotApplied::Invalid(format!("server {peer} cannot be added: {reason}")));
         }
     }
 
     /// An operator cancels the change in progress.
-    pub(crate) fn cancel_change(&mut self, cx: &mut Context<'_>, ticket: Ticket) {
+    pub(crate) fn cancel_change(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
         if let Err(refusal) = cx.check_open() {
-            return cx.refuse([ticket], refusal);
+            return cx.refuse([request_id], refusal);
         }
         if let Some(change) = self.waiting.take() {
             cx.peers.choose_again();
-            let index = cx.core.raft().map_or(0, |raft| raft.configuration_at(Index::MAX).0);
-            cx.refuse([change.ticket], NotApplied::Cancelled);
-            return cx.complete([ticket], Outcome::ChangeCancelled { index });
+            let index = cx.common.raft().map_or(0, |raft| raft.configuration_at(Index::MAX).0);
+            cx.refuse([change.request_id], NotApplied::Cancelled);
+            return cx.complete([request_id], Outcome::ChangeCancelled { index });
         }
         let now = cx.now;
         match cx.ask(|raft| raft.cancel_change(now)) {
-            Ok(()) => self.cancelling.push(ticket),
-            Err(refusal) => cx.refuse([ticket], refusal),
+            Ok(()) => self.cancelling.push(request_id),
+            Err(refusal) => cx.refuse([request_id], refusal),
         }
     }
 
@@ -212,7 +212,7 @@ impl Membership {
         };
         // It may be the end of a change that an earlier leader began, and a new one may have begun since.
         let own = self.in_log.take_if(|own| own.index <= index);
-        cx.complete(own.map(|own| own.ticket), change);
+        cx.complete(own.map(|own| own.request_id), change);
         cx.complete(std::mem::take(&mut self.cancelling), cancel);
     }
 
@@ -222,13 +222,13 @@ impl Membership {
     pub(crate) fn transfer(
         &mut self,
         cx: &mut Context<'_>,
-        ticket: Ticket,
+        request_id: RequestId,
         to: Option<ServerId>,
         give_up_after: Duration,
     ) {
         let now = cx.now;
         let begun = match cx.check_open() {
-            // The core may have ended the last transfer, and its end is not reported yet.
+            // Raft may have ended the last transfer, and its end is not reported yet.
             Ok(()) if self.transfer.is_some() => Err(NotApplied::Busy),
             Ok(()) => cx.ask(|raft| {
                 let to = raft.transfer(now, to, give_up_after)?;
@@ -238,24 +238,24 @@ impl Membership {
         };
         match begun {
             Ok((to, term)) => {
-                // While this server leads, the core gives up first.
+                // While this server leads, Raft gives up first.
                 let deadline = now + give_up_after + cx.settings.election_timeout;
-                self.transfer = Some(Transfer { ticket, term, to, deadline });
+                self.transfer = Some(Transfer { request_id, term, to, deadline });
             }
-            Err(refusal) => cx.refuse([ticket], refusal),
+            Err(refusal) => cx.refuse([request_id], refusal),
         }
     }
 
     /// An operator cancels the transfer in progress.
-    pub(crate) fn cancel_transfer(&mut self, cx: &mut Context<'_>, ticket: Ticket) {
+    pub(crate) fn cancel_transfer(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
         let now = cx.now;
         match cx.check_open().and_then(|()| cx.ask(|raft| raft.cancel_transfer(now))) {
-            Ok(to) => cx.complete([ticket], Outcome::TransferCancelled { to }),
-            Err(refusal) => cx.refuse([ticket], refusal),
+            Ok(to) => cx.complete([request_id], Outcome::TransferCancelled { to }),
+            Err(refusal) => cx.refuse([request_id], refusal),
         }
     }
 
-    /// The core gave up the transfer to `to`.
+    /// Raft gave up the transfer to `to`.
     pub(crate) fn transfer_ended(&mut self, cx: &mut Context<'_>, to: ServerId, end: TransferEnd) {
         let Some(transfer) = self.transfer.take_if(|transfer| transfer.to == to) else { return };
         let reason = match end {
@@ -264,14 +264,14 @@ impl Membership {
             TransferEnd::NotVoter => NotApplied::GivenUp(format!("server {to} is no longer a voter of the group")),
             TransferEnd::Cancelled => NotApplied::Cancelled,
         };
-        cx.refuse([transfer.ticket], reason);
+        cx.refuse([transfer.request_id], reason);
     }
 
     // ---- ends ----
 
     /// Ends the requests whose time is over, and those that depended on a leadership that was lost.
     pub(crate) fn resolve(&mut self, cx: &mut Context<'_>) {
-        let Some(raft) = cx.core.raft() else { return };
+        let Some(raft) = cx.common.raft() else { return };
         let (now, leader, term, is_leader) = (cx.now, raft.leader(), raft.hard_state().term, raft.is_leader());
         if let Some(change) = self.waiting.take_if(|change| !is_leader || now >= change.deadline) {
             cx.peers.choose_again();
@@ -286,16 +286,16 @@ impl Membership {
                 true => NotApplied::GivenUp(absent.join("; ")),
                 false => NotApplied::NotLeader { leader },
             };
-            cx.refuse([change.ticket], reason);
+            cx.refuse([change.request_id], reason);
         }
-        if let Some(Appended { ticket, .. }) = self.in_log.take_if(|own| !is_leader || own.term != term) {
-            cx.complete([ticket], Outcome::Unknown(Unknown::LeadershipLost));
+        if let Some(Appended { request_id, .. }) = self.in_log.take_if(|own| !is_leader || own.term != term) {
+            cx.complete([request_id], Outcome::Unknown(Unknown::LeadershipLost));
         }
         if !is_leader {
             cx.complete(std::mem::take(&mut self.cancelling), Outcome::Unknown(Unknown::LeadershipLost));
         }
         let is_over = |transfer: &mut Transfer| (term > transfer.term && leader.is_some()) || now >= transfer.deadline;
-        if let Some(Transfer { ticket, to, .. }) = self.transfer.take_if(is_over) {
+        if let Some(Transfer { request_id, to, .. }) = self.transfer.take_if(is_over) {
             let outcome = match leader {
                 Some(leader) if leader == to => Outcome::LeadershipTransferred { to },
                 Some(other) => {
@@ -304,16 +304,16 @@ impl Membership {
                 }
                 None => Outcome::Unknown(Unknown::LeadershipLost),
             };
-            cx.complete([ticket], outcome);
+            cx.complete([request_id], outcome);
         }
     }
 
     /// The group ends here.
     pub(crate) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown, not_applied: &NotApplied) {
-        cx.refuse(self.waiting.take().map(|change| change.ticket), not_applied.clone());
+        cx.refuse(self.waiting.take().map(|change| change.request_id), not_applied.clone());
         let mut begun = std::mem::take(&mut self.cancelling);
-        begun.extend(self.in_log.take().map(|own| own.ticket));
-        begun.extend(self.transfer.take().map(|transfer| transfer.ticket));
+        begun.extend(self.in_log.take().map(|own| own.request_id));
+        begun.extend(self.transfer.take().map(|transfer| transfer.request_id));
         cx.complete(begun, Outcome::Unknown(unknown));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each part does one thing, and touches only its own state and a [`Context`]. What one part has for another is a
 //! return value, which this module hands on. So each part can be read alone. This file tells how they work
-//! together in a turn; `from_host` and `from_peers` tell which part takes a request or a message.
+//! together in an iteration; `from_host` and `from_peers` tell which part takes a request or a message.
 //!
 //! | part | does |
 //! |---|---|
@@ -20,8 +20,8 @@
 //! | `wall_time` | warns when the wall time jumps, or is far from the clocks |
 //!
 //! *Entry 1* is the first entry of a group's log. It holds the arguments with which the group was formed. Its hash is
-//! the group's *lineage*, unless the group was recovered from the loss of its quorum. A *turn* is any number of events
-//! and the one [`Driver::flush`](super::Driver::flush) that ends it.
+//! the group's *lineage*, unless the group was recovered from the loss of its quorum. An *iteration* is any number of events
+//! and the one [`Endpoint::flush`](super::Endpoint::flush) that ends it.
 
 mod apply;
 mod digests;
@@ -59,8 +59,8 @@ use super::multi::campaigns::Campaign;
 use super::notices::Topic;
 use super::peers::Served;
 use super::peers::validation::Claims;
-use super::requests::attempts::Prospect;
 use super::requests::outcome::{NotApplied, Outcome, Unknown};
+use super::requests::retries::Prospect;
 use crate::raft::{self, Persist, Raft, Room};
 use crate::storage::{ReadError, Record, SnapshotOrigin, StorageError};
 use crate::transport::PeerMessage;
@@ -157,17 +157,17 @@ impl Group {
         }
     }
 
-    /// When the core or a part must be looked at next.
+    /// When Raft or a part must be looked at next.
     pub(super) fn deadline(&self, raft: &Raft) -> Time {
-        let of_core =
+        let of_raft =
             if self.campaign.waits() { Time::NEVER } else { self.rest.until().unwrap_or_else(|| raft.deadline()) };
-        let of_core = of_core.min(self.repair.deadline());
-        of_core.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
+        let of_raft = of_raft.min(self.repair.deadline());
+        of_raft.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
     }
 
-    // ---- the end of a turn, in three steps ----
+    // ---- the end of an iteration, in three steps ----
 
-    /// Step 1: lets the core act on its timeouts, and send entries.
+    /// Step 1: lets Raft act on its timeouts, and send entries.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
         self.try_again(cx);
         self.digests.advance(cx);
@@ -183,24 +183,24 @@ impl Group {
         });
     }
 
-    /// Whether the core has a timeout, and may act on it now. A campaign needs a permit.
+    /// Whether Raft has a timeout, and may act on it now. A campaign needs a permit.
     fn may_tick(&mut self, cx: &mut Context<'_>) -> bool {
-        let (id, role) = (cx.id(), cx.core.role());
-        let is_due = cx.core.raft().is_some_and(|raft| cx.now >= raft.deadline());
-        if is_due && role != Role::Leader && cx.core.raft().is_some_and(Raft::may_campaign) {
+        let (id, role) = (cx.id(), cx.common.role());
+        let is_due = cx.common.raft().is_some_and(|raft| cx.now >= raft.deadline());
+        if is_due && role != Role::Leader && cx.common.raft().is_some_and(Raft::may_campaign) {
             let has_permit = cx.campaigns.ask(cx.now, id, &mut self.campaign);
             if !has_permit {
-                cx.core.run(Raft::postpone_campaign);
+                cx.common.run(Raft::postpone_campaign);
             }
             return has_permit;
         }
         if self.campaign.waits() || !matches!(role, Role::PreCandidate | Role::Candidate) {
-            cx.campaigns.end(id, &mut self.campaign, cx.core.leader().is_some());
+            cx.campaigns.end(id, &mut self.campaign, cx.common.leader().is_some());
         }
         is_due
     }
 
-    /// Step 2: carries out the effects of the core, and ends the requests that are over.
+    /// Step 2: carries out the effects of Raft, and ends the requests that are over.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.carry_out(cx);
         if self.repair.is_under_way(cx) {
@@ -217,9 +217,9 @@ impl Group {
             self.bootstrap.warn(cx);
         }
         self.ask_again(cx);
-        if let Some(raft) = cx.core.raft() {
+        if let Some(raft) = cx.common.raft() {
             let commit = raft.commit_index();
-            cx.log.note_commit(cx.core.id, commit);
+            cx.log.note_commit(cx.common.id, commit);
         }
     }
 
@@ -228,7 +228,7 @@ impl Group {
         let is_formed = matches!(self.bootstrap, Bootstrap::Done);
         let pause = if cx.settings.name.is_some() { cx.settings.election_timeout } else { ASK_AGAIN_AFTER };
         if is_formed && !super::bootstrap::replacement::is_in_doubt(cx) {
-            (self.ask_at, cx.core.left_out) = (Time::NEVER, None);
+            (self.ask_at, cx.common.left_out) = (Time::NEVER, None);
             if std::mem::take(&mut self.asks_for_place) {
                 cx.peers.choose_again();
             }
@@ -257,7 +257,7 @@ impl Group {
     /// `share_bytes` to a peer, within `room`.
     pub(super) fn send_share(&mut self, cx: &mut Context<'_>, to: ServerId, room: Room, share_bytes: usize) -> Served {
         let now = cx.now;
-        let served = cx.core.run(|raft| {
+        let served = cx.common.run(|raft| {
             raft.set_room(to, room);
             raft.replicate_to(now, to, share_bytes);
             let waits = raft.waits_for_room(to);
@@ -274,9 +274,9 @@ impl Group {
             self.deliver(cx, entries);
         }
         self.notify(cx);
-        if cx.core.attempts.are_refused() {
+        if cx.common.retries.are_refused() {
             let prospect = prospect(cx);
-            cx.core.attempts.plan(cx.now, prospect);
+            cx.common.retries.plan(cx.now, prospect);
         }
         if cx.peers.has_heartbeats() {
             self.rest.decide(cx, self.wall_time.is_behind());
@@ -284,27 +284,27 @@ impl Group {
     }
 
     fn deliver(&mut self, cx: &mut Context<'_>, entries: Vec<Entry>) {
-        let tickets = self.proposals.take_delivered(cx, &entries);
+        let request_ids = self.proposals.take_delivered(cx, &entries);
         let about_digests = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
-        cx.effects.push(super::Effect::Apply { group: cx.core.id, entries, tickets });
+        cx.effects.push(super::Effect::Apply { group: cx.common.id, entries, request_ids });
         if let Some(entry) = about_digests {
             self.digests.delivered(cx, &entry);
         }
     }
 
-    /// Carries out the effects of the core. Records go to the log before any message is sent.
+    /// Carries out the effects of Raft. Records go to the log before any message is sent.
     pub(super) fn carry_out(&mut self, cx: &mut Context<'_>) {
-        let Some(formed) = &mut cx.core.formed else { return };
+        let Some(formed) = &mut cx.common.formed else { return };
         let effects = formed.raft.take_effects();
         let mut rest = Vec::new();
         for effect in effects {
-            if cx.core.stopped.is_some() {
+            if cx.common.stopped.is_some() {
                 return;
             }
             match effect {
-                raft::Effect::Persist { mark, record } => self.persist(cx, mark, record),
+                raft::Effect::Persist { write_id, record } => self.persist(cx, write_id, record),
                 raft::Effect::Fetch { to, from, through } => {
-                    cx.log.read_entries(ReadPurpose::Replicate(to), cx.core.id, (from, through), FETCH_BYTES);
+                    cx.log.read_entries(ReadPurpose::Replicate(to), cx.common.id, (from, through), FETCH_BYTES);
                 }
                 raft::Effect::LostData { peer, acknowledged, denied } => cx.warn_about(
                     peer,
@@ -321,9 +321,9 @@ impl Group {
         rest.into_iter().for_each(|effect| self.carry_out_later(cx, effect));
     }
 
-    fn persist(&self, cx: &mut Context<'_>, mark: raft::Mark, record: Persist) {
-        let Some(formed) = &cx.core.formed else { return };
-        let group = cx.core.id;
+    fn persist(&self, cx: &mut Context<'_>, write_id: raft::WriteId, record: Persist) {
+        let Some(formed) = &cx.common.formed else { return };
+        let group = cx.common.id;
         let record = match record {
             Persist::HardState(state) => Record::HardState { group, state },
             Persist::Entries(entries) => Record::Entries { group, entries },
@@ -333,7 +333,7 @@ impl Group {
                 Record::Snapshot { group, meta, entry_one, lineage }
             }
         };
-        cx.log.persist(group, mark, record);
+        cx.log.persist(group, write_id, record);
     }
 
     fn carry_out_later(&mut self, cx: &mut Context<'_>, effect: raft::Effect) {
@@ -363,17 +363,17 @@ impl Group {
     /// Notifies the host of what has changed.
     fn notify(&mut self, cx: &mut Context<'_>) {
         self.bind_members(cx);
-        let Some(formed) = &cx.core.formed else { return };
+        let Some(formed) = &cx.common.formed else { return };
         let raft = &formed.raft;
         let present = Notified {
-            role: cx.core.role(),
+            role: cx.common.role(),
             term: raft.hard_state().term,
             leader: raft.leader(),
             configuration_index: raft.configuration_at(Index::MAX).0,
             removed: raft.removed(),
-            snapshot: cx.log.storage.snapshot(cx.core.id).map_or(0, |(meta, _)| meta.last_revision),
+            snapshot: cx.log.storage.snapshot(cx.common.id).map_or(0, |(meta, _)| meta.last_revision),
         };
-        let group = cx.core.id;
+        let group = cx.common.id;
         let before = std::mem::replace(&mut self.notified, present);
         let is_known = |known: &Arc<Configuration>| {
             before.configuration_index == present.configuration_index
@@ -407,7 +407,7 @@ impl Group {
         if before.snapshot != present.snapshot {
             cx.notice(Notice::Snapshot { group, revision: present.snapshot });
         }
-        if let Some(reason) = cx.core.stopped.clone()
+        if let Some(reason) = cx.common.stopped.clone()
             && !std::mem::replace(&mut self.is_stop_notified, true)
         {
             self.stop(cx, reason.clone());
@@ -417,7 +417,7 @@ impl Group {
 
     /// Binds the ids of members to their data directories, once the configuration that names them is committed.
     fn bind_members(&mut self, cx: &mut Context<'_>) {
-        let Some(raft) = cx.core.raft() else { return };
+        let Some(raft) = cx.common.raft() else { return };
         let (index, configuration) = raft.configuration_at(raft.commit_index());
         if index > self.bound_index {
             let members = configuration.members.clone();
@@ -432,13 +432,13 @@ impl Group {
     /// may commit. So requests that wait for that end here.
     pub(super) fn note_stall(&mut self, cx: &mut Context<'_>, is_stalled: bool) {
         let now = cx.now;
-        cx.core.run(|raft| raft.note_stuck_disk(now, is_stalled));
+        cx.common.run(|raft| raft.note_stuck_disk(now, is_stalled));
         let Some(reason) = cx.stall_reason() else { return };
         self.proposals.end(cx, Unknown::DiskStalled);
         self.forwarding.end(cx, Unknown::DiskStalled, &reason);
         let reads = self.reads.end();
         cx.refuse(reads, reason.clone());
-        cx.effects.push(super::Effect::EndReads { group: cx.core.id, reason });
+        cx.effects.push(super::Effect::EndReads { group: cx.common.id, reason });
     }
 
     /// Entries were read from the log.
@@ -450,7 +450,7 @@ impl Group {
     ) {
         match (purpose, entries) {
             (ReadPurpose::Replicate(to), entries) => {
-                if let (Err(ReadError::Storage(StorageError::Disk(error))), Some(raft)) = (&entries, cx.core.raft()) {
+                if let (Err(ReadError::Storage(StorageError::Disk(error))), Some(raft)) = (&entries, cx.common.raft()) {
                     self.snapshots.cover(raft.delivered_index());
                     let text = format_args!(
                         "server {to} gets a snapshot, because entries for it cannot be read here: {error}"
@@ -462,7 +462,7 @@ impl Group {
                     Ok(entries) => raft.fetched(now, to, entries),
                     Err(_) => raft.fetch_failed(now, to),
                 });
-                cx.peers.sent_from_disk(to, cx.core.id);
+                cx.peers.sent_from_disk(to, cx.common.id);
             }
             (ReadPurpose::Repair(to, from), entries) => self.repair.on_read(cx, to, from, entries),
             (ReadPurpose::Apply, Err(error)) if apply::is_final(cx, &error) => {
@@ -497,7 +497,7 @@ impl Group {
 
     /// Stops the group at this server, for good. The other groups continue.
     pub(super) fn stop(&mut self, cx: &mut Context<'_>, reason: String) {
-        cx.core.stopped.get_or_insert(reason);
+        cx.common.stopped.get_or_insert(reason);
         self.end_requests(cx, Unknown::Stopped, &NotApplied::Stopped);
         self.snapshots.end(cx);
     }
@@ -511,12 +511,12 @@ impl Group {
         self.membership.end(cx, unknown, not_applied);
         self.digests.end(cx, unknown);
         cx.refuse(rest, not_applied.clone());
-        let (maybe_applied, refused) = cx.core.attempts.end();
+        let (maybe_applied, refused) = cx.common.retries.end();
         cx.end(maybe_applied, Outcome::Unknown(unknown));
         cx.end(refused, Outcome::NotApplied(not_applied.clone()));
     }
 
-    /// How many reads wait for the core.
+    /// How many reads wait for Raft.
     #[cfg(test)]
     pub(super) fn open_reads(&self) -> usize {
         self.reads.open()
@@ -525,10 +525,10 @@ impl Group {
 
 /// What refused requests of the group wait for.
 fn prospect(cx: &Context<'_>) -> Prospect {
-    let raft = cx.core.raft();
+    let raft = cx.common.raft();
     Prospect {
         term: raft.map_or(0, |raft| raft.hard_state().term),
-        leader: cx.core.leader(),
+        leader: cx.common.leader(),
         is_reachable: forwarding::reaches_leader(cx),
         has_room: cx.lacks_room().is_none(),
     }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use crate::endpoint::context::Context;
-use crate::endpoint::requests::outcome::{Outcome, Ticket, Unknown};
+use crate::endpoint::requests::outcome::{Outcome, RequestId, Unknown};
 use crate::raft::Raft;
 use crate::types::{Entry, Index, NewEntry, Position, Term};
 
@@ -13,7 +13,7 @@ use crate::types::{Entry, Index, NewEntry, Position, Term};
 struct Appended {
     index: Index,
     term: Term,
-    ticket: Ticket,
+    request_id: RequestId,
 }
 
 /// The proposals of a group that wait for their entries, ascending by index.
@@ -24,10 +24,10 @@ pub(crate) struct Proposals {
 
 impl Proposals {
     /// Appends entries, if this server leads.
-    pub(crate) fn propose(&mut self, cx: &mut Context<'_>, entries: Vec<(Ticket, NewEntry)>) {
+    pub(crate) fn propose(&mut self, cx: &mut Context<'_>, entries: Vec<(RequestId, NewEntry)>) {
         let now = cx.now;
-        let (tickets, entries): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
-        let leads = cx.core.raft().is_some_and(Raft::is_leader);
+        let (request_ids, entries): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
+        let leads = cx.common.raft().is_some_and(Raft::is_leader);
         let appended = match cx.check_open() {
             Ok(()) if leads && let Some(refusal) = cx.lacks_room() => Err(refusal),
             Ok(()) => cx.ask(|raft| {
@@ -37,16 +37,16 @@ impl Proposals {
             Err(refusal) => Err(refusal),
         };
         match appended {
-            Ok((term, index)) => self.wait_for(cx, Position { term, index }, tickets),
-            Err(refusal) => cx.refuse(tickets, refusal),
+            Ok((term, index)) => self.wait_for(cx, Position { term, index }, request_ids),
+            Err(refusal) => cx.refuse(request_ids, refusal),
         }
     }
 
     /// The leader of a term appended these proposals from `first` on, in order.
-    pub(crate) fn wait_for(&mut self, cx: &mut Context<'_>, first: Position, tickets: Vec<Ticket>) {
+    pub(crate) fn wait_for(&mut self, cx: &mut Context<'_>, first: Position, request_ids: Vec<RequestId>) {
         let Position { term, index } = first;
-        tickets.iter().for_each(|ticket| cx.core.attempts.appended(*ticket));
-        self.waiting.extend((index..).zip(tickets).map(|(index, ticket)| Appended { index, term, ticket }));
+        request_ids.iter().for_each(|request_id| cx.common.retries.appended(*request_id));
+        self.waiting.extend((index..).zip(request_ids).map(|(index, request_id)| Appended { index, term, request_id }));
     }
 
     /// The last index that a proposal waits for, or 0.
@@ -54,29 +54,29 @@ impl Proposals {
         self.waiting.back().map_or(0, |appended| appended.index)
     }
 
-    /// These entries go to the state machine. Returns the tickets of those that were proposed here, by position.
-    pub(crate) fn take_delivered(&mut self, cx: &mut Context<'_>, entries: &[Entry]) -> Vec<(u32, Ticket)> {
+    /// These entries go to the state machine. Returns the request ids of those that were proposed here, by position.
+    pub(crate) fn take_delivered(&mut self, cx: &mut Context<'_>, entries: &[Entry]) -> Vec<(u32, RequestId)> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Vec::new() };
-        let mut tickets = Vec::new();
+        let mut request_ids = Vec::new();
         while let Some(appended) = self.waiting.pop_front_if(|appended| appended.index <= last.index) {
             let at = appended.index.wrapping_sub(first.index) as usize;
             if entries.get(at).is_some_and(|entry| entry.term == appended.term) {
-                if cx.core.attempts.succeeded(appended.ticket) {
-                    tickets.push((at as u32, appended.ticket));
+                if cx.common.retries.succeeded(appended.request_id) {
+                    request_ids.push((at as u32, appended.request_id));
                 }
             } else {
                 // Another leader's entry took its place, or it was applied before.
-                cx.complete([appended.ticket], Outcome::Unknown(Unknown::LeadershipLost));
+                cx.complete([appended.request_id], Outcome::Unknown(Unknown::LeadershipLost));
             }
         }
-        tickets
+        request_ids
     }
 
     /// A snapshot replaces the log through `index`: the answers of the state machine to these entries are lost.
     pub(crate) fn covered_by_snapshot(&mut self, cx: &mut Context<'_>, index: Index) {
         let mut covered = Vec::new();
         while let Some(appended) = self.waiting.pop_front_if(|appended| appended.index <= index) {
-            covered.push(appended.ticket);
+            covered.push(appended.request_id);
         }
         cx.complete(covered, Outcome::Unknown(Unknown::LeadershipLost));
     }
@@ -85,7 +85,7 @@ impl Proposals {
     /// their entries may be lost or not.
     pub(crate) fn resolve(&mut self, cx: &mut Context<'_>) {
         let Some(last) = self.waiting.back() else { return };
-        let Some(raft) = cx.core.raft() else { return };
+        let Some(raft) = cx.common.raft() else { return };
         if raft.leader().is_some() && raft.hard_state().term == last.term {
             return;
         }
@@ -94,13 +94,13 @@ impl Proposals {
             |it: &Appended| it.index <= commit && raft.term_at(it.index).is_some_and(|term| term == it.term);
         let (kept, lost): (Vec<_>, Vec<_>) = self.waiting.iter().copied().partition(is_committed);
         self.waiting = kept.into();
-        let lost: Vec<_> = lost.into_iter().map(|appended| appended.ticket).collect();
+        let lost: Vec<_> = lost.into_iter().map(|appended| appended.request_id).collect();
         cx.complete(lost, Outcome::Unknown(Unknown::LeadershipLost));
     }
 
     /// Ends all of them: the group ends here, or this server applies nothing for now.
     pub(crate) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown) {
-        let tickets: Vec<_> = self.waiting.drain(..).map(|appended| appended.ticket).collect();
-        cx.complete(tickets, Outcome::Unknown(unknown));
+        let request_ids: Vec<_> = self.waiting.drain(..).map(|appended| appended.request_id).collect();
+        cx.complete(request_ids, Outcome::Unknown(unknown));
     }
 }

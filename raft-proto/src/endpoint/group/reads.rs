@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{ConnectionId, Consistency};
-use crate::endpoint::requests::outcome::{NotApplied, Ticket};
+use crate::endpoint::requests::outcome::{NotApplied, RequestId};
 use crate::raft::Raft;
-use crate::transport::RequestId;
+use crate::transport::ForwardId;
 use crate::types::{Index, ReadPoint, ServerId, Term};
 
 /// A follower that asked what its reads must cover.
@@ -15,17 +15,17 @@ pub(crate) struct PeerRead {
     pub(crate) from: ServerId,
     /// The connection on which it asked. If that ends, the follower has given up.
     pub(crate) connection: ConnectionId,
-    pub(crate) request: RequestId,
+    pub(crate) request: ForwardId,
 }
 
-/// Where the answer of the core goes.
+/// Where the answer of Raft goes.
 #[derive(Clone, Copy, Debug)]
 enum Reader {
-    Host(Ticket),
+    Host(RequestId),
     Peer(PeerRead),
 }
 
-/// Linearizable reads that wait until the core confirms that this server still leads.
+/// Linearizable reads that wait until Raft confirms that this server still leads.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     waiting: BTreeMap<u64, Reader>,
@@ -34,23 +34,25 @@ pub(crate) struct Reads {
 
 impl Reads {
     /// Answers a read of the host at this server.
-    pub(crate) fn read(&mut self, cx: &mut Context<'_>, ticket: Ticket, consistency: Consistency) {
+    pub(crate) fn read(&mut self, cx: &mut Context<'_>, request_id: RequestId, consistency: Consistency) {
         let now = cx.now;
         let after = match (cx.check_open(), consistency) {
-            (Err(refusal), _) => return cx.refuse([ticket], refusal),
+            (Err(refusal), _) => return cx.refuse([request_id], refusal),
             (Ok(()), Consistency::Stale) => Some(ReadPoint::Index(0)),
             (Ok(()), Consistency::AtLeast(revision)) if cx.will_never_apply(revision) => {
-                return cx.refuse([ticket], NotApplied::Removed);
+                return cx.refuse([request_id], NotApplied::Removed);
             }
             (Ok(()), Consistency::AtLeast(revision)) => Some(ReadPoint::Revision(revision)),
-            (Ok(()), Consistency::Lease) => cx.core.run(|raft| raft.read_by_lease(now)).flatten().map(ReadPoint::Index),
+            (Ok(()), Consistency::Lease) => {
+                cx.common.run(|raft| raft.read_by_lease(now)).flatten().map(ReadPoint::Index)
+            }
             (Ok(()), Consistency::Linearizable) => None,
         };
         if let Some(after) = after {
-            return cx.read_ready(ticket, after);
+            return cx.read_ready(request_id, after);
         }
-        if let Err(refusal) = self.begin(cx, Reader::Host(ticket)) {
-            cx.refuse([ticket], refusal);
+        if let Err(refusal) = self.begin(cx, Reader::Host(request_id)) {
+            cx.refuse([request_id], refusal);
         }
     }
 
@@ -58,7 +60,7 @@ impl Reads {
     pub(crate) fn read_for_peer(&mut self, cx: &mut Context<'_>, term: Term, read: PeerRead) -> bool {
         // A follower that lost data gets no entries: it could never answer.
         let serves = |raft: &Raft| raft.hard_state().term == term && !raft.has_lost_data(read.from);
-        cx.core.raft().is_some_and(serves) && self.begin(cx, Reader::Peer(read)).is_ok()
+        cx.common.raft().is_some_and(serves) && self.begin(cx, Reader::Peer(read)).is_ok()
     }
 
     fn begin(&mut self, cx: &mut Context<'_>, reader: Reader) -> Result<(), NotApplied> {
@@ -69,7 +71,7 @@ impl Reads {
         Ok(())
     }
 
-    /// The core answered: with the index that the read must cover, or `None` if this server no longer leads. Returns
+    /// Raft answered: with the index that the read must cover, or `None` if this server no longer leads. Returns
     /// the answer for a follower, if it was one that asked.
     pub(crate) fn answered(
         &mut self,
@@ -80,14 +82,14 @@ impl Reads {
         match (self.waiting.remove(&number)?, index) {
             // A linearizable read is the test that a server is ready. A new voter is not ready before it votes.
             (Reader::Peer(read), index) => {
-                return Some((read, index.filter(|_| cx.core.raft().is_some_and(|raft| raft.is_placed(read.from)))));
+                return Some((read, index.filter(|_| cx.common.raft().is_some_and(|raft| raft.is_placed(read.from)))));
             }
-            (Reader::Host(ticket), Some(index)) => {
-                cx.read_ready(ticket, ReadPoint::Index(index));
+            (Reader::Host(request_id), Some(index)) => {
+                cx.read_ready(request_id, ReadPoint::Index(index));
             }
-            (Reader::Host(ticket), None) => {
-                let leader = cx.core.leader();
-                cx.refuse([ticket], NotApplied::NotLeader { leader });
+            (Reader::Host(request_id), None) => {
+                let leader = cx.common.leader();
+                cx.refuse([request_id], NotApplied::NotLeader { leader });
             }
         }
         None
@@ -99,10 +101,12 @@ impl Reads {
         self.waiting.len()
     }
 
-    /// The host's reads end here: returns their tickets. If the whole group ends, followers give up by themselves when this
+    /// The host's reads end here: returns their request ids. If the whole group ends, followers give up by themselves when this
     /// server falls silent.
-    pub(crate) fn end(&mut self) -> Vec<Ticket> {
+    pub(crate) fn end(&mut self) -> Vec<RequestId> {
         let of_host = self.waiting.extract_if(.., |_, reader| matches!(reader, Reader::Host(_)));
-        of_host.filter_map(|(_, reader)| if let Reader::Host(ticket) = reader { Some(ticket) } else { None }).collect()
+        of_host
+            .filter_map(|(_, reader)| if let Reader::Host(request_id) = reader { Some(request_id) } else { None })
+            .collect()
     }
 }

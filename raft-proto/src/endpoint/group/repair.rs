@@ -58,7 +58,7 @@ fn others(raft: &Raft) -> Vec<ServerId> {
 impl Repair {
     /// Whether some entry was damaged at the last [`Repair::update`].
     pub(crate) fn is_under_way(&self, cx: &Context<'_>) -> bool {
-        self.waiting.is_some() || cx.core.raft().is_some_and(|raft| !raft.damaged().is_empty())
+        self.waiting.is_some() || cx.common.raft().is_some_and(|raft| !raft.damaged().is_empty())
     }
 
     /// When [`Repair::ask`] must be called next.
@@ -66,12 +66,12 @@ impl Repair {
         self.waiting.as_ref().map_or(Time::NEVER, |waiting| waiting.ask_at)
     }
 
-    /// Tells the core which entries are damaged now, and the host when the damage begins and ends.
+    /// Tells Raft which entries are damaged now, and the host when the damage begins and ends.
     pub(crate) fn update(&mut self, cx: &mut Context<'_>) {
         let (id, now) = (cx.id(), cx.now);
         let damaged = cx.log.storage.damaged(id).collect();
-        cx.core.run(|raft| raft.note_damage(now, damaged));
-        let Some(raft) = cx.core.raft() else { return };
+        cx.common.run(|raft| raft.note_damage(now, damaged));
+        let Some(raft) = cx.common.raft() else { return };
         let first = raft.blocked_at().or(raft.damaged().range(raft.compacted_index() + 1..).next().copied());
         let count = raft.damaged().len();
         match (first, &self.waiting) {
@@ -100,13 +100,13 @@ impl Repair {
         let (now, timeout) = (cx.now, cx.settings.election_timeout);
         let waiting = self.waiting.as_mut().filter(|waiting| now >= waiting.ask_at)?;
         waiting.ask_at = now + timeout / 2;
-        let raft = cx.core.raft()?;
+        let raft = cx.common.raft()?;
         let from = waiting.index;
         let run = raft.damaged().range(from..).zip(from..).take_while(|(index, next)| *index == next);
         let through = run.last().map_or(from, |(_, last)| last);
         let cached = raft.cached_entries(from, through);
         if !cached.is_empty() {
-            cx.log.storage.repair(cx.core.id, cached);
+            cx.log.storage.repair(cx.common.id, cached);
             return None;
         }
         let (others, is_blocked, is_late) =
@@ -136,11 +136,11 @@ impl Repair {
         entries: Result<Vec<Entry>, NoCopy>,
     ) {
         let Some(waiting) = self.waiting.as_mut().filter(|waiting| waiting.index == from) else { return };
-        let term = cx.core.raft().and_then(|raft| raft.term_at(from));
+        let term = cx.common.raft().and_then(|raft| raft.term_at(from));
         let is_other = entries.as_ref().is_ok_and(|entries| entries.first().map(|first| first.term) != term);
         match entries {
             Ok(_) if is_other => _ = waiting.answers.insert(peer, (NoCopy::Missing, cx.now)),
-            Ok(entries) => cx.counts.rare.entries_repaired += cx.log.storage.repair(cx.core.id, entries) as u64,
+            Ok(entries) => cx.counts.rare.entries_repaired += cx.log.storage.repair(cx.common.id, entries) as u64,
             Err(why) => _ = waiting.answers.insert(peer, (why, cx.now)),
         }
     }
@@ -183,10 +183,12 @@ impl Waiting {
 impl Repair {
     /// A server asks for entries. Returns whether only a snapshot includes the first one.
     pub(crate) fn on_request(&mut self, cx: &mut Context<'_>, to: ServerId, from: Index, through: Index) -> bool {
-        cx.core.run(|raft| raft.tell_if_removed(to));
+        cx.common.run(|raft| raft.tell_if_removed(to));
         self.answering.retain(|_, (_, until)| cx.now < *until);
         let is_busy = self.answering.get(&to).is_some_and(|&(first, until)| first == from || until == Time::NEVER);
-        let Some(raft) = cx.core.raft().filter(|raft| raft.identity_of(to).is_some() && !is_busy) else { return false };
+        let Some(raft) = cx.common.raft().filter(|raft| raft.identity_of(to).is_some() && !is_busy) else {
+            return false;
+        };
         let entries = match raft.cached_entries(from, through) {
             _ if from == 0 => return false,
             cached if !cached.is_empty() => Ok(cached),
@@ -194,7 +196,7 @@ impl Repair {
             _ if raft.damaged().contains(&from) => Err(NoCopy::Damaged),
             _ => {
                 self.answering.insert(to, (from, Time::NEVER));
-                cx.log.read_entries(ReadPurpose::Repair(to, from), cx.core.id, (from, through), ANSWER_BYTES);
+                cx.log.read_entries(ReadPurpose::Repair(to, from), cx.common.id, (from, through), ANSWER_BYTES);
                 return false;
             }
         };

@@ -5,12 +5,12 @@
 //! 2. A follower rests while its leader is present and says so, and it is idle at the same entry itself. It says so in return.
 //! 3. The leader rests while all present members say so, and they are a quorum.
 //!
-//! Every event wakes the group before the core gets it, and the end of the turn decides anew. So the core never works while it
+//! Every event wakes the group before Raft gets it, and the end of the iteration decides anew. So Raft never works while it
 //! rests, and whatever ends a condition also withdraws the statement: a proposal, a new term, a stop.
 
 use std::time::Duration;
 
-use crate::endpoint::context::{Context, Core};
+use crate::endpoint::context::{Common, Context};
 use crate::raft::Raft;
 use crate::types::{LeaderContact, Position, ServerId, Time};
 
@@ -47,20 +47,20 @@ impl Rest {
     }
 
     /// Ends the rest.
-    pub(crate) fn wake(&mut self, now: Time, core: &mut Core) {
+    pub(crate) fn wake(&mut self, now: Time, common: &mut Common) {
         if let Some(Resting { heard, .. }) = self.resting.take() {
-            core.run(|raft| raft.wake(now, heard.iter().map(|(id, at)| (*id, at.get()))));
+            common.run(|raft| raft.wake(now, heard.iter().map(|(id, at)| (*id, at.get()))));
         }
     }
 
-    /// At the end of a turn: decides whether the group rests, and what this server says of it. `is_time_behind`: the last reading
+    /// At the end of an iteration: decides whether the group rests, and what this server says of it. `is_time_behind`: the last reading
     /// of the clocks is far ahead of the wall time.
     pub(crate) fn decide(&mut self, cx: &mut Context<'_>, is_time_behind: bool) {
         let told_before = std::mem::take(&mut self.told);
         let idle = self.idle.take();
-        let at = cx.core.raft().and_then(|raft| raft.idle_at(cx.now));
+        let at = cx.common.raft().and_then(|raft| raft.idle_at(cx.now));
         self.resting = match at {
-            Some(at) if cx.core.raft().is_some_and(Raft::is_leader) => {
+            Some(at) if cx.common.raft().is_some_and(Raft::is_leader) => {
                 let (_, since) = *self.idle.insert(idle.filter(|idle| idle.0 == at).unwrap_or((at, cx.now)));
                 if cx.now >= since + cx.settings.heartbeat_interval { self.as_leader(cx, at) } else { None }
             }
@@ -71,13 +71,13 @@ impl Rest {
             resting.until = resting.until.min(cx.now + CLOCK_CHECK_INTERVAL);
         }
         for to in told_before.into_iter().filter(|to| !self.told.contains(to)) {
-            cx.peers.withdraw(to, cx.core.id);
+            cx.peers.withdraw(to, cx.common.id);
         }
     }
 
     fn as_leader(&mut self, cx: &mut Context<'_>, at: Position) -> Option<Resting> {
-        let (me, formed) = (cx.me(), cx.core.active()?);
-        let (raft, group) = (&formed.raft, (cx.core.id, formed.lineage));
+        let (me, formed) = (cx.me(), cx.common.active()?);
+        let (raft, group) = (&formed.raft, (cx.common.id, formed.lineage));
         let (mut heard, mut are_all_idle) = (Vec::new(), true);
         for member in raft.configuration().members.iter().filter(|member| member.id != me) {
             let (id, named) = (member.id, (member.id, member.identity));
@@ -95,8 +95,8 @@ impl Rest {
     }
 
     fn as_follower(&mut self, cx: &mut Context<'_>, at: Position) -> Option<Resting> {
-        let (leader, group) = (cx.core.leader()?, (cx.core.id, cx.core.active()?.lineage));
-        let named = (leader, cx.core.identity_of(leader)?);
+        let (leader, group) = (cx.common.leader()?, (cx.common.id, cx.common.active()?.lineage));
+        let named = (leader, cx.common.identity_of(leader)?);
         let contact = cx.peers.idle_member(named, group, at)?;
         self.told.extend(cx.peers.say_idle(named, group, at).then_some(leader));
         Some(Resting { heard: vec![(leader, contact)], until: Time::NEVER })

@@ -17,7 +17,7 @@ pub(crate) struct WallTimeWarnings {
 impl WallTimeWarnings {
     /// The group's clock stands so after the entry at `index`. That of an earlier term is history, which a restart applies again.
     pub(crate) fn applied(&mut self, cx: &mut Context<'_>, index: Index, clock: GroupClock) {
-        let Some(raft) = cx.core.raft() else { return };
+        let Some(raft) = cx.common.raft() else { return };
         let term = raft.hard_state().term;
         if raft.term_at(index) != Some(term) {
             return;

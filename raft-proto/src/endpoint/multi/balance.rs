@@ -37,7 +37,7 @@ impl Balance {
             return;
         }
         let (timeout, settling) = (settings.election_timeout, settings.election_timeout * TIMEOUTS_TO_SETTLE);
-        match self.transferring.and_then(|id| groups.get(id)?.core.raft()) {
+        match self.transferring.and_then(|id| groups.get(id)?.common.raft()) {
             Some(raft) if raft.transferring_to().is_some() => return,
             Some(raft) if raft.is_leader() => self.pause_until = now + settling,
             _ => {}
@@ -46,7 +46,7 @@ impl Balance {
         if std::mem::replace(&mut self.leads, groups.load().leads) < self.leads {
             self.pause_until = self.pause_until.max(now + timeout);
         }
-        // The load of this server counts a transfer only after the turn in which it has ended.
+        // The load of this server counts a transfer only after the iteration in which it has ended.
         if self.transferring.take().is_some() || now < self.pause_until {
             return;
         }
@@ -55,7 +55,7 @@ impl Balance {
         let (chosen, later) = (self.choose(groups, &targets), now.next_multiple(settings.heartbeat_interval));
         if let Some((id, to)) = chosen
             && let Some((_, cx)) = groups.enter(shared, now, id)
-            && let Some(Ok(_)) = cx.core.run(|raft| raft.transfer(now, Some(to), timeout))
+            && let Some(Ok(_)) = cx.common.run(|raft| raft.transfer(now, Some(to), timeout))
         {
             cx.counts.rare.leaders_balanced += 1;
             self.transferring = Some(id);
@@ -70,9 +70,9 @@ impl Balance {
         let ids = groups.ids_from(GroupId(self.next)).chain(groups.ids_from(GroupId(0)));
         let mut chosen = None;
         for slot in ids.take(LOOKED_AT).filter_map(|id| groups.get(id)) {
-            self.next = slot.core.id.0.wrapping_add(1);
+            self.next = slot.common.id.0.wrapping_add(1);
             if let Some(&to) = targets.iter().find(|&&to| can_take(slot, to)) {
-                chosen = Some((slot.core.id, to));
+                chosen = Some((slot.common.id, to));
                 if slot.is_resting() {
                     break;
                 }
@@ -95,7 +95,7 @@ fn targets(own: Load, mut peers: Vec<(ServerId, Load)>) -> Vec<ServerId> {
 
 /// Whether this server leads a group, and may give it to a peer now.
 fn can_take(slot: &Slot, to: ServerId) -> bool {
-    let Some(raft) = slot.core.raft().filter(|raft| raft.transferring_to().is_none()) else { return false };
+    let Some(raft) = slot.common.raft().filter(|raft| raft.transferring_to().is_none()) else { return false };
     let configuration = raft.configuration();
     let priority = |id| configuration.member(id).map_or(0, |member| member.priority);
     raft.matched(to).is_some_and(|matched| matched >= raft.commit_index())

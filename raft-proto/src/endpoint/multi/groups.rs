@@ -1,14 +1,14 @@
 //! All groups of a server: which of them something happened to, and when each must be looked at although nothing did.
 //!
-//! A turn costs what happened in it, however many groups there are. Code that changes a group gets it from
-//! [`Groups::enter`], which marks it as touched. The end of a turn looks at the touched groups and at those whose
+//! An iteration costs what happened in it, however many groups there are. Code that changes a group gets it from
+//! [`Groups::enter`], which marks it as touched. The end of an iteration looks at the touched groups and at those whose
 //! deadline has come, and at no other. What all groups want together is kept, and follows each group when it changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::endpoint::bootstrap::stages::Bootstrap;
-use crate::endpoint::context::{Context, Core, Shared};
+use crate::endpoint::context::{Common, Context, Shared};
 use crate::endpoint::group::Group;
 use crate::transport::Load;
 use crate::types::{Configuration, GroupId, GroupMap, ServerId, Time};
@@ -16,7 +16,7 @@ use crate::types::{Configuration, GroupId, GroupMap, ServerId, Time};
 /// A group, and what this module notes of it.
 #[derive(Debug)]
 pub(crate) struct Slot {
-    pub(crate) core: Core,
+    pub(crate) common: Common,
     pub(crate) group: Group,
     /// Among [`Groups::touched`], or being looked at.
     is_touched: bool,
@@ -44,7 +44,7 @@ struct Wants {
 impl Wants {
     fn of(slot: &Slot) -> Self {
         let mut wants = Self { others: slot.group.membership.awaited().collect(), ..Self::default() };
-        match (&slot.group.bootstrap, &slot.core.formed) {
+        match (&slot.group.bootstrap, &slot.common.formed) {
             (Bootstrap::Forming(forming), _) => wants.others.extend(forming.members.iter().map(|member| member.id)),
             (Bootstrap::Joining(_), _) => wants.is_joining = true,
             (_, Some(formed)) => {
@@ -56,7 +56,7 @@ impl Wants {
         wants
     }
 
-    /// Whether both are the same. It does not look into configurations, because it is asked in every turn.
+    /// Whether both are the same. It does not look into configurations, because it is asked in every iteration.
     fn is(&self, other: &Self) -> bool {
         let places = (self.configuration.as_ref().map(Arc::as_ptr), other.configuration.as_ref().map(Arc::as_ptr));
         places.0 == places.1 && self.others == other.others && self.is_joining == other.is_joining
@@ -76,14 +76,14 @@ impl Slot {
 
     /// What the group adds to the load of the server.
     fn load(&self) -> Load {
-        let Some(raft) = self.core.raft() else { return Load::default() };
+        let Some(raft) = self.common.raft() else { return Load::default() };
         Load { leads: raft.is_leader().into(), votes: raft.is_fit_to_lead().into() }
     }
 
     /// When the group must be looked at, although nothing happens to it.
     fn deadline(&self) -> Time {
-        let of_raft = self.core.raft().map_or(Time::NEVER, |raft| self.group.deadline(raft));
-        of_raft.min(self.group.warn_at).min(self.group.ask_at).min(self.core.attempts.deadline())
+        let of_raft = self.common.raft().map_or(Time::NEVER, |raft| self.group.deadline(raft));
+        of_raft.min(self.group.warn_at).min(self.group.ask_at).min(self.common.retries.deadline())
     }
 }
 
@@ -91,7 +91,7 @@ impl Slot {
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
     slots: GroupMap<Box<Slot>>,
-    /// The next end of a turn looks at these.
+    /// The next end of an iteration looks at these.
     touched: Vec<GroupId>,
     /// The status of these may have changed since the host was last shown it.
     changed: Vec<GroupId>,
@@ -108,7 +108,7 @@ pub(crate) struct Groups {
 impl Groups {
     /// The first deadline of a request, in any group.
     pub(crate) fn deadline_of_requests(&self) -> Time {
-        self.slots.values().map(|slot| slot.core.attempts.first_deadline()).min().unwrap_or(Time::NEVER)
+        self.slots.values().map(|slot| slot.common.retries.first_deadline()).min().unwrap_or(Time::NEVER)
     }
 
     pub(crate) fn get(&self, id: GroupId) -> Option<&Slot> {
@@ -119,7 +119,7 @@ impl Groups {
         self.slots.len()
     }
 
-    /// The load of this server at the end of the last turn.
+    /// The load of this server at the end of the last iteration.
     pub(crate) fn load(&self) -> Load {
         self.load
     }
@@ -144,10 +144,10 @@ impl Groups {
     }
 
     /// Adds a group.
-    pub(crate) fn insert(&mut self, core: Core, group: Group) {
-        let id = core.id;
+    pub(crate) fn insert(&mut self, common: Common, group: Group) {
+        let id = common.id;
         let slot = Slot {
-            core,
+            common,
             group,
             is_touched: false,
             is_changed: false,
@@ -160,7 +160,7 @@ impl Groups {
         self.touch(id);
     }
 
-    /// The group, to be changed. It wakes, and the end of the turn will look at it.
+    /// The group, to be changed. It wakes, and the end of the iteration will look at it.
     pub(crate) fn enter<'a>(
         &'a mut self,
         shared: &'a mut Shared,
@@ -168,17 +168,17 @@ impl Groups {
         id: GroupId,
     ) -> Option<(&'a mut Group, Context<'a>)> {
         let slot = self.touched_slot(id)?;
-        let cx = shared.context(now, &mut slot.core);
-        slot.group.rest.wake(now, cx.core);
+        let cx = shared.context(now, &mut slot.common);
+        slot.group.rest.wake(now, cx.common);
         Some((&mut slot.group, cx))
     }
 
-    /// The core of a group, to be changed in a way that calls for no other look at the group.
-    pub(crate) fn core_mut(&mut self, id: GroupId) -> Option<&mut Core> {
-        self.slots.get_mut(&id).map(|slot| &mut slot.core)
+    /// What the parts of a group have in common, to be changed in a way that calls for no other look at the group.
+    pub(crate) fn common_mut(&mut self, id: GroupId) -> Option<&mut Common> {
+        self.slots.get_mut(&id).map(|slot| &mut slot.common)
     }
 
-    /// A group to which nothing else happened in this turn, to be changed in a way that only moves its deadline:
+    /// A group to which nothing else happened in this iteration, to be changed in a way that only moves its deadline:
     /// [`Groups::keep_time`] must follow.
     pub(crate) fn enter_quietly<'a>(
         &'a mut self,
@@ -187,10 +187,10 @@ impl Groups {
         id: GroupId,
     ) -> Option<Context<'a>> {
         let slot = self.slots.get_mut(&id).filter(|slot| !slot.is_touched)?;
-        Some(shared.context(now, &mut slot.core))
+        Some(shared.context(now, &mut slot.common))
     }
 
-    /// Lets the end of the turn look at a group.
+    /// Lets the end of the iteration look at a group.
     pub(crate) fn touch(&mut self, id: GroupId) {
         self.touched_slot(id);
     }
@@ -265,7 +265,7 @@ impl Groups {
         self.joining -= usize::from(before.is_joining);
     }
 
-    /// The turn has looked at a group.
+    /// The iteration has looked at a group.
     pub(crate) fn looked_at(&mut self, id: GroupId) {
         self.count_wants(id);
         let Some(slot) = self.slots.get_mut(&id) else { return };

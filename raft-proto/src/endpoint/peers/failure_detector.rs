@@ -2,7 +2,7 @@
 //!
 //! A dead process is the one failure that a follower can detect at once instead of after an election timeout. When the
 //! connection on which a leader sends breaks, its followers dial it again. If its system refuses the connection, or if
-//! a later incarnation answers, then the old process is dead. Any other result says nothing. The core decides what
+//! a later incarnation answers, then the old process is dead. Any other result says nothing. Raft decides what
 //! follows.
 
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! Every server dials every peer, and sends only on connections that it dialled. On connections that it accepted it
 //! only listens. So each pair of servers has two connections for messages, and one more for each snapshot.
 //!
-//! This folder knows no groups. What a peer says of a group goes back to the driver, which finds the group.
+//! This folder knows no groups. What a peer says of a group goes back to the endpoint, which finds the group.
 
 mod failure_detector;
 mod handshake;
@@ -12,7 +12,7 @@ mod liveness;
 mod messages;
 mod newcomers;
 mod room;
-mod strangers;
+mod unknown_peers;
 pub(super) mod validation;
 
 use std::cell::Cell;
@@ -24,7 +24,7 @@ use bytes::Bytes;
 use self::identity::Identities;
 use self::liveness::{Liveness, Statements};
 use self::room::Queue;
-use self::strangers::STRANGERS_PAUSE;
+use self::unknown_peers::UNKNOWN_PEERS_PAUSE;
 use super::event::{ConnectionId, Effect};
 use super::notices::NoticeLimit;
 use super::settings::Settings;
@@ -151,7 +151,7 @@ pub(super) struct Peers {
     /// How many connections this server dialled.
     dials: u64,
     /// No server that no group names is dialled before this time.
-    next_stranger_at: Time,
+    next_unknown_peer_at: Time,
     /// The set of peers to dial may have changed.
     is_outdated: bool,
     /// A handshake was done, a connection ended, or proposals can be forwarded again since [`Peers::take_changed`].
@@ -168,7 +168,7 @@ pub(super) struct Peers {
     next_dial_at: Cell<Option<Time>>,
     /// Connections that may have a frame to send.
     to_send: Vec<ConnectionId>,
-    /// Peers whose room was used in this turn, and those for which groups wait.
+    /// Peers whose room was used in this iteration, and those for which groups wait.
     to_count: BTreeSet<ServerId>,
     /// `None` until this server sends heartbeats of its own.
     liveness: Option<Liveness>,
@@ -189,7 +189,7 @@ impl Peers {
             is_joining: true,
             notices: NoticeLimit::default(),
             dials: 0,
-            next_stranger_at: Time(0),
+            next_unknown_peer_at: Time(0),
             is_outdated: false,
             have_changed: false,
             do_forwards_wait: false,
@@ -255,7 +255,7 @@ impl Peers {
         self.contacts.iter_mut().find(|contact| contact.dialled == Some(id))
     }
 
-    /// A connection, to change it. What it then has to send goes out at the end of the turn.
+    /// A connection, to change it. What it then has to send goes out at the end of the iteration.
     fn connection_mut(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         let connection = self.streams.get_mut(&id)?.connection.as_mut()?;
         if self.to_send.last() != Some(&id) {
@@ -310,7 +310,7 @@ impl Peers {
 
     /// When a peer without a connection may be dialled.
     fn dial_at(&self, id: ServerId, link: &Link) -> Time {
-        let earliest = if self.may_be_member(id) { Time(0) } else { self.next_stranger_at };
+        let earliest = if self.may_be_member(id) { Time(0) } else { self.next_unknown_peer_at };
         link.backoff.deadline().max(earliest)
     }
 
@@ -416,10 +416,10 @@ impl Peers {
             .collect();
         for (id, address) in due {
             if !self.may_be_member(id) {
-                if now < self.next_stranger_at {
+                if now < self.next_unknown_peer_at {
                     continue;
                 }
-                self.next_stranger_at = now + STRANGERS_PAUSE;
+                self.next_unknown_peer_at = now + UNKNOWN_PEERS_PAUSE;
             }
             let connection = self.dial(now, Some(id), address, Purpose::Messages, effects);
             if let Some(link) = self.links.get_mut(&id) {
@@ -443,8 +443,8 @@ impl Peers {
         let connection = ConnectionId(2 * self.dials);
         let deadline = now + self.limits.handshake_timeout;
         self.streams.insert(connection, Stream::new(None, Some((to, purpose)), deadline));
-        let is_of_stranger = to.is_some_and(|id| !self.may_be_member(id));
-        effects.push(Effect::Dial { connection, address, is_of_stranger });
+        let is_of_unknown_peer = to.is_some_and(|id| !self.may_be_member(id));
+        effects.push(Effect::Dial { connection, address, is_of_unknown_peer });
         connection
     }
 

@@ -4,7 +4,7 @@
 //! wait in the queue, no other group may send entries on the connection. When there is room again, the groups in the
 //! queue take turns.
 //!
-//! What a group may send is decided before its core runs, and is queued on the connection only when the core's effects
+//! What a group may send is decided before its Raft instance runs, and is queued on the connection only when Raft's effects
 //! are carried out. The room that was given away between the two is remembered, so that none is given twice.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -22,7 +22,7 @@ pub(super) struct Queue {
     order: VecDeque<GroupId>,
     /// The same groups.
     waiting: BTreeSet<GroupId>,
-    /// Room that cores were given in this turn, and that the connection does not count yet, in bytes.
+    /// Room that Raft instances were given in this iteration, and that the connection does not count yet, in bytes.
     given_bytes: usize,
     /// The first group found this room too small for its next entry. It is asked again only when there is more.
     too_small: Option<Room>,
@@ -89,7 +89,7 @@ impl Peers {
         self.to_count.insert(to);
     }
 
-    /// Everything that cores sent is queued on the connections: from now on these count it. Returns the peers for which
+    /// Everything that Raft instances sent is queued on the connections: from now on these count it. Returns the peers for which
     /// groups wait.
     pub(crate) fn count_room_anew(&mut self) -> Vec<ServerId> {
         let mut counted = std::mem::take(&mut self.to_count);

@@ -1,8 +1,8 @@
 //! Validation of messages: what a peer may say to a group.
 //!
 //! Members run correct code, but a peer may have bad memory or a damaged disk, and without TLS anybody can play a member.
-//! So every message is compared with the group before the core sees it. If no correct server could have sent it, its
-//! connection closes and the host is notified. The assertions of the core stay: they find defects of this program.
+//! So every message is compared with the group before Raft sees it. If no correct server could have sent it, its
+//! connection closes and the host is notified. The assertions of Raft stay: they find defects of this program.
 //!
 //! A message that a correct server *could* have sent is believed. Raft does not survive a member that lies well.
 
@@ -99,7 +99,7 @@ pub(crate) fn term_of(message: &PeerMessage) -> Option<Term> {
 /// Checks a message that `from` sent.
 pub(crate) fn check(raft: &Raft, from: ServerId, message: &PeerMessage) -> Result<(), GroupViolation> {
     match message {
-        PeerMessage::Raft(message) => check_core(raft, from, message),
+        PeerMessage::Raft(message) => check_raft(raft, from, message),
         PeerMessage::SnapshotStart { term, number, meta, .. } => check_snapshot(raft, from, (*term, *number), meta),
         PeerMessage::RepairRequest { through, .. } => counter("index", *through),
         PeerMessage::RepairReply { entries, .. } => entries.iter().flatten().try_for_each(|entry| {
@@ -110,7 +110,7 @@ pub(crate) fn check(raft: &Raft, from: ServerId, message: &PeerMessage) -> Resul
     }
 }
 
-fn check_core(raft: &Raft, from: ServerId, message: &Message) -> Result<(), GroupViolation> {
+fn check_raft(raft: &Raft, from: ServerId, message: &Message) -> Result<(), GroupViolation> {
     let current = raft.hard_state().term;
     message.term().map_or(Ok(()), term_is_possible)?;
     match *message {
@@ -118,7 +118,7 @@ fn check_core(raft: &Raft, from: ServerId, message: &Message) -> Result<(), Grou
         Message::Vote { term, last, .. } => check_candidate(term, last),
         Message::PreVoteReply { campaign_term, .. } => term_is_possible(campaign_term),
         Message::Removed { index } => counter("index", index),
-        // The core answers a leader of an earlier term without a look at the rest.
+        // Raft answers a leader of an earlier term without a look at the rest.
         Message::Append { term, .. } | Message::Heartbeat { term, .. } if term < current => Ok(()),
         Message::Append { term, previous, commit, ref entries, .. } => {
             check_leader(raft, from, term)?;
@@ -126,7 +126,7 @@ fn check_core(raft: &Raft, from: ServerId, message: &Message) -> Result<(), Grou
             check_entries(raft, term, previous, entries)?;
             if follows(raft, previous) { check_uncommitted(raft, commit, entries) } else { Ok(()) }
         }
-        // The core believes the log time only as far as it can be true.
+        // Raft believes the log time only as far as it can be true.
         Message::Heartbeat { term, round, commit, .. } => {
             check_leader(raft, from, term)?;
             counter("round", round)?;
@@ -417,7 +417,7 @@ fn is_far(raft: &Raft, reached_by_quorum: Term, term: Term) -> bool {
 }
 
 impl Claims {
-    /// Whether a message of this term may reach the core.
+    /// Whether a message of this term may reach Raft.
     pub(crate) fn follows(&mut self, now: Time, raft: &Raft, from: ServerId, term: Term) -> Follows {
         // A newer configuration may name this server. But as long as the leader is heard, no other server leads.
         if raft.leader().is_some() && raft.identity_of(from).is_none() {

@@ -1,4 +1,4 @@
-//! How a request ends: the names of requests, their outcomes, and what a refusal of the core means to a host.
+//! How a request ends: the names of requests, their outcomes, and what a refusal of Raft means to a host.
 
 use crate::raft::{ChangeRefusal, Refusal, TransferRefusal};
 use crate::transport::ForwardRefusal;
@@ -6,12 +6,12 @@ use crate::types::ServerId;
 pub use crate::types::{NotApplied, Outcome, Unknown};
 
 /// Names one request. For a request of the host, the I/O layer chooses a number below 2⁶³, and gets it back exactly once,
-/// with the outcome. The driver gives it no meaning. The other numbers are those of operators' requests, which never
-/// leave the driver.
+/// with the outcome. The endpoint gives it no meaning. The other numbers are those of operators' requests, which never
+/// leave the endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Ticket(pub u64);
+pub struct RequestId(pub u64);
 
-impl Ticket {
+impl RequestId {
     /// The first number of operators' requests.
     const OF_OPERATORS: u64 = 1 << 63;
 
@@ -21,12 +21,12 @@ impl Ticket {
     }
 }
 
-/// A refusal of the core. `leader` is the leader that the core knows of.
-pub(crate) trait CoreRefusal {
+/// A refusal of Raft. `leader` is the leader that Raft knows of.
+pub(crate) trait RaftRefusal {
     fn reason(self, leader: Option<ServerId>) -> NotApplied;
 }
 
-impl CoreRefusal for Refusal {
+impl RaftRefusal for Refusal {
     fn reason(self, leader: Option<ServerId>) -> NotApplied {
         match self {
             Self::NotLeader => NotApplied::NotLeader { leader },
@@ -36,7 +36,7 @@ impl CoreRefusal for Refusal {
     }
 }
 
-impl CoreRefusal for ChangeRefusal {
+impl RaftRefusal for ChangeRefusal {
     fn reason(self, leader: Option<ServerId>) -> NotApplied {
         match self {
             Self::NotLeader => NotApplied::NotLeader { leader },
@@ -48,7 +48,7 @@ impl CoreRefusal for ChangeRefusal {
     }
 }
 
-impl CoreRefusal for TransferRefusal {
+impl RaftRefusal for TransferRefusal {
     fn reason(self, leader: Option<ServerId>) -> NotApplied {
         match self {
             Self::NotLeader => NotApplied::NotLeader { leader },

@@ -13,12 +13,12 @@ fn digest(check: &DigestCheck, number: u64) -> StateDigest {
 }
 
 impl Cluster {
-    /// Asks a server to compare the replicas. Returns the ticket.
+    /// Asks a server to compare the replicas. Returns the request id.
     fn compare(&mut self, id: u64, give_up_after: u64) -> u64 {
         self.last_tag += 1;
-        let ticket = Ticket(self.last_tag);
+        let request_id = RequestId(self.last_tag);
         let give_up_after = Duration::from_millis(give_up_after);
-        self.handle(id, Event::Request { group: GROUP, ticket, request: Request::CheckDigests { give_up_after } });
+        self.handle(id, Event::Request { group: GROUP, request_id, request: Request::CheckDigests { give_up_after } });
         self.settle();
         self.last_tag
     }
@@ -33,7 +33,7 @@ impl Cluster {
     }
 
     fn stopped(&mut self, id: u64) -> Option<String> {
-        self.driver(id).group_status(GROUP).expect("a group").stopped
+        self.endpoint(id).group_status(GROUP).expect("a group").stopped
     }
 }
 
@@ -46,14 +46,14 @@ fn a_comparison_of_equal_replicas_logs_no_verdict() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
     (1..=3).for_each(|id| cluster.digests.insert(id, Some(7)).map_or((), drop));
-    let before = cluster.driver(leader).observe(GROUP).unwrap().last.index;
+    let before = cluster.endpoint(leader).observe(GROUP).unwrap().last.index;
     let tag = cluster.compare(leader, 1_000);
     let check = cluster.checked(leader, tag);
     assert_eq!(check.verdict(), DigestVerdict::Agreed);
     assert_eq!((check.index, check.majority), (before + 1, Some(digest(&check, 7))));
     assert_eq!(answers(&check), [DigestAnswer::Given(digest(&check, 7)); 3]);
-    assert_eq!(cluster.driver(leader).observe(GROUP).unwrap().last.index, before + 1, "the log got only the request");
-    assert_eq!(*cluster.driver(leader).group_status(GROUP).unwrap().digest_check.unwrap(), check);
+    assert_eq!(cluster.endpoint(leader).observe(GROUP).unwrap().last.index, before + 1, "the log got only the request");
+    assert_eq!(*cluster.endpoint(leader).group_status(GROUP).unwrap().digest_check.unwrap(), check);
     let tag = cluster.compare(follower, 1_000);
     let refused = Outcome::NotApplied(NotApplied::NotLeader { leader: Some(ServerId(leader)) });
     assert_eq!(cluster.end_of(follower, tag), Some(&End::Ended(refused)));
@@ -73,7 +73,7 @@ fn the_replica_that_differs_stops_and_the_others_continue() {
             && !check.differs_from_majority(ServerId(leader))
     );
     cluster.pass(200);
-    let status = cluster.driver(different).group_status(GROUP).unwrap();
+    let status = cluster.endpoint(different).group_status(GROUP).unwrap();
     let divergence = status.divergence.expect("the group has a reason");
     assert_eq!(*divergence, Divergence { check: check.clone(), own: Some(digest(&check, 8)) });
     let reason = status.stopped.unwrap();
@@ -83,7 +83,7 @@ fn the_replica_that_differs_stops_and_the_others_continue() {
     assert_eq!((cluster.stopped(leader), cluster.stopped(other)), (None, None));
     for id in [leader, other] {
         assert_eq!(
-            *cluster.driver(id).group_status(GROUP).unwrap().digest_check.unwrap(),
+            *cluster.endpoint(id).group_status(GROUP).unwrap().digest_check.unwrap(),
             check,
             "every replica has the result"
         );
@@ -98,7 +98,7 @@ fn the_replica_that_differs_stops_and_the_others_continue() {
     cluster.start(different);
     cluster.pass(1_000);
     let divergence =
-        cluster.driver(different).group_status(GROUP).unwrap().divergence.expect("the replica stops again");
+        cluster.endpoint(different).group_status(GROUP).unwrap().divergence.expect("the replica stops again");
     assert_eq!((divergence.own, divergence.check.index), (None, check.index));
     assert!(!cluster.applied(different).contains(&&b"on"[..]), "it applies nothing after the verdict");
 }
@@ -150,7 +150,7 @@ fn without_a_majority_digest_no_replica_stops() {
     cluster.pass(200);
     for id in 1..=3 {
         assert_eq!(cluster.stopped(id), None);
-        assert_eq!(*cluster.driver(id).group_status(GROUP).unwrap().digest_check.unwrap(), check);
+        assert_eq!(*cluster.endpoint(id).group_status(GROUP).unwrap().digest_check.unwrap(), check);
     }
 }
 
@@ -196,7 +196,7 @@ fn a_late_digest_is_compared_too() {
     cluster.start(different);
     cluster.pass(3_000);
     let divergence =
-        cluster.driver(different).group_status(GROUP).unwrap().divergence.expect("the difference is found");
+        cluster.endpoint(different).group_status(GROUP).unwrap().divergence.expect("the difference is found");
     assert_eq!(divergence.check.index, check.index);
     assert_eq!(cluster.leader(), Some(leader));
 }
@@ -253,12 +253,12 @@ fn digest_requests_and_verdicts_end_their_batch() {
     let mut cluster = Cluster::new(3);
     let (leader, different, other) = cluster.roles();
     cluster.digests = [(leader, Some(7)), (different, Some(8)), (other, Some(7))].into();
-    // In one turn: a command, the digest request, and another command.
+    // In one iteration: a command, the digest request, and another command.
     cluster.propose_one(leader, b"before");
     cluster.last_tag += 1;
-    let ticket = Ticket(cluster.last_tag);
+    let request_id = RequestId(cluster.last_tag);
     let request = Request::CheckDigests { give_up_after: Duration::from_secs(1) };
-    cluster.handle(leader, Event::Request { group: GROUP, ticket, request });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id, request });
     cluster.propose_one(leader, b"after");
     cluster.settle();
     for id in 1..=3 {
@@ -267,7 +267,7 @@ fn digest_requests_and_verdicts_end_their_batch() {
         assert!(batches.iter().all(is_end), "{batches:?}");
         assert!(batches.iter().any(|batch| batch.last() == Some(&EntryKind::DigestRequest)));
     }
-    let bytes = crate::codec::encode(&cluster.checked(leader, ticket.0));
+    let bytes = crate::codec::encode(&cluster.checked(leader, request_id.0));
     let entry = Entry::new(Default::default(), crate::types::LogTime(0), EntryKind::DigestVerdict, bytes.into());
     assert!(digest_check(&entry).is_some());
 }

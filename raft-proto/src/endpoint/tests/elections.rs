@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Cluster, Event, GROUP, Notice, Request, Role, Ticket};
+use super::{Cluster, Event, GROUP, Notice, Request, RequestId, Role};
 use crate::types::{ElectionReason, ServerId};
 
 #[test]
@@ -16,7 +16,7 @@ fn a_candidate_asks_again_when_a_voter_can_answer() {
         cluster.start(1);
         cluster.start(2);
         let is_candidate = |cluster: &Cluster, id: u64| {
-            cluster.servers[&id].driver.observe(GROUP).is_some_and(|it| it.role != Role::Follower)
+            cluster.servers[&id].endpoint.observe(GROUP).is_some_and(|it| it.role != Role::Follower)
         };
         // Server 2 hears server 1, and has no connection for its answers.
         while !is_candidate(&cluster, 1) && !is_candidate(&cluster, 2) {
@@ -49,7 +49,7 @@ fn a_leader_says_why_it_was_elected() {
     assert_eq!(reason, Some(ElectionReason::Start));
 
     let request = Request::TransferLeadership { to: None, give_up_after: Duration::from_secs(1) };
-    cluster.handle(first, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    cluster.handle(first, Event::Request { group: GROUP, request_id: RequestId(901), request });
     let (second, reason) = next_leader(&mut cluster);
     assert_eq!(reason, Some(ElectionReason::Transfer));
 

@@ -2,7 +2,7 @@
 
 use super::super::{NotApplied, Unknown};
 use super::*;
-use crate::transport::{ForwardAnswer, ForwardRefusal, PeerMessage, RequestId};
+use crate::transport::{ForwardAnswer, ForwardId, ForwardRefusal, PeerMessage};
 use crate::types::{AppendOutcome, Lineage, LogTime, NewEntry, Position};
 
 const LOST: End = End::Ended(Outcome::Unknown(Unknown::LeadershipLost));
@@ -17,7 +17,7 @@ fn not_leader(leader: u64) -> End {
 
 impl Cluster {
     fn term(&self, id: u64) -> u64 {
-        self.servers[&id].driver.observe(GROUP).expect("a group").term
+        self.servers[&id].endpoint.observe(GROUP).expect("a group").term
     }
 
     /// The connection on which `from` sends to `to`, by the id that `to` has for it.
@@ -29,25 +29,25 @@ impl Cluster {
     /// Gives a server a message from a peer, as if it had come on this connection.
     fn take(&mut self, at: u64, from: u64, connection: ConnectionId, message: PeerMessage) {
         let now = self.now;
-        let (group, mut cx) = self.driver(at).enter(now, GROUP).expect("a group");
+        let (group, mut cx) = self.endpoint(at).enter(now, GROUP).expect("a group");
         group.member_message(&mut cx, connection, ServerId(from), message);
     }
 
     /// A server sends a message to a peer, if there is room for it.
     pub(super) fn say(&mut self, from: u64, to: u64, message: &PeerMessage) -> bool {
         let now = self.now;
-        let (_, mut cx) = self.driver(from).enter(now, GROUP).expect("a group");
+        let (_, mut cx) = self.endpoint(from).enter(now, GROUP).expect("a group");
         cx.send(ServerId(to), message)
     }
 
-    /// How many reads wait for the core of a server.
+    /// How many reads wait for Raft at a server.
     fn open_reads(&mut self, id: u64) -> usize {
-        self.driver(id).groups.get(GROUP).expect("a group").group.open_reads()
+        self.endpoint(id).groups.get(GROUP).expect("a group").group.open_reads()
     }
 
     /// The last entry of the log of a server.
     fn last(&self, id: u64) -> Position {
-        self.servers[&id].driver.observe(GROUP).expect("a group").last
+        self.servers[&id].endpoint.observe(GROUP).expect("a group").last
     }
 }
 
@@ -57,7 +57,7 @@ fn a_followers_proposal_completes_at_the_follower() {
     let (leader, follower, other) = cluster.roles();
     let tags = cluster.propose(follower, &[b"a", b"b"]);
     let later = cluster.propose_one(follower, b"c");
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     cluster.pass(20);
     let first = cluster.last(leader).index - 2;
     for (tag, (index, command)) in tags.into_iter().chain([later]).zip((first..).zip([b"a", b"b", b"c"])) {
@@ -74,11 +74,11 @@ fn a_forward_completes_after_the_followers_own_apply() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, other) = cluster.roles();
     let tag = cluster.propose_one(follower, b"x");
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     // The leader appends the proposal and answers. Then its entry reaches only the other server, and is committed.
     let (_, to, connection, bytes) = cluster.wire.pop_front().expect("a forward");
     cluster.handle(to, Event::Received { connection, bytes });
-    cluster.end_turn(leader);
+    cluster.end_iteration(leader);
     let of_follower = cluster.wire.iter().position(|(_, to, ..)| *to == follower).expect("an answer");
     let (_, _, connection, bytes) = cluster.wire.remove(of_follower).expect("just seen");
     cluster.held.insert((leader, follower));
@@ -115,7 +115,7 @@ fn a_forward_without_an_answer_is_unknown_and_never_repeated() {
             // twice.
             let is_there = is_taken || !breaks_own;
             assert_eq!(times, usize::from(is_there), "own {breaks_own}, taken {is_taken}");
-            assert_eq!(cluster.servers[&follower].driver.observe_forwards().broken, 1);
+            assert_eq!(cluster.servers[&follower].endpoint.observe_forwards().broken, 1);
             let next = cluster.propose_one(follower, b"y");
             cluster.pass(200);
             assert!(matches!(cluster.end_of(follower, next), Some(End::Applied(..))));
@@ -149,10 +149,10 @@ fn a_forward_that_was_taken_and_never_committed_is_unknown() {
     let (leader, follower, other) = cluster.roles();
     // The leader's answer reaches the follower. Its entries reach no server.
     let tag = cluster.propose_one(follower, b"x");
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     let (_, to, connection, bytes) = cluster.wire.pop_front().expect("a forward");
     cluster.handle(to, Event::Received { connection, bytes });
-    cluster.end_turn(leader);
+    cluster.end_iteration(leader);
     let answer = cluster.wire.iter().position(|(_, to, ..)| *to == follower).expect("an answer");
     let (_, _, connection, bytes) = cluster.wire.remove(answer).expect("just seen");
     cluster.handle(follower, Event::Received { connection, bytes });
@@ -160,7 +160,7 @@ fn a_forward_that_was_taken_and_never_committed_is_unknown() {
         cluster.held.extend([(leader, id), (id, leader)]);
     }
     cluster.settle();
-    assert_eq!(cluster.servers[&follower].driver.observe_forwards().taken, 1);
+    assert_eq!(cluster.servers[&follower].endpoint.observe_forwards().taken, 1);
     assert_eq!(cluster.end_of(follower, tag), None);
     cluster.pass(3_000);
     assert_eq!(cluster.end_of(follower, tag), Some(&LOST));
@@ -189,7 +189,7 @@ fn a_leader_of_another_term_refuses_forwards_and_reads() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
     let (term, before) = (cluster.term(leader), cluster.last(leader));
-    let request = RequestId { incarnation: 1, number: 99 };
+    let request = ForwardId { incarnation: 1, number: 99 };
     for other in [term - 1, term + 1] {
         let proposals = vec![NewEntry::command(None, b"x")];
         cluster.held.insert((leader, follower));
@@ -210,29 +210,29 @@ fn an_answer_counts_once_and_only_on_its_route() {
     let tag = cluster.propose_one(follower, b"x");
     let read = cluster.read(follower);
     cluster.settle();
-    let incarnation = cluster.driver(follower).shared.server.incarnation.number;
+    let incarnation = cluster.endpoint(follower).shared.server.incarnation.number;
     let (route, elsewhere) = (cluster.heard_on(leader, follower), cluster.heard_on(other, follower));
     let busy = ForwardAnswer::Refused(ForwardRefusal::Overloaded);
-    let asked = |number| RequestId { incarnation, number };
+    let asked = |number| ForwardId { incarnation, number };
     for (connection, request) in [
         (elsewhere, asked(1)),
         (route, asked(3)),
-        (route, RequestId { incarnation: incarnation - 1, number: 1 }),
-        (route, RequestId { incarnation: incarnation + 1, number: 1 }),
+        (route, ForwardId { incarnation: incarnation - 1, number: 1 }),
+        (route, ForwardId { incarnation: incarnation + 1, number: 1 }),
     ] {
         cluster.take(follower, leader, connection, PeerMessage::ForwardReply { request, answer: busy });
-        let next = RequestId { number: request.number + 1, ..request };
+        let next = ForwardId { number: request.number + 1, ..request };
         cluster.take(follower, leader, connection, PeerMessage::ReadIndexReply { request: next, index: Some(1) });
     }
     // Number 2 was a read, not a proposal.
     cluster.take(follower, leader, route, PeerMessage::ForwardReply { request: asked(2), answer: busy });
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     assert_eq!((cluster.end_of(follower, tag), cluster.end_of(follower, read)), (None, None));
     for _ in 0..2 {
         cluster.take(follower, leader, route, PeerMessage::ForwardReply { request: asked(1), answer: busy });
         cluster.take(follower, leader, route, PeerMessage::ReadIndexReply { request: asked(2), index: Some(5) });
     }
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     assert_eq!(cluster.end_of(follower, tag), Some(&refused(NotApplied::Overloaded)));
     assert_eq!(cluster.end_of(follower, read), Some(&End::Read(ReadPoint::Index(5))));
 }
@@ -252,10 +252,10 @@ fn an_answer_for_an_applied_entry_or_other_term_is_unknown() {
         cluster.held.insert((follower, leader));
         let tags = cluster.propose(follower, &[b"x", b"y"]);
         cluster.settle();
-        let driver = cluster.driver(follower);
-        let request = RequestId {
-            incarnation: driver.shared.server.incarnation.number,
-            number: driver.groups.get(GROUP).expect("a group").group.forwarding.last_number(),
+        let endpoint = cluster.endpoint(follower);
+        let request = ForwardId {
+            incarnation: endpoint.shared.server.incarnation.number,
+            number: endpoint.groups.get(GROUP).expect("a group").group.forwarding.last_number(),
         };
         let route = cluster.heard_on(leader, follower);
         cluster.take(
@@ -264,7 +264,7 @@ fn an_answer_for_an_applied_entry_or_other_term_is_unknown() {
             route,
             PeerMessage::ForwardReply { request, answer: ForwardAnswer::Taken(position) },
         );
-        cluster.end_turn(follower);
+        cluster.end_iteration(follower);
         for tag in tags {
             assert_eq!(cluster.end_of(follower, tag), Some(&LOST), "{position:?}");
         }
@@ -279,7 +279,7 @@ fn an_answer_for_an_applied_entry_or_other_term_is_unknown() {
 fn an_answer_from_before_a_restart_is_ignored() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
-    let before = cluster.driver(follower).shared.server.incarnation.number;
+    let before = cluster.endpoint(follower).shared.server.incarnation.number;
     cluster.kill(follower);
     cluster.settle();
     cluster.start(follower);
@@ -290,9 +290,9 @@ fn an_answer_from_before_a_restart_is_ignored() {
     cluster.settle();
     // The answer to the first request from before the restart arrives on a connection from after it.
     let route = cluster.heard_on(leader, follower);
-    let old = RequestId { incarnation: before, number: 1 };
+    let old = ForwardId { incarnation: before, number: 1 };
     cluster.take(follower, leader, route, PeerMessage::ReadIndexReply { request: old, index: Some(1) });
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     assert_eq!(cluster.end_of(follower, read), None);
     cluster.held.clear();
     cluster.pass(100);
@@ -326,14 +326,14 @@ fn a_refusal_comes_back_with_its_reason() {
     // Nothing is committed any more, and the leader's budget fills.
     cluster.held.extend([(other, leader)]);
     let held = cluster.propose_one(leader, &[1; 4_000]);
-    cluster.end_turn(leader);
+    cluster.end_iteration(leader);
     let tag = cluster.propose_one(follower, &[2; 4_000]);
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     while let Some(at) = cluster.wire.iter().position(|(_, to, ..)| *to == leader) {
         let (_, _, connection, bytes) = cluster.wire.remove(at).expect("just seen");
         cluster.handle(leader, Event::Received { connection, bytes });
     }
-    cluster.end_turn(leader);
+    cluster.end_iteration(leader);
     cluster.held.clear();
     cluster.settle();
     assert!(matches!(cluster.end_of(leader, held), Some(End::Applied(..))));
@@ -341,7 +341,7 @@ fn a_refusal_comes_back_with_its_reason() {
 
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.max_entry_bytes = 1_000);
     let (leader, follower, _) = cluster.roles();
-    cluster.driver(follower).shared.settings.max_entry_bytes = 1_001;
+    cluster.endpoint(follower).shared.settings.max_entry_bytes = 1_001;
     let tag = cluster.propose_one(follower, &[0; 1_001]);
     cluster.settle();
     assert_eq!(cluster.end_of(follower, tag), Some(&refused(NotApplied::TooLarge)));
@@ -372,7 +372,7 @@ fn forwards_without_an_answer_stay_in_their_budget() {
     let tag = cluster.propose_one(follower, &[0; 20_000]);
     cluster.pass(200);
     assert!(matches!(cluster.end_of(follower, tag), Some(End::Applied(..))));
-    assert_eq!(cluster.driver(follower).groups.get(GROUP).expect("a group").group.forwarding.bytes(), 0);
+    assert_eq!(cluster.endpoint(follower).groups.get(GROUP).expect("a group").group.forwarding.bytes(), 0);
 }
 
 #[test]
@@ -385,7 +385,7 @@ fn a_forward_fits_the_leaders_budget_of_uncommitted_bytes() {
     let commands = [[0; 4_000]; 8];
     cluster.propose(follower, &commands.each_ref().map(|command| &command[..]));
     cluster.settle();
-    let waiting = cluster.servers[&leader].driver.observe(GROUP).expect("a group").uncommitted_bytes;
+    let waiting = cluster.servers[&leader].endpoint.observe(GROUP).expect("a group").uncommitted_bytes;
     assert!((8_000..=10_000).contains(&waiting), "{waiting} bytes wait");
 }
 
@@ -446,14 +446,14 @@ fn a_stopped_group_ends_its_forwards() {
 }
 
 #[test]
-fn reads_of_a_turn_share_a_request_and_see_earlier_writes() {
+fn reads_of_an_iteration_share_a_request_and_see_earlier_writes() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, other) = cluster.roles();
     let write = cluster.propose_one(other, b"x");
     cluster.pass(200);
     let Some(&End::Applied(index, _)) = cluster.end_of(other, write) else { panic!("not applied") };
     let tags: Vec<u64> = (0..50).map(|_| cluster.read(follower)).collect();
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     let is_read = |bytes: &Bytes| bytes[4] == crate::transport::FrameKind::ReadIndex as u8;
     let requests =
         cluster.wire.iter().filter(|(from, to, _, bytes)| (*from, *to) == (follower, leader) && is_read(bytes));
@@ -479,13 +479,13 @@ fn a_follower_of_a_replaced_leader_reads_nothing_stale() {
     while !others.iter().any(|&id| cluster.term(id) > before && cluster.leader() == Some(id)) {
         cluster.now = cluster.now + Duration::from_millis(5);
         for &id in &others {
-            cluster.end_turn(id);
+            cluster.end_iteration(id);
         }
         while let Some(at) = cluster.wire.iter().position(|(from, to, ..)| !cluster.held.contains(&(*from, *to))) {
             let (_, to, connection, bytes) = cluster.wire.remove(at).expect("just seen");
             cluster.handle(to, Event::Received { connection, bytes });
             if others.contains(&to) {
-                cluster.end_turn(to);
+                cluster.end_iteration(to);
             }
         }
     }
@@ -519,19 +519,19 @@ fn an_answer_that_finds_no_room_closes_the_connection() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
     let tag = cluster.propose_one(follower, b"x");
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     let before = cluster.heard_on(leader, follower);
     // The leader's connection to the follower is full, with its reserve for short messages.
     let payload = Bytes::from(vec![0; 8 << 20]);
     let position = Position { term: 0, index: 1 };
     let entry = Entry::new(position, LogTime(0), EntryKind::EntryOne, payload);
     cluster.say(leader, follower, &PeerMessage::EntryOne { lineage: Lineage([0; 32]), is_chosen: true, entry });
-    let question = PeerMessage::ReadIndex { request: RequestId { incarnation: 9, number: 9 }, term: 1 };
+    let question = PeerMessage::ReadIndex { request: ForwardId { incarnation: 9, number: 9 }, term: 1 };
     while cluster.say(leader, follower, &question) {}
     let (_, to, connection, bytes) = cluster.wire.pop_front().expect("a forward");
     cluster.handle(to, Event::Received { connection, bytes });
-    cluster.end_turn(leader);
-    cluster.end_turn(follower);
+    cluster.end_iteration(leader);
+    cluster.end_iteration(follower);
     assert_eq!(cluster.end_of(follower, tag), Some(&LOST));
     assert!(!cluster.streams.iter().any(|stream| stream.ends[1] == (follower, before)));
 }
@@ -548,8 +548,8 @@ fn a_follower_that_lost_data_cannot_forward() {
     cluster.propose_one(leader, b"later");
     cluster.pass(5);
     let now = cluster.now;
-    let (_, cx) = cluster.driver(leader).enter(now, GROUP).expect("a group");
-    cx.core.run(|raft| {
+    let (_, cx) = cluster.endpoint(leader).enter(now, GROUP).expect("a group");
+    cx.common.run(|raft| {
         let (number, _) = raft.last_sent().expect("it leads");
         let outcome = AppendOutcome::Conflict { previous: last.index, hint: Position { term: 0, index: 1 }, last: 1 };
         raft.receive(now, ServerId(follower), Message::AppendReply { term, number, outcome });

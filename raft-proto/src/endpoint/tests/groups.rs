@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Cluster, GROUP};
 use crate::apply::Stop;
-use crate::endpoint::{Event, MemberArgument, Report, Request, Role, StartHow, Ticket};
+use crate::endpoint::{Event, MemberArgument, Report, Request, RequestId, Role, StartHow};
 use crate::types::{GroupId, GroupSettings, Message, NewEntry, ServerId, Time};
 
 /// Three servers with this many idle groups, too few to rest. Only their heartbeats are due.
@@ -46,22 +46,22 @@ fn all_groups_send_a_peer_one_frame_of_heartbeats() {
 }
 
 #[test]
-fn an_idle_follower_costs_nothing_in_a_turn() {
+fn an_idle_follower_costs_nothing_in_an_iteration() {
     let mut cluster = idle_groups(60);
     for id in 1..=3 {
-        cluster.driver(id).take_changed(&mut Vec::new());
+        cluster.endpoint(id).take_changed(&mut Vec::new());
     }
     cluster.pass(1_000);
     for id in 1..=3 {
         let mut changed = Vec::new();
-        cluster.driver(id).take_changed(&mut changed);
+        cluster.endpoint(id).take_changed(&mut changed);
         let looked_at: BTreeSet<_> = changed.into_iter().collect();
         assert_eq!(looked_at, led_by(&cluster, id), "only the leaders had something to do: heartbeats");
     }
 }
 
 #[test]
-fn answers_to_heartbeats_call_for_no_end_of_a_turn() {
+fn answers_to_heartbeats_call_for_no_end_of_an_iteration() {
     let mut cluster = Cluster::new(3);
     let (leader, ..) = cluster.roles();
     cluster.pass(1_000);
@@ -69,7 +69,7 @@ fn answers_to_heartbeats_call_for_no_end_of_a_turn() {
     for _ in 0..40 {
         cluster.now = cluster.now + Duration::from_millis(5);
         while cluster.deliver_one() {
-            assert!(cluster.driver(leader).is_settled, "the leader got only answers to heartbeats");
+            assert!(cluster.endpoint(leader).is_settled, "the leader got only answers to heartbeats");
         }
     }
     let answers = cluster.said.iter().filter(|said| said.to == leader).count();
@@ -84,17 +84,17 @@ fn a_follower_does_not_wake_for_a_deadline_that_has_moved() {
         cluster.pass(5);
         let now = cluster.now;
         for id in 1..=3 {
-            let driver = cluster.driver(id);
-            assert!(driver.groups.timers() <= 60, "each group has at most one timer");
-            let is_follower = driver.groups.iter().all(|slot| slot.core.role() == Role::Follower);
+            let endpoint = cluster.endpoint(id);
+            assert!(endpoint.groups.timers() <= 60, "each group has at most one timer");
+            let is_follower = endpoint.groups.iter().all(|slot| slot.common.role() == Role::Follower);
             if is_follower && idle == Some(id) {
                 assert!(
-                    driver.deadline() > now + Duration::from_millis(190),
+                    endpoint.deadline() > now + Duration::from_millis(190),
                     "the next deadline is an election timeout after the last heartbeat"
                 );
             } else {
                 // The next heartbeat is due before any election.
-                assert_eq!(driver.deadline(), now.next_multiple(Duration::from_millis(100)));
+                assert_eq!(endpoint.deadline(), now.next_multiple(Duration::from_millis(100)));
             }
         }
     }
@@ -111,7 +111,7 @@ fn a_group_campaigns_in_time_when_its_leader_falls_silent() {
     // The longest election timeout twice, and the time of an election.
     cluster.pass(1_300);
     for group in led {
-        let leads = |id: u64| cluster.servers[&id].driver.observe(group).is_some_and(|it| it.role == Role::Leader);
+        let leads = |id: u64| cluster.servers[&id].endpoint.observe(group).is_some_and(|it| it.role == Role::Leader);
         assert!(leads(follower) || leads(other), "group {group}");
     }
 }
@@ -151,7 +151,7 @@ fn a_server_answers_only_for_the_groups_that_it_hosts() {
     let groups: BTreeSet<GroupId> = said.map(|(group, _)| *group).collect();
     assert_eq!(groups, cluster.group_ids().into_iter().collect());
     for group in cluster.group_ids() {
-        let observed = cluster.servers[&follower].driver.observe(group).expect("the group runs");
+        let observed = cluster.servers[&follower].endpoint.observe(group).expect("the group runs");
         assert!(observed.leader.is_some(), "group {group}");
     }
 }
@@ -162,7 +162,7 @@ fn all_leaders_on_a_server_send_heartbeats_together() {
     for _ in 0..10 {
         let deadlines: BTreeSet<Time> = (1..=3)
             .filter(|&id| !led_by(&cluster, id).is_empty())
-            .map(|id| cluster.servers[&id].driver.deadline())
+            .map(|id| cluster.servers[&id].endpoint.deadline())
             .collect();
         assert_eq!(deadlines.len(), 1, "all servers have the same clock here: {deadlines:?}");
         cluster.pass(100);
@@ -185,7 +185,7 @@ fn alone(groups: u64, log_bytes: u64) -> Cluster {
 }
 
 fn log_bytes(cluster: &Cluster) -> u64 {
-    cluster.servers[&1].driver.server_status().log_bytes
+    cluster.servers[&1].endpoint.server_status().log_bytes
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn idle_groups_are_copied_forward_and_lose_nothing() {
     let mut cluster = alone(200, 4 << 20);
     let command = vec![7; 60_000];
     let before: Vec<_> =
-        cluster.group_ids().into_iter().map(|group| cluster.servers[&1].driver.observe(group)).collect();
+        cluster.group_ids().into_iter().map(|group| cluster.servers[&1].endpoint.observe(group)).collect();
     // The busy group writes ten times what the log may hold.
     for _ in 0..700 {
         cluster.propose(1, &[&command]);
@@ -212,12 +212,12 @@ fn idle_groups_are_copied_forward_and_lose_nothing() {
     cluster.start(1);
     cluster.until_led();
     for (group, before) in cluster.group_ids().into_iter().zip(before).skip(1) {
-        let (driver, before) = (&cluster.servers[&1].driver, before.expect("the group ran"));
-        let (_, entry) = driver.observe_entry(group, before.last.index).expect("the last entry is still there");
+        let (endpoint, before) = (&cluster.servers[&1].endpoint, before.expect("the group ran"));
+        let (_, entry) = endpoint.observe_entry(group, before.last.index).expect("the last entry is still there");
         let crc = crc32c::crc32c(&NewEntry::command(None, format!("of group {group}").as_bytes()).payload);
         assert!(entry.is_none_or(|entry| entry.payload_crc == crc), "group {group}");
         assert!(
-            driver.observe(group).is_some_and(|it| it.last.index > before.last.index && it.applied >= it.last.index)
+            endpoint.observe(group).is_some_and(|it| it.last.index > before.last.index && it.applied >= it.last.index)
         );
     }
 }
@@ -238,9 +238,9 @@ fn groups_that_fill_the_log_together_are_snapshotted() {
         cluster.pass(5);
     }
     assert!(log_bytes(&cluster) <= 8 << 20, "{} bytes, snapshots {:?}", log_bytes(&cluster), cluster.snapshots);
-    let written = cluster.servers[&1].driver.server_status().log_writes;
+    let written = cluster.servers[&1].endpoint.server_status().log_writes;
     cluster.pass(5_000);
-    let more = cluster.servers[&1].driver.server_status().log_writes - written;
+    let more = cluster.servers[&1].endpoint.server_status().log_writes - written;
     assert!(more <= 2, "{more} writes while all groups are idle");
     assert!(cluster.snapshots.len() > 10, "{:?}", cluster.snapshots);
 }
@@ -264,7 +264,7 @@ fn a_segment_begins_with_the_state_of_a_thousand_groups() {
     cluster.until_led();
     for group in cluster.group_ids() {
         assert!(
-            cluster.servers[&1].driver.observe(group).is_some_and(|it| it.applied == it.last.index && it.commit >= 4)
+            cluster.servers[&1].endpoint.observe(group).is_some_and(|it| it.applied == it.last.index && it.commit >= 4)
         );
     }
 }
@@ -276,7 +276,7 @@ fn all_groups_share_one_budget_of_memory() {
         settings.segment_bytes = 1 << 20;
         settings.cache_bytes = BUDGET_BYTES;
     });
-    let cached = |cluster: &Cluster, group| cluster.servers[&1].driver.observe(group).map_or(0, |it| it.cached_bytes);
+    let cached = |cluster: &Cluster, group| cluster.servers[&1].endpoint.observe(group).map_or(0, |it| it.cached_bytes);
     for group in cluster.group_ids() {
         for _ in 0..8 {
             cluster.propose_in(group, 1, &[&[7; 30_000]]);
@@ -312,7 +312,7 @@ fn no_heartbeat_is_answered_before_its_term_is_durable() {
     let (leader, follower, next) = cluster.roles();
     cluster.slow_log = Some((follower, Vec::new()));
     let request = Request::TransferLeadership { to: Some(ServerId(next)), give_up_after: Duration::MAX };
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(1_000), request });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(1_000), request });
     cluster.pass(100);
     assert_eq!(cluster.leader(), Some(next));
     let answers = |cluster: &mut Cluster| {
@@ -340,7 +340,7 @@ fn entries_stay_in_memory_until_they_are_applied() {
     cluster.propose_in(second, 1, &[b"y"]);
     cluster.propose_in(third, 1, &[&[0; 10_000]]);
     let now = cluster.now;
-    cluster.driver(1).flush(now);
+    cluster.endpoint(1).flush(now);
     cluster.end_slow_work();
     cluster.settle();
     assert!(cluster.end_of(1, tag).is_some(), "it waits for no read of the disk");

@@ -50,7 +50,7 @@ fn a_server_takes_longer_entries_than_it_accepts() {
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.max_entry_bytes = 1_000);
     let (leader, follower, other) = cluster.roles();
     // The leader is the first server that was restarted with a higher limit.
-    cluster.driver(leader).shared.settings.max_entry_bytes = LONG;
+    cluster.endpoint(leader).shared.settings.max_entry_bytes = LONG;
     let tag = cluster.propose_one(leader, &[7; LONG]);
     cluster.pass(200);
     assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))));
@@ -61,7 +61,7 @@ fn a_server_takes_longer_entries_than_it_accepts() {
 fn a_forward_beyond_the_leaders_limit_closes_nothing() {
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.max_entry_bytes = 1_000);
     let (leader, follower, _) = cluster.roles();
-    cluster.driver(follower).shared.settings.max_entry_bytes = LONG;
+    cluster.endpoint(follower).shared.settings.max_entry_bytes = LONG;
     let connections = cluster.streams.clone();
     let tag = cluster.propose_one(follower, &[7; LONG]);
     cluster.pass(200);

@@ -19,7 +19,7 @@ fn few_groups_campaign_at_once_and_each_gets_its_turn() {
     cluster.held.extend([(2, 1), (3, 1)]);
     cluster.pass(1_000);
     for group in cluster.group_ids() {
-        assert_eq!(cluster.driver(1).observe(group).expect("formed").leader, None, "also while it waits");
+        assert_eq!(cluster.endpoint(1).observe(group).expect("formed").leader, None, "also while it waits");
     }
     let mut all = BTreeSet::new();
     for _ in 0..30 {
@@ -66,7 +66,7 @@ fn no_group_is_given_to_a_voter_of_lower_priority() {
         let changes = [2, 3].map(|id| MemberChange::SetPriority { id: ServerId(id), priority: 9 }).into();
         let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(1) };
         let leader = cluster.leader_of(group).expect("a leader");
-        cluster.handle(leader, Event::Request { group, ticket: Ticket(group.0), request });
+        cluster.handle(leader, Event::Request { group, request_id: RequestId(group.0), request });
     }
     cluster.pass(200);
     assert_eq!(restart_first(&mut cluster)[0], 0);

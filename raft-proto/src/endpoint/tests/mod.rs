@@ -1,6 +1,5 @@
-//! Whole drivers in one process. The tests play the host, the disks and the network, and set the time.
+//! Whole endpoints in one process. The tests play the host, the disks and the network, and set the time.
 
-mod attempts;
 mod digests;
 mod disk;
 mod elections;
@@ -12,6 +11,7 @@ mod membership;
 mod payloads;
 mod peers;
 mod rest;
+mod retries;
 mod wall_time;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,8 +20,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    ConnectionId, Consistency, Driver, Effect, Event, Frame, Me, MemberArgument, Notice, Outcome, Report, Request,
-    Role, Settings, StartHow, Ticket, core_messages,
+    ConnectionId, Consistency, Effect, Endpoint, Event, Frame, Me, MemberArgument, Notice, Outcome, Report, Request,
+    RequestId, Role, Settings, StartHow, raft_messages,
 };
 use crate::apply::{Applier, Outcome as RequestOutcome, Results, Sessions, Stop};
 use crate::memory_disk::Disk;
@@ -45,7 +45,7 @@ enum End {
 
 /// One server, and what its host has seen.
 struct Server {
-    driver: Driver,
+    endpoint: Endpoint,
     /// The commands that it applied.
     applied: Vec<Entry>,
     /// The kinds of the entries in each batch that it was given.
@@ -54,11 +54,11 @@ struct Server {
     notices: Vec<Notice>,
     /// The addresses that it dialled.
     dialled: Vec<String>,
-    /// How its requests ended, by ticket.
+    /// How its requests ended, by request id.
     ends: BTreeMap<u64, End>,
     next_accepted: u64,
     /// What decides about the committed entries of each group.
-    appliers: BTreeMap<GroupId, Applier<Ticket>>,
+    appliers: BTreeMap<GroupId, Applier<RequestId>>,
 }
 
 /// One connection: first the server that dialled, then the one that accepted, each with its own id for the connection.
@@ -67,7 +67,7 @@ struct Stream {
     ends: [(u64, ConnectionId); 2],
 }
 
-/// The messages of cores in one frame.
+/// The messages of Raft instances in one frame.
 struct Said {
     from: u64,
     to: u64,
@@ -84,7 +84,7 @@ struct Cluster {
     names: BTreeMap<String, u64>,
     /// How many groups each server has. Their ids begin at [`GROUP`].
     groups: u64,
-    /// The messages that cores have sent, by frames.
+    /// The messages that Raft instances have sent, by frames.
     said: Vec<Said>,
     /// How many snapshots of each group have begun, at all servers.
     snapshots: BTreeMap<GroupId, usize>,
@@ -179,8 +179,8 @@ impl Cluster {
         let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
         let seed = [id as u8 + (16 * self.last_tag % 240) as u8; 32];
         let files = self.files.get_mut(&id).expect("a directory");
-        let driver = Driver::open(self.settings[&id].clone(), me, files, seed).expect("a directory");
-        self.servers.insert(id, Server::new(driver));
+        let endpoint = Endpoint::open(self.settings[&id].clone(), me, files, seed).expect("a directory");
+        self.servers.insert(id, Server::new(endpoint));
         let members = self.files.keys().map(|&id| MemberArgument::new(ServerId(id), format!("host:{id}")));
         let how = StartHow::Bootstrap { members: members.collect(), settings: GroupSettings::default() };
         for group in self.group_ids() {
@@ -200,32 +200,32 @@ impl Cluster {
         others.into_iter().for_each(|other| self.break_streams(id, other));
     }
 
-    fn driver(&mut self, id: u64) -> &mut Driver {
-        &mut self.servers.get_mut(&id).expect("a server").driver
+    fn endpoint(&mut self, id: u64) -> &mut Endpoint {
+        &mut self.servers.get_mut(&id).expect("a server").endpoint
     }
 
     fn handle(&mut self, id: u64, event: Event) {
         let now = self.now;
-        self.driver(id).handle(now, event);
+        self.endpoint(id).handle(now, event);
     }
 
-    /// Ends the turn of a server, and carries out its effects. A server that has nothing to do must not ask for another
-    /// turn at once: its loop would never sleep.
-    fn end_turn(&mut self, id: u64) {
+    /// Ends the iteration of a server, and carries out its effects. A server that has nothing to do must not ask for another
+    /// iteration at once: its loop would never sleep.
+    fn end_iteration(&mut self, id: u64) {
         let now = self.now;
         let Some(server) = self.servers.get_mut(&id) else { return };
-        server.driver.flush(now);
-        let mut idle_turns = 0;
-        while idle_turns < 10 {
-            let effects = self.driver(id).take_effects();
-            if effects.is_empty() && self.driver(id).deadline() > now {
+        server.endpoint.flush(now);
+        let mut idle_iterations = 0;
+        while idle_iterations < 10 {
+            let effects = self.endpoint(id).take_effects();
+            if effects.is_empty() && self.endpoint(id).deadline() > now {
                 return;
             }
-            idle_turns = if effects.is_empty() { idle_turns + 1 } else { 0 };
+            idle_iterations = if effects.is_empty() { idle_iterations + 1 } else { 0 };
             effects.into_iter().for_each(|effect| self.carry_out(id, effect));
-            self.driver(id).flush(now);
+            self.endpoint(id).flush(now);
         }
-        panic!("server {id} asks for turns without end");
+        panic!("server {id} asks for iterations without end");
     }
 
     fn carry_out(&mut self, id: u64, effect: Effect) {
@@ -259,11 +259,11 @@ impl Cluster {
             }
             Effect::Send { connection, frame } => self.send(id, connection, &frame),
             Effect::Close { connection } => self.end_stream(id, connection),
-            Effect::Apply { group, entries, tickets } => self.apply(id, group, entries, tickets),
-            Effect::Complete { tickets, outcome, .. } => {
-                tickets.into_iter().for_each(|ticket| server.end(ticket, End::Ended(outcome.clone())));
+            Effect::Apply { group, entries, request_ids } => self.apply(id, group, entries, request_ids),
+            Effect::Complete { request_ids, outcome, .. } => {
+                request_ids.into_iter().for_each(|request_id| server.end(request_id, End::Ended(outcome.clone())));
             }
-            Effect::ReadReady { ticket, after, .. } => server.end(ticket, End::Read(after)),
+            Effect::ReadReady { request_id, after, .. } => server.end(request_id, End::Read(after)),
             Effect::Started { result, .. } => result.expect("the group starts"),
             Effect::BeginSnapshot { group, .. } => *self.snapshots.entry(group).or_default() += 1,
             Effect::SnapshotMore { group } if self.state_file.is_some() => self.give_file(id, group),
@@ -290,13 +290,13 @@ impl Cluster {
     }
 
     /// Plays the host: applies a batch, whose commands have no results, and reports that. Answers a digest request.
-    fn apply(&mut self, id: u64, group: GroupId, entries: Vec<Entry>, tickets: Vec<(u32, Ticket)>) {
+    fn apply(&mut self, id: u64, group: GroupId, entries: Vec<Entry>, request_ids: Vec<(u32, RequestId)>) {
         let server = self.servers.get_mut(&id).expect("a server");
         server.batches.push(entries.iter().map(|entry| entry.kind).collect());
         server.applied.extend(entries.iter().filter(|entry| entry.kind == EntryKind::Commands).cloned());
         let applier = server.appliers.entry(group).or_insert_with(|| Applier::new(ServerId(id), 0));
         let mut results = Results::new(0);
-        let batch = applier.committed(entries, tickets);
+        let batch = applier.committed(entries, request_ids);
         batch.begin(&mut results);
         let mut applied = applier.applied(batch, &results, None);
         let mut reports = vec![Report::Applied(applier.reached(), applier.clock())];
@@ -307,12 +307,12 @@ impl Cluster {
             reports.push(Report::Digested { index: request.index, digest: Ok(digest) });
         }
         let mut ends = Vec::new();
-        applied.end_requests(&mut results, |ticket, requests| {
+        applied.end_requests(&mut results, |request_id, requests| {
             assert_eq!(requests.of(0, 0).outcome, RequestOutcome::Applied);
             let entry = requests.entry();
-            ends.push((ticket, End::Applied(entry.index, Bytes::copy_from_slice(command_in(entry)))));
+            ends.push((request_id, End::Applied(entry.index, Bytes::copy_from_slice(command_in(entry)))));
         });
-        ends.into_iter().for_each(|(ticket, end)| server.end(ticket, end));
+        ends.into_iter().for_each(|(request_id, end)| server.end(request_id, end));
         for report in reports {
             let report = Event::Report { group, report };
             match self.still_machine.as_mut().filter(|(of, _)| *of == id) {
@@ -355,7 +355,7 @@ impl Cluster {
         self.sent_bytes += frame.len();
         let end = self.streams.iter().find_map(|stream| stream.other_end(from, connection));
         if let Some((to, at)) = end {
-            self.said.push(Said { from, to, messages: core_messages(frame) });
+            self.said.push(Said { from, to, messages: raft_messages(frame) });
             self.wire.push_back((from, to, at, frame.to_bytes()));
         } else {
             self.to_tests.push((from, connection, Some(frame.to_bytes())));
@@ -426,9 +426,9 @@ impl Cluster {
         while self.deliver_one() {}
     }
 
-    /// Ends the turns of all servers, and delivers the next frame. False if only held ones are left.
+    /// Ends the iterations of all servers, and delivers the next frame. False if only held ones are left.
     fn deliver_one(&mut self) -> bool {
-        self.servers.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.end_turn(id));
+        self.servers.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.end_iteration(id));
         let free = self.wire.iter().position(|(from, to, ..)| !self.held.contains(&(*from, *to)));
         let Some((_, to, connection, bytes)) = free.and_then(|at| self.wire.remove(at)) else { return false };
         if self.servers.contains_key(&to) {
@@ -452,10 +452,10 @@ impl Cluster {
     }
 
     fn leader_of(&self, group: GroupId) -> Option<u64> {
-        let observed = |server: &Server| server.driver.observe(group);
+        let observed = |server: &Server| server.endpoint.observe(group);
         let leads = |server: &&Server| observed(server).is_some_and(|it| it.role == Role::Leader);
         let leader = self.servers.values().filter(leads).max_by_key(|server| observed(server).map(|it| it.term))?;
-        Some(leader.driver.shared.server.me.id.0)
+        Some(leader.endpoint.shared.server.me.id.0)
     }
 
     /// Waits until each group has a leader that all others follow. Returns the leader of [`GROUP`].
@@ -464,7 +464,7 @@ impl Cluster {
             self.pass(10);
             let is_led = |group| {
                 let Some(leader) = self.leader_of(group).map(ServerId) else { return false };
-                let observed = self.servers.values().map(|server| server.driver.observe(group));
+                let observed = self.servers.values().map(|server| server.endpoint.observe(group));
                 observed.into_iter().all(|it| it.is_some_and(|it| it.leader == Some(leader) && it.commit > 1))
             };
             if self.group_ids().into_iter().all(is_led) {
@@ -481,7 +481,7 @@ impl Cluster {
         (leader, others.next().expect("a follower"), others.next().expect("another"))
     }
 
-    /// A host proposes these commands within one turn. Returns their tickets.
+    /// A host proposes these commands within one iteration. Returns their request ids.
     fn propose(&mut self, id: u64, commands: &[&[u8]]) -> Vec<u64> {
         self.propose_in(GROUP, id, commands)
     }
@@ -489,7 +489,8 @@ impl Cluster {
     fn propose_in(&mut self, group: GroupId, id: u64, commands: &[&[u8]]) -> Vec<u64> {
         let tags: Vec<u64> = commands.iter().zip(self.last_tag + 1..).map(|(_, tag)| tag).collect();
         self.last_tag += commands.len() as u64;
-        let entries = tags.iter().zip(commands).map(|(&tag, command)| (Ticket(tag), NewEntry::command(None, command)));
+        let entries =
+            tags.iter().zip(commands).map(|(&tag, command)| (RequestId(tag), NewEntry::command(None, command)));
         self.handle(id, Event::Propose { group, entries: entries.collect(), deadline: None });
         tags
     }
@@ -500,12 +501,12 @@ impl Cluster {
 
     fn read(&mut self, id: u64) -> u64 {
         self.last_tag += 1;
-        let ticket = Ticket(self.last_tag);
+        let request_id = RequestId(self.last_tag);
         self.handle(
             id,
             Event::Request {
                 group: GROUP,
-                ticket,
+                request_id,
                 request: Request::Read { consistency: Consistency::Linearizable, deadline: None },
             },
         );
@@ -529,9 +530,9 @@ fn command_in(entry: &Entry) -> &[u8] {
 }
 
 impl Server {
-    fn new(driver: Driver) -> Self {
+    fn new(endpoint: Endpoint) -> Self {
         Self {
-            driver,
+            endpoint,
             applied: Vec::new(),
             batches: Vec::new(),
             notices: Vec::new(),
@@ -542,9 +543,9 @@ impl Server {
         }
     }
 
-    fn end(&mut self, ticket: Ticket, end: End) {
-        let before = self.ends.insert(ticket.0, end);
-        assert_eq!(before, None, "request {} ends once", ticket.0);
+    fn end(&mut self, request_id: RequestId, end: End) {
+        let before = self.ends.insert(request_id.0, end);
+        assert_eq!(before, None, "request {} ends once", request_id.0);
     }
 }
 

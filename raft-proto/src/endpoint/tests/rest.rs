@@ -15,12 +15,12 @@ fn at_rest() -> Cluster {
 
 /// The groups that do not rest at every server.
 fn awake(cluster: &Cluster) -> Vec<GroupId> {
-    let is_awake = |group: &GroupId| cluster.servers.values().any(|server| !server.driver.observe_rest(*group));
+    let is_awake = |group: &GroupId| cluster.servers.values().any(|server| !server.endpoint.observe_rest(*group));
     cluster.group_ids().into_iter().filter(is_awake).collect()
 }
 
 fn status(cluster: &Cluster, id: u64) -> crate::endpoint::GroupStatus {
-    cluster.servers[&id].driver.group_status(GROUP).expect("it is started")
+    cluster.servers[&id].endpoint.group_status(GROUP).expect("it is started")
 }
 
 fn stop(cluster: &mut Cluster, id: u64) {
@@ -33,12 +33,12 @@ fn groups_at_rest_cost_no_message_and_no_look() {
     let mut cluster = at_rest();
     let (_, follower, _) = cluster.roles();
     let (published, mut changed) = (status(&cluster, follower), Vec::new());
-    (1..=3).for_each(|id| cluster.driver(id).take_changed(&mut changed));
+    (1..=3).for_each(|id| cluster.endpoint(id).take_changed(&mut changed));
     cluster.pass(5_000);
     assert!(cluster.said.iter().all(|said| said.messages.is_empty()));
     assert_eq!(cluster.said.len(), 6 * 50, "each server sends each peer one heartbeat in an interval");
     for id in 1..=3 {
-        cluster.driver(id).take_changed(&mut changed);
+        cluster.endpoint(id).take_changed(&mut changed);
         assert_eq!(changed, []);
     }
     assert!(published.contact.silence_ms(cluster.now) <= 100, "the status shows that the leader is heard");
@@ -68,7 +68,7 @@ fn a_read_at_rest_needs_a_round_and_keeps_the_leader_awake() {
     let tag = cluster.read(leader);
     cluster.pass(100);
     assert_eq!(cluster.end_of(leader, tag), None);
-    assert!(!cluster.driver(leader).observe_rest(GROUP), "the round may be lost");
+    assert!(!cluster.endpoint(leader).observe_rest(GROUP), "the round may be lost");
     cluster.held.clear();
     cluster.settle();
     assert!(matches!(cluster.end_of(leader, tag), Some(End::Read(_))));
@@ -144,7 +144,7 @@ fn a_leader_stays_awake_for_a_member_that_lacks_entries() {
     cluster.slow_log = Some((follower, Vec::new()));
     cluster.propose_one(leader, b"x");
     cluster.pass(900);
-    assert!(!cluster.driver(leader).observe_rest(GROUP));
+    assert!(!cluster.endpoint(leader).observe_rest(GROUP));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn a_group_that_wakes_reads_the_clocks_and_rests_again() {
     let mut cluster = at_rest();
     let (leader, ..) = cluster.roles();
     let (before, now) = (status(&cluster, leader).commit, cluster.now);
-    (1..=3).for_each(|id| cluster.driver(id).set_wall_clock(now, crate::types::WallTime(1 << 60)));
+    (1..=3).for_each(|id| cluster.endpoint(id).set_wall_clock(now, crate::types::WallTime(1 << 60)));
     cluster.pass(1_000);
     assert_eq!((awake(&cluster), status(&cluster, leader).commit), (vec![], before));
     cluster.propose_one(leader, b"wakes it");
@@ -177,7 +177,7 @@ fn a_group_that_wakes_reads_the_clocks_and_rests_again() {
 fn set_day(cluster: &mut Cluster, day: u64) {
     let now = cluster.now;
     let time = crate::types::WallTime(now.0) + Duration::from_secs((22_000 + day) * 24 * 3600);
-    (1..=3).for_each(|id| cluster.driver(id).set_wall_clock(now, time));
+    (1..=3).for_each(|id| cluster.endpoint(id).set_wall_clock(now, time));
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn a_leader_whose_clock_is_behind_costs_no_entry_at_each_wake() {
     let (leader, follower, _) = cluster.roles();
     let (now, slow) = (cluster.now, crate::types::WallTime(cluster.now.0) + Duration::from_secs(22_000 * 24 * 3600));
     set_day(&mut cluster, 1);
-    cluster.driver(leader).set_wall_clock(now, slow);
+    cluster.endpoint(leader).set_wall_clock(now, slow);
     for _ in 0..100 {
         cluster.read(leader);
         cluster.pass(5);

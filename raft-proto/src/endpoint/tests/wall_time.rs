@@ -8,7 +8,7 @@ impl Cluster {
     fn command_on_day(&mut self, day: u64) {
         let now = self.now;
         let time = WallTime(now.0) + Duration::from_secs((22_000 + day) * 24 * 3600);
-        (1..=3).for_each(|id| self.driver(id).set_wall_clock(now, time));
+        (1..=3).for_each(|id| self.endpoint(id).set_wall_clock(now, time));
         self.pass(500);
         self.propose_one(self.roles().0, b"x");
         self.pass(500);
@@ -23,7 +23,7 @@ impl Cluster {
             }
             _ => None,
         });
-        (warnings.collect(), server.driver.group_status(GROUP).expect("a group").wall_time_fault)
+        (warnings.collect(), server.endpoint.group_status(GROUP).expect("a group").wall_time_fault)
     }
 }
 
@@ -43,7 +43,7 @@ fn a_wrong_wall_time_is_reported_until_it_is_reset() {
     assert!(matches!(cluster.said_of_time(follower), (warnings, Some(_)) if warnings.is_empty()), "one is enough");
 
     let request = Request::ChangeMembers { changes: vec![MemberChange::ResetWallTime], give_up_after: Duration::MAX };
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(1_000), request });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(1_000), request });
     cluster.pass(500);
     assert!(matches!(cluster.end_of(leader, 1_000), Some(End::Ended(Outcome::MembersChanged { .. }))));
     assert_eq!(cluster.said_of_time(follower), (vec![], None));

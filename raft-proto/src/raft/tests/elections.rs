@@ -16,8 +16,8 @@ fn sent_votes(node: &mut Node) -> Vec<(ServerId, bool)> {
     });
     let votes = votes.collect();
     for effect in effects {
-        if let Effect::Persist { mark, record } = effect {
-            node.disk.push_back((mark, record));
+        if let Effect::Persist { write_id, record } = effect {
+            node.disk.push_back((write_id, record));
         }
     }
     votes
@@ -366,10 +366,10 @@ fn a_reconnected_peer_is_asked_only_for_a_missing_vote() {
     }
     raft.receive(now, ServerId(3), Message::PreVoteReply { term: 0, campaign_term: 1, granted: true });
     assert_eq!(raft.role(), RoleName::Candidate);
-    let marks: Vec<_> = (raft.take_effects().into_iter())
-        .filter_map(|effect| if let Effect::Persist { mark, .. } = effect { Some(mark) } else { None })
+    let write_ids: Vec<_> = (raft.take_effects().into_iter())
+        .filter_map(|effect| if let Effect::Persist { write_id, .. } = effect { Some(write_id) } else { None })
         .collect();
-    raft.persisted(now, *marks.last().expect("its own vote"));
+    raft.persisted(now, *write_ids.last().expect("its own vote"));
     sent(&mut raft);
     raft.receive(now, ServerId(2), Message::VoteReply { term: 1, granted: true, clock: WallTime::UNKNOWN });
     for (peer, is_asked) in [(2, false), (3, true)] {

@@ -206,7 +206,7 @@ fn a_lease_longer_than_the_election_timeout_is_refused() {
 /// Reads cause thousands of rounds, and an answer takes longer than 64 of them.
 #[test]
 fn a_lease_is_renewed_under_many_reads() {
-    for (turns_per_ms, one_way_ms) in [(2_u64, 5_u64), (10, 5)] {
+    for (iterations_per_ms, one_way_ms) in [(2_u64, 5_u64), (10, 5)] {
         let mut cluster = Cluster::new(3);
         cluster.elect(1);
         cluster.propose(1, b"first");
@@ -216,14 +216,14 @@ fn a_lease_is_renewed_under_many_reads() {
         cluster.raft(1).change_members(now, &change, &BTreeMap::new(), Duration::from_secs(1)).expect("a valid change");
         cluster.pass(300);
         let mut in_flight: VecDeque<(Time, (u64, u64, Message))> = VecDeque::new();
-        for read in 0..1_000 * turns_per_ms {
-            cluster.now = cluster.now + Duration::from_micros(1_000 / turns_per_ms);
+        for read in 0..1_000 * iterations_per_ms {
+            cluster.now = cluster.now + Duration::from_micros(1_000 / iterations_per_ms);
             let now = cluster.now;
             if cluster.raft(1).read_by_lease(now).is_none() {
                 cluster.raft(1).read(read).expect("it leads");
             }
             // Other reads arrive only in the first 300 ms.
-            if read < 300 * turns_per_ms {
+            if read < 300 * iterations_per_ms {
                 cluster.raft(1).read(1_000_000 + read).expect("it leads");
             }
             for id in 1..=3 {
@@ -240,6 +240,9 @@ fn a_lease_is_renewed_under_many_reads() {
             }
         }
         let now = cluster.now;
-        assert!(cluster.raft(1).read_by_lease(now).is_some(), "{turns_per_ms} turns a ms, {one_way_ms} ms one way");
+        assert!(
+            cluster.raft(1).read_by_lease(now).is_some(),
+            "{iterations_per_ms} iterations a ms, {one_way_ms} ms one way"
+        );
     }
 }

@@ -90,11 +90,11 @@ fn log_time_stands_still_at_its_end() {
     );
     let now = raft.deadline() + Duration::from_secs(5);
     raft.tick(now);
-    while let Some(mark) = raft.take_effects().into_iter().rev().find_map(|effect| match effect {
-        Effect::Persist { mark, .. } => Some(mark),
+    while let Some(write_id) = raft.take_effects().into_iter().rev().find_map(|effect| match effect {
+        Effect::Persist { write_id, .. } => Some(write_id),
         _ => None,
     }) {
-        raft.persisted(now, mark);
+        raft.persisted(now, write_id);
     }
     raft.propose(now + Duration::from_secs(5), vec![proposal(b"command")]).expect("it leads");
     assert_eq!(raft.last_log_time(), LogTime::LAST);

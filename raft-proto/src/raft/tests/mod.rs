@@ -1,4 +1,4 @@
-//! The rules of Raft, each as a short story about one core or a few of them. The test moves the clock and the disks.
+//! The rules of Raft, each as a short story about one Raft instance or a few of them. The test moves the clock and the disks.
 
 mod elections;
 mod exhaustive;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Effect, Mark, Options, Persist, Raft, Restored, RoleName};
+use super::{Effect, Options, Persist, Raft, Restored, RoleName, WriteId};
 use crate::types::{
     Configuration, Entry, EntryKind, GroupSettings, HardState, Identity, Index, LogTime, Member, MemberRole, Message,
     NewEntry, Position, ServerId, SnapshotMeta, Term, Time,
@@ -45,7 +45,7 @@ pub(super) fn configuration(ids: impl IntoIterator<Item = u64>) -> Configuration
     }
 }
 
-/// The core does not look into an entry, and these take no revision.
+/// Raft does not look into an entry, and these take no revision.
 fn proposal(payload: &[u8]) -> NewEntry {
     NewEntry::of_engine(EntryKind::Commands, Bytes::copy_from_slice(payload))
 }
@@ -79,11 +79,11 @@ fn restored(voters: u64, term: Term, terms: &[Term]) -> Restored {
     }
 }
 
-/// One server: its core, its disk, and what its host received.
+/// One server: its Raft instance, its disk, and what its host received.
 struct Node {
     raft: Raft,
     /// Records that are not durable yet.
-    disk: VecDeque<(Mark, Persist)>,
+    disk: VecDeque<(WriteId, Persist)>,
     /// While this is set, the disk completes nothing.
     is_disk_stuck: bool,
     /// What is durable: term and vote, and the log.
@@ -155,7 +155,7 @@ impl Cluster {
         loop {
             for effect in node.raft.take_effects() {
                 match effect {
-                    Effect::Persist { mark, record } => node.disk.push_back((mark, record)),
+                    Effect::Persist { write_id, record } => node.disk.push_back((write_id, record)),
                     Effect::Send { to, message } => self.wire.push_back((id, to.0, message)),
                     Effect::ReadReady { id, index } => node.reads.push((id, Some(index))),
                     Effect::ReadFailed { id } => node.reads.push((id, None)),
@@ -255,14 +255,14 @@ impl Node {
 
     /// Makes the oldest record durable.
     fn complete_write(&mut self, now: Time) -> bool {
-        let Some((mark, record)) = self.disk.pop_front() else { return false };
+        let Some((write_id, record)) = self.disk.pop_front() else { return false };
         match record {
             Persist::HardState(state) => self.hard_state = state,
             Persist::Entries(entries) => self.log.extend(entries),
             Persist::Truncate { from } => self.log.retain(|entry| entry.index < from),
             Persist::Snapshot(_) => self.log.clear(),
         }
-        self.raft.persisted(now, mark);
+        self.raft.persisted(now, write_id);
         true
     }
 }

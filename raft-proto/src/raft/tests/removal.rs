@@ -186,7 +186,7 @@ fn a_learner_that_misses_its_removal_is_told_once() {
 }
 
 #[test]
-fn a_stranger_removes_no_server() {
+fn an_unknown_peer_removes_no_server() {
     let mut cluster = led_by_1(3);
     cluster.isolate(3);
     for _ in 0..2_000 {

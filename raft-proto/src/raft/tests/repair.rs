@@ -94,7 +94,7 @@ fn a_snapshot_for_a_repair_keeps_the_entries_behind_it() {
     assert_eq!([offer(&mut raft, 2), offer(&mut raft, 4)], [Stale, Wanted]);
     assert!(raft.install_snapshot(Time(0), ServerId(2), 1, FOR_REPAIR, meta(4, 1)));
     assert_eq!((raft.last().index, raft.commit_index(), raft.blocked_at(), raft.leader()), (6, 5, None, None));
-    let [Effect::Persist { mark, record: Persist::Snapshot(_) }] = raft.take_effects()[..] else { panic!() };
-    raft.persisted(Time(0), mark);
+    let [Effect::Persist { write_id, record: Persist::Snapshot(_) }] = raft.take_effects()[..] else { panic!() };
+    raft.persisted(Time(0), write_id);
     assert_eq!(raft.take_effects(), [Effect::Restore(meta(4, 1))]);
 }

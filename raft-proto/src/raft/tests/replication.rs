@@ -19,7 +19,7 @@ fn answers(node: &mut Node) -> Vec<AppendOutcome> {
     for effect in node.raft.take_effects() {
         match effect {
             Effect::Send { message: Message::AppendReply { outcome, .. }, .. } => outcomes.push(outcome),
-            Effect::Persist { mark, record } => node.disk.push_back((mark, record)),
+            Effect::Persist { write_id, record } => node.disk.push_back((write_id, record)),
             _ => {}
         }
     }

@@ -26,7 +26,7 @@ fn run_disk(node: &mut Node) -> Vec<Effect> {
     loop {
         for effect in node.raft.take_effects() {
             match effect {
-                Effect::Persist { mark, record } => node.disk.push_back((mark, record)),
+                Effect::Persist { write_id, record } => node.disk.push_back((write_id, record)),
                 other => seen.push(other),
             }
         }

@@ -114,7 +114,7 @@ fn a_transfer_to_a_server_that_does_not_take_over_ends_soon() {
     assert_eq!(cluster.leader(), Some(2));
 }
 
-/// Makes the disk of a server stuck, and says so to its core.
+/// Makes the disk of a server stuck, and says so to its Raft instance.
 fn stick_disk(cluster: &mut Cluster, id: u64) {
     cluster.nodes.get_mut(&id).expect("a server").is_disk_stuck = true;
     let now = cluster.now;

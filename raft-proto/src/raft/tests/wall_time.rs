@@ -99,7 +99,7 @@ fn a_wall_time_that_is_ahead_runs_at_half_speed() {
     assert_eq!(cluster.error_at(2), 0);
 }
 
-/// Log time stands still while all servers are stopped. To the core, that is a step of all wall clocks.
+/// Log time stands still while all servers are stopped. To Raft, that is a step of all wall clocks.
 #[test]
 fn the_first_command_after_a_long_stop_has_the_time_of_day() {
     let mut cluster = Cluster::with_clocks(&[0, 0, 0]);
@@ -188,7 +188,7 @@ fn the_first_command_after_a_full_disk_has_the_time_of_day() {
     cluster.raft(1).note_room(false);
     cluster.set_clock(1, HOUR);
     cluster.pass(200);
-    // Commands that have waited come before the core is told of the room.
+    // Commands that have waited come before Raft is told of the room.
     assert_eq!(cluster.error_at(1), HOUR);
 }
 

@@ -8,13 +8,13 @@
 //! them and has no displaced bytes. So a lost block leaves one of the two (`recovery/salvage.rs`).
 //!
 //! The header has a CRC of itself and one of the rows and the control area. A row has the CRC of its payload. On the
-//! disk, every sector ends in a mark, which displaces the bytes there ([`super::marks`]). docs/disk-format.md has every
+//! disk, every sector ends in a stamp, which displaces the bytes there ([`super::stamps`]). docs/disk-format.md has every
 //! field.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::marks::{self, DISPLACED_AT, DISPLACED_BYTES, MARK_BYTES, Mark, SECTOR_BYTES};
 use super::segment::{BLOCK_BYTES, SegmentId, VERSION};
+use super::stamps::{self, DISPLACED_AT, DISPLACED_BYTES, SECTOR_BYTES, STAMP_BYTES, Stamp};
 use crate::types::{Entry, EntryKind, GroupId, Index, LogContent, LogData, LogTime, Revision, Term};
 
 /// The length of a batch's header in bytes. The displaced bytes follow it.
@@ -31,8 +31,8 @@ const MAGIC: [u8; 8] = *b"raftbtch";
 /// The length of the header in a copy of tables, in bytes. It lacks the magic, so a copy is never taken for a batch.
 const COPIED_HEADER_BYTES: usize = HEADER_BYTES - MAGIC.len();
 
-/// How many bytes of the copy a sector holds: those before its mark.
-const COPIED_SECTOR_BYTES: usize = SECTOR_BYTES - MARK_BYTES;
+/// How many bytes of the copy a sector holds: those before its stamp.
+const COPIED_SECTOR_BYTES: usize = SECTOR_BYTES - STAMP_BYTES;
 
 /// The length of the shortest batch in bytes: one block for the tables, and one for their copy.
 pub(crate) const LEAST_BYTES: u64 = batch_bytes(0, 0);
@@ -127,7 +127,7 @@ pub(crate) fn rows_at(total_bytes: u64) -> usize {
 pub(crate) struct Tables(Vec<u8>);
 
 impl Tables {
-    /// Puts the tables into their places in a batch without marks. Returns where they end.
+    /// Puts the tables into their places in a batch without stamps. Returns where they end.
     pub(crate) fn put(&self, batch: &mut [u8]) -> usize {
         let (header, records) = self.0.split_at(HEADER_BYTES);
         let rows_at = rows_at(batch.len() as u64);
@@ -138,14 +138,14 @@ impl Tables {
 
     /// Puts their copy into a batch.
     pub(crate) fn put_copy(&self, batch: &mut [u8]) {
-        for (at, part) in self.copy_places(batch.len()) {
+        for (at, part) in self.copy_locations(batch.len()) {
             batch[at..][..part.len()].copy_from_slice(part);
         }
     }
 
     /// The parts of the copy, with their offsets in a batch of this length. The copy begins in the last sector and continues
     /// in the ones before it, so that it can be found without its length.
-    fn copy_places(&self, total_bytes: usize) -> impl Iterator<Item = (usize, &[u8])> {
+    fn copy_locations(&self, total_bytes: usize) -> impl Iterator<Item = (usize, &[u8])> {
         (0..total_bytes).step_by(SECTOR_BYTES).rev().zip(self.0[MAGIC.len()..].chunks(COPIED_SECTOR_BYTES))
     }
 
@@ -160,7 +160,7 @@ impl Tables {
 /// A batch in parts. Its bytes are put together when it is written.
 #[derive(Debug)]
 pub(crate) struct BatchDraft {
-    mark: Mark,
+    stamp: Stamp,
     tables: Tables,
     payloads: Vec<Bytes>,
     /// The length of the batch in bytes, including its padding.
@@ -208,7 +208,7 @@ impl BatchDraft {
         header[12..16].copy_from_slice(&crc.to_le_bytes());
 
         Self {
-            mark: Mark::new(head.segment, head.sequence),
+            stamp: Stamp::new(head.segment, head.sequence),
             total_bytes: batch_bytes(tables.len() - HEADER_BYTES, payload_bytes),
             tables: Tables(tables),
             payloads,
@@ -243,7 +243,7 @@ impl LogContent for BatchDraft {
         rest.fill(0);
         self.tables.put_copy(batch);
         // This fills the room of the displaced bytes, too.
-        self.mark.put(batch);
+        self.stamp.put(batch);
     }
 }
 
@@ -338,7 +338,7 @@ pub(crate) struct Batch {
     bytes: Bytes,
 }
 
-/// Reads the batch at the start of `bytes`. Does not verify its payloads. Removes the marks, in a copy if anything else
+/// Reads the batch at the start of `bytes`. Does not verify its payloads. Removes the stamps, in a copy if anything else
 /// refers to the same memory.
 pub(crate) fn parse(bytes: Bytes, segment: SegmentId) -> Result<Batch, Fault> {
     parse_in_place(BytesMut::from(bytes), segment)
@@ -351,7 +351,7 @@ pub(crate) fn parse_in_place(mut bytes: BytesMut, segment: SegmentId) -> Result<
         return Err(Fault::Header("the batch is longer than the bytes that are left"));
     }
     bytes.truncate(total_bytes as usize);
-    marks::remove(&mut bytes);
+    stamps::remove(&mut bytes);
     let rows_at = rows_at(total_bytes);
     let control_at = rows_at + rows * ROW_BYTES;
     let control_end = control_at + control_bytes;
@@ -391,7 +391,7 @@ impl Batch {
     /// Whether the copy of its tables is intact.
     pub(crate) fn has_copy(&self) -> bool {
         let tables = self.tables();
-        tables.copy_places(self.bytes.len()).all(|(at, part)| self.bytes[at..].starts_with(part))
+        tables.copy_locations(self.bytes.len()).all(|(at, part)| self.bytes[at..].starts_with(part))
     }
 
     /// The payload at this range.

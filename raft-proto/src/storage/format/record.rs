@@ -1,4 +1,4 @@
-//! Records: what the driver appends ([`Record`]), and how the log stores it ([`Control`], [`StoredEntry`]).
+//! Records: what the endpoint appends ([`Record`]), and how the log stores it ([`Control`], [`StoredEntry`]).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -53,7 +53,7 @@ pub(crate) struct GroupState {
     pub(crate) longest_lease: u64,
 }
 
-/// How a control record changed the log of its group. The places of entries must follow ([`crate::storage::read::places`]).
+/// How a control record changed the log of its group. The locations of entries must follow ([`crate::storage::read::locations`]).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LogChange {
     /// Not at all.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::places::{Place, Run};
+use super::locations::{Location, Run};
 use crate::storage::format::batch::{self, Batch};
 use crate::storage::format::names::segment_name;
 use crate::storage::format::segment::SegmentId;
@@ -49,7 +49,7 @@ struct Read {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadPurpose {
-    /// The driver wants the entries.
+    /// The endpoint wants the entries.
     Entries { token: ReadToken, max_bytes: usize },
     /// The entries are to be moved.
     Move,
@@ -61,9 +61,9 @@ pub(crate) enum ReadPurpose {
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     /// The intact entries, ascending.
-    pub(crate) entries: Vec<(Entry, Place)>,
+    pub(crate) entries: Vec<(Entry, Location)>,
     /// The others, ascending. Each comes with what its batch holds of it, unless its row cannot be read.
-    pub(crate) damaged: Vec<(Index, Place, Option<Entry>)>,
+    pub(crate) damaged: Vec<(Index, Location, Option<Entry>)>,
 }
 
 /// Neighbouring batches of one segment, which are read at once.
@@ -80,8 +80,8 @@ pub(crate) struct Piece {
 pub(crate) fn pieces(runs: impl IntoIterator<Item = Run>) -> Vec<Piece> {
     let mut pieces: Vec<Piece> = Vec::new();
     for run in runs {
-        let (offset, length) = (run.place.offset(), run.place.batch_bytes());
-        if let Some(piece) = pieces.last_mut().filter(|piece| piece.segment == run.place.segment) {
+        let (offset, length) = (run.location.offset(), run.location.batch_bytes());
+        if let Some(piece) = pieces.last_mut().filter(|piece| piece.segment == run.location.segment) {
             let end = piece.offset + piece.length as u64;
             if offset >= piece.offset && offset + length as u64 <= end {
                 piece.runs.push(run);
@@ -93,7 +93,7 @@ pub(crate) fn pieces(runs: impl IntoIterator<Item = Run>) -> Vec<Piece> {
                 continue;
             }
         }
-        pieces.push(Piece { segment: run.place.segment, offset, length, runs: vec![run], data: None });
+        pieces.push(Piece { segment: run.location.segment, offset, length, runs: vec![run], data: None });
     }
     pieces
 }
@@ -105,9 +105,9 @@ impl Piece {
         // The runs of one batch follow each other, so a batch is parsed once.
         let mut last: Option<(u64, Option<Batch>)> = None;
         for run in &self.runs {
-            let offset = run.place.offset();
+            let offset = run.location.offset();
             let start = (offset - self.offset) as usize;
-            let end = start + run.place.batch_bytes();
+            let end = start + run.location.batch_bytes();
             let (_, batch) = match last.take_if(|(at, _)| *at == offset) {
                 Some(read) => last.insert(read),
                 None if data.len() < end => last.insert((offset, None)),
@@ -118,15 +118,15 @@ impl Piece {
                     last.insert((offset, batch::parse(bytes, id).ok()))
                 }
             };
-            let mut rows = batch.as_ref().map(|batch| (batch, batch.entries().skip(run.place.row as usize)));
+            let mut rows = batch.as_ref().map(|batch| (batch, batch.entries().skip(run.location.row as usize)));
             for index in run.first..=run.last() {
                 let entry = rows.as_mut().and_then(|(batch, rows)| {
                     let (row, range) = rows.next().filter(|(row, _)| (row.group, row.index) == (group, index))?;
                     Some(row.entry(batch.payload(range)))
                 });
                 match entry {
-                    Some(entry) if entry.is_intact() => found.entries.push((entry, run.place_of(index))),
-                    entry => found.damaged.push((index, run.place_of(index), entry)),
+                    Some(entry) if entry.is_intact() => found.entries.push((entry, run.location_of(index))),
+                    entry => found.damaged.push((index, run.location_of(index), entry)),
                 }
             }
         }
@@ -137,7 +137,7 @@ impl Piece {
 /// Copies payloads if they keep much more memory than they need. The entries may stay in memory for long, and their
 /// payloads refer to everything that was read for them, `held_bytes`. One short entry in a batch would otherwise keep 8
 /// KiB.
-fn release_unused(held_bytes: usize, entries: &mut [(Entry, Place)]) {
+fn release_unused(held_bytes: usize, entries: &mut [(Entry, Location)]) {
     let payload_bytes: usize = entries.iter().map(|(entry, _)| entry.payload.len()).sum();
     if held_bytes <= 2 * payload_bytes {
         return;
@@ -180,7 +180,7 @@ impl Storage {
         let mut runs = Vec::new();
         if let Some(log) = readable {
             let mut bytes = 0;
-            for run in log.places.range(from, through.min(log.durable())) {
+            for run in log.locations.range(from, through.min(log.durable())) {
                 // If the limit is in the middle of a run, `within` drops the entries behind it.
                 bytes += run.bytes as usize;
                 runs.push(run);
@@ -224,7 +224,7 @@ impl Storage {
         let Some(mut read) = self.reads.under_way.remove(&number) else { return };
         let entries = self.finish_read(&mut read);
         match (read.purpose, entries) {
-            // The entries were moved, or their segment was removed. Read them at their new place.
+            // The entries were moved, or their segment was removed. Read them at their new location.
             (ReadPurpose::Entries { token, max_bytes }, None) if !read.is_stale => {
                 self.read_entries(token, read.group, read.from, read.through, max_bytes);
             }
@@ -245,24 +245,24 @@ impl Storage {
 
     /// The entries that were read. `None` if the log changed in the meantime, so that they are of no use.
     fn finish_read(&mut self, read: &mut Read) -> Option<Result<Found, ReadError>> {
-        let places = &mut self.groups.get_mut(&read.group).filter(|_| !read.is_stale)?.places;
+        let locations = &mut self.groups.get_mut(&read.group).filter(|_| !read.is_stale)?.locations;
         // If entries are no longer there, their segment may have been removed or recycled: that is no damage.
-        let is_there = |index: Index, place: Place| places.place(index) == Some(place);
+        let is_there = |index: Index, location: Location| locations.location(index) == Some(location);
         let mut found = Found::default();
         for piece in &mut read.pieces {
             let segment = self.manifest.segments.iter().find(|segment| segment.number == piece.segment)?;
             match piece.data.take()? {
                 Ok(data) => piece.entries(read.group, segment.id(), data, &mut found),
                 Err(error) => {
-                    let are_there = piece.runs.iter().all(|run| is_there(run.first, run.place));
+                    let are_there = piece.runs.iter().all(|run| is_there(run.first, run.location));
                     return are_there.then(|| Err(ReadError::Storage(error.into())));
                 }
             }
         }
-        if !found.damaged.iter().all(|&(index, place, _)| is_there(index, place)) {
+        if !found.damaged.iter().all(|&(index, location, _)| is_there(index, location)) {
             return None;
         }
-        let news = found.damaged.iter().filter(|(index, _, entry)| places.damaged.insert(*index, entry.as_ref()));
+        let news = found.damaged.iter().filter(|(index, _, entry)| locations.damaged.insert(*index, entry.as_ref()));
         if news.count() > 0 {
             self.report_damage(read.group);
         }
@@ -279,13 +279,13 @@ impl Storage {
     /// The size of the group's entries behind its latest snapshot, in bytes. An estimate of what its next snapshot
     /// frees.
     pub fn group_log_bytes(&self, group: GroupId) -> u64 {
-        self.groups.get(&group).map_or(0, |log| log.places.bytes().saturating_sub(log.kept_bytes))
+        self.groups.get(&group).map_or(0, |log| log.locations.bytes().saturating_sub(log.kept_bytes))
     }
 
     /// The size of the group's entries from `from` through `through` that were put into writes, in bytes. An estimate.
     pub fn entry_bytes(&self, group: GroupId, from: Index, through: Index) -> u64 {
         let log = self.groups.get(&group).filter(|_| from <= through);
-        log.map_or(0, |log| log.places.range(from, through).map(|run| u64::from(run.bytes)).sum())
+        log.map_or(0, |log| log.locations.range(from, through).map(|run| u64::from(run.bytes)).sum())
     }
 
     /// The size of the entries that the group's latest snapshot includes and that are still in the log, in bytes. An
@@ -296,16 +296,16 @@ impl Storage {
 
     /// The size of all groups' entries in the log, in bytes. An estimate.
     pub fn live_bytes(&self) -> u64 {
-        self.groups.values().map(|log| log.places.bytes()).sum()
+        self.groups.values().map(|log| log.locations.bytes()).sum()
     }
 
-    /// The oldest segment with live entries, unless that is the active one. The next switch removes all before it.
+    /// The oldest segment with live entries, unless that is the active one. The next rotation removes all before it.
     pub fn oldest_segment_in_use(&self) -> Option<u32> {
         let mut numbers = self.manifest.segments.iter().map(|segment| segment.number);
         numbers.find(|&number| !self.live.is_dead(number)).filter(|&number| number != self.active.id.number)
     }
 
-    /// The length of the segments that the next switch removes, in bytes. [`Storage::log_bytes`] counts them.
+    /// The length of the segments that the next rotation removes, in bytes. [`Storage::log_bytes`] counts them.
     pub fn freed_bytes(&self) -> u64 {
         let freed = self.manifest.segments.iter().take_while(|segment| self.live.is_dead(segment.number));
         freed.filter_map(|segment| segment.end).sum()
@@ -313,11 +313,11 @@ impl Storage {
 
     /// The groups with live entries in the oldest segment in use, except those whose entries are being moved. To free the
     /// segment, take a snapshot of each group and [`Storage::compact`] it, or [`Storage::relocate`] its entries. The
-    /// call looks at the places of all groups.
+    /// call looks at the locations of all groups.
     pub fn groups_in_oldest_segment(&self) -> Vec<Pinned> {
         let Some(oldest) = self.oldest_segment_in_use() else { return Vec::new() };
         let pinned = |(&group, log): (&GroupId, &GroupLog)| {
-            let mut runs = log.places.runs().filter(|run| run.place.segment == oldest);
+            let mut runs = log.locations.runs().filter(|run| run.location.segment == oldest);
             let first = *runs.next()?;
             let mut pinned = Pinned { group, first: first.first, last: first.last(), bytes: u64::from(first.bytes) };
             for run in runs {
@@ -342,10 +342,10 @@ impl Storage {
         if self.reads.moving.contains_key(&group) {
             return;
         }
-        let Some(log) = self.groups.get(&group).filter(|log| !log.places.damaged.lacks_a_row()) else { return };
+        let Some(log) = self.groups.get(&group).filter(|log| !log.locations.damaged.lacks_a_row()) else { return };
         let mut runs = Vec::new();
         let (mut bytes, mut count) = (0, 0);
-        for run in log.places.runs().filter(|run| run.place.segment == oldest) {
+        for run in log.locations.runs().filter(|run| run.location.segment == oldest) {
             bytes += u64::from(run.bytes);
             count += run.count as usize;
             runs.push(*run);
@@ -366,7 +366,7 @@ impl Storage {
 
     fn move_entries(&mut self, group: GroupId, entries: Option<Result<Found, ReadError>>) {
         let bytes = |found: &Found| found.entries.iter().map(|(entry, _)| entry.cost_bytes() as u64).sum();
-        let fit = |found: &Found| !self.switching.lacks_room || self.can_spare(bytes(found));
+        let fit = |found: &Found| !self.rotation.lacks_room || self.can_spare(bytes(found));
         match entries {
             Some(Ok(found)) if fit(&found) && found.damaged.iter().all(|it| it.2.is_some()) => {
                 let damaged = found.damaged.into_iter().filter_map(|(_, from, entry)| Some((entry?, from)));
@@ -389,7 +389,7 @@ impl Storage {
         let (groups, reads, pending_bytes) = (&self.groups, &mut self.reads, &mut self.pending_bytes);
         self.pending.retain(|record| {
             let Pending::Moved { group, entry, .. } = record else { return true };
-            if groups.get(group).is_some_and(|log| log.places.damaged.contains(entry.index)) && entry.is_intact() {
+            if groups.get(group).is_some_and(|log| log.locations.damaged.contains(entry.index)) && entry.is_intact() {
                 return true;
             }
             *pending_bytes -= record.cost_bytes();

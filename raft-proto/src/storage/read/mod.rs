@@ -3,5 +3,5 @@
 mod damage;
 mod damaged_entries;
 pub(super) mod entries;
-pub(super) mod places;
+pub(super) mod locations;
 pub(super) mod scrub;

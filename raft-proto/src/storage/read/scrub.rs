@@ -59,10 +59,10 @@ impl Storage {
         let Some(log) = self.groups.get(&self.scrub.group) else { return false };
         let (from, through) = (self.scrub.index.max(log.readable_from), self.scrub.last.min(log.durable()));
         let mut bytes = 0;
-        let runs = (from <= through).then(|| log.places.range(from, through)).into_iter().flatten();
+        let runs = (from <= through).then(|| log.locations.range(from, through)).into_iter().flatten();
         let runs = runs.take_while(|run| {
             let has_room = bytes < STEP_BYTES;
-            bytes += run.place.batch_bytes();
+            bytes += run.location.batch_bytes();
             has_room
         });
         let runs: Vec<_> = runs.collect();

@@ -13,13 +13,13 @@ use super::replay::{ReplayedLog, SegmentEnd, SegmentReader};
 use super::salvage::patched;
 use crate::storage::error::corrupt;
 use crate::storage::format::manifest::Manifest;
-use crate::storage::format::marks::are_all_tagged;
 use crate::storage::format::names::{
     incoming, is_ours, is_segment, is_snapshot, is_spare, manifest_name, new_manifest_name, segment_name, snapshot_name,
 };
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, read_header};
+use crate::storage::format::stamps::are_all_tagged;
 use crate::storage::format::state::State;
-use crate::storage::write::switch::MAX_SPARES;
+use crate::storage::write::rotation::MAX_SPARES;
 use crate::storage::{SnapshotReader, StorageError, StorageOptions, TornTail};
 use crate::types::{FileName, ReadFiles};
 
@@ -82,8 +82,8 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
         let is_last = at + 1 == manifest.segments.len();
         let mut reader = SegmentReader::open(files, &segment, manifest.identity, &mut log)?;
         end = reader.replay(&mut log, at == 0, is_last)?;
-        let place = (end.offset, log.next_sequence);
-        if is_last && let Some(next) = next_segment(files, &listed, manifest.identity, &segment, place)? {
+        let location = (end.offset, log.next_sequence);
+        if is_last && let Some(next) = next_segment(files, &listed, manifest.identity, &segment, location)? {
             manifest.segments[at].end = Some(end.offset);
             manifest.segments.push(next);
         }
@@ -164,7 +164,7 @@ fn check_complete(log: &ReplayedLog) -> Result<(), StorageError> {
         if from > through {
             continue;
         }
-        let gap = log.places.get(group).map_or(Some(from), |places| places.first_gap(from, through));
+        let gap = log.locations.get(group).map_or(Some(from), |locations| locations.first_gap(from, through));
         if let Some(index) = gap {
             let what = format!("no live segment holds entry {index} of group {group}");
             return Err(corrupt(&manifest_name(), 0, what));

@@ -1,6 +1,6 @@
 //! Parts of the log that the manifest does not name, because renames were lost.
 //!
-//! A switch of segments gives the next segment its name, and then replaces the manifest. If the server dies between the two,
+//! A segment rotation gives the next segment its name, and then replaces the manifest. If the server dies between the two,
 //! the old manifest stays. And some file systems say that they have synced a directory, and have not: after a power cut, the
 //! names are as they were some seconds before, although the log went on. So recovery believes the files themselves. The
 //! checkpoint of a segment says where the log before it ends. A segment that follows on from there belongs to the log, whether
@@ -57,7 +57,7 @@ pub(crate) fn next_segment(
     let Some(Begun { id, bytes, checkpoint }) = begun(files, &file, directory)? else { return Ok(None) };
     let BatchHead { sequence, synced_segment, synced_offset, .. } = checkpoint.head;
     if id.number != number || synced_segment != last.number || synced_offset < end {
-        // An interrupted switch, after which the log continued in the last segment.
+        // An interrupted rotation, after which the log continued in the last segment.
         return Ok(None);
     }
     if (synced_offset, sequence) != (end, next_sequence) {

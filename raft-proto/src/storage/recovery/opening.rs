@@ -1,4 +1,4 @@
-//! Opens a directory: makes durable what recovery found, and reports it to the driver.
+//! Opens a directory: makes durable what recovery found, and reports it to the endpoint.
 
 use bytes::Bytes;
 
@@ -13,9 +13,9 @@ use crate::storage::format::segment::BLOCK_BYTES;
 use crate::storage::format::state::{GroupState, KEPT_INCARNATIONS};
 use crate::storage::group::GroupLog;
 use crate::storage::read::entries::{self, pieces};
-use crate::storage::read::places::Run;
+use crate::storage::read::locations::Run;
 use crate::storage::work::Purpose;
-use crate::storage::write::switch::ActiveSegment;
+use crate::storage::write::rotation::ActiveSegment;
 use crate::storage::{Recovered, RecoveredGroup, Storage, StorageError, StorageOptions};
 use crate::types::{
     ClusterId, DiskError, DiskStep, DiskWork, Entry, FileName, GroupId, Identity, Incarnation, Index, LogTime,
@@ -137,11 +137,11 @@ impl Storage {
         storage.state = log.state;
         storage.live = log.live;
         storage.next_sequence = log.next_sequence;
-        let mut places = log.places;
+        let mut locations = log.locations;
         for (&group, state) in &storage.state.groups {
-            let places = places.remove(&group).unwrap_or_default();
+            let locations = locations.remove(&group).unwrap_or_default();
             let marked = state.snapshot.as_ref().map(SnapshotKey::from);
-            storage.groups.insert(group, GroupLog::recovered(state.outline.clone(), places, marked));
+            storage.groups.insert(group, GroupLog::recovered(state.outline.clone(), locations, marked));
             marked.into_iter().for_each(|key| storage.snapshots.found(group, key));
         }
         let Some(last) = storage.manifest.segments.last_mut() else {
@@ -153,7 +153,7 @@ impl Storage {
         let (id, bytes) = (last.id(), last.bytes);
         storage.active = ActiveSegment { id, bytes, offset: end, synced: end, named: tail.0, content_end: end };
         for (file, bytes) in spares {
-            storage.switching.adopt_spare(file, bytes);
+            storage.rotation.adopt_spare(file, bytes);
         }
         for (file, bytes) in received {
             let has_use = |(group, index): &(GroupId, Index)| {
@@ -303,7 +303,7 @@ impl Storage {
         let Some(log) = self.groups.get(&group) else { return Ok(Vec::new()) };
         let mut runs: Vec<Run> = Vec::new();
         let mut bytes = 0;
-        for run in log.places.runs().rev() {
+        for run in log.locations.runs().rev() {
             if bytes + run.bytes as usize > budget && !runs.is_empty() {
                 break;
             }
@@ -320,10 +320,10 @@ impl Storage {
             piece.entries(group, id, patched(data, piece.segment, piece.offset, patches).into(), &mut found);
         }
         let mut entries: Vec<Entry> = found.entries.into_iter().map(|(entry, _)| entry).collect();
-        for (index, place, entry) in found.damaged {
+        for (index, location, entry) in found.damaged {
             let what = format!("entry {index} of group {group} was read twice, with different results");
-            let entry = entry.filter(|_| log.places.damaged.contains(index));
-            entries.push(entry.ok_or_else(|| corrupt(&segment_name(place.segment), place.offset(), what))?);
+            let entry = entry.filter(|_| log.locations.damaged.contains(index));
+            entries.push(entry.ok_or_else(|| corrupt(&segment_name(location.segment), location.offset(), what))?);
         }
         entries.sort_by_key(|entry| entry.index);
         Ok(entries)

@@ -10,12 +10,12 @@ use crate::codec;
 use crate::storage::error::corrupt;
 use crate::storage::format::batch::{self, Batch, BatchHead, BatchKind, Fault};
 use crate::storage::format::manifest::LiveSegment;
-use crate::storage::format::marks::{Mark, SECTOR_BYTES, batches_after};
 use crate::storage::format::names::segment_name;
 use crate::storage::format::record::Control;
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, VERSION, check_header};
+use crate::storage::format::stamps::{SECTOR_BYTES, Stamp, batches_after};
 use crate::storage::format::state::{LogChange, State, keeps_payload};
-use crate::storage::read::places::{LiveEntries, Place, Places, Run};
+use crate::storage::read::locations::{LiveEntries, Location, Locations, Run};
 use crate::storage::{StorageError, TornTail};
 use crate::types::{FileName, GroupId, Identity, Index, ReadFiles};
 
@@ -26,13 +26,13 @@ const MAX_IN_FLIGHT: u64 = 1 << 16;
 #[derive(Debug, Default)]
 pub(crate) struct ReplayedLog {
     pub(crate) state: State,
-    pub(crate) places: BTreeMap<GroupId, Places>,
+    pub(crate) locations: BTreeMap<GroupId, Locations>,
     pub(crate) live: LiveEntries,
     /// The sequence number of the next batch.
     pub(crate) next_sequence: u64,
     /// What must be written back into damaged headers of segments, and into the batches that were salvaged.
     pub(crate) patches: Vec<Patch>,
-    /// Where the disk had damaged tables, their copy, marks, or the header of a segment: file and offset.
+    /// Where the disk had damaged tables, their copy, stamps, or the header of a segment: file and offset.
     pub(crate) damaged_tables: Vec<(FileName, u64)>,
 }
 
@@ -182,7 +182,7 @@ impl<'a> SegmentReader<'a> {
         let header = header.filter(|header| header.head.sequence == sequence);
         let length = header.map_or(batch::LEAST_BYTES, |header| header.total_bytes);
         let has_room = offset + batch::LEAST_BYTES <= self.segment.bytes;
-        if has_room && !is_torn(self.bytes(offset, length as usize)?, Mark::new(id, sequence)) {
+        if has_room && !is_torn(self.bytes(offset, length as usize)?, Stamp::new(id, sequence)) {
             return Ok(None);
         }
         let rest = self.rest(offset, sequence)?;
@@ -215,7 +215,7 @@ impl<'a> SegmentReader<'a> {
     }
 
     /// The batch at `offset`, if it is whole, including its payloads, and has this sequence number. If only its
-    /// marks or the copy of its tables are wrong, it counts as whole, and they are mended.
+    /// stamps or the copy of its tables are wrong, it counts as whole, and they are mended.
     fn batch(
         &mut self,
         log: &mut ReplayedLog,
@@ -231,7 +231,7 @@ impl<'a> SegmentReader<'a> {
             return Ok(Err(Fault::Header("the batch is longer than the rest of the segment")));
         }
         let bytes = self.take(offset, total_bytes as usize)?;
-        let has_marks = Mark::new(id, sequence).is_on_all(&bytes);
+        let has_stamps = Stamp::new(id, sequence).is_on_all(&bytes);
         let batch = match batch::parse_in_place(bytes, id) {
             Ok(batch) => batch,
             Err(fault) => return Ok(Err(fault)),
@@ -242,8 +242,8 @@ impl<'a> SegmentReader<'a> {
         if let Err(fault) = batch.verify_payloads() {
             return Ok(Err(fault));
         }
-        if !(has_marks && batch.has_copy()) {
-            if !is_torn(self.bytes(offset, total_bytes as usize)?, Mark::new(id, sequence)) {
+        if !(has_stamps && batch.has_copy()) {
+            if !is_torn(self.bytes(offset, total_bytes as usize)?, Stamp::new(id, sequence)) {
                 log.damaged_tables.push((self.file.clone(), offset));
             }
             log.patches
@@ -333,10 +333,10 @@ impl ReplayedLog {
         let mut run: Option<(GroupId, Run)> = None;
         for (at, (row, range)) in (0_u32..).zip(batch.entries()) {
             while let Some((_, body)) = frames.next_if(|frame| frame.0 <= at) {
-                self.place(run.take());
+                self.location(run.take());
                 self.replay_control(body)?;
             }
-            let place = Place { segment, block, blocks, row: at };
+            let location = Location { segment, block, blocks, row: at };
             let bytes = row.payload_bytes.saturating_add(batch::ROW_BYTES as u32);
             let entry = || row.entry(batch.payload(range.clone()));
             let damaged = if is_whole { None } else { Some(entry()).filter(|entry| !entry.is_intact()) };
@@ -344,12 +344,12 @@ impl ReplayedLog {
             if row.is_moved {
                 let is_live = row.index > state.outline.snapshot().index;
                 let is_present = is_live && state.outline.term_at(row.index) == Some(row.term);
-                self.place(run.take());
-                let places = self.places.entry(row.group).or_default();
+                self.location(run.take());
+                let locations = self.locations.entry(row.group).or_default();
                 // A damaged copy replaces no other one.
-                if is_present && (damaged.is_none() || places.place(row.index).is_none()) {
-                    places.set(row.index, place, bytes, &mut self.live);
-                    places.damaged.note_copy(row.index, damaged.as_ref());
+                if is_present && (damaged.is_none() || locations.location(row.index).is_none()) {
+                    locations.set(row.index, location, bytes, &mut self.live);
+                    locations.damaged.note_copy(row.index, damaged.as_ref());
                 }
                 continue;
             }
@@ -357,7 +357,7 @@ impl ReplayedLog {
                 if keeps_payload(row.index, row.kind) {
                     return Err(format!("the configuration in entry {} of group {} is damaged", row.index, row.group));
                 }
-                self.places.entry(row.group).or_default().damaged.insert(row.index, Some(damaged));
+                self.locations.entry(row.group).or_default().damaged.insert(row.index, Some(damaged));
             }
             state.apply_entry(row.index, row.term, row.kind, entry)?;
             match &mut run {
@@ -366,41 +366,41 @@ impl ReplayedLog {
                     run.bytes = run.bytes.saturating_add(bytes);
                 }
                 _ => {
-                    let begun = Run { first: row.index, count: 1, place, bytes };
-                    self.place(run.replace((row.group, begun)));
+                    let begun = Run { first: row.index, count: 1, location, bytes };
+                    self.location(run.replace((row.group, begun)));
                 }
             }
         }
-        self.place(run);
+        self.location(run);
         frames.try_for_each(|(_, body)| self.replay_control(body))
     }
 
     /// Notes where consecutive entries of one group lie.
-    fn place(&mut self, run: Option<(GroupId, Run)>) {
+    fn location(&mut self, run: Option<(GroupId, Run)>) {
         if let Some((group, run)) = run {
-            self.places.entry(group).or_default().push(run, &mut self.live);
+            self.locations.entry(group).or_default().push(run, &mut self.live);
         }
     }
 
     fn replay_control(&mut self, body: &[u8]) -> Result<(), String> {
         let control: Control = codec::decode_own(body).map_err(|error| error.to_string())?;
         let change = self.state.apply(&control)?;
-        self.change_places(change);
+        self.change_locations(change);
         Ok(())
     }
 
-    fn change_places(&mut self, change: LogChange) {
+    fn change_locations(&mut self, change: LogChange) {
         match change {
             LogChange::None => {}
-            LogChange::Truncated { group, from } => self.truncate_places(group, from),
-            LogChange::Replaced { group } => self.truncate_places(group, 0),
+            LogChange::Truncated { group, from } => self.truncate_locations(group, from),
+            LogChange::Replaced { group } => self.truncate_locations(group, 0),
             LogChange::Marked { group, through } => {
-                self.places.entry(group).or_default().compact(through, &mut self.live);
+                self.locations.entry(group).or_default().compact(through, &mut self.live);
             }
         }
     }
 
-    fn truncate_places(&mut self, group: GroupId, from: Index) {
-        self.places.entry(group).or_default().truncate(from, &mut self.live);
+    fn truncate_locations(&mut self, group: GroupId, from: Index) {
+        self.locations.entry(group).or_default().truncate(from, &mut self.live);
     }
 }

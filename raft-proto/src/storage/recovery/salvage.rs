@@ -6,16 +6,16 @@
 //! If the tables or their copy are intact, recovery keeps the batch. Entries whose payloads do not match their rows stay in
 //! the log as *damaged* (`damage.rs`). Otherwise it is not known what the batch held, and the directory is refused.
 //!
-//! Recovery writes the tables, their copy and the marks of such a batch back into their places, and syncs them before it
+//! Recovery writes the tables, their copy and the stamps of such a batch back into their places, and syncs them before it
 //! clears anything. So the batch survives the next damage, too.
 
 use bytes::Bytes;
 
 use crate::storage::format::batch::{self, Batch, Header, Tables};
 use crate::storage::format::manifest::LiveSegment;
-use crate::storage::format::marks::{self, Mark, SECTOR_BYTES};
 use crate::storage::format::names::segment_name;
 use crate::storage::format::segment::{BLOCK_BYTES, PIECE_BYTES, SegmentId};
+use crate::storage::format::stamps::{self, SECTOR_BYTES, Stamp};
 use crate::types::{DiskError, FileName, ReadFiles};
 
 /// A block that was damaged, as recovery writes it back.
@@ -70,10 +70,10 @@ pub(crate) fn salvage(
     let is_from_copy = own.is_none();
     let tables = own.map_or_else(|| Tables::from_copy(&header, &found), |own| own.tables());
     let mut mended = found.to_vec();
-    marks::remove(&mut mended);
+    stamps::remove(&mut mended);
     tables.put(&mut mended);
     tables.put_copy(&mut mended);
-    Mark::new(id, sequence).put(&mut mended);
+    Stamp::new(id, sequence).put(&mut mended);
     let blocks = mended.chunks(BLOCK_BYTES as usize).zip(found.chunks(BLOCK_BYTES as usize));
     let changed = (offset..).step_by(BLOCK_BYTES as usize).zip(blocks).filter(|(_, (mended, found))| mended != found);
     let patch = |(offset, (block, _))| Patch { segment: id.number, offset, block: Bytes::copy_from_slice(block) };

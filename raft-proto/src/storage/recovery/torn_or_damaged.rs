@@ -9,18 +9,18 @@
 //!   acknowledged, so it is never cut. It is salvaged (`salvage.rs`), or the server does not start.
 //!
 //! A failed checksum does not tell one from the other. The sectors do: a crash leaves what was there before, and that is
-//! never zeros or noise (`marks.rs`). So **the log is cut only where a block shows that the write did not reach it.**
-//! docs/disk-format.md explains the bytes (*Marks*, *The end of the log*).
+//! never zeros or noise (`stamps.rs`). So **the log is cut only where a block shows that the write did not reach it.**
+//! docs/disk-format.md explains the bytes (*Sector stamps*, *The end of the log*).
 
-use crate::storage::format::marks::{Mark, SECTOR_BYTES, Sector};
 use crate::storage::format::segment::BLOCK_BYTES;
+use crate::storage::format::stamps::{SECTOR_BYTES, Sector, Stamp};
 
-/// Whether these blocks show that the batch with this mark was never written as a whole. They must belong to that batch.
+/// Whether these blocks show that the batch with this stamp was never written as a whole. They must belong to that batch.
 ///
 /// A block with a lost sector shows nothing: the rest of it may be noise that looks unwritten by chance.
-pub(crate) fn is_torn(blocks: &[u8], mark: Mark) -> bool {
+pub(crate) fn is_torn(blocks: &[u8], stamp: Stamp) -> bool {
     blocks.chunks_exact(BLOCK_BYTES as usize).any(|block| {
-        let has = |state| block.chunks_exact(SECTOR_BYTES).any(|sector| mark.judge(sector) == state);
+        let has = |state| block.chunks_exact(SECTOR_BYTES).any(|sector| stamp.classify(sector) == state);
         has(Sector::Unwritten) && !has(Sector::Lost)
     })
 }
@@ -41,28 +41,28 @@ mod tests {
         ("wwwwwwww wwwwwwww", false, "every byte was written, and some have changed"),
         ("00000000 wwwwwwww", false, "no crash leaves zeros"),
         ("wwwwwwww www?wwww", false, "nor noise"),
-        ("????o??? wwwwwwww", false, "noise may look like a mark"),
+        ("????o??? wwwwwwww", false, "noise may look like a stamp"),
         ("00000000 00000000", false, "a whole batch may have been here"),
     ];
 
     #[test]
     fn only_an_unwritten_block_shows_a_torn_write() {
         let segment = SegmentId { number: 1, nonce: [7; 16] };
-        let marked = |sequence| {
+        let stamped = |sequence| {
             let mut sector = vec![1; SECTOR_BYTES];
-            Mark::new(segment, sequence).put(&mut sector);
+            Stamp::new(segment, sequence).put(&mut sector);
             sector
         };
         for (sectors, verdict, why) in TABLE {
             let bytes = sectors.chars().flat_map(|sector| match sector {
-                'w' => marked(9),
-                'o' => marked(8),
+                'w' => stamped(9),
+                'o' => stamped(8),
                 'b' => vec![BLANK; SECTOR_BYTES],
                 '0' => vec![0; SECTOR_BYTES],
                 '?' => vec![0x3C; SECTOR_BYTES],
                 _ => Vec::new(),
             });
-            assert_eq!(is_torn(&bytes.collect::<Vec<_>>(), Mark::new(segment, 9)), verdict, "{sectors}: {why}");
+            assert_eq!(is_torn(&bytes.collect::<Vec<_>>(), Stamp::new(segment, 9)), verdict, "{sectors}: {why}");
         }
     }
 }

@@ -98,7 +98,7 @@ impl Delta {
         self.is_reading = false;
         if !self.of_base.unread.is_empty() {
             let blocks = self.of_base.push(group, bytes)?;
-            self.known.extend(blocks.into_iter().map(|(hash, place)| (hash, place.start)));
+            self.known.extend(blocks.into_iter().map(|(hash, location)| (hash, location.start)));
             return Ok(());
         }
         for (hash, in_new) in self.of_new.push(group, bytes)? {

@@ -2,7 +2,7 @@
 //!
 //! A snapshot is written to a temporary file. What is synced is read back and verified, while the next bytes are written. When
 //! all of it is synced and verified, the file is renamed. After that the
-//! driver appends its mark ([`super::Record::Snapshot`]) to the log, and when the mark is durable, it compacts the log.
+//! endpoint appends its mark ([`super::Record::Snapshot`]) to the log, and when the mark is durable, it compacts the log.
 //! A snapshot that fails never fails the log.
 
 mod delta;
@@ -246,9 +246,9 @@ impl Storage {
         let Some(log) = self.groups.get_mut(&group) else { return };
         let Some(marked) = log.marked else { return };
         let through = through.min(marked.index);
-        log.places.compact(through, &mut self.live);
+        log.locations.compact(through, &mut self.live);
         log.readable_from = log.readable_from.max(through + 1);
-        log.kept_bytes = log.places.range(0, marked.index).map(|run| u64::from(run.bytes)).sum();
+        log.kept_bytes = log.locations.range(0, marked.index).map(|run| u64::from(run.bytes)).sum();
         if let Some(stored) = self.snapshots.stored.get_mut(&group) {
             let kept: Vec<_> = kept.iter().map(SnapshotKey::from).collect();
             let is_old = |key: &SnapshotKey| key.index <= marked.index && *key != marked && !kept.contains(key);
@@ -318,7 +318,7 @@ impl Storage {
         announced: Option<SnapshotMeta>,
         (file_bytes, crc): (u64, u32),
     ) -> u64 {
-        if self.switching.lacks_room {
+        if self.rotation.lacks_room {
             self.give_way();
         }
         self.snapshots.last_attempt += 1;

@@ -6,10 +6,10 @@ use super::world::{Crash, World};
 use crate::memory_disk::Disk;
 use crate::storage::TornTail;
 use crate::storage::format::manifest::Manifest;
-use crate::storage::format::marks::SECTOR_BYTES;
+use crate::storage::format::stamps::SECTOR_BYTES;
 use crate::types::{BLANK, DiskDone, DiskError, DiskWork, FileName, Time};
 
-/// A log whose last batch has one entry and is longer than 51 sectors, so that marks displace some of its displaced
+/// A log whose last batch has one entry and is longer than 51 sectors, so that stamps displace some of its displaced
 /// bytes. Returns the disk before that batch, the disk with it, and the offset and the bytes of the batch.
 fn long_last_batch() -> (Disk, Disk, usize, Vec<u8>) {
     let mut world = ready(Disk::default(), 1);
@@ -91,7 +91,7 @@ fn a_lost_block_behind_the_log_does_no_harm() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_mark_does_not_hide_other_damage() {
+fn a_flipped_bit_in_a_stamp_does_not_hide_other_damage() {
     let (_, mut disk, offset, _) = long_last_batch();
     for sector in [0, 1, 40] {
         disk.damage(&file(FIRST), |bytes| bytes[offset + (sector + 1) * SECTOR_BYTES - 1] ^= 16);
@@ -183,7 +183,7 @@ fn recovery_completes_a_batch_that_lacks_no_record() {
         assert_eq!(last_of(&world), 2);
         let mut sectors =
             world.disk.content(segment).unwrap()[at..].chunks(SECTOR_BYTES).zip(data.chunks(SECTOR_BYTES));
-        assert!(sectors.all(|(found, written)| found[504..] == written[504..]), "every sector has its mark");
+        assert!(sectors.all(|(found, written)| found[504..] == written[504..]), "every sector has its stamp");
         let mut disk = world.disk;
         disk.flip_bits(segment, at as u64, &[1]);
         assert_eq!(kept(&disk), (2, vec![]));
@@ -260,7 +260,7 @@ fn a_log_closes_even_if_it_cannot_record_its_end() {
 }
 
 #[test]
-fn a_log_can_close_during_a_switch_of_segments() {
+fn a_log_can_close_during_a_segment_rotation() {
     for steps in 0..20 {
         let mut world = ready(Disk::default(), 1);
         let mut index = 0;

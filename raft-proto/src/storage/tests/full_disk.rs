@@ -31,7 +31,7 @@ fn votes(world: &mut World) -> bool {
     world.written >= record
 }
 
-/// Takes a snapshot as a driver does: each piece when the one before is written. Returns whether the log was compacted.
+/// Takes a snapshot as an endpoint does: each piece when the one before is written. Returns whether the log was compacted.
 fn takes_snapshot(world: &mut World, index: Index, data: &'static [u8]) -> bool {
     world.open_snapshot(GROUP, index);
     world.settle();
@@ -143,7 +143,7 @@ fn the_log_leaves_room_for_a_mark_until_a_spare_file_begins() {
         world.step(&mut random);
     }
     world.disk.set_room(Some(4 << 10));
-    while !world.storage.switching.is_idle() {
+    while !world.storage.rotation.is_idle() {
         world.step(&mut random);
     }
     for (id, work) in world.take_writes() {

@@ -41,17 +41,17 @@ fn a_small_batch_has_the_documented_bytes() {
     let bytes = bytes.as_slice();
     assert_eq!(bytes.len(), 8192);
     assert_eq!(hex(&bytes[..96]), HEADER);
-    // Only padding was displaced by the marks.
+    // Only padding was displaced by the stamps.
     assert!(bytes[96..224].iter().all(|&byte| byte == 0));
     assert_eq!(hex(&bytes[224..336]), ROWS);
     assert_eq!(hex(&bytes[336..353]), REST);
     assert!(bytes[353..504].iter().all(|&byte| byte == 0));
     // The copy: the header without its magic, the rows, the control area.
     assert_eq!(hex(&bytes[7680..7892]), [&HEADER[16..], ROWS, &REST[..24]].concat());
-    assert!(bytes.chunks(512).all(|sector| hex(&sector[504..]) == MARK));
+    assert!(bytes.chunks(512).all(|sector| hex(&sector[504..]) == STAMP));
 }
 
-/// The displaced bytes of this batch fill whole sectors, so marks displace some of them again.
+/// The displaced bytes of this batch fill whole sectors, so stamps displace some of them again.
 #[test]
 fn a_long_batch_has_the_documented_bytes() {
     let (head, ..) = small();
@@ -104,7 +104,7 @@ fn every_flipped_bit_of_a_batch_that_matters_is_found() {
             let mut damaged = bytes.as_slice().to_vec();
             damaged[at] ^= 1 << bit;
             let result = batch::parse(damaged.into(), SEGMENT).and_then(|batch| batch.verify_payloads());
-            // The displaced bytes are padding here. Flipped bits in them or in marks change nothing that is read.
+            // The displaced bytes are padding here. Flipped bits in them or in stamps change nothing that is read.
             let matters = at < 96 || (224..353).contains(&at);
             assert_eq!(result.is_err(), matters, "byte {at}, bit {bit}");
         }
@@ -121,7 +121,7 @@ const ROWS: &str = concat!(
     "020100000000000008000000000000000200000000000000010000000000000032310000000000000000000051000000",
     "4443424100000000",
 );
-const MARK: &str = "c8b5dd313854b1b1";
+const STAMP: &str = "c8b5dd313854b1b1";
 const LONG: u32 = 0xe4b7_1861;
 const REST: &str = "0100000004000000626f647968656c6c6f";
 

@@ -104,14 +104,14 @@ fn an_unnamed_segment_is_found_by_the_copy_of_its_checkpoint() {
 }
 
 #[test]
-fn an_interrupted_switch_that_the_log_left_behind_is_ignored() {
+fn an_interrupted_rotation_that_the_log_left_behind_is_ignored() {
     let mut world = ready(Disk::default(), 1);
     write_until(&mut world, 2);
     // The next segment as a crash left it, in a directory whose log has grown since.
     let mut next = World::open(world.disk.clone(), 2).unwrap();
     next.settle();
     while next.storage.active.id.number < 3 {
-        next.storage.begin_switch(4096);
+        next.storage.begin_rotation(4096);
         next.settle();
     }
     let name = file("segment-0000000003");

@@ -10,8 +10,8 @@ use super::world::{Crash, World, entry, is_explained, options};
 use crate::memory_disk::Disk;
 use crate::storage::format::batch::ROW_BYTES;
 use crate::storage::format::manifest::Manifest;
-use crate::storage::format::marks::{self, Mark};
 use crate::storage::format::segment::{SegmentId, encode_header};
+use crate::storage::format::stamps::{self, Stamp};
 use crate::storage::recovery::directory::{Directory, recover};
 use crate::storage::{ReadToken, Record, Storage, StorageError, StorageEvent, StorageOptions, TornTail};
 use crate::types::{BLANK, ClusterId, DiskStep, DiskWork, Entry, FileName, Identity, Incarnation, ServerId};
@@ -19,11 +19,11 @@ use crate::types::{BLANK, ClusterId, DiskStep, DiskWork, Entry, FileName, Identi
 /// The offset of the rows in a batch of two blocks. The control area begins there if the batch has no rows.
 const ROWS: usize = 96 + 128;
 
-/// Changes the batch at this offset, and corrects its checksums and marks. The batch must be two blocks long.
+/// Changes the batch at this offset, and corrects its checksums and stamps. The batch must be two blocks long.
 fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: impl FnOnce(&mut [u8])) {
     disk.damage(name, |bytes| {
         let batch = &mut bytes[offset..offset + 8192];
-        marks::remove(batch);
+        stamps::remove(batch);
         change(batch);
         let length = |at: usize| u32::from_le_bytes(batch[at..at + 4].try_into().unwrap()) as usize;
         let crc = crc32c::crc32c(&batch[ROWS..ROWS + ROW_BYTES * length(16) + length(20)]);
@@ -33,7 +33,7 @@ fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: impl FnOnce(&m
         batch[12..16].copy_from_slice(&crc.to_le_bytes());
         let number = u32::from_le_bytes(batch[28..32].try_into().unwrap());
         let segment = SegmentId { number, nonce: batch[40..56].try_into().unwrap() };
-        Mark::new(segment, u64::from_le_bytes(batch[32..40].try_into().unwrap())).put(batch);
+        Stamp::new(segment, u64::from_le_bytes(batch[32..40].try_into().unwrap())).put(batch);
     });
 }
 
@@ -392,8 +392,8 @@ fn a_checkpoint_must_equal_the_replay_of_earlier_segments() {
     forge(&mut disk, &second, checkpoint, |batch| {
         let control = u32::from_le_bytes(batch[20..24].try_into().unwrap()) as usize;
         let mut terms = MANY_TERMS..MANY_TERMS + 1_000;
-        let place = |term: u64| batch[ROWS..ROWS + control].windows(8).position(|bytes| bytes == term.to_le_bytes());
-        let at = terms.find_map(place).unwrap();
+        let location = |term: u64| batch[ROWS..ROWS + control].windows(8).position(|bytes| bytes == term.to_le_bytes());
+        let at = terms.find_map(location).unwrap();
         batch[ROWS + at] ^= 1;
     });
     assert_eq!(refused(&disk), (second.clone(), checkpoint as u64));

@@ -58,7 +58,7 @@ fn waiting_work_is_retried_ten_times_a_second() {
     world.storage.write_next().unwrap();
     world.settle();
     let before = world.disk.failing_opens;
-    // A thousand turns in a second.
+    // A thousand iterations in a second.
     for millisecond in 0..1000 {
         world.storage.tick(Time(0) + Duration::from_millis(millisecond));
         world.settle();

@@ -294,7 +294,7 @@ fn a_full_disk_stops_proposals_until_there_is_room() {
         write(&mut world, index, index, 1, 1500);
         index += 1;
     }
-    // The switch itself needs disk space only for the manifest, which waits.
+    // The rotation itself needs disk space only for the manifest, which waits.
     assert!(!world.storage.has_room());
     assert_eq!(world.storage.write_next(), None);
     assert_eq!(world.storage.failure(), None);

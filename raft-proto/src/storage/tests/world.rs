@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::memory_disk::{Disk, Lanes};
+use crate::memory_disk::{Disk, IoQueues};
 use crate::storage::{
     ReadToken, Record, RecordNumber, Recovered, SnapshotHead, SnapshotOrigin, Storage, StorageError, StorageEvent,
     StorageOptions, WriteNumber,
@@ -90,7 +90,7 @@ pub(super) struct World {
     pub(super) disk: Disk,
     pub(super) storage: Storage,
     pub(super) recovered: Recovered,
-    lanes: Lanes,
+    io_queues: IoQueues,
     pub(super) events: Vec<StorageEvent>,
     /// The model after each record. The first one is the recovered model.
     pub(super) history: Vec<Model>,
@@ -121,7 +121,7 @@ impl World {
             disk,
             storage,
             recovered,
-            lanes: Lanes::default(),
+            io_queues: IoQueues::default(),
             events: Vec::new(),
             history,
             written: RecordNumber(0),
@@ -182,7 +182,7 @@ impl World {
     /// Takes the work and the events of the storage.
     pub(super) fn pump(&mut self) {
         for (id, work) in self.storage.take_work() {
-            self.lanes.submit(&self.disk, id, work);
+            self.io_queues.submit(&self.disk, id, work);
         }
         for event in self.storage.take_events() {
             match &event {
@@ -200,24 +200,24 @@ impl World {
         }
     }
 
-    /// Does one step in one of the disk's lanes. Returns `false` if there is no work.
+    /// Does one step in one of the disk's I/O queues. Returns `false` if there is no work.
     pub(super) fn step(&mut self, random: &mut fastrand::Rng) -> bool {
         self.pump();
-        let read = self.lanes.oldest_read();
-        let lanes: Vec<usize> = [self.lanes.is_writing_log(), self.lanes.has_job(), read.is_some()]
+        let read = self.io_queues.oldest_read();
+        let io_queues: Vec<usize> = [self.io_queues.is_writing_log(), self.io_queues.has_job(), read.is_some()]
             .into_iter()
             .enumerate()
-            .filter_map(|(lane, has_work)| has_work.then_some(lane))
+            .filter_map(|(io_queue, has_work)| has_work.then_some(io_queue))
             .collect();
-        if lanes.is_empty() {
+        if io_queues.is_empty() {
             return false;
         }
         self.steps += 1;
         let disk = &mut self.disk;
-        let completed = match lanes[random.usize(0..lanes.len())] {
-            0 => self.lanes.complete_log_write(disk, random),
-            1 => self.lanes.step_job(disk).and_then(|(id, _, ending)| Some((id, ending?))),
-            _ => read.and_then(|id| Some((id, self.lanes.complete_read(disk, id)?))),
+        let completed = match io_queues[random.usize(0..io_queues.len())] {
+            0 => self.io_queues.complete_log_write(disk, random),
+            1 => self.io_queues.step_job(disk).and_then(|(id, _, ending)| Some((id, ending?))),
+            _ => read.and_then(|id| Some((id, self.io_queues.complete_read(disk, id)?))),
         };
         if let Some((id, ending)) = completed {
             self.storage.complete(id, ending);
@@ -237,7 +237,7 @@ impl World {
         self.settle();
         let mut idle = 0;
         while self.storage.pending_bytes() > 0 && idle < 3 {
-            // A switch of segments takes one round without a write.
+            // A segment rotation takes one round without a write.
             idle = if self.storage.write_next().is_some() { 0 } else { idle + 1 };
             self.settle();
         }
@@ -246,7 +246,7 @@ impl World {
     /// Takes the pending log writes away from the disk.
     pub(super) fn take_writes(&mut self) -> Vec<(DiskWorkId, DiskWork)> {
         self.pump();
-        self.lanes.take_log_writes()
+        self.io_queues.take_log_writes()
     }
 
     /// Carries out a write that was taken away, and syncs it. The storage is not notified.
@@ -258,8 +258,8 @@ impl World {
     pub(super) fn crash(mut self, crash: Crash, random: &mut fastrand::Rng) -> (Disk, Vec<Model>, RecordNumber) {
         self.pump();
         match crash {
-            Crash::Kill => self.lanes.kill(&mut self.disk, random),
-            Crash::PowerCut => self.lanes.cut_power(&mut self.disk, random),
+            Crash::Kill => self.io_queues.kill(&mut self.disk, random),
+            Crash::PowerCut => self.io_queues.cut_power(&mut self.disk, random),
         };
         (self.disk, self.history, self.written)
     }
@@ -305,7 +305,7 @@ impl World {
         marked
     }
 
-    /// Does one random thing that a driver can do.
+    /// Does one random thing that an endpoint can do.
     pub(super) fn act(&mut self, random: &mut fastrand::Rng) {
         let group = GroupId(random.u64(1..=2));
         let log = self.group(group);

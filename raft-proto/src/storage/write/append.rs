@@ -1,7 +1,7 @@
-//! Records that the driver appends. They gather here until a write takes them (`batches.rs`).
+//! Records that the endpoint appends. They gather here until a write takes them (`batches.rs`).
 
 use crate::storage::format::record::{Control, StoredEntry};
-use crate::storage::read::places::Place;
+use crate::storage::read::locations::Location;
 use crate::storage::{Record, RecordNumber, Storage};
 use crate::types::{Entry, GroupId};
 
@@ -18,7 +18,7 @@ pub(crate) enum Pending {
     Moved {
         group: GroupId,
         entry: Entry,
-        from: Place,
+        from: Location,
     },
 }
 

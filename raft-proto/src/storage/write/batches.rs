@@ -12,7 +12,7 @@ use crate::storage::format::names::{SnapshotKey, segment_name};
 use crate::storage::format::record::Control;
 use crate::storage::format::segment::BLOCK_BYTES;
 use crate::storage::format::state::LogChange;
-use crate::storage::read::places::{Place, Run};
+use crate::storage::read::locations::{Location, Run};
 use crate::storage::work::Purpose;
 use crate::storage::{RecordNumber, Storage, StorageEvent, WriteNumber};
 use crate::types::{DiskError, DiskWork, Entry, GroupId, Index, LogData};
@@ -42,8 +42,8 @@ pub(crate) struct WriteInFlight {
 struct Move {
     group: GroupId,
     index: Index,
-    from: Place,
-    to: Place,
+    from: Location,
+    to: Location,
     bytes: u32,
     /// The copy, if it is as damaged as the entry.
     damaged: Option<Entry>,
@@ -66,8 +66,8 @@ impl Plan {
 }
 
 impl Storage {
-    /// Makes the next write of pending records and queues it. `None` if no record is pending, or if recovery, a switch
-    /// of segments, a full disk or a failure prevents it. Records then continue to gather. The caller limits the writes
+    /// Makes the next write of pending records and queues it. `None` if no record is pending, or if recovery, a segment
+    /// rotation, a full disk or a failure prevents it. Records then continue to gather. The caller limits the writes
     /// in flight.
     pub fn write_next(&mut self) -> Option<WriteNumber> {
         if !self.is_open() || self.pending.is_empty() {
@@ -79,7 +79,7 @@ impl Storage {
             return None;
         }
         if plan.total_bytes > left_bytes {
-            self.begin_switch(plan.total_bytes);
+            self.begin_rotation(plan.total_bytes);
             return None;
         }
         Some(self.write(plan))
@@ -88,7 +88,7 @@ impl Storage {
     /// How many bytes the next write may have. On a full disk, it takes only what the active segment has left, so that it needs
     /// no other one.
     pub(in crate::storage) fn room_for_records(&self) -> u64 {
-        match self.switching.lacks_room {
+        match self.rotation.lacks_room {
             true if self.keeps_room_for_mark() => (self.active.bytes - self.active.offset).saturating_sub(MARK_BYTES),
             true => self.active.bytes - self.active.offset,
             false => u64::MAX,
@@ -103,7 +103,7 @@ impl Storage {
             Pending::Control(control) => matches!(**control, Control::Snapshot { .. }),
             Pending::Entry { .. } | Pending::Moved { .. } => false,
         };
-        self.is_ready && !self.switching.has_spare_bytes() && !self.pending.iter().any(is_mark)
+        self.is_ready && !self.rotation.has_spare_bytes() && !self.pending.iter().any(is_mark)
     }
 
     /// How many writes are submitted and not yet reported as [`StorageEvent::Written`].
@@ -111,11 +111,11 @@ impl Storage {
         self.in_flight.len()
     }
 
-    /// Whether the log is idle, and no batch yet names its last records as synced. The driver then calls
+    /// Whether the log is idle, and no batch yet names its last records as synced. The endpoint then calls
     /// [`Storage::write_watermark`], so that recovery never cuts these records, even if the disk goes back to older bytes.
     pub fn watermark_due(&self) -> bool {
         self.is_open()
-            && !self.switching.lacks_room
+            && !self.rotation.lacks_room
             && self.pending.is_empty()
             && self.in_flight.is_empty()
             && self.active.named < self.active.content_end
@@ -129,7 +129,7 @@ impl Storage {
         let plan = Plan::watermark();
         if plan.total_bytes > self.active.bytes - self.active.offset {
             // The checkpoint of the next segment names the synced position as well.
-            self.begin_switch(plan.total_bytes);
+            self.begin_rotation(plan.total_bytes);
             return None;
         }
         Some(self.write(plan))
@@ -195,10 +195,10 @@ impl Storage {
         };
         let block = (offset / BLOCK_BYTES) as u32;
         let blocks = (total_bytes / BLOCK_BYTES) as u32;
-        let mut place = Place { segment: self.active.id.number, block, blocks, row: 0 };
+        let mut location = Location { segment: self.active.id.number, block, blocks, row: 0 };
         let mut left = plan.records;
         while left > 0 {
-            left -= self.apply_next(left, &mut place, &mut write);
+            left -= self.apply_next(left, &mut location, &mut write);
         }
         self.cut_record = write.through;
         let file = segment_name(self.active.id.number);
@@ -208,19 +208,25 @@ impl Storage {
         self.last_write
     }
 
-    /// Applies the next pending records, at most `most`, to the state and the places. Returns how many.
-    fn apply_next(&mut self, most: usize, place: &mut Place, write: &mut WriteInFlight) -> usize {
+    /// Applies the next pending records, at most `most`, to the state and the locations. Returns how many.
+    fn apply_next(&mut self, most: usize, location: &mut Location, write: &mut WriteInFlight) -> usize {
         if let Some(Pending::Entry { group, .. }) = self.pending.front() {
-            return self.apply_entries(*group, most, place, write);
+            return self.apply_entries(*group, most, location, write);
         }
         let record = self.pending.pop_front().expect("a planned record is pending");
         self.pending_bytes -= record.cost_bytes();
-        self.apply(&record, place, write);
+        self.apply(&record, location, write);
         1
     }
 
     /// Applies consecutive entries of one group, so that the group is looked up once and not for each entry.
-    fn apply_entries(&mut self, group: GroupId, most: usize, place: &mut Place, write: &mut WriteInFlight) -> usize {
+    fn apply_entries(
+        &mut self,
+        group: GroupId,
+        most: usize,
+        location: &mut Location,
+        write: &mut WriteInFlight,
+    ) -> usize {
         let state = self.state.group(group);
         let mut run: Option<Run> = None;
         let mut count = 0;
@@ -233,22 +239,22 @@ impl Storage {
             let (index, term, kind) = (entry.index, entry.term, entry.kind);
             let applied = state.apply_entry(index, term, kind, || entry);
             assert_eq!(applied, Ok(()), "the entry was checked when it was appended");
-            let run = run.get_or_insert(Run { first: index, count: 0, place: *place, bytes: 0 });
+            let run = run.get_or_insert(Run { first: index, count: 0, location: *location, bytes: 0 });
             run.count += 1;
             run.bytes = run.bytes.saturating_add(bytes);
             count += 1;
         }
         if let Some(run) = run {
-            place.row += run.count;
+            location.row += run.count;
             write.through.0 += u64::from(run.count);
             write.groups.insert(group);
-            self.groups.get_or_default(group).places.push(run, &mut self.live);
+            self.groups.get_or_default(group).locations.push(run, &mut self.live);
         }
         count
     }
 
-    /// Applies one control record or moved copy to the state and the places.
-    fn apply(&mut self, record: &Pending, place: &mut Place, write: &mut WriteInFlight) {
+    /// Applies one control record or moved copy to the state and the locations.
+    fn apply(&mut self, record: &Pending, location: &mut Location, write: &mut WriteInFlight) {
         match record {
             Pending::Entry { .. } => unreachable!("`apply_entries` takes these"),
             Pending::Moved { group, entry, from } => {
@@ -256,11 +262,11 @@ impl Storage {
                     group: *group,
                     index: entry.index,
                     from: *from,
-                    to: *place,
+                    to: *location,
                     bytes: cost(entry),
                     damaged: (!entry.is_intact()).then(|| entry.clone()),
                 });
-                place.row += 1;
+                location.row += 1;
             }
             Pending::Control(control) => {
                 write.through.0 += 1;
@@ -268,15 +274,15 @@ impl Storage {
                     Err(what) => panic!("a record that was checked when it was appended does not fit: {what}"),
                     Ok(LogChange::None) => {}
                     Ok(LogChange::Truncated { group, from }) => {
-                        self.groups.get_or_default(group).places.truncate(from, &mut self.live);
+                        self.groups.get_or_default(group).locations.truncate(from, &mut self.live);
                         write.groups.insert(group);
                     }
-                    // The entries before the mark stay readable until the driver calls `compact`.
+                    // The entries before the mark stay readable until the endpoint calls `compact`.
                     Ok(LogChange::Marked { group, .. }) => {
                         write.groups.insert(group);
                     }
                     Ok(LogChange::Replaced { group }) => {
-                        self.groups.get_or_default(group).places.truncate(0, &mut self.live);
+                        self.groups.get_or_default(group).locations.truncate(0, &mut self.live);
                         write.groups.insert(group);
                     }
                 }
@@ -301,7 +307,7 @@ impl Storage {
         while let Some(write) = self.in_flight.pop_front_if(|write| write.is_done) {
             self.written(write);
         }
-        self.advance_switch();
+        self.advance_rotation();
     }
 
     fn written(&mut self, write: WriteInFlight) {
@@ -311,9 +317,9 @@ impl Storage {
         }
         for copy in write.moved {
             let log = self.groups.get_or_default(copy.group);
-            if log.places.place(copy.index) == Some(copy.from) {
-                log.places.set(copy.index, copy.to, copy.bytes, &mut self.live);
-                if log.places.damaged.note_copy(copy.index, copy.damaged.as_ref()) {
+            if log.locations.location(copy.index) == Some(copy.from) {
+                log.locations.set(copy.index, copy.to, copy.bytes, &mut self.live);
+                if log.locations.damaged.note_copy(copy.index, copy.damaged.as_ref()) {
                     self.report_damage(copy.group);
                 }
             }

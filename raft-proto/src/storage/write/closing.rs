@@ -21,7 +21,7 @@ pub(crate) enum Closing {
 
 impl Storage {
     /// Closes the log. Drops records that are in no write yet, waits for the writes in flight, and records the end of
-    /// the log. The driver continues with the work until [`Storage::is_closed`].
+    /// the log. The endpoint continues with the work until [`Storage::is_closed`].
     pub fn close(&mut self) {
         if self.closing == Closing::No {
             self.closing = Closing::Begun;
@@ -35,7 +35,7 @@ impl Storage {
     /// lacks something, closing ends without recording an end. The next open then recovers the log as after a crash.
     pub fn is_closed(&self) -> bool {
         let is_needed = |purpose: &Purpose| matches!(purpose, Purpose::Write(_) | Purpose::Segment | Purpose::Manifest);
-        let cannot_end = self.failure.is_some() || self.switching.is_opening() || self.retries.has_undone(is_needed);
+        let cannot_end = self.failure.is_some() || self.rotation.is_opening() || self.retries.has_undone(is_needed);
         self.closing == Closing::Done || (self.closing != Closing::No && cannot_end)
     }
 
@@ -44,7 +44,7 @@ impl Storage {
         if self.closing != Closing::Begun || !self.in_flight.is_empty() || self.is_closed() {
             return;
         }
-        if !self.switching.may_end() {
+        if !self.rotation.may_end() {
             return;
         }
         let watermark = Plan::watermark();

@@ -7,4 +7,4 @@ pub(super) mod batches;
 pub(super) mod closing;
 mod promise;
 pub(super) mod retries;
-pub(super) mod switch;
+pub(super) mod rotation;

@@ -1,11 +1,11 @@
-//! Retries of work for which the system lacked disk space, file descriptors or memory. The driver gets one event when
+//! Retries of work for which the system lacked disk space, file descriptors or memory. The endpoint gets one event when
 //! something is lacking, and one when it is available again.
 //!
 //! A write that found the disk full is done again from its start ([`DiskDone::Lacking`](crate::types::DiskDone::Lacking)).
 //! Any other failed write is final, and so is a failed sync.
 //!
 //! Work that frees room needs some itself: a snapshot, its mark, a manifest without the old segments. So on a full disk, the
-//! spare files give way to everything else (`switch.rs`).
+//! spare files give way to everything else (`rotation.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,13 +23,13 @@ const OTHER_INTERVAL: Duration = Duration::from_millis(100);
 /// A lack counts as over when nothing was lacking for so long. Under load, descriptors come and go.
 const OVER_AFTER: Duration = Duration::from_secs(2);
 
-/// Work that waits, and what the driver was notified of.
+/// Work that waits, and what the endpoint was notified of.
 #[derive(Debug, Default)]
 pub(crate) struct Retries {
     waiting: Vec<Waiting>,
     /// Work that is not done yet because something was lacking. It waits, or is being tried again.
     undone: Vec<(Purpose, Lack)>,
-    /// What the driver was notified of, and since when it is available again.
+    /// What the endpoint was notified of, and since when it is available again.
     reported: BTreeMap<Lack, Option<Time>>,
 }
 
@@ -129,7 +129,7 @@ impl Storage {
         due.chain(over).min().unwrap_or(Time::NEVER)
     }
 
-    /// Submits work again that has waited long enough. Call it at the end of every turn.
+    /// Submits work again that has waited long enough. Call it at the end of every iteration.
     pub fn tick(&mut self, now: Time) {
         if self.failure.is_some() || self.retries.reported.is_empty() {
             return;

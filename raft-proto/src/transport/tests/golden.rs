@@ -8,8 +8,8 @@ use super::super::frame::{FrameCutter, MAX_FRAME_BYTES};
 use super::super::heartbeats::OF_ALL_GROUPS;
 use super::super::kind::FrameKind;
 use super::super::{
-    Connection, ForwardAnswer, ForwardRefusal, HeartbeatReplyRow, HeartbeatRow, PeerMessage, Purpose, Refusal,
-    RefusalKind, RequestId, SnapshotRefusal,
+    Connection, ForwardAnswer, ForwardId, ForwardRefusal, HeartbeatReplyRow, HeartbeatRow, PeerMessage, Purpose,
+    Refusal, RefusalKind, SnapshotRefusal,
 };
 use super::{Book, GROUP, NOW, Side, append, entry, exchange, limits, snapshot_meta};
 use crate::transport::{Load, ServerHeartbeat};
@@ -317,7 +317,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
     ];
     let raft = PeerMessage::Raft;
     let chunk = Bytes::from("chunk");
-    let request = RequestId { incarnation: 6, number: 41 };
+    let request = ForwardId { incarnation: 6, number: 41 };
     let answered = |answer| PeerMessage::ForwardReply { request, answer };
     let refused = |refusal| answered(ForwardAnswer::Refused(refusal));
     vec![
@@ -388,7 +388,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("SnapshotWanted", PeerMessage::SnapshotWanted { number: 2, ranges: vec![512..600, 1000..1029] }),
         ("Forward", {
             let proposals = vec![NewEntry::command(None, b"hello"), NewEntry::command(None, &[1, 2])];
-            PeerMessage::Forward { request, previous: Some(RequestId { number: 1, ..request }), term: 4, proposals }
+            PeerMessage::Forward { request, previous: Some(ForwardId { number: 1, ..request }), term: 4, proposals }
         }),
         ("ForwardReply, taken", answered(ForwardAnswer::Taken(Position { term: 4, index: 14 }))),
         ("ForwardReply, not the leader", refused(ForwardRefusal::NotLeader(Some(ServerId(2))))),

@@ -88,7 +88,7 @@ fn the_highest_common_version_is_chosen() {
 }
 
 #[test]
-fn a_refusal_tells_a_stranger_nothing_of_the_cluster() {
+fn a_refusal_tells_an_unknown_peer_nothing_of_the_cluster() {
     let mut other = Book::new(2, 1);
     other.local.cluster = ClusterId::new("other").unwrap();
     let (dialler, acceptor) = meet(other, Book::new(1, 1));
@@ -230,7 +230,7 @@ fn an_acceptor_that_lacks_a_remembered_incarnation_is_a_copy() {
 
 #[test]
 fn a_remembered_incarnation_that_is_void_is_replaced() {
-    // A stranger made server 1 remember an incarnation that server 2 never began.
+    // An unknown peer made server 1 remember an incarnation that server 2 never began.
     let forged = Incarnation { number: 900, nonce: 1, mac: [0; 16] };
     let to = Book::new(1, 1).remembering(identity(2), forged);
     let (dialler, acceptor) = meet(Book::new(2, 6), to);
@@ -314,19 +314,19 @@ fn unexpected_messages_end_a_handshake() {
     // A Hello to a dialler.
     let (mut left, mut right) = (dial(), dial());
     left.receive(right.take_bytes());
-    assert!(matches!(left.violation(), Some(Violation::OutOfTurn { .. })));
+    assert!(matches!(left.violation(), Some(Violation::OutOfIteration { .. })));
     // Two Hellos.
     let (mut left, mut right) = (dial(), accept());
     let hello = left.take_bytes();
     right.receive(hello.clone());
     right.receive(hello);
-    assert!(matches!(right.violation(), Some(Violation::OutOfTurn { .. })));
+    assert!(matches!(right.violation(), Some(Violation::OutOfIteration { .. })));
     // A message before the handshake is done.
     let (mut left, _) = super::open(Purpose::Messages, limits());
     left.send(&heartbeat(1));
     let mut right = accept();
     right.receive(left.take_bytes());
-    assert!(matches!(right.violation(), Some(Violation::OutOfTurn { .. })));
+    assert!(matches!(right.violation(), Some(Violation::OutOfIteration { .. })));
     assert!(right.messages().is_empty());
 }
 

@@ -5,9 +5,9 @@ mod fragments;
 pub(super) mod golden;
 mod handshake;
 mod heartbeats;
-mod lanes;
 mod messages;
 pub(super) mod operators;
+mod queues;
 mod stream;
 
 use std::collections::BTreeMap;

@@ -112,7 +112,7 @@ impl Copy {
             );
         }
         if view.truncations > 0 {
-            // A leader replaced uncommitted entries in the same turn in which the group started.
+            // A leader replaced uncommitted entries in the same iteration in which the group started.
             return Ok(());
         }
         if view.last.index < earlier.durable.min(earlier.last()) {
@@ -163,7 +163,7 @@ impl Copy {
             // An entry that is not in memory was seen when it was appended, here or at its leader.
             let known = match rest {
                 Some(entry) => Some(EntryId { term, entry }),
-                // If one turn brings entry 1 and more entries than the cache holds, entry 1 is the one that formed the
+                // If one iteration brings entry 1 and more entries than the cache holds, entry 1 is the one that formed the
                 // group.
                 None if index == FIRST_INDEX => {
                     self.entry_one.or(record.committed(FIRST_INDEX)).filter(|first| first.term == term)

@@ -481,7 +481,7 @@ impl Invariants {
         view.cached_bytes > self.limits.cached_bytes + self.limits.leader_bytes
     }
 
-    /// A driver hands entries to its host.
+    /// An endpoint hands entries to its host.
     pub fn handed(&mut self, server: usize, entries: &[Entry]) -> Checked {
         if self.copies[server].is_of_old_group {
             return Ok(());

@@ -17,7 +17,7 @@ use crate::os::sys;
 const BOUND: Duration = Duration::from_secs(20);
 const LISTENER: Token = Token(1);
 
-struct Endpoint {
+struct Side {
     poll: Poll,
     sockets: Sockets,
     resolved: Receiver<Resolved>,
@@ -25,13 +25,13 @@ struct Endpoint {
     events: Vec<Event>,
     /// The time for what can wait.
     now: Time,
-    /// How much of this time a turn takes.
-    turn_time: Duration,
+    /// How much of this time an iteration takes.
+    iteration_time: Duration,
     /// The connections whose bytes can wait.
     strange: Vec<ConnectionId>,
 }
 
-impl Endpoint {
+impl Side {
     fn new() -> Self {
         Self::with(Security::new(None, Plaintext::Loopback, 0))
     }
@@ -54,13 +54,13 @@ impl Endpoint {
             address,
             events: Vec::new(),
             now: Time(0),
-            turn_time: Duration::from_secs(1),
+            iteration_time: Duration::from_secs(1),
             strange: Vec::new(),
         }
     }
 
     /// Reads and writes once. Waits up to a millisecond for something to do.
-    fn turn(&mut self) {
+    fn iteration(&mut self) {
         let mut polled = Events::with_capacity(64);
         let wait = if self.sockets.is_busy() { Duration::ZERO } else { Duration::from_millis(1) };
         self.poll.poll(&mut polled, Some(wait)).unwrap();
@@ -71,7 +71,7 @@ impl Endpoint {
         polled.iter().filter(|event| event.token() != LISTENER).for_each(|event| {
             self.sockets.ready(event, &mut self.events);
         });
-        self.now = self.now + self.turn_time;
+        self.now = self.now + self.iteration_time;
         self.sockets.read(self.now, |id| self.strange.contains(&id), &mut self.events);
         self.sockets.write(Time(0), &mut self.events);
     }
@@ -106,15 +106,15 @@ impl Endpoint {
 }
 
 #[allow(clippy::disallowed_methods, reason = "the bound of a wait")]
-fn wait_until(endpoints: &mut [&mut Endpoint], mut condition: impl FnMut(&[&mut Endpoint]) -> bool) {
+fn wait_until(sides: &mut [&mut Side], mut condition: impl FnMut(&[&mut Side]) -> bool) {
     let start = std::time::Instant::now();
-    while !condition(endpoints) {
+    while !condition(sides) {
         assert!(
             start.elapsed() < BOUND,
             "timed out: {:.2000}",
-            format!("{:?}", endpoints.iter().map(|endpoint| &endpoint.events).collect::<Vec<_>>())
+            format!("{:?}", sides.iter().map(|side| &side.events).collect::<Vec<_>>())
         );
-        endpoints.iter_mut().for_each(|endpoint| endpoint.turn());
+        sides.iter_mut().for_each(|side| side.iteration());
     }
 }
 
@@ -122,12 +122,12 @@ const DIALLED: ConnectionId = ConnectionId(2);
 const ACCEPTED: ConnectionId = ConnectionId(1);
 
 /// An endpoint that listens, and one that has connected to it.
-fn pair() -> (Endpoint, Endpoint) {
-    let (mut listening, mut dialling) = (Endpoint::new(), Endpoint::new());
+fn pair() -> (Side, Side) {
+    let (mut listening, mut dialling) = (Side::new(), Side::new());
     dialling.sockets.dial(DIALLED, listening.address.to_string(), false, &mut dialling.events);
-    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
-        endpoints[0].events.contains(&Event::Accepted { connection: ACCEPTED, authenticated: None })
-            && endpoints[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+    wait_until(&mut [&mut listening, &mut dialling], |sides| {
+        sides[0].events.contains(&Event::Accepted { connection: ACCEPTED, authenticated: None })
+            && sides[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
     });
     (listening, dialling)
 }
@@ -135,8 +135,8 @@ fn pair() -> (Endpoint, Endpoint) {
 #[test]
 fn both_ends_of_a_connection_have_the_same_options() {
     let (listening, dialling) = pair();
-    for endpoint in [listening, dialling] {
-        let stream = &*endpoint.sockets.connections.iter().flatten().next().unwrap().stream;
+    for side in [listening, dialling] {
+        let stream = &*side.sockets.connections.iter().flatten().next().unwrap().stream;
         assert!(sockopt::tcp_nodelay(stream).unwrap() && sockopt::socket_keepalive(stream).unwrap());
         assert_eq!(u128::from(sockopt::tcp_user_timeout(stream).unwrap()), BOUND.as_millis());
         assert_eq!(sockopt::tcp_keepidle(stream).unwrap(), BOUND);
@@ -147,14 +147,14 @@ fn both_ends_of_a_connection_have_the_same_options() {
 /// The peer reads nothing, and its system takes little. What this system takes beyond that would delay a heartbeat.
 #[test]
 fn the_system_takes_little_that_it_cannot_send() {
-    let mut listening = Endpoint::new();
+    let mut listening = Side::new();
     let peer = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     peer.set_recv_buffer_size(64 << 10).unwrap();
     peer.connect(&listening.address.into()).unwrap();
     let accepted = Event::Accepted { connection: ACCEPTED, authenticated: None };
-    wait_until(&mut [&mut listening], |endpoints| endpoints[0].events.contains(&accepted));
+    wait_until(&mut [&mut listening], |sides| sides[0].events.contains(&accepted));
     listening.sockets.send(ACCEPTED, Frame { head: Bytes::from(vec![5; 16 << 20]), payloads: Vec::new() });
-    (0..20).for_each(|_| listening.turn());
+    (0..20).for_each(|_| listening.iteration());
     let sent = listening.sent(ACCEPTED);
     assert!((1..1 << 20).contains(&sent), "{sent}");
 }
@@ -172,9 +172,7 @@ fn frames_of_any_size_arrive_whole_and_in_order() {
         payloads.iter().for_each(|payload| expected.extend_from_slice(payload));
         dialling.sockets.send(DIALLED, Frame { head, payloads });
     }
-    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
-        endpoints[0].received(ACCEPTED).len() == expected.len()
-    });
+    wait_until(&mut [&mut listening, &mut dialling], |sides| sides[0].received(ACCEPTED).len() == expected.len());
     assert!(listening.received(ACCEPTED) == expected);
     assert_eq!(dialling.sent(DIALLED), expected.len());
 }
@@ -187,18 +185,18 @@ fn a_close_sends_the_queued_frames_first() {
     let length = 3 << 20;
     dialling.sockets.send(DIALLED, Frame { head: Bytes::from(vec![5; length]), payloads: Vec::new() });
     dialling.sockets.close(DIALLED);
-    wait_until(&mut [&mut listening, &mut dialling], |endpoints| endpoints[0].refused(ACCEPTED).is_some());
+    wait_until(&mut [&mut listening, &mut dialling], |sides| sides[0].refused(ACCEPTED).is_some());
     assert_eq!(listening.received(ACCEPTED).len(), length);
     assert_eq!(listening.refused(ACCEPTED), Some(false));
-    assert_eq!(dialling.refused(DIALLED), None, "a close by the driver causes no event");
-    wait_until(&mut [&mut dialling], |endpoints| endpoints[0].sockets.connections.iter().all(Option::is_none));
+    assert_eq!(dialling.refused(DIALLED), None, "a close by the endpoint causes no event");
+    wait_until(&mut [&mut dialling], |sides| sides[0].sockets.connections.iter().all(Option::is_none));
 }
 
 #[test]
 fn a_closed_connection_is_dropped_at_its_deadline() {
     let (_listening, mut dialling) = pair();
     dialling.sockets.close(DIALLED);
-    dialling.turn();
+    dialling.iteration();
     let deadline = dialling.sockets.deadline();
     assert!(deadline < Time::NEVER);
     dialling.sockets.tick(deadline, &mut dialling.events);
@@ -207,10 +205,10 @@ fn a_closed_connection_is_dropped_at_its_deadline() {
 
 #[test]
 fn a_closed_connection_does_not_take_bytes_for_ever() {
-    let mut listening = Endpoint::new();
+    let mut listening = Side::new();
     let mut peer = std::net::TcpStream::connect(listening.address).unwrap();
     let accepted = Event::Accepted { connection: ACCEPTED, authenticated: None };
-    wait_until(&mut [&mut listening], |endpoints| endpoints[0].events.contains(&accepted));
+    wait_until(&mut [&mut listening], |sides| sides[0].events.contains(&accepted));
     listening.sockets.close(ACCEPTED);
     // The peer never reads that the connection is closed.
     peer.set_nonblocking(true).unwrap();
@@ -225,28 +223,28 @@ fn a_closed_connection_does_not_take_bytes_for_ever() {
 
 #[test]
 fn closed_connections_that_are_not_read_have_limits() {
-    let mut listening = Endpoint::new();
+    let mut listening = Side::new();
     let head = Bytes::from(vec![0; 16 << 20]);
     let mut peers = Vec::new();
     for number in 0..MAX_CLOSED as u64 + 8 {
         let id = ConnectionId(1 + 2 * number);
         peers.push(std::net::TcpStream::connect(listening.address).unwrap());
         let accepted = Event::Accepted { connection: id, authenticated: None };
-        wait_until(&mut [&mut listening], |endpoints| endpoints[0].events.contains(&accepted));
+        wait_until(&mut [&mut listening], |sides| sides[0].events.contains(&accepted));
         let connection = listening.sockets.connections[listening.sockets.places[&id]].as_ref().unwrap();
         sockopt::set_socket_send_buffer_size(&*connection.stream, 4 << 10).unwrap();
         listening.sockets.send(id, Frame { head: head.clone(), payloads: Vec::new() });
         listening.sockets.close(id);
     }
-    listening.turn();
-    let open = |endpoint: &Endpoint| endpoint.sockets.connections.iter().flatten().count();
+    listening.iteration();
+    let open = |side: &Side| side.sockets.connections.iter().flatten().count();
     assert_eq!(open(&listening), MAX_CLOSED);
     assert!(listening.sockets.deadline() <= Time(0) + DRAIN);
     listening.sockets.tick(Time(0) + DRAIN, &mut listening.events);
     assert_eq!(open(&listening), 0);
 }
 
-/// What a server still takes from a stranger costs it time. Only who got an answer must be able to read it.
+/// What a server still takes from an unknown peer costs it time. Only who got an answer must be able to read it.
 #[test]
 fn a_peer_without_an_answer_is_not_heard_for_long() {
     for (answer, most_bytes) in [(None, 64 << 10), (Some(Bytes::from_static(b"the reason")), 16 << 20)] {
@@ -261,37 +259,37 @@ fn a_peer_without_an_answer_is_not_heard_for_long() {
     }
 }
 
-/// All strangers together are read at 16 MiB a second, as docs/security.md says.
+/// All unknown peers together are read at 16 MiB a second, as docs/security.md says.
 #[test]
-fn members_do_not_wait_for_strangers() {
+fn members_do_not_wait_for_unknown_peers() {
     const LENGTH: usize = 4 << 20;
-    let mut listening = Endpoint::new();
-    let mut dialling: Vec<Endpoint> = (0..3).map(|_| Endpoint::new()).collect();
-    for (number, endpoint) in dialling.iter_mut().enumerate() {
-        endpoint.sockets.dial(DIALLED, listening.address.to_string(), false, &mut endpoint.events);
+    let mut listening = Side::new();
+    let mut dialling: Vec<Side> = (0..3).map(|_| Side::new()).collect();
+    for (number, side) in dialling.iter_mut().enumerate() {
+        side.sockets.dial(DIALLED, listening.address.to_string(), false, &mut side.events);
         let accepted = Event::Accepted { connection: ConnectionId(1 + 2 * number as u64), authenticated: None };
-        wait_until(&mut [&mut listening, endpoint], |endpoints| endpoints[0].events.contains(&accepted));
-        endpoint.sockets.send(DIALLED, Frame { head: Bytes::from(vec![5; LENGTH]), payloads: Vec::new() });
+        wait_until(&mut [&mut listening, side], |sides| sides[0].events.contains(&accepted));
+        side.sockets.send(DIALLED, Frame { head: Bytes::from(vec![5; LENGTH]), payloads: Vec::new() });
     }
-    let [member, strangers @ ..] = [1, 3, 5].map(ConnectionId);
-    listening.strange = strangers.to_vec();
-    listening.turn_time = Duration::ZERO;
+    let [member, unknown_peers @ ..] = [1, 3, 5].map(ConnectionId);
+    listening.strange = unknown_peers.to_vec();
+    listening.iteration_time = Duration::ZERO;
     let [one, two, three] = &mut dialling[..] else { unreachable!() };
-    wait_until(&mut [&mut listening, one, two, three], |endpoints| endpoints[0].received(member).len() == LENGTH);
-    let read = |endpoint: &Endpoint| strangers.map(|id| endpoint.received(id).len()).iter().sum::<usize>();
+    wait_until(&mut [&mut listening, one, two, three], |sides| sides[0].received(member).len() == LENGTH);
+    let read = |side: &Side| unknown_peers.map(|id| side.received(id).len()).iter().sum::<usize>();
     let before = read(&listening);
-    assert!(before <= BUFFER_BYTES + (16 << 10), "{before} bytes of strangers were read, and no time has passed");
-    assert!(!listening.sockets.is_busy(), "the loop does not spin while strangers wait");
+    assert!(before <= BUFFER_BYTES + (16 << 10), "{before} bytes of unknown peers were read, and no time has passed");
+    assert!(!listening.sockets.is_busy(), "the loop does not spin while unknown peers wait");
     assert!(listening.sockets.deadline() > listening.now, "and the loop wakes up for them");
     assert!(listening.sockets.deadline() < listening.now + Duration::from_millis(20));
     let begun = listening.now;
-    listening.turn_time = Duration::from_millis(1);
-    wait_until(&mut [&mut listening, one, two, three], |endpoints| read(endpoints[0]) == 2 * LENGTH);
+    listening.iteration_time = Duration::from_millis(1);
+    wait_until(&mut [&mut listening, one, two, three], |sides| read(sides[0]) == 2 * LENGTH);
     assert!(listening.now.since(begun) > Duration::from_millis(450), "half a second for 8 MiB");
 }
 
 #[test]
-fn strangers_are_heard_in_turn() {
+fn unknown_peers_are_heard_in_turn() {
     let mut rate_limit = RateLimit::default();
     rate_limit.spend(Time(0), 1 << 20);
     let now = |milliseconds: u64| Time(0) + Duration::from_millis(milliseconds);
@@ -302,7 +300,7 @@ fn strangers_are_heard_in_turn() {
     rate_limit.forget(8);
     rate_limit.release(now(100), &mut to_read);
     assert_eq!(to_read, [7, 9], "who has waited comes before who speaks now");
-    // Many that say little are heard in one turn.
+    // Many that say little are heard in one iteration.
     assert!((0..100).all(|place| {
         rate_limit.spend(now(100), 100);
         rate_limit.admits(now(100), place)
@@ -311,8 +309,8 @@ fn strangers_are_heard_in_turn() {
 
 #[test]
 fn the_listener_rests_after_it_has_accepted() {
-    let mut listening = Endpoint::new();
-    let accepted = |endpoint: &Endpoint| endpoint.sockets.connections.iter().flatten().count();
+    let mut listening = Side::new();
+    let accepted = |side: &Side| side.sockets.connections.iter().flatten().count();
     // This one has gone before anybody looks.
     drop(std::net::TcpStream::connect(listening.address).unwrap());
     let _first = std::net::TcpStream::connect(listening.address).unwrap();
@@ -344,10 +342,10 @@ fn a_write_to_a_dead_peer_raises_no_signal() {
         for _ in 0..64 {
             dialling.sockets.send(DIALLED, frame());
         }
-        wait_until(&mut [&mut dialling], |endpoints| endpoints[0].refused(DIALLED).is_some());
+        wait_until(&mut [&mut dialling], |sides| sides[0].refused(DIALLED).is_some());
         // The connection has ended. Nothing more happens.
         dialling.sockets.send(DIALLED, frame());
-        dialling.turn();
+        dialling.iteration();
         assert_eq!(dialling.events.iter().filter(|event| matches!(event, Event::Closed { .. })).count(), 1);
         let status = std::fs::read_to_string("/proc/thread-self/status").unwrap();
         let mask = |name: &str| {
@@ -371,15 +369,15 @@ fn refusing_address() -> (socket2::Socket, std::net::SocketAddr) {
 #[test]
 fn a_refused_dial_is_reported_as_refused() {
     let (_reserved, free) = refusing_address();
-    let mut dialling = Endpoint::new();
+    let mut dialling = Side::new();
     dialling.sockets.dial(DIALLED, free.to_string(), false, &mut dialling.events);
-    wait_until(&mut [&mut dialling], |endpoints| endpoints[0].refused(DIALLED).is_some());
+    wait_until(&mut [&mut dialling], |sides| sides[0].refused(DIALLED).is_some());
     assert_eq!(dialling.refused(DIALLED), Some(true));
 }
 
 #[test]
 fn every_address_of_a_host_name_is_tried() {
-    let (mut listening, mut dialling) = (Endpoint::new(), Endpoint::new());
+    let (mut listening, mut dialling) = (Side::new(), Side::new());
     dialling.sockets.dial(DIALLED, format!("localhost:{}", listening.address.port()), false, &mut dialling.events);
     assert!(dialling.events.is_empty());
     let (id, result) = dialling.resolved.recv_timeout(BOUND).unwrap();
@@ -388,8 +386,8 @@ fn every_address_of_a_host_name_is_tried() {
     // No process listens at the first address.
     let (_reserved, free) = refusing_address();
     dialling.sockets.resolved((DIALLED, Ok(vec![free, listening.address])), &mut dialling.events);
-    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
-        endpoints[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+    wait_until(&mut [&mut listening, &mut dialling], |sides| {
+        sides[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
     });
 
     let closed = ConnectionId(4);
@@ -404,7 +402,7 @@ fn every_address_of_a_host_name_is_tried() {
 
 #[test]
 fn a_look_up_that_takes_too_long_serves_the_next_dial() {
-    let (mut listening, mut dialling) = (Endpoint::new(), Endpoint::new());
+    let (mut listening, mut dialling) = (Side::new(), Side::new());
     let name = format!("localhost:{}", listening.address.port());
     dialling.sockets.dial(DIALLED, name.clone(), false, &mut dialling.events);
     let late = dialling.resolved.recv_timeout(BOUND).unwrap();
@@ -416,14 +414,14 @@ fn a_look_up_that_takes_too_long_serves_the_next_dial() {
     let deadline = dialling.sockets.deadline();
     assert!(deadline < Time::NEVER);
     dialling.sockets.tick(deadline, &mut dialling.events);
-    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
-        endpoints[1].events.contains(&Event::Dialled { connection: next, authenticated: None })
+    wait_until(&mut [&mut listening, &mut dialling], |sides| {
+        sides[1].events.contains(&Event::Dialled { connection: next, authenticated: None })
     });
 }
 
 #[test]
 fn an_address_that_does_not_answer_leaves_time_for_others() {
-    let (mut listening, mut dialling) = (Endpoint::new(), Endpoint::new());
+    let (mut listening, mut dialling) = (Side::new(), Side::new());
     // The system drops further connections, because one fills the queue.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     rustix::net::listen(&silent, 0).unwrap();
@@ -433,19 +431,19 @@ fn an_address_that_does_not_answer_leaves_time_for_others() {
     let addresses = vec![silent_address, silent_address, listening.address];
     dialling.sockets.resolved((DIALLED, Ok(addresses)), &mut dialling.events);
     for _ in 0..2 {
-        dialling.turn();
+        dialling.iteration();
         let deadline = dialling.sockets.deadline();
-        assert!(deadline < Time(0) + Duration::from_secs(2), "the driver gives the dial up then");
+        assert!(deadline < Time(0) + Duration::from_secs(2), "the endpoint gives the dial up then");
         dialling.sockets.tick(deadline, &mut dialling.events);
     }
-    wait_until(&mut [&mut listening, &mut dialling], |endpoints| {
-        endpoints[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+    wait_until(&mut [&mut listening, &mut dialling], |sides| {
+        sides[1].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
     });
 }
 
 #[test]
 fn a_name_whose_address_is_silent_is_given_up_after_a_second() {
-    let mut dialling = Endpoint::new();
+    let mut dialling = Side::new();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     rustix::net::listen(&silent, 0).unwrap();
     let _first = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
@@ -457,11 +455,11 @@ fn a_name_whose_address_is_silent_is_given_up_after_a_second() {
 
 #[test]
 fn the_number_of_accepted_connections_is_limited() {
-    let mut listening = Endpoint::new();
+    let mut listening = Side::new();
     let mut streams = Vec::new();
     for _ in 0..MAX_ACCEPTED + 8 {
         streams.push(std::net::TcpStream::connect(listening.address).unwrap());
-        listening.turn();
+        listening.iteration();
     }
     let last = streams.last().unwrap();
     last.set_nonblocking(true).unwrap();
@@ -472,27 +470,27 @@ fn the_number_of_accepted_connections_is_limited() {
 
 #[test]
 fn remote_addresses_are_dialled_only_if_allowed() {
-    let mut endpoint = Endpoint::new();
+    let mut side = Side::new();
     // No machine has this address (RFC 5737). If it were allowed, it would be dialled all the same.
     for _ in 0..2 {
-        endpoint.sockets.dial(DIALLED, "192.0.2.1:9".into(), false, &mut endpoint.events);
+        side.sockets.dial(DIALLED, "192.0.2.1:9".into(), false, &mut side.events);
     }
     let closed = |event: &Event| matches!(event, Event::Closed { connection: DIALLED, refused: false });
-    assert!(endpoint.events.len() == 2 && endpoint.events.iter().all(closed), "{:?}", endpoint.events);
-    let notices = endpoint.sockets.take_notices();
+    assert!(side.events.len() == 2 && side.events.iter().all(closed), "{:?}", side.events);
+    let notices = side.sockets.take_notices();
     let is_about = |notice: &Notice| format!("{notice:?}").contains("192.0.2.1:9 is not dialled");
     assert!(notices.len() == 1 && is_about(&notices[0]), "each address is reported once: {notices:?}");
 }
 
 #[test]
-fn strangers_suppress_no_warning_about_credentials() {
-    let mut endpoint = Endpoint::new();
+fn unknown_peers_suppress_no_warning_about_credentials() {
+    let mut side = Side::new();
     for number in 0..1_000 {
-        endpoint.sockets.notice_refusal(About::Stranger, format!("stranger {number}"));
+        side.sockets.notice_refusal(About::UnknownPeer, format!("unknown peer {number}"));
     }
-    endpoint.sockets.take_notices();
-    endpoint.sockets.warn("the certificate of this server expires".into());
-    assert_eq!(endpoint.sockets.take_notices().len(), 1);
+    side.sockets.take_notices();
+    side.sockets.warn("the certificate of this server expires".into());
+    assert_eq!(side.sockets.take_notices().len(), 1);
 }
 
 /// When a process dies, its listener closes last. Connections that wait in its backlog are then reset.
@@ -500,17 +498,17 @@ fn strangers_suppress_no_warning_about_credentials() {
 fn a_reset_counts_as_a_refusal_for_reads_and_for_writes() {
     for is_noticed_by_write in [false, true] {
         let dying = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut dialling = Endpoint::new();
+        let mut dialling = Side::new();
         dialling.sockets.dial(DIALLED, dying.local_addr().unwrap().to_string(), false, &mut dialling.events);
-        wait_until(&mut [&mut dialling], |endpoints| {
-            endpoints[0].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
+        wait_until(&mut [&mut dialling], |sides| {
+            sides[0].events.contains(&Event::Dialled { connection: DIALLED, authenticated: None })
         });
         drop(dying);
         if is_noticed_by_write {
             dialling.sockets.send(DIALLED, Frame { head: Bytes::from_static(b"hello"), payloads: Vec::new() });
             dialling.sockets.write(Time(0), &mut dialling.events);
         }
-        wait_until(&mut [&mut dialling], |endpoints| endpoints[0].refused(DIALLED).is_some());
+        wait_until(&mut [&mut dialling], |sides| sides[0].refused(DIALLED).is_some());
         assert_eq!(dialling.refused(DIALLED), Some(true), "noticed by a write: {is_noticed_by_write}");
     }
 }

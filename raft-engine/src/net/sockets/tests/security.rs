@@ -1,15 +1,15 @@
-//! Connections over loopback with TLS, with strangers, and during a migration.
+//! Connections over loopback with TLS, with unknown peers, and during a migration.
 
 use std::io::{Read, Write};
 
 use raft_proto::types::{ServerId, Subject};
 
 use super::super::super::tls::{Credentials, Loaded, Owner, Sources};
-use super::super::security::HANDSHAKES_PER_TURN;
+use super::super::security::HANDSHAKES_PER_ITERATION;
 use super::*;
 
-/// The limit of strangers, as docs/security.md says it.
-const MAX_STRANGERS: usize = 64;
+/// The limit of unknown peers, as docs/security.md says it.
+const MAX_UNKNOWN_PEERS: usize = 64;
 
 fn secret() -> String {
     crate::net::tls::generate_secret().unwrap()
@@ -23,15 +23,15 @@ fn credentials(secret: &str, id: u64) -> Arc<Credentials> {
         .credentials()
 }
 
-fn secure(secret: &str, id: u64) -> Endpoint {
-    Endpoint::with(Security::new(Some(credentials(secret, id)), Plaintext::Loopback, id))
+fn secure(secret: &str, id: u64) -> Side {
+    Side::with(Security::new(Some(credentials(secret, id)), Plaintext::Loopback, id))
 }
 
-fn migrating(secret: &str, id: u64) -> Endpoint {
-    Endpoint::with(Security::new(Some(credentials(secret, id)), Plaintext::Migrate, id))
+fn migrating(secret: &str, id: u64) -> Side {
+    Side::with(Security::new(Some(credentials(secret, id)), Plaintext::Migrate, id))
 }
 
-fn dial(from: &mut Endpoint, to: &Endpoint) {
+fn dial(from: &mut Side, to: &Side) {
     from.sockets.dial(DIALLED, to.address.to_string(), false, &mut from.events);
 }
 
@@ -42,22 +42,22 @@ fn id_of(subject: Subject) -> u64 {
     }
 }
 
-fn accepted(endpoint: &Endpoint) -> Option<(ConnectionId, Option<u64>)> {
-    endpoint.events.iter().find_map(|event| match event {
+fn accepted(side: &Side) -> Option<(ConnectionId, Option<u64>)> {
+    side.events.iter().find_map(|event| match event {
         Event::Accepted { connection, authenticated } => Some((*connection, authenticated.map(id_of))),
         _ => None,
     })
 }
 
-fn dialled(endpoint: &Endpoint) -> Option<Option<u64>> {
-    endpoint.events.iter().find_map(|event| match event {
+fn dialled(side: &Side) -> Option<Option<u64>> {
+    side.events.iter().find_map(|event| match event {
         Event::Dialled { authenticated, .. } => Some(authenticated.map(id_of)),
         _ => None,
     })
 }
 
-fn notices(endpoint: &mut Endpoint) -> String {
-    endpoint.sockets.take_notices().iter().map(|notice| format!("{notice:?}\n")).collect()
+fn notices(side: &mut Side) -> String {
+    side.sockets.take_notices().iter().map(|notice| format!("{notice:?}\n")).collect()
 }
 
 fn frame(length: usize) -> Frame {
@@ -131,17 +131,17 @@ fn another_secret_is_refused_on_both_sides_with_a_notice() {
     assert!(reason.contains("no secure connection to 127.0.0.1") && reason.contains("another secret"), "{reason}");
     let mut reason = String::new();
     while reason.is_empty() {
-        one.turn();
+        one.iteration();
         reason = notices(&mut one);
     }
     assert!(reason.contains("refused a connection from 127.0.0.1: it does not trust"), "{reason}");
 }
 
 #[test]
-fn strangers_hide_no_member_with_another_secret() {
+fn unknown_peers_hide_no_member_with_another_secret() {
     let (mut one, mut two) = (secure(&secret(), 1), secure(&secret(), 2));
     for number in 0..1_000 {
-        one.sockets.notice_refusal(About::Stranger, format!("stranger {number}"));
+        one.sockets.notice_refusal(About::UnknownPeer, format!("unknown peer {number}"));
     }
     assert_eq!(one.sockets.take_notices().len(), 1);
     dial(&mut one, &two);
@@ -151,7 +151,7 @@ fn strangers_hide_no_member_with_another_secret() {
 
 #[test]
 fn a_server_without_tls_learns_nothing() {
-    let (mut one, mut plain) = (secure(&secret(), 1), Endpoint::new());
+    let (mut one, mut plain) = (secure(&secret(), 1), Side::new());
     dial(&mut plain, &one);
     wait_until(&mut [&mut one, &mut plain], |ends| dialled(ends[1]).is_some());
     plain.sockets.send(DIALLED, Frame { head: Bytes::from_static(b"rft\x01 hello"), payloads: Vec::new() });
@@ -162,7 +162,7 @@ fn a_server_without_tls_learns_nothing() {
     assert!(notices(&mut one).contains("does not speak TLS"));
 
     // And it is not told anything when it is dialled.
-    let (mut one, mut plain) = (secure(&secret(), 1), Endpoint::new());
+    let (mut one, mut plain) = (secure(&secret(), 1), Side::new());
     dial(&mut one, &plain);
     wait_until(&mut [&mut one, &mut plain], |ends| !ends[1].received(ACCEPTED).is_empty());
     plain.sockets.close(ACCEPTED);
@@ -174,7 +174,7 @@ fn a_server_without_tls_learns_nothing() {
 #[test]
 fn a_migration_accepts_both_and_dials_tls_first() {
     let secret = secret();
-    let (mut one, mut two, mut plain) = (migrating(&secret, 1), migrating(&secret, 2), Endpoint::new());
+    let (mut one, mut two, mut plain) = (migrating(&secret, 1), migrating(&secret, 2), Side::new());
     dial(&mut two, &one);
     wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
     assert_eq!((accepted(&one).unwrap().1, dialled(&two).unwrap()), (Some(2), Some(1)));
@@ -190,7 +190,7 @@ fn a_migration_accepts_both_and_dials_tls_first() {
     assert!(notices(&mut one).contains("connected without encryption"));
 
     // The old server closes the connection when it sees TLS. The next one is plain.
-    let mut plain = Endpoint::new();
+    let mut plain = Side::new();
     dial(&mut one, &plain);
     wait_until(&mut [&mut one, &mut plain], |ends| !ends[1].received(ACCEPTED).is_empty());
     plain.sockets.close(ACCEPTED);
@@ -224,21 +224,21 @@ fn new_credentials_close_connections_that_they_do_not_trust() {
 }
 
 #[test]
-fn a_flood_of_strangers_does_not_keep_members_out() {
+fn a_flood_of_unknown_peers_does_not_keep_members_out() {
     let secret = secret();
     let (mut one, mut two) = (secure(&secret, 1), secure(&secret, 2));
-    let mut strangers: Vec<std::net::TcpStream> = Vec::new();
-    for number in 0..3 * MAX_STRANGERS {
-        let mut stranger = std::net::TcpStream::connect(one.address).unwrap();
+    let mut unknown_peers: Vec<std::net::TcpStream> = Vec::new();
+    for number in 0..3 * MAX_UNKNOWN_PEERS {
+        let mut unknown_peer = std::net::TcpStream::connect(one.address).unwrap();
         // Half of them say nothing, and the others begin a handshake.
         if number % 2 == 0 {
-            stranger.write_all(&[22, 3, 1, 0, 200, 1]).unwrap();
+            unknown_peer.write_all(&[22, 3, 1, 0, 200, 1]).unwrap();
         }
-        strangers.push(stranger);
-        one.turn();
+        unknown_peers.push(unknown_peer);
+        one.iteration();
     }
-    let open = one.sockets.connections.iter().flatten().filter(|connection| connection.is_stranger()).count();
-    assert_eq!(open, MAX_STRANGERS);
+    let open = one.sockets.connections.iter().flatten().filter(|connection| connection.is_unknown_peer()).count();
+    assert_eq!(open, MAX_UNKNOWN_PEERS);
     assert_eq!(accepted(&one), None);
     dial(&mut two, &one);
     wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
@@ -246,29 +246,30 @@ fn a_flood_of_strangers_does_not_keep_members_out() {
     let deadline = one.sockets.deadline();
     assert!(deadline < Time::NEVER);
     one.sockets.tick(deadline, &mut one.events);
-    assert!(one.sockets.connections.iter().flatten().all(|connection| !connection.is_stranger()));
-    for stranger in &mut strangers {
-        stranger.set_read_timeout(Some(BOUND)).unwrap();
-        let left = stranger.read(&mut [0; 100]);
-        assert!(matches!(left, Ok(0) | Err(_)), "a stranger gets no answer: {left:?}");
+    assert!(one.sockets.connections.iter().flatten().all(|connection| !connection.is_unknown_peer()));
+    for unknown_peer in &mut unknown_peers {
+        unknown_peer.set_read_timeout(Some(BOUND)).unwrap();
+        let left = unknown_peer.read(&mut [0; 100]);
+        assert!(matches!(left, Ok(0) | Err(_)), "an unknown peer gets no answer: {left:?}");
     }
 }
 
 #[test]
-fn a_turn_reads_from_few_strangers() {
+fn an_iteration_reads_from_few_unknown_peers() {
     let mut one = secure(&secret(), 1);
-    let mut strangers = Vec::new();
-    for _ in 0..3 * HANDSHAKES_PER_TURN {
-        let mut stranger = std::net::TcpStream::connect(one.address).unwrap();
-        stranger.write_all(b"no TLS").unwrap();
-        strangers.push(stranger);
+    let mut unknown_peers = Vec::new();
+    for _ in 0..3 * HANDSHAKES_PER_ITERATION {
+        let mut unknown_peer = std::net::TcpStream::connect(one.address).unwrap();
+        unknown_peer.write_all(b"no TLS").unwrap();
+        unknown_peers.push(unknown_peer);
     }
-    wait_until(&mut [&mut one], |ends| ends[0].sockets.connections.iter().flatten().count() == 3 * HANDSHAKES_PER_TURN);
-    let left =
-        |endpoint: &Endpoint| endpoint.sockets.connections.iter().flatten().filter(|one| one.is_stranger()).count();
+    wait_until(&mut [&mut one], |ends| {
+        ends[0].sockets.connections.iter().flatten().count() == 3 * HANDSHAKES_PER_ITERATION
+    });
+    let left = |side: &Side| side.sockets.connections.iter().flatten().filter(|one| one.is_unknown_peer()).count();
     while left(&one) > 0 {
         let before = left(&one);
-        one.turn();
-        assert!(before - left(&one) <= HANDSHAKES_PER_TURN);
+        one.iteration();
+        assert!(before - left(&one) <= HANDSHAKES_PER_ITERATION);
     }
 }

@@ -107,7 +107,7 @@ fn holders_of_one_secret_know_each_other_by_id() {
 }
 
 #[test]
-fn strangers_cannot_ask_for_an_expensive_key_exchange() {
+fn unknown_peers_cannot_ask_for_an_expensive_key_exchange() {
     let credentials = load(&with_secrets(&[&Secret::generate().unwrap()]), &owner(1));
     for provider in [credentials.to_dial.crypto_provider(), credentials.to_accept.crypto_provider()] {
         let groups: Vec<_> = provider.kx_groups.iter().map(|group| group.name()).collect();
@@ -158,9 +158,9 @@ fn frames_arrive_whole_and_are_counted_when_written() {
 fn another_secret_or_cluster_is_refused_with_a_reason() {
     let (ours, theirs) = (Secret::generate().unwrap(), Secret::generate().unwrap());
     let member = load(&with_secrets(&[&ours]), &owner(1));
-    let stranger = load(&with_secrets(&[&theirs]), &owner(2));
+    let unknown_peer = load(&with_secrets(&[&theirs]), &owner(2));
     let neighbour = load(&with_secrets(&[&ours]), &Owner { cluster: "bank".into(), subject: server(2) });
-    for other in [stranger, neighbour] {
+    for other in [unknown_peer, neighbour] {
         let (dialler, acceptor) = meet(&other, &member);
         assert!(dialler.peer().unwrap_err().contains("another secret"), "{:?}", dialler.failure);
         assert!(acceptor.peer().unwrap_err().contains("does not trust"), "{:?}", acceptor.failure);
@@ -171,12 +171,12 @@ fn another_secret_or_cluster_is_refused_with_a_reason() {
 }
 
 #[test]
-fn a_stranger_who_trusts_everybody_is_refused_too() {
+fn an_unknown_peer_who_trusts_everybody_is_refused_too() {
     // It knows both secrets, and shows a certificate by the one that the member does not trust.
     let (ours, theirs) = (Secret::generate().unwrap(), Secret::generate().unwrap());
     let member = load(&with_secrets(&[&ours]), &owner(1));
-    let stranger = load(&with_secrets(&[&theirs, &ours]), &owner(2));
-    let (dialler, acceptor) = meet(&stranger, &member);
+    let unknown_peer = load(&with_secrets(&[&theirs, &ours]), &owner(2));
+    let (dialler, acceptor) = meet(&unknown_peer, &member);
     assert!(acceptor.peer().unwrap_err().contains("another secret"), "{:?}", acceptor.failure);
     // In TLS 1.3, the dialler is done before the acceptor has judged it. It learns the reason next.
     assert!(dialler.peer().unwrap_err().contains("does not trust"), "{:?}", dialler.failure);

@@ -16,7 +16,7 @@ use self::send::Sending;
 use self::take::Taking;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
-use crate::endpoint::requests::outcome::Ticket;
+use crate::endpoint::requests::outcome::RequestId;
 use crate::storage::{SnapshotError, SnapshotOrigin};
 use crate::types::{Index, ServerId, Time};
 
@@ -136,7 +136,7 @@ impl Snapshots {
     // ---- the end ----
 
     /// Takes the requests for a snapshot that wait.
-    pub(crate) fn take_waiting(&mut self) -> Vec<Ticket> {
+    pub(crate) fn take_waiting(&mut self) -> Vec<RequestId> {
         self.taking.take_waiting()
     }
 

@@ -93,11 +93,11 @@ impl Snapshots {
     /// A leader offers a snapshot.
     pub(crate) fn on_start(&mut self, cx: &mut Context<'_>, from: ServerId, connection: ConnectionId, start: Start) {
         // The host may still read the file of the last snapshot: it must stay until then.
-        if self.receiving.is_installing() || cx.core.machine.is_restoring {
+        if self.receiving.is_installing() || cx.common.machine.is_restoring {
             return cx.close(connection);
         }
         let (id, now, position) = (cx.id(), cx.now, start.meta.position);
-        let offer = cx.core.run(|raft| raft.snapshot_offered(now, from, start.term, start.number, position));
+        let offer = cx.common.run(|raft| raft.snapshot_offered(now, from, start.term, start.number, position));
         if offer != Some(Offer::Wanted) {
             cx.counts.rare.snapshots_unwanted += 1;
             return cx.close(connection);
@@ -146,7 +146,7 @@ impl Snapshots {
             return;
         }
         stream.moved_at = cx.now.min(stream.moved_at + SLOW_BYTE * bytes.len() as u32);
-        match cx.log.storage.receive_chunk(cx.core.id, offset, bytes, crc) {
+        match cx.log.storage.receive_chunk(cx.common.id, offset, bytes, crc) {
             Ok(()) => {}
             Err(SnapshotError::Behind { .. }) => self.receiving.refuse(cx, SnapshotRefusal::NoRoom),
             Err(_) => self.receiving.refuse(cx, SnapshotRefusal::OutOfOrder),
@@ -161,20 +161,20 @@ impl Snapshots {
         };
         // The lineage in the file is not compared: a recovery from the loss of a quorum keeps the snapshots from before
         // it. The leader named its present lineage on the connection.
-        let is_own = cx.core.active().is_some_and(|formed| formed.entry_one == *entry_one);
+        let is_own = cx.common.active().is_some_and(|formed| formed.entry_one == *entry_one);
         if !is_own || stream.start.meta.position != meta.position {
             return;
         }
         let (now, from, &Start { term, number, .. }) = (cx.now, stream.from, &stream.start);
-        let checked = cx.core.raft().map(|raft| check_received(raft, from, (term, number), meta.position));
+        let checked = cx.common.raft().map(|raft| check_received(raft, from, (term, number), meta.position));
         if let Some(Err(violation)) = checked {
             let text = format_args!("a snapshot of server {from} is not installed: {violation}");
             return cx.warn_about(from, Topic::Snapshot(cx.id()), text);
         }
         self.last_bytes = meta.file_bytes;
-        if cx.core.run(|raft| raft.install_snapshot(now, from, term, number, meta)) == Some(true) {
+        if cx.common.run(|raft| raft.install_snapshot(now, from, term, number, meta)) == Some(true) {
             // Entries that were handed to the state machine no longer count.
-            cx.core.machine.is_restoring = true;
+            cx.common.machine.is_restoring = true;
             cx.counts.rare.snapshots_for_repair += u64::from(number == FOR_REPAIR);
             self.receiving.installing = Some((file, stream));
         } else {
@@ -189,7 +189,7 @@ impl Snapshots {
         self.recorded = index;
         self.retained.stop_checking();
         let Some((file, stream)) = self.receiving.installing.take() else { return };
-        cx.effects.push(cx.core.machine.restore(group, file, meta));
+        cx.effects.push(cx.common.machine.restore(group, file, meta));
         stream.report(cx, stream.start.meta.file_bytes, true);
     }
 }

@@ -106,8 +106,8 @@ impl Snapshots {
     /// after that one, it is the older one. Otherwise it is the latest. There is none while that is damaged.
     pub(super) fn choose_for(&mut self, cx: &mut Context<'_>, to: ServerId) -> Option<SnapshotMeta> {
         let (now, hung_after) = (cx.now, hung_after(cx.settings));
-        let latest = cx.log.storage.snapshot(cx.core.id).filter(|_| !is_damaged(cx))?.0.clone();
-        let compacted = cx.core.raft()?.compacted_index();
+        let latest = cx.log.storage.snapshot(cx.common.id).filter(|_| !is_damaged(cx))?.0.clone();
+        let compacted = cx.common.raft()?.compacted_index();
         let given = &mut self.retained.given;
         let before = given.get(&to);
         let can_continue =
@@ -145,19 +145,19 @@ impl Snapshots {
         for given in self.retained.given.values_mut() {
             given.is_kept = given.meta.position.index >= recorded || kept.contains(&given.meta);
         }
-        cx.log.storage.compact(cx.core.id, through, &kept);
+        cx.log.storage.compact(cx.common.id, through, &kept);
         self.receiving.end_if_dropped(cx, recorded);
         let retains = through < recorded || !kept.is_empty();
         self.retained.check_at = retains.then(|| now + 2 * cx.settings.election_timeout);
         // An installed snapshot may be ahead of what the state machine was given.
-        cx.core.run(|raft| raft.compact(through.min(raft.delivered_index())));
+        cx.common.run(|raft| raft.compact(through.min(raft.delivered_index())));
     }
 
     /// The index after which servers still need the log to catch up. A server that needs entries which were removed
     /// already is ignored: the log cannot help it.
     fn needed(&mut self, cx: &Context<'_>) -> Option<Index> {
         let (now, hung_after) = (cx.now, hung_after(cx.settings));
-        let raft = cx.core.raft()?;
+        let raft = cx.common.raft()?;
         let compacted = raft.compacted_index();
         // Forget servers that have their snapshot, and those to which this server no longer sends.
         let lacks =

@@ -41,7 +41,7 @@ pub(super) struct Sending {
 #[derive(Debug)]
 struct Stream {
     connection: ConnectionId,
-    /// Given by the core; the receiver repeats it.
+    /// Given by Raft; the receiver repeats it.
     number: u64,
     term: Term,
     meta: SnapshotMeta,
@@ -49,7 +49,7 @@ struct Stream {
     offered_at: Time,
     /// `None` until the receiver has said where to begin.
     window: Option<Window>,
-    /// When to look whether the core still sends this snapshot. Otherwise a lost answer would keep the connection open for
+    /// When to look whether Raft still sends this snapshot. Otherwise a lost answer would keep the connection open for
     /// ever.
     look_at: Time,
     /// The rate limit allows no chunk before this.
@@ -89,7 +89,7 @@ impl Snapshots {
             return self.sending.failed(cx, to);
         }
         let meta = self.choose_for(cx, to);
-        let term = cx.core.raft().map(|raft| raft.hard_state().term);
+        let term = cx.common.raft().map(|raft| raft.hard_state().term);
         let (Some(meta), Some(address), Some(term)) = (meta, cx.peers.address_of(to), term) else {
             return self.sending.failed(cx, to);
         };
@@ -121,7 +121,7 @@ impl Snapshots {
 
     /// The connection for a snapshot is open.
     pub(crate) fn on_connected(&mut self, cx: &mut Context<'_>, connection: ConnectionId) {
-        let Some(formed) = cx.core.active() else { return };
+        let Some(formed) = cx.common.active() else { return };
         let (lineage, entry_one) = (formed.lineage, formed.entry_one.clone());
         let Some(stream) = self.sending.streams.values_mut().find(|stream| stream.connection == connection) else {
             return;
@@ -155,9 +155,9 @@ impl Snapshots {
         stream.look_at = cx.now + patience(cx);
         self.retained.note_stored(cx.now, from, stored);
         let now = cx.now;
-        cx.core.run(|raft| raft.snapshot_progressed(now, from));
+        cx.common.run(|raft| raft.snapshot_progressed(now, from));
         if is_installed {
-            cx.core.run(|raft| raft.snapshot_ended(now, from));
+            cx.common.run(|raft| raft.snapshot_ended(now, from));
             self.sending.close(cx, from);
         } else {
             self.sending.read_next(cx, from);
@@ -185,7 +185,7 @@ impl Snapshots {
         // time, from its beginning.
         self.retained.forget(from);
         if reason == SnapshotRefusal::Damaged {
-            cx.log.storage.check_snapshot(cx.core.id);
+            cx.log.storage.check_snapshot(cx.common.id);
         }
         if self.sending.streams.get(&from).is_some_and(|stream| stream.number == number) {
             cx.warn_about(from, Topic::Snapshot(cx.id()), format_args!("server {from} refused a snapshot: {reason:?}"));
@@ -217,7 +217,7 @@ impl Snapshots {
         stream.is_reading = false;
         let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else {
             self.retained.forget(to);
-            cx.log.storage.check_snapshot(cx.core.id);
+            cx.log.storage.check_snapshot(cx.common.id);
             return self.sending.failed(cx, to);
         };
         if stream.offset != offset {
@@ -250,12 +250,12 @@ impl Sending {
         self.streams.values().map(next).min().unwrap_or(Time::NEVER)
     }
 
-    /// Reads the chunks that the rate limit allows now, and closes the connections of snapshots that the core no longer sends.
+    /// Reads the chunks that the rate limit allows now, and closes the connections of snapshots that Raft no longer sends.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         let mut unneeded = Vec::new();
         for (&to, stream) in self.streams.iter_mut().filter(|(_, stream)| cx.now >= stream.look_at) {
             stream.look_at = cx.now + patience(cx);
-            if !cx.core.raft().is_some_and(|raft| raft.is_sending_snapshot(to)) {
+            if !cx.common.raft().is_some_and(|raft| raft.is_sending_snapshot(to)) {
                 unneeded.push(to);
             }
         }
@@ -279,7 +279,7 @@ impl Sending {
             stream.next_at = stream.next_at.max(cx.now) + Duration::from_nanos(nanos);
         }
         let purpose = ReadPurpose::SendSnapshot(to, stream.number);
-        cx.log.read_snapshot(purpose, cx.core.id, &stream.meta, stream.offset, length);
+        cx.log.read_snapshot(purpose, cx.common.id, &stream.meta, stream.offset, length);
     }
 
     pub(super) fn uses(&self, connection: ConnectionId) -> bool {
@@ -292,11 +292,11 @@ impl Sending {
         peers.into_iter().for_each(|to| self.failed(cx, to));
     }
 
-    /// Ends the snapshot of a peer. The core tries again.
+    /// Ends the snapshot of a peer. Raft tries again.
     fn failed(&mut self, cx: &mut Context<'_>, to: ServerId) {
         self.close(cx, to);
         let now = cx.now;
-        cx.core.run(|raft| raft.snapshot_ended(now, to));
+        cx.common.run(|raft| raft.snapshot_ended(now, to));
     }
 
     fn close(&mut self, cx: &mut Context<'_>, to: ServerId) {

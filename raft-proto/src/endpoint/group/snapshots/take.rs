@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::{Snapshots, is_damaged};
 use crate::endpoint::context::Context;
 use crate::endpoint::event::Effect;
-use crate::endpoint::requests::outcome::{NotApplied, Outcome, Ticket};
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId};
 use crate::storage::{Record, SnapshotHead, SnapshotOrigin};
 use crate::types::{Entry, Index, Lineage, Position, Revision, SnapshotMeta, SnapshotSection, Time};
 
@@ -45,7 +45,7 @@ pub(super) struct Taking {
     /// failed: the piece would become a part of the other one.
     is_asked: bool,
     /// Requests that end with it.
-    waiting: Vec<Ticket>,
+    waiting: Vec<RequestId>,
     /// After a failure, the time of the next attempt.
     retry_at: Option<Time>,
 }
@@ -97,21 +97,21 @@ fn is_newer(cx: &Context<'_>, index: Index, latest: Index) -> bool {
 
 impl Snapshots {
     /// The host asks for a snapshot now.
-    pub(crate) fn take_for(&mut self, cx: &mut Context<'_>, ticket: Ticket) {
+    pub(crate) fn take_for(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
         // After a failure, only snapshots that nobody asked for wait.
         self.taking.retry_at = None;
         match cx.check_open() {
-            Ok(()) if !self.taking.is_under_way() && self.take(cx) => self.taking.waiting.push(ticket),
-            Ok(()) => cx.refuse([ticket], NotApplied::Busy),
-            Err(refusal) => cx.refuse([ticket], refusal),
+            Ok(()) if !self.taking.is_under_way() && self.take(cx) => self.taking.waiting.push(request_id),
+            Ok(()) => cx.refuse([request_id], NotApplied::Busy),
+            Err(refusal) => cx.refuse([request_id], refusal),
         }
     }
 
     /// Begins a snapshot of everything that the state machine was given until now. Returns false if it would have
     /// nothing new, or if it must wait.
     pub(crate) fn take(&mut self, cx: &mut Context<'_>) -> bool {
-        let (id, machine) = (cx.id(), cx.core.machine);
-        let Some(formed) = cx.core.active() else { return false };
+        let (id, machine) = (cx.id(), cx.common.machine);
+        let Some(formed) = cx.common.active() else { return false };
         let index = formed.raft.delivered_index();
         let stored = cx.log.storage.snapshot(id).map_or(0, |(meta, _)| meta.position.index);
         // The sessions are at `index`, but the host's own state is ahead of it until the log has reached that state.
@@ -156,7 +156,7 @@ impl Snapshots {
         assert_eq!(writing.index, meta.position.index, "the snapshot stored is the one that was taken");
         // If a newer snapshot from the leader was installed in the meantime, the log has nothing left that this one
         // covers.
-        if cx.core.raft().is_none_or(|raft| !is_newer(cx, writing.index, raft.compacted_index())) {
+        if cx.common.raft().is_none_or(|raft| !is_newer(cx, writing.index, raft.compacted_index())) {
             cx.counts.rare.snapshots_overtaken += 1;
             return cx.refuse(self.taking.take_waiting(), NotApplied::Busy);
         }
@@ -197,7 +197,7 @@ impl Snapshots {
     /// The host could not write its state.
     pub(crate) fn on_host_failed(&mut self, cx: &mut Context<'_>, message: String) {
         self.taking.is_asked = false;
-        cx.log.storage.abort_snapshot(cx.core.id, SnapshotOrigin::Host);
+        cx.log.storage.abort_snapshot(cx.common.id, SnapshotOrigin::Host);
         self.taking.failed(cx, message);
     }
 }
@@ -218,16 +218,16 @@ impl Taking {
         paused.map_or(Time::NEVER, |writing| writing.slice.0).min(self.retry_at())
     }
 
-    /// At the end of a turn.
+    /// At the end of an iteration.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         self.retry_at.take_if(|at| *at <= cx.now);
         let wants_piece = self.writing.as_mut().is_some_and(|writing| writing.wants_piece(cx));
         if wants_piece && !std::mem::replace(&mut self.is_asked, true) {
-            cx.effects.push(Effect::SnapshotMore { group: cx.core.id });
+            cx.effects.push(Effect::SnapshotMore { group: cx.common.id });
         }
     }
 
-    pub(super) fn take_waiting(&mut self) -> Vec<Ticket> {
+    pub(super) fn take_waiting(&mut self) -> Vec<RequestId> {
         std::mem::take(&mut self.waiting)
     }
 
@@ -241,7 +241,7 @@ impl Taking {
 
     pub(super) fn failed(&mut self, cx: &mut Context<'_>, message: String) {
         if self.writing.take().is_some() {
-            cx.effects.push(Effect::ReleaseSnapshot { group: cx.core.id });
+            cx.effects.push(Effect::ReleaseSnapshot { group: cx.common.id });
         }
         self.retry_at = Some(cx.now + RETRY_AFTER);
         cx.refuse(self.take_waiting(), NotApplied::Failed(message.clone()));

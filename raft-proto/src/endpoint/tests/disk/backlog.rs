@@ -39,7 +39,7 @@ fn go_on(cluster: &mut Cluster) {
 }
 
 fn applied_index(cluster: &mut Cluster, id: u64) -> Index {
-    cluster.driver(id).group_status(GROUP).expect("the group").applied
+    cluster.endpoint(id).group_status(GROUP).expect("the group").applied
 }
 
 #[test]
@@ -50,9 +50,9 @@ fn a_replica_that_stands_still_keeps_a_limited_log() {
     let mut refused = 0;
     for _ in 0..30 {
         assert_eq!(write(&mut cluster, 10), 0, "the others go on");
-        let log_bytes = cluster.driver(still).server_status().log_bytes;
+        let log_bytes = cluster.endpoint(still).server_status().log_bytes;
         assert!(log_bytes < 3 * LOG_BYTES, "{log_bytes}");
-        if !cluster.driver(still).has_room(GROUP) {
+        if !cluster.endpoint(still).has_room(GROUP) {
             refused += 1;
             let tag = cluster.propose_one(still, b"x");
             cluster.settle();
@@ -74,7 +74,7 @@ fn a_snapshot_that_hangs_keeps_the_log_within_its_plan() {
     for _ in 0..1_500 {
         cluster.propose_one(1, &[7; 2_000]);
         cluster.pass(5);
-        let log_bytes = cluster.driver(1).server_status().log_bytes;
+        let log_bytes = cluster.endpoint(1).server_status().log_bytes;
         assert!(log_bytes <= 2 * LOG_BYTES, "{log_bytes}");
     }
     assert_eq!((cluster.snapshots[&GROUP], cluster.applied(1).len()), (1, 1_500));
@@ -87,7 +87,7 @@ fn a_leader_whose_state_machine_stands_still_makes_way() {
     cluster.still_machine = Some((leader, Vec::new()));
     write(&mut cluster, 200);
     assert_ne!(cluster.leader(), Some(leader));
-    assert!(cluster.driver(leader).server_status().log_bytes < 3 * LOG_BYTES);
+    assert!(cluster.endpoint(leader).server_status().log_bytes < 3 * LOG_BYTES);
     go_on(&mut cluster);
     assert_eq!(applied_index(&mut cluster, leader), applied_index(&mut cluster, other));
 }
@@ -116,5 +116,5 @@ fn uncommitted_entries_do_not_keep_a_disk_full() {
         cluster.settle();
     }
     cluster.pass(3_000);
-    assert!(cluster.driver(leader).has_room_on_disk());
+    assert!(cluster.endpoint(leader).has_room_on_disk());
 }

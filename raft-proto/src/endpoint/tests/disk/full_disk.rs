@@ -8,29 +8,29 @@ fn a_start_on_a_full_disk_wakes_up_to_try_again() {
     let me = Me { cluster: ClusterId::new("test").unwrap(), id: ServerId(1) };
     let settings = Settings { segment_bytes: 1 << 20, ..Settings::default() };
     let mut disk = Disk::default();
-    let mut driver = Driver::open(settings, me, &mut disk, [1; 32]).unwrap();
+    let mut endpoint = Endpoint::open(settings, me, &mut disk, [1; 32]).unwrap();
     let mut now = Time(0);
     let mut notices = 0;
-    let mut turns = 0;
-    while !driver.server_status().ready {
-        turns += 1;
-        assert!(turns < 100 && now < Time(0) + Duration::from_secs(10), "the server becomes ready by itself");
+    let mut iterations = 0;
+    while !endpoint.server_status().ready {
+        iterations += 1;
+        assert!(iterations < 100 && now < Time(0) + Duration::from_secs(10), "the server becomes ready by itself");
         disk.is_full = now < Time(0) + Duration::from_secs(3);
-        driver.flush(now);
-        let effects = driver.take_effects();
+        endpoint.flush(now);
+        let effects = endpoint.take_effects();
         let is_idle = effects.is_empty();
         for effect in effects {
             match effect {
-                Effect::Disk { id, work } => driver.handle(now, Event::Disk { id, result: disk.perform(work) }),
+                Effect::Disk { id, work } => endpoint.handle(now, Event::Disk { id, result: disk.perform(work) }),
                 Effect::Notice(_) => notices += 1,
                 other => panic!("{other:?}"),
             }
         }
         if is_idle {
-            now = driver.deadline().max(now);
+            now = endpoint.deadline().max(now);
         }
     }
-    assert_eq!(driver.server_status().stopped, None);
+    assert_eq!(endpoint.server_status().stopped, None);
     assert!((1..=3).contains(&notices), "the host is not warned at every attempt: {notices} notices");
 }
 
@@ -40,7 +40,7 @@ fn a_group_that_has_no_leader_names_the_full_disk() {
     let mut cluster = Cluster::new(3);
     let (leader, ..) = cluster.roles();
     cluster.files.get_mut(&leader).expect("a directory").set_room(Some(0));
-    while cluster.driver(leader).shared.log.storage.has_room() {
+    while cluster.endpoint(leader).shared.log.storage.has_room() {
         cluster.propose_one(leader, &vec![7; 100_000]);
         cluster.pass(10);
     }
@@ -48,7 +48,7 @@ fn a_group_that_has_no_leader_names_the_full_disk() {
     cluster.pass(2_000);
     assert_eq!(cluster.leader(), None);
     let request = Request::Read { consistency: Consistency::Linearizable, deadline: None };
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(900), request });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(900), request });
     let proposed = cluster.propose_one(leader, b"late");
     cluster.settle();
     let full = Some(&End::Ended(Outcome::NotApplied(NotApplied::DiskFull)));
@@ -62,7 +62,7 @@ fn room_is_noticed_between_the_snapshots_of_many_groups() {
     cluster.files.get_mut(&1).expect("a directory").set_room(Some(1 << 20));
     cluster.not_yet = Some(0);
     for group in cluster.group_ids().into_iter().cycle() {
-        if !cluster.driver(1).shared.log.storage.has_room() {
+        if !cluster.endpoint(1).shared.log.storage.has_room() {
             break;
         }
         cluster.propose_in(group, 1, &[&[7; 1_000]]);
@@ -73,7 +73,7 @@ fn room_is_noticed_between_the_snapshots_of_many_groups() {
     cluster.files.get_mut(&1).expect("a directory").set_room(None);
     cluster.not_yet = None;
     cluster.pass(1_000);
-    assert!(cluster.driver(1).shared.log.storage.has_room());
+    assert!(cluster.endpoint(1).shared.log.storage.has_room());
     assert_eq!(cluster.snapshots.len(), begun, "the disk has room again, so no more are needed");
 }
 
@@ -88,7 +88,7 @@ fn a_full_disk_first_snapshots_the_oldest_segment() {
     cluster.snapshots.clear();
     cluster.not_yet = Some(0);
     cluster.files.get_mut(&1).expect("a directory").set_room(Some(2 << 20));
-    while cluster.driver(1).has_room_on_disk() {
+    while cluster.endpoint(1).has_room_on_disk() {
         cluster.propose_one(1, &[7; 100_000]);
         cluster.pass(10);
     }
@@ -103,7 +103,7 @@ fn the_commit_index_outlives_a_restart_on_full_disks() {
     let (leader, ..) = cluster.roles();
     cluster.not_yet = Some(0);
     cluster.files.values_mut().for_each(|disk| disk.set_room(Some(0)));
-    while cluster.driver(leader).has_room_on_disk() {
+    while cluster.endpoint(leader).has_room_on_disk() {
         cluster.propose_one(leader, &[7; 100_000]);
         cluster.pass(10);
     }

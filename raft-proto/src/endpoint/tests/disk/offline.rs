@@ -36,35 +36,35 @@ pub(in crate::endpoint::tests) fn request() -> RecoveryRequest {
 
 /// A disk, and the work that it has not done yet.
 #[derive(Default)]
-struct Lanes {
+struct IoQueues {
     disk: Disk,
-    lanes: memory_disk::Lanes,
+    io_queues: memory_disk::IoQueues,
     /// Steps taken.
     steps: usize,
 }
 
-impl Lanes {
+impl IoQueues {
     fn submit(&mut self, work: Vec<(DiskWorkId, DiskWork)>) {
         for (id, work) in work {
-            self.lanes.submit(&self.disk, id, work);
+            self.io_queues.submit(&self.disk, id, work);
         }
     }
 
     /// One step of the disk. Returns the work that it completed, if any.
     fn step(&mut self, random: &mut fastrand::Rng) -> Option<(DiskWorkId, Ending)> {
         self.steps += 1;
-        if self.lanes.is_writing_log() && (!self.lanes.has_job() || random.bool()) {
-            return self.lanes.complete_log_write(&mut self.disk, random);
+        if self.io_queues.is_writing_log() && (!self.io_queues.has_job() || random.bool()) {
+            return self.io_queues.complete_log_write(&mut self.disk, random);
         }
-        let (id, _, ending) = self.lanes.step_job(&mut self.disk).expect("there is work");
+        let (id, _, ending) = self.io_queues.step_job(&mut self.disk).expect("there is work");
         Some((id, ending?))
     }
 
     /// The disk after the process died here, or after a power cut.
     fn crash(mut self, is_power_cut: bool, random: &mut fastrand::Rng) -> Disk {
         match is_power_cut {
-            true => self.lanes.cut_power(&mut self.disk, random),
-            false => self.lanes.kill(&mut self.disk, random),
+            true => self.io_queues.cut_power(&mut self.disk, random),
+            false => self.io_queues.kill(&mut self.disk, random),
         };
         self.disk
     }
@@ -111,9 +111,9 @@ fn directory_with(
         ignores_refusal: false,
         tail_bytes: 1 << 20,
     };
-    let mut lanes = Lanes::default();
-    let (mut storage, recovered) = Storage::open(options, &mut lanes.disk, [3; 32]).unwrap();
-    settle(&mut storage, &mut lanes);
+    let mut io_queues = IoQueues::default();
+    let (mut storage, recovered) = Storage::open(options, &mut io_queues.disk, [3; 32]).unwrap();
+    settle(&mut storage, &mut io_queues);
     for group in [LOST, OTHER] {
         let members: Vec<_> = (1..=3).map(|id| MemberArgument::new(ServerId(id), format!("host:{id}"))).collect();
         let identities = (1..=3).map(ServerId).map(|id| match id {
@@ -138,19 +138,19 @@ fn directory_with(
     });
     storage.append(Record::Entries { group: LOST, entries: entries.collect() });
     storage.append(Record::Commit { group: LOST, index: 6 });
-    settle(&mut storage, &mut lanes);
-    lanes.disk
+    settle(&mut storage, &mut io_queues);
+    io_queues.disk
 }
 
-fn settle(storage: &mut Storage, lanes: &mut Lanes) {
+fn settle(storage: &mut Storage, io_queues: &mut IoQueues) {
     let mut random = fastrand::Rng::with_seed(0);
     loop {
         storage.write_next();
-        lanes.submit(storage.take_work());
-        if !lanes.lanes.is_writing_log() && !lanes.lanes.has_job() {
+        io_queues.submit(storage.take_work());
+        if !io_queues.io_queues.is_writing_log() && !io_queues.io_queues.has_job() {
             return;
         }
-        lanes.step(&mut random).into_iter().for_each(|(id, result)| storage.complete(id, result));
+        io_queues.step(&mut random).into_iter().for_each(|(id, result)| storage.complete(id, result));
         storage.take_events();
     }
 }
@@ -160,20 +160,20 @@ fn recover(
     disk: &Disk,
     through: usize,
     random: &mut fastrand::Rng,
-) -> (Lanes, Option<Result<Recovered, RecoveryRefusal>>) {
-    let mut lanes = Lanes { disk: disk.clone(), ..Lanes::default() };
+) -> (IoQueues, Option<Result<Recovered, RecoveryRefusal>>) {
+    let mut io_queues = IoQueues { disk: disk.clone(), ..IoQueues::default() };
     let mut seed = [0; 32];
     random.fill(&mut seed);
-    let mut recovery = match Recovery::open(&mut lanes.disk, &request(), seed) {
+    let mut recovery = match Recovery::open(&mut io_queues.disk, &request(), seed) {
         Ok(recovery) => recovery,
-        Err(refusal) => return (lanes, Some(Err(refusal))),
+        Err(refusal) => return (io_queues, Some(Err(refusal))),
     };
     loop {
-        lanes.submit(recovery.take_work());
-        if recovery.outcome().is_some() || lanes.steps == through {
-            return (lanes, recovery.outcome().cloned());
+        io_queues.submit(recovery.take_work());
+        if recovery.outcome().is_some() || io_queues.steps == through {
+            return (io_queues, recovery.outcome().cloned());
         }
-        lanes.step(random).into_iter().for_each(|(id, result)| recovery.complete(id, result));
+        io_queues.step(random).into_iter().for_each(|(id, result)| recovery.complete(id, result));
     }
 }
 
@@ -201,13 +201,13 @@ fn a_recovery_records_in_the_log_what_it_did() {
     let disk = directory(10);
     let before = group(&disk, LOST);
     assert_eq!((before.last, before.commit, before.term, before.configuration_index), (LAST, 6, 6, 5));
-    let (mut lanes, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(1));
+    let (mut io_queues, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(1));
     let result = outcome.unwrap().unwrap();
-    lanes.disk.power_cut(&mut fastrand::Rng::with_seed(2));
-    assert!(is_recovered(&lanes.disk, &disk), "the recovery is durable when it reports success");
+    io_queues.disk.power_cut(&mut fastrand::Rng::with_seed(2));
+    assert!(is_recovered(&io_queues.disk, &disk), "the recovery is durable when it reports success");
 
-    let report = inspect(&mut lanes.disk.clone()).unwrap();
-    let after = group(&lanes.disk, LOST);
+    let report = inspect(&mut io_queues.disk.clone()).unwrap();
+    let after = group(&io_queues.disk, LOST);
     let former = before.configuration.clone();
     let me = Member { role: MemberRole::Voter, ..former.member(ME).unwrap().clone() };
     let expected = QuorumRecovery {
@@ -243,7 +243,7 @@ fn a_recovery_records_in_the_log_what_it_did() {
         ignores_refusal: false,
         tail_bytes: 1 << 20,
     };
-    let (_, recovered) = Storage::open(options, &mut lanes.disk, [9; 32]).unwrap();
+    let (_, recovered) = Storage::open(options, &mut io_queues.disk, [9; 32]).unwrap();
     let recovered = &recovered.groups[0];
     assert_eq!(recovered.hard_state, HardState { term: result.position.term, vote: Some(ME) });
     let entry = recovered.tail.last().unwrap();
@@ -257,15 +257,15 @@ fn a_recovery_records_in_the_log_what_it_did() {
 #[test]
 fn a_crash_leaves_a_group_unchanged_or_recovered() {
     let disk = directory(10);
-    let (lanes, _) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(7));
-    let steps = lanes.steps;
+    let (io_queues, _) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(7));
+    let steps = io_queues.steps;
     assert!(steps > 10, "{steps}");
     let mut found = [0; 2];
     for (at, seed) in (0..=steps).flat_map(|at| (0..40).map(move |seed| (at, seed))) {
         let mut random = fastrand::Rng::with_seed(7);
-        let (lanes, outcome) = recover(&disk, at, &mut random);
+        let (io_queues, outcome) = recover(&disk, at, &mut random);
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut left = lanes.crash(seed % 2 == 0, &mut random);
+        let mut left = io_queues.crash(seed % 2 == 0, &mut random);
         if seed % 4 == 1 {
             // A killed process, then a power cut.
             is_recovered(&left, &disk);
@@ -275,7 +275,7 @@ fn a_crash_leaves_a_group_unchanged_or_recovered() {
         found[usize::from(is_done)] += 1;
         assert!(is_done || outcome.is_none(), "step {at}, seed {seed}: a recovery that reported success is lost");
 
-        let (mut lanes, outcome) = recover(&left, usize::MAX, &mut random);
+        let (mut io_queues, outcome) = recover(&left, usize::MAX, &mut random);
         let index = LAST.index + 1;
         match outcome.unwrap() {
             Ok(_) => assert!(!is_done),
@@ -285,8 +285,8 @@ fn a_crash_leaves_a_group_unchanged_or_recovered() {
             }
         }
         if !is_done {
-            lanes.disk.power_cut(&mut random);
-            assert!(is_recovered(&lanes.disk, &disk), "step {at}, seed {seed}: done at the second try");
+            io_queues.disk.power_cut(&mut random);
+            assert!(is_recovered(&io_queues.disk, &disk), "step {at}, seed {seed}: done at the second try");
         }
     }
     assert!(found.iter().all(|&count| count > 50), "{found:?}");
@@ -295,17 +295,17 @@ fn a_crash_leaves_a_group_unchanged_or_recovered() {
 #[test]
 fn damage_to_a_recovery_never_looks_like_a_torn_write() {
     let disk = directory(10);
-    let (mut lanes, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(3));
+    let (mut io_queues, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(3));
     let position = outcome.unwrap().unwrap().position;
-    let file = lanes.disk.names().into_iter().rfind(|name| name.0.starts_with("segment-")).unwrap();
+    let file = io_queues.disk.names().into_iter().rfind(|name| name.0.starts_with("segment-")).unwrap();
     let recorded = position.term.to_le_bytes();
     // Not a bit of it is left, as if it had never been written.
-    lanes.disk.damage(&file, |bytes| {
+    io_queues.disk.damage(&file, |bytes| {
         // The term is in the copy of its tables, in its second block.
         let at = bytes.windows(8).rposition(|window| window == recorded).unwrap() / 4096 * 4096 - 4096;
         bytes[at..at + 8192].fill(crate::types::BLANK);
     });
-    let refusal = inspect(&mut lanes.disk).unwrap_err();
+    let refusal = inspect(&mut io_queues.disk).unwrap_err();
     assert!(matches!(refusal, RecoveryRefusal::Directory(StorageError::Damaged { .. })), "{refusal}");
 }
 
@@ -316,9 +316,9 @@ fn a_recovery_on_a_full_disk_fails_and_changes_nothing() {
     let spares: Vec<_> = disk.names().into_iter().filter(|name| name.0.starts_with("spare-")).collect();
     spares.iter().for_each(|spare| disk.remove(spare));
     disk.is_full = true;
-    let (lanes, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(4));
+    let (io_queues, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(4));
     assert!(matches!(outcome, Some(Err(RecoveryRefusal::Lacking { what: Lack::Room, .. }))), "{outcome:?}");
-    assert!(!is_recovered(&lanes.disk, &disk));
+    assert!(!is_recovered(&io_queues.disk, &disk));
 }
 
 #[test]
@@ -373,9 +373,9 @@ fn a_recovery_of_the_wrong_group_or_log_changes_nothing() {
 #[test]
 fn a_recovery_always_leaves_terms_for_later() {
     let poisoned = directory_with(10, [MAX_TERM - 1, 0], configuration);
-    let (lanes, outcome) = recover(&poisoned, usize::MAX, &mut fastrand::Rng::with_seed(1));
+    let (io_queues, outcome) = recover(&poisoned, usize::MAX, &mut fastrand::Rng::with_seed(1));
     assert_eq!(outcome.unwrap().unwrap().position.term, 2 * TERMS_PER_AGE);
-    assert_eq!(group(&lanes.disk, LOST).term, 2 * TERMS_PER_AGE);
+    assert_eq!(group(&io_queues.disk, LOST).term, 2 * TERMS_PER_AGE);
 
     let mut made_up = directory_with(10, [MAX_TERM - 1, MAX_TERM - 10], configuration);
     let last = group(&made_up, LOST).last;

@@ -2,7 +2,7 @@
 
 use super::offline::{LOST, ME, cluster, directory};
 use crate::endpoint::log::Log;
-use crate::endpoint::{Driver, Effect, Event, Me, Notice, Settings, StartHow};
+use crate::endpoint::{Effect, Endpoint, Event, Me, Notice, Settings, StartHow};
 use crate::memory_disk::Disk;
 use crate::storage::{Record, Storage, StorageOptions};
 use crate::types::{BLANK, Entry, EntryKind, GroupId, HardState, Lineage, LogTime, Position, ReadFiles, Time};
@@ -16,11 +16,11 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     // The first sector of the last write never reached the disk.
     disk.damage(&file, |bytes| bytes[last..last + 512].fill(BLANK));
     let me = Me { cluster: cluster(), id: ME };
-    let mut driver = Driver::open(Settings::default(), me, &mut disk, [5; 32]).unwrap();
-    assert_eq!(driver.take_effects(), []);
+    let mut endpoint = Endpoint::open(Settings::default(), me, &mut disk, [5; 32]).unwrap();
+    assert_eq!(endpoint.take_effects(), []);
     let mut start = |group| {
-        driver.handle(Time(0), Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
-        let notices = driver.take_effects().into_iter().filter_map(|effect| match effect {
+        endpoint.handle(Time(0), Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+        let notices = endpoint.take_effects().into_iter().filter_map(|effect| match effect {
             Effect::Notice(Notice::Warning { message, .. }) => Some(message),
             _ => None,
         });

@@ -28,9 +28,9 @@ impl Cluster {
     fn commit(&mut self, commands: &[&[u8]]) {
         for command in commands {
             let leader = self.leader().expect("a leader");
-            let ticket = self.propose_one(leader, command);
+            let request_id = self.propose_one(leader, command);
             self.pass(150);
-            assert!(matches!(self.end_of(leader, ticket), Some(End::Applied(..))));
+            assert!(matches!(self.end_of(leader, request_id), Some(End::Applied(..))));
         }
     }
 
@@ -43,7 +43,10 @@ impl Cluster {
 
     pub(in crate::endpoint::tests) fn take_snapshot(&mut self, id: u64) {
         self.last_tag += 1;
-        self.handle(id, Event::Request { group: GROUP, ticket: Ticket(self.last_tag), request: Request::Snapshot });
+        self.handle(
+            id,
+            Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request: Request::Snapshot },
+        );
         self.pass(10);
         assert!(matches!(self.end_of(id, self.last_tag), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
     }
@@ -72,7 +75,7 @@ impl Cluster {
     }
 
     fn damage_at(&mut self, id: u64) -> Option<String> {
-        self.driver(id).group_status(GROUP).expect("started").damage
+        self.endpoint(id).group_status(GROUP).expect("started").damage
     }
 
     /// Whether the next start of a server would find no damage.
@@ -168,8 +171,8 @@ fn a_state_with_dropped_commands_is_refused() {
     let starts = revisions.into_iter().map(|applied| {
         let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(1) };
         let files = cluster.files.get_mut(&1).expect("a directory");
-        let mut driver = Driver::open(cluster.settings[&1].clone(), me, files, [2; 32]).expect("it opens");
-        driver.start_group(Time(0), GROUP, StartHow::Restart, applied).is_ok()
+        let mut endpoint = Endpoint::open(cluster.settings[&1].clone(), me, files, [2; 32]).expect("it opens");
+        endpoint.start_group(Time(0), GROUP, StartHow::Restart, applied).is_ok()
     });
     assert_eq!(Vec::from_iter(starts), [true, false, false]);
 }
@@ -249,7 +252,7 @@ fn an_idle_server_finds_damage_and_repairs_it() {
 
 /// The group is stopped, so neither a repair nor a snapshot frees its segment.
 #[test]
-fn entries_that_cannot_be_moved_are_not_tried_in_each_turn() {
+fn entries_that_cannot_be_moved_are_not_tried_in_each_iteration() {
     let mut cluster = Cluster::of_groups(1, 2, |_, settings| settings.log_bytes = 2 << 20);
     cluster.commit(&COMMANDS);
     cluster.handle(1, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
@@ -263,9 +266,9 @@ fn entries_that_cannot_be_moved_are_not_tried_in_each_turn() {
         }
     };
     write(&mut cluster, 20_000);
-    let before = cluster.driver(1).observe_rare().relocations;
+    let before = cluster.endpoint(1).observe_rare().relocations;
     write(&mut cluster, 1);
-    let attempts = cluster.driver(1).observe_rare().relocations - before;
+    let attempts = cluster.endpoint(1).observe_rare().relocations - before;
     assert!((1..20).contains(&attempts), "{attempts} attempts in a second");
 }
 

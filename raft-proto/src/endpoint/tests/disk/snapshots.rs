@@ -52,7 +52,7 @@ impl Busy {
 
     /// How many committed entries the slow follower lacks.
     fn lag(&self) -> u64 {
-        let commit = |id: u64| self.cluster.servers[&id].driver.observe(GROUP).expect("formed").commit;
+        let commit = |id: u64| self.cluster.servers[&id].endpoint.observe(GROUP).expect("formed").commit;
         commit(self.leader) - commit(self.slow)
     }
 
@@ -106,12 +106,16 @@ fn a_log_that_is_too_long_is_truncated_despite_slow_servers() {
     let mut commits = Vec::new();
     for _ in 0..40 {
         busy.write(1_000);
-        let driver = &busy.cluster.servers[&busy.leader].driver;
-        assert!(driver.shared.log.storage.log_bytes() <= 2 * LOG_BYTES, "{}", driver.shared.log.storage.log_bytes());
+        let endpoint = &busy.cluster.servers[&busy.leader].endpoint;
+        assert!(
+            endpoint.shared.log.storage.log_bytes() <= 2 * LOG_BYTES,
+            "{}",
+            endpoint.shared.log.storage.log_bytes()
+        );
         assert!(busy.snapshot_files() <= 4, "{}", busy.snapshot_files());
-        commits.push(busy.cluster.servers[&busy.slow].driver.observe(GROUP).expect("formed").commit);
+        commits.push(busy.cluster.servers[&busy.slow].endpoint.observe(GROUP).expect("formed").commit);
     }
-    assert!(busy.cluster.servers[&busy.leader].driver.observe_rare().logs_cut > 0);
+    assert!(busy.cluster.servers[&busy.leader].endpoint.observe_rare().logs_cut > 0);
     commits.dedup();
     assert!(commits.len() > 3, "the slow server still gets one snapshot after the other: {commits:?}");
 }
@@ -120,7 +124,7 @@ fn a_log_that_is_too_long_is_truncated_despite_slow_servers() {
 fn a_log_shrinks_although_an_idle_group_keeps_each_segment() {
     const LOG_BYTES: u64 = 4 << 20;
     let mut cluster = Cluster::of_groups(1, 17, |_, settings| settings.snapshot_log_bytes = 256 << 10);
-    let segment_bytes = cluster.driver(1).shared.settings.segment_bytes;
+    let segment_bytes = cluster.endpoint(1).shared.settings.segment_bytes;
     let fill_a_segment = |cluster: &mut Cluster| {
         for _ in 0..segment_bytes / 50_000 {
             cluster.propose_one(1, &[7; 50_000]);
@@ -132,10 +136,10 @@ fn a_log_shrinks_although_an_idle_group_keeps_each_segment() {
         cluster.propose_in(idle, 1, &[b"once"]);
         fill_a_segment(&mut cluster);
     }
-    assert!(cluster.driver(1).shared.log.storage.log_bytes() > 3 * LOG_BYTES);
-    cluster.driver(1).shared.settings.log_bytes = LOG_BYTES;
+    assert!(cluster.endpoint(1).shared.log.storage.log_bytes() > 3 * LOG_BYTES);
+    cluster.endpoint(1).shared.settings.log_bytes = LOG_BYTES;
     (0..2).for_each(|_| fill_a_segment(&mut cluster));
-    let log_bytes = cluster.driver(1).shared.log.storage.log_bytes();
+    let log_bytes = cluster.endpoint(1).shared.log.storage.log_bytes();
     assert!(log_bytes <= LOG_BYTES + 2 * segment_bytes, "{log_bytes}");
 }
 
@@ -145,7 +149,7 @@ fn nothing_is_kept_for_a_server_that_is_gone() {
     busy.leave_behind();
     busy.write(2_000);
     busy.cluster.kill(busy.slow);
-    let kept_bytes = |busy: &Busy| busy.cluster.servers[&busy.leader].driver.shared.log.storage.kept_bytes(GROUP);
+    let kept_bytes = |busy: &Busy| busy.cluster.servers[&busy.leader].endpoint.shared.log.storage.kept_bytes(GROUP);
     assert!(busy.snapshot_files() > 1 && kept_bytes(&busy) > 0, "the slow server may come back soon");
     busy.cluster.pass(31_000);
     assert_eq!((busy.snapshot_files(), kept_bytes(&busy)), (1, 0));
@@ -165,7 +169,7 @@ fn a_snapshot_that_is_complete_too_late_is_not_sent_again() {
     busy.cluster.break_dialled(busy.leader, busy.slow);
     busy.cluster.end_slow_work();
     busy.cluster.pass(1_000);
-    let kept = busy.cluster.servers[&busy.slow].driver.observe_rare().snapshots_kept;
+    let kept = busy.cluster.servers[&busy.slow].endpoint.observe_rare().snapshots_kept;
     assert_eq!((kept, busy.lag()), (1, 0));
 }
 
@@ -212,7 +216,7 @@ fn resume_host(cluster: &mut Cluster) {
 #[test]
 fn no_snapshot_replaces_one_that_the_host_still_reads() {
     let mut busy = with_a_slow_restore();
-    let (_, file) = busy.cluster.driver(busy.slow).shared.log.storage.snapshot(GROUP).expect("a snapshot");
+    let (_, file) = busy.cluster.endpoint(busy.slow).shared.log.storage.snapshot(GROUP).expect("a snapshot");
     busy.cluster.pass(2_000);
     assert!(busy.cluster.files[&busy.slow].names().contains(&file));
     resume_host(&mut busy.cluster);
@@ -245,9 +249,9 @@ fn a_group_that_stops_ends_the_snapshot_that_it_receives() {
     }
     let streams = cluster.streams.len();
     cluster.handle(slow, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
-    cluster.end_turn(slow);
+    cluster.end_iteration(slow);
     assert_eq!(cluster.streams.len(), streams - 1, "the connection of the snapshot is closed");
-    assert_eq!(cluster.driver(slow).server_status().stopped, None);
+    assert_eq!(cluster.endpoint(slow).server_status().stopped, None);
 }
 
 /// Thirty groups. Server 3 comes back after all of them have written more than their logs keep.
@@ -273,7 +277,7 @@ fn with_many_groups_left_behind(snapshot_bytes_per_second: u64) -> Cluster {
 
 /// Whether server 3 has everything of these groups.
 fn has_caught_up(cluster: &Cluster, groups: &[GroupId]) -> bool {
-    let commit = |id: u64, group| cluster.servers[&id].driver.observe(group).expect("formed").commit;
+    let commit = |id: u64, group| cluster.servers[&id].endpoint.observe(group).expect("formed").commit;
     groups.iter().all(|&group| commit(3, group) == commit(1, group))
 }
 
@@ -294,7 +298,7 @@ fn snapshots_of_many_groups_do_not_end_each_other() {
     let mut cluster = with_many_groups_left_behind(400 << 10);
     cluster.pass(10_000);
     assert!(has_caught_up(&cluster, &cluster.group_ids()));
-    let rare = cluster.servers[&3].driver.observe_rare();
+    let rare = cluster.servers[&3].endpoint.observe_rare();
     assert_eq!(rare.snapshots_resumed, 0, "every transfer went through");
 }
 
@@ -311,13 +315,13 @@ fn a_former_leader_finishes_sending_its_snapshot() {
     // Two hosts seldom write the same bytes.
     for (id, state_bytes) in [(leader, 4 << 20), (next, 5 << 20)] {
         cluster.state_bytes = state_bytes;
-        cluster.handle(id, Event::Request { group: GROUP, ticket: Ticket(100), request: Request::Snapshot });
+        cluster.handle(id, Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot });
         cluster.settle();
     }
     cluster.start(slow);
     cluster.pass(3_000);
     let request = Request::TransferLeadership { to: Some(ServerId(next)), give_up_after: Duration::from_secs(1) };
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(101), request });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(101), request });
     cluster.pass(2_500);
     assert_eq!(cluster.leader(), Some(next));
     assert_eq!(Busy { cluster, leader: next, slow }.lag(), 0);
@@ -327,7 +331,7 @@ fn a_former_leader_finishes_sending_its_snapshot() {
 fn a_host_that_has_nothing_yet_is_asked_again_later() {
     let mut cluster = Cluster::new(1);
     cluster.not_yet = Some(0);
-    cluster.handle(1, Event::Request { group: GROUP, ticket: Ticket(100), request: Request::Snapshot });
+    cluster.handle(1, Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot });
     cluster.pass(1_000);
     cluster.propose_one(1, b"meanwhile");
     cluster.pass(1_000);

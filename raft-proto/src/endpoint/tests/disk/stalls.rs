@@ -12,8 +12,11 @@ fn refused(reason: NotApplied) -> End {
 
 fn read(cluster: &mut Cluster, id: u64, consistency: Consistency) -> u64 {
     cluster.last_tag += 1;
-    let ticket = Ticket(cluster.last_tag);
-    cluster.handle(id, Event::Request { group: GROUP, ticket, request: Request::Read { consistency, deadline: None } });
+    let request_id = RequestId(cluster.last_tag);
+    cluster.handle(
+        id,
+        Event::Request { group: GROUP, request_id, request: Request::Read { consistency, deadline: None } },
+    );
     cluster.last_tag
 }
 
@@ -51,7 +54,7 @@ fn a_stalled_follower_ends_requests_and_refuses_new_ones() {
 }
 
 #[test]
-fn a_stalled_leader_is_replaced_within_a_turn() {
+fn a_stalled_leader_is_replaced_within_an_iteration() {
     let mut cluster = Cluster::new(3);
     let (stalled, ..) = cluster.roles();
     cluster.slow_log = Some((stalled, Vec::new()));

@@ -60,9 +60,9 @@ impl Directories {
                 _ => {}
             }
             let command = format!("command {number}:{}", "x".repeat(length));
-            let ticket = cluster.propose_one(leader, command.as_bytes());
+            let request_id = cluster.propose_one(leader, command.as_bytes());
             cluster.pass(5);
-            let Some(End::Applied(index, command)) = cluster.end_of(leader, ticket).cloned() else {
+            let Some(End::Applied(index, command)) = cluster.end_of(leader, request_id).cloned() else {
                 panic!("{number}")
             };
             acknowledged.insert(index, command);
@@ -107,7 +107,7 @@ impl Directories {
         for id in [first, second, 6 - first - second] {
             let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
             let disk = cluster.files.get_mut(&id).expect("a directory");
-            match Driver::open(cluster.settings[&id].clone(), me, disk, [0; 32]).map(drop) {
+            match Endpoint::open(cluster.settings[&id].clone(), me, disk, [0; 32]).map(drop) {
                 Ok(()) => cluster.start(id),
                 Err(OpenError::Storage(StorageError::Damaged { what, .. })) => {
                     assert!(
@@ -149,7 +149,7 @@ impl Cluster {
             self.pass(100);
         }
         for (id, server) in &self.servers {
-            let status = server.driver.group_status(GROUP).expect("started");
+            let status = server.endpoint.group_status(GROUP).expect("started");
             if !has_applied(server) || status.damage.is_some() {
                 return Err(format!("server {id} does not serve: {status:?}"));
             }

@@ -25,7 +25,7 @@ fn a_group_without_a_leader_waits_less_for_a_silent_process() {
     cluster.pass(1_000);
     cluster.start_at(3, 3);
     cluster.pass(1_200);
-    assert!(cluster.leader().is_some() && cluster.driver(3).group_status(GROUP).unwrap().leader.is_some());
+    assert!(cluster.leader().is_some() && cluster.endpoint(3).group_status(GROUP).unwrap().leader.is_some());
 }
 
 #[test]
@@ -35,8 +35,8 @@ fn a_clone_stops_although_the_address_leads_to_it() {
     cluster.start_at(3, 13);
     cluster.propose_one(1, b"later");
     cluster.pass(3 * SOON_MS);
-    assert!(cluster.driver(13).shared.log.storage.is_directory_refused());
-    assert_eq!(cluster.driver(3).server_status().stopped, None);
+    assert!(cluster.endpoint(13).shared.log.storage.is_directory_refused());
+    assert_eq!(cluster.endpoint(3).server_status().stopped, None);
     assert_eq!(cluster.applied(3), [b"later"]);
 }
 
@@ -48,8 +48,8 @@ fn a_member_that_only_hears_the_original_waits_for_others() {
     cluster.break_dialled(2, 3);
     cluster.start_at(3, 13);
     cluster.pass(3 * SOON_MS);
-    assert!(cluster.driver(13).shared.log.storage.is_directory_refused());
-    assert_eq!(cluster.driver(3).server_status().stopped, None);
+    assert!(cluster.endpoint(13).shared.log.storage.is_directory_refused());
+    assert_eq!(cluster.endpoint(3).server_status().stopped, None);
 }
 
 #[test]
@@ -64,8 +64,8 @@ fn a_member_that_dials_a_clone_does_not_count_it() {
     cluster.pass(10);
     cluster.names.extend([("shop-1:1".into(), 1), ("shop-2:1".into(), 2)]);
     cluster.pass(3 * SOON_MS);
-    assert!(cluster.driver(13).shared.log.storage.is_directory_refused());
-    assert_eq!(cluster.driver(3).server_status().stopped, None);
+    assert!(cluster.endpoint(13).shared.log.storage.is_directory_refused());
+    assert_eq!(cluster.endpoint(3).server_status().stopped, None);
 }
 
 #[test]
@@ -79,8 +79,8 @@ fn clones_of_running_servers_stop_and_the_originals_stay() {
     cluster.names = (1..=3).map(|place| (format!("shop-{place}:1"), place)).collect();
     cluster.pass(SOON_MS);
     for place in 1..=3 {
-        assert_eq!(cluster.driver(place).server_status().stopped, None);
-        assert!(cluster.driver(10 + place).shared.log.storage.is_directory_refused());
+        assert_eq!(cluster.endpoint(place).server_status().stopped, None);
+        assert!(cluster.endpoint(10 + place).shared.log.storage.is_directory_refused());
         cluster.kill(10 + place);
     }
     cluster.lose_volume(3, 3);
@@ -99,6 +99,6 @@ fn an_original_stops_if_a_member_has_counted_its_clone() {
     cluster.pass(3 * SOON_MS);
     cluster.held.clear();
     cluster.pass(SOON_MS);
-    assert!(cluster.driver(3).server_status().stopped.is_some());
-    assert_eq!(cluster.driver(13).server_status().stopped, None);
+    assert!(cluster.endpoint(3).server_status().stopped.is_some());
+    assert_eq!(cluster.endpoint(13).server_status().stopped, None);
 }

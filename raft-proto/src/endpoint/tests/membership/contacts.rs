@@ -45,7 +45,7 @@ fn two_contacts_may_lead_to_one_server() {
     cluster.start_joiner_with(4, 4, &["host:1", "other-name:7000"]);
     cluster.pass(2_000);
     assert!(cluster.servers[&4].dialled.len() <= 4, "{:?}", cluster.servers[&4].dialled);
-    assert!(cluster.driver(4).shared.peers.peer(ServerId(1)).is_some());
+    assert!(cluster.endpoint(4).shared.peers.peer(ServerId(1)).is_some());
     assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
 }
 
@@ -59,7 +59,7 @@ fn a_contact_may_lead_to_one_server_after_the_other() {
         cluster.names.insert("service:7000".into(), next);
         (1..=3).for_each(|id| cluster.break_streams(4, id));
         cluster.pass(1_000);
-        assert!(cluster.driver(4).shared.peers.peer(ServerId(next)).is_some(), "server {next}");
+        assert!(cluster.endpoint(4).shared.peers.peer(ServerId(next)).is_some(), "server {next}");
     }
     assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
     cluster.add_4();
@@ -87,7 +87,7 @@ fn a_new_leader_gets_answers_from_a_member_that_lags() {
     cluster.held.insert((leader, lagging));
     cluster.add_4();
     let request = Request::TransferLeadership { to: Some(ServerId(4)), give_up_after: Duration::from_secs(1) };
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(901), request });
     cluster.pass(500);
     assert_eq!(cluster.leader(), Some(4));
     assert_eq!(cluster.observed(lagging).last, cluster.observed(4).last);
@@ -100,7 +100,7 @@ fn a_contact_need_not_be_a_member_of_the_group() {
     let (leader, removed, _) = cluster.roles();
     let changes = vec![MemberChange::Remove { id: ServerId(removed) }];
     let request = Request::ChangeMembers { changes, give_up_after: Duration::MAX };
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(901), request });
     cluster.pass(100);
     cluster.start_joiner_with(5, 5, &["host:4"]);
     cluster.start_joiner_with(4, 4, &["host:5", &format!("host:{removed}")]);

@@ -15,7 +15,7 @@ impl Cluster {
     }
 
     fn status(&mut self, id: u64, group: GroupId) -> GroupStatus {
-        self.driver(id).group_status(group).expect("the group is started")
+        self.endpoint(id).group_status(group).expect("the group is started")
     }
 
     /// Why the group is not formed at a server where it has not stopped.
@@ -90,11 +90,11 @@ fn a_member_that_starts_its_group_late_offers_entry_1() {
 fn a_server_is_forming_until_it_is_added() {
     let mut cluster = Cluster::new(3);
     cluster.start_joiner(4, 4);
-    let shared = &mut cluster.driver(4).shared;
+    let shared = &mut cluster.endpoint(4).shared;
     shared.settings.peer_addresses.insert(ServerId(4), "host:4".into());
     shared.peers.choose_again();
     cluster.pass(6_000);
-    assert!(cluster.driver(4).observe(GROUP).is_some(), "it has the first entry");
+    assert!(cluster.endpoint(4).observe(GROUP).is_some(), "it has the first entry");
     let waits = "this server waits until the group's leader adds it";
     assert_eq!(cluster.obstacle(4, GROUP), waits);
     let warnings = cluster.servers[&4].notices.iter().filter(|notice| matches!(notice, Notice::Warning { .. }));

@@ -18,10 +18,10 @@ impl Cluster {
         let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
         let settings = Settings { segment_bytes: 1 << 20, ..Settings::default() };
         let mut files = Disk::default();
-        let driver = Driver::open(settings.clone(), me, &mut files, [key as u8; 32]).expect("a directory");
+        let endpoint = Endpoint::open(settings.clone(), me, &mut files, [key as u8; 32]).expect("a directory");
         self.settings.insert(key, settings);
         self.files.insert(key, files);
-        self.servers.insert(key, Server::new(driver));
+        self.servers.insert(key, Server::new(endpoint));
         let how = StartHow::Join { contacts: contacts.iter().map(|&contact| contact.into()).collect() };
         self.handle(key, Event::StartGroup { group: GROUP, how, applied: 0 });
         self.settle();
@@ -37,18 +37,18 @@ impl Cluster {
             address: "host:4".into(),
             context: Vec::new(),
         };
-        let ticket = Ticket(1_000_000);
+        let request_id = RequestId(1_000_000);
         let give_up_after = Duration::from_secs(20);
         self.handle(
             leader,
             Event::Request {
                 group: GROUP,
-                ticket,
+                request_id,
                 request: Request::ChangeMembers { changes: vec![add], give_up_after },
             },
         );
         self.pass(2_000);
-        let end = self.end_of(leader, ticket.0);
+        let end = self.end_of(leader, request_id.0);
         assert!(matches!(end, Some(End::Ended(Outcome::MembersChanged { .. }))), "{end:?}");
     }
 
@@ -82,9 +82,9 @@ fn the_id_of_an_added_member_belongs_to_its_directory() {
     let mut cluster = Cluster::new(3);
     cluster.start_joiner(4, 4);
     cluster.add_4();
-    let identity = cluster.driver(4).shared.server.identity;
+    let identity = cluster.endpoint(4).shared.server.identity;
     for id in 1..=4 {
-        assert_eq!(cluster.driver(id).shared.peers.identities.bound(ServerId(4)), Some(identity), "at server {id}");
+        assert_eq!(cluster.endpoint(id).shared.peers.identities.bound(ServerId(4)), Some(identity), "at server {id}");
     }
     assert_eq!(cluster.broken_by_an_impostor(4), 0);
 }
@@ -108,10 +108,10 @@ fn an_id_that_no_member_has_is_free_when_its_server_is_gone() {
     cluster.add_4();
 }
 
-/// A stranger that accepts every server, and says that it remembers this of each.
-struct Stranger(Option<Incarnation>);
+/// An unknown peer that accepts every server, and says that it remembers this of each.
+struct UnknownPeer(Option<Incarnation>);
 
-impl Registry for Stranger {
+impl Registry for UnknownPeer {
     fn check_peer(&self, _: ServerId, _: Identity, _: Option<crate::types::ServerName>) -> Result<(), Refusal> {
         Ok(())
     }
@@ -126,12 +126,12 @@ impl Registry for Stranger {
 }
 
 impl Cluster {
-    /// A stranger dials a server as server `id`, and completes the handshake if it can.
-    fn meet_stranger(&mut self, to: u64, id: u64, remembered: Option<Incarnation>) -> Vec<ConnectionEvent> {
+    /// An unknown peer dials a server as server `id`, and completes the handshake if it can.
+    fn meet_unknown_peer(&mut self, to: u64, id: u64, remembered: Option<Incarnation>) -> Vec<ConnectionEvent> {
         self.let_in(to, id, remembered).1
     }
 
-    /// The same, and returns the connection of the stranger.
+    /// The same, and returns the connection of the unknown peer.
     pub(in crate::endpoint::tests) fn let_in(
         &mut self,
         to: u64,
@@ -143,76 +143,76 @@ impl Cluster {
         let identity = Identity([id as u8; 16]);
         let mut local = Local::new(ClusterId::new("test").expect("a name"), ServerId(id), identity, incarnation);
         local.address = format!("host:{id}");
-        let mut stranger = Connection::dial(local, None, None, Purpose::Messages, ConnectionLimits::default(), now);
+        let mut unknown_peer = Connection::dial(local, None, None, Purpose::Messages, ConnectionLimits::default(), now);
         let mut events = Vec::new();
         self.handle(to, Event::Accepted { connection, authenticated: None });
         for _ in 0..4 {
-            while let Some(frame) = stranger.next_frame(now) {
+            while let Some(frame) = unknown_peer.next_frame(now) {
                 self.handle(to, Event::Received { connection, bytes: frame.to_bytes() });
             }
-            self.driver(to).flush(now);
-            for effect in self.driver(to).take_effects() {
+            self.endpoint(to).flush(now);
+            for effect in self.endpoint(to).take_effects() {
                 match effect {
                     Effect::Send { connection: at, frame } if at == connection => {
-                        stranger.receive(frame.to_bytes(), now, &Stranger(remembered), &mut events);
+                        unknown_peer.receive(frame.to_bytes(), now, &UnknownPeer(remembered), &mut events);
                     }
                     other => self.carry_out(to, other),
                 }
             }
         }
-        (stranger, events)
+        (unknown_peer, events)
     }
 }
 
 #[test]
 fn a_forged_incarnation_does_not_stop_a_server() {
     let mut cluster = Cluster::new(3);
-    let own = cluster.driver(1).shared.server.incarnation;
+    let own = cluster.endpoint(1).shared.server.incarnation;
     for forged in [
         Incarnation { number: 9, nonce: 9, mac: [9; 16] },
         Incarnation { number: own.number + 1, ..own },
         Incarnation { nonce: own.nonce ^ 1, ..own },
     ] {
-        let events = cluster.meet_stranger(1, 77, Some(forged));
+        let events = cluster.meet_unknown_peer(1, 77, Some(forged));
         assert!(matches!(events[..], [ConnectionEvent::Established(_)]), "{events:?}");
-        assert_eq!(cluster.driver(1).server_status().stopped, None);
+        assert_eq!(cluster.endpoint(1).server_status().stopped, None);
     }
 }
 
 #[test]
 fn invented_servers_leave_nothing_behind() {
     let mut cluster = Cluster::new(3);
-    let ids = cluster.driver(1).shared.peers.ids().len();
+    let ids = cluster.endpoint(1).shared.peers.ids().len();
     for id in 100..400 {
-        cluster.meet_stranger(1, id, None);
+        cluster.meet_unknown_peer(1, id, None);
         cluster.handle(1, Event::Closed { connection: ConnectionId(1_000_001 + 2 * id), refused: false });
     }
     cluster.pass(3_000);
-    let peers = &cluster.driver(1).shared.peers;
+    let peers = &cluster.endpoint(1).shared.peers;
     assert_eq!((peers.ids().len(), peers.identities.remembered()), (ids, 2), "only members are remembered");
 }
 
 #[test]
-fn strangers_never_take_the_place_of_members() {
+fn unknown_peers_never_take_the_place_of_members() {
     let mut cluster = Cluster::new(3);
     let accepted = |cluster: &mut Cluster| {
-        let peers = &cluster.driver(1).shared.peers;
+        let peers = &cluster.endpoint(1).shared.peers;
         (0..300).filter(|id| peers.is_open(ConnectionId(1_000_001 + 2 * id))).collect::<Vec<_>>()
     };
     let members = cluster.streams.clone();
     for id in 0..300 {
-        cluster.meet_stranger(1, id, None);
+        cluster.meet_unknown_peer(1, id, None);
         cluster.pass(5);
     }
     assert_eq!(accepted(&mut cluster), (172..300).collect::<Vec<_>>(), "the oldest have gone");
     assert!(members.is_subset(&cluster.streams), "members keep their connections");
     cluster.pass(61_000);
-    assert_eq!(accepted(&mut cluster), [], "silent strangers end after a minute");
+    assert_eq!(accepted(&mut cluster), [], "silent unknown peers end after a minute");
     assert!(members.is_subset(&cluster.streams), "silent members do not");
 }
 
 #[test]
-fn strangers_cause_few_notices() {
+fn unknown_peers_cause_few_notices() {
     let mut cluster = Cluster::new(3);
     let mut notices = Vec::new();
     for number in 0..300 {
@@ -222,7 +222,7 @@ fn strangers_cause_few_notices() {
             1,
             Event::Received { connection, bytes: Bytes::from_static(b"GET / HTTP/1.1\r\nHost: example\r\n\r\n") },
         );
-        notices.extend(cluster.driver(1).take_effects().into_iter().filter(|it| matches!(it, Effect::Notice(_))));
+        notices.extend(cluster.endpoint(1).take_effects().into_iter().filter(|it| matches!(it, Effect::Notice(_))));
         cluster.pass(10);
     }
     assert_eq!(notices.len(), 2, "{notices:?}");
@@ -245,19 +245,19 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     // And a third time, which only a member remembers that is down.
     cluster.held.extend([(3, 1), (3, 2)]);
     cluster.start(3);
-    let latest = cluster.driver(3).shared.server.incarnation;
+    let latest = cluster.endpoint(3).shared.server.incarnation;
     cluster.kill(3);
     cluster.held.clear();
     cluster.files.insert(3, copied.clone());
     cluster.start(3);
     cluster.pass(1_000);
-    let reason = cluster.driver(3).server_status().stopped.expect("the copy stops");
+    let reason = cluster.endpoint(3).server_status().stopped.expect("the copy stops");
     assert!(reason.contains("the directory is a copy"), "{reason}");
     cluster.kill(3);
 
     let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(3) };
     let files = cluster.files.get_mut(&3).expect("a directory");
-    let refused = Driver::open(Settings::default(), me.clone(), files, [0; 32]).err();
+    let refused = Endpoint::open(Settings::default(), me.clone(), files, [0; 32]).err();
     assert!(matches!(refused, Some(OpenError::Storage(_))), "{refused:?}");
     assert_eq!(inspect(files).expect("a directory can always be inspected").refused, Some(reason));
     let old = inspect(files).expect("a directory").groups.remove(0);
@@ -275,22 +275,24 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     cluster.groups = 1;
     cluster.start(3);
     cluster.pass(1_000);
-    cluster.meet_stranger(3, 77, Some(latest));
+    cluster.meet_unknown_peer(3, 77, Some(latest));
     let now = cluster.now;
-    let (driver, join) = (cluster.driver(3), StartHow::Join { contacts: vec!["host:1".into()] });
-    let status = driver.group_status(GROUP).expect("a group");
+    let (endpoint, join) = (cluster.endpoint(3), StartHow::Join { contacts: vec!["host:1".into()] });
+    let status = endpoint.group_status(GROUP).expect("a group");
     assert!(status.role == Role::Leader && status.lineage != Some(old.lineage), "{status:?}");
-    assert_eq!(driver.server_status().stopped, None);
+    assert_eq!(endpoint.server_status().stopped, None);
     // The copy has the first one. It may be older than the second.
     for (group, how) in [(1, StartHow::Restart), (2, join)] {
-        assert!(driver.start_group(now, GroupId(GROUP.0 + group), how, 0).is_err_and(|why| why.contains("is a copy")));
+        assert!(
+            endpoint.start_group(now, GroupId(GROUP.0 + group), how, 0).is_err_and(|why| why.contains("is a copy"))
+        );
     }
     // The old members have met the recovered directory, and still detect the copy.
     cluster.kill(3);
     cluster.files.insert(3, copied);
     cluster.start(3);
     cluster.pass(1_000);
-    assert!(cluster.driver(3).server_status().stopped.is_some());
+    assert!(cluster.endpoint(3).server_status().stopped.is_some());
 }
 
 #[test]
@@ -300,8 +302,8 @@ fn a_server_that_waits_for_long_says_for_whom() {
     for (pause, count) in [(4, 0), (2, 1), (100, 0)] {
         cluster.now = cluster.now + Duration::from_secs(pause);
         let now = cluster.now;
-        cluster.driver(4).flush(now);
-        let notices = cluster.driver(4).take_effects();
+        cluster.endpoint(4).flush(now);
+        let notices = cluster.endpoint(4).take_effects();
         let waits = notices.iter().filter(|effect| format!("{effect:?}").contains("until the group's leader adds it"));
         assert_eq!(waits.count(), count, "after {pause} more seconds");
     }
@@ -318,8 +320,8 @@ fn a_group_without_a_leader_says_who_is_missing() {
     for tenths in 0..200 {
         cluster.now = cluster.now + Duration::from_millis(100);
         let now = cluster.now;
-        cluster.driver(1).flush(now);
-        for effect in cluster.driver(1).take_effects() {
+        cluster.endpoint(1).flush(now);
+        for effect in cluster.endpoint(1).take_effects() {
             if let Effect::Notice(Notice::Warning { message, .. }) = &effect {
                 warnings.push((tenths, message.clone()));
             }

@@ -4,18 +4,18 @@ use crate::endpoint::tests::*;
 use crate::transport::PeerMessage;
 use crate::types::{Entry, EntryKind, LogTime, MemberChange, Message, Position};
 
-const TICKET: u64 = 1_000_000;
+const REQUEST_ID: u64 = 1_000_000;
 
 impl Cluster {
     /// An operator asks the leader of a group for a change.
-    fn ask_to_change(&mut self, group: GroupId, ticket: u64, change: MemberChange) {
+    fn ask_to_change(&mut self, group: GroupId, request_id: u64, change: MemberChange) {
         let leader = self.leader_of(group).expect("a leader");
         let request = Request::ChangeMembers { changes: vec![change], give_up_after: Duration::from_secs(20) };
-        self.handle(leader, Event::Request { group, ticket: Ticket(ticket), request });
+        self.handle(leader, Event::Request { group, request_id: RequestId(request_id), request });
     }
 
     fn address(&mut self, at: u64, of: u64) -> Option<String> {
-        self.driver(at).shared.peers.address_of(ServerId(of))
+        self.endpoint(at).shared.peers.address_of(ServerId(of))
     }
 }
 
@@ -27,9 +27,9 @@ fn moves(id: u64, address: &str) -> MemberChange {
 fn a_group_that_removed_a_server_does_not_bring_its_old_address_back() {
     let mut cluster = Cluster::of_groups(3, 2, |_, _| {});
     let [one, other] = cluster.group_ids()[..] else { panic!("two groups") };
-    cluster.ask_to_change(other, TICKET, MemberChange::Remove { id: ServerId(3) });
+    cluster.ask_to_change(other, REQUEST_ID, MemberChange::Remove { id: ServerId(3) });
     cluster.pass(1_000);
-    cluster.ask_to_change(one, TICKET + 1, moves(3, "host:03"));
+    cluster.ask_to_change(one, REQUEST_ID + 1, moves(3, "host:03"));
     cluster.pass(1_000);
     assert_eq!(cluster.address(2, 3).as_deref(), Some("host:03"));
     cluster.kill(2);
@@ -43,8 +43,8 @@ fn a_group_that_removed_a_server_does_not_bring_its_old_address_back() {
 fn a_configuration_that_replaces_another_at_its_index_is_noticed() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, other) = cluster.roles();
-    let observed = cluster.driver(follower).observe(GROUP).expect("a formed group");
-    let members = cluster.driver(follower).groups.get(GROUP).and_then(|slot| slot.core.raft());
+    let observed = cluster.endpoint(follower).observe(GROUP).expect("a formed group");
+    let members = cluster.endpoint(follower).groups.get(GROUP).and_then(|slot| slot.common.raft());
     let configuration = members.expect("a formed group").configuration().clone();
     for (from, term, address) in [(other, observed.term + 1, "host:03"), (leader, observed.term + 2, "host:003")] {
         let mut configuration = (*configuration).clone();
@@ -65,13 +65,13 @@ fn a_configuration_that_replaces_another_at_its_index_is_noticed() {
     }
 }
 
-/// A leader inherits a change. Its end is known in the same turn in which an operator asks for the next one.
+/// A leader inherits a change. Its end is known in the same iteration in which an operator asks for the next one.
 #[test]
 fn the_end_of_an_inherited_change_answers_no_later_request() {
     let mut cluster = Cluster::new(3);
     let (first, second, third) = cluster.roles();
     cluster.held.extend([(first, third), (second, first)]);
-    cluster.ask_to_change(GROUP, TICKET, MemberChange::Remove { id: ServerId(first) });
+    cluster.ask_to_change(GROUP, REQUEST_ID, MemberChange::Remove { id: ServerId(first) });
     cluster.settle();
     cluster.kill(first);
     cluster.held.clear();
@@ -84,7 +84,8 @@ fn the_end_of_an_inherited_change_answers_no_later_request() {
     let mut is_over = false;
     while !is_over {
         cluster.settle();
-        let raft = cluster.driver(second).groups.get(GROUP).and_then(|slot| slot.core.raft()).expect("a formed group");
+        let raft =
+            cluster.endpoint(second).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a formed group");
         // The next answer commits the last configuration of the change.
         is_over = raft.configuration().member(ServerId(first)).is_none() && raft.configuration().change.is_none();
         while let Some(at) = cluster.wire.iter().position(|(from, to, ..)| (*from, *to) == (third, second)) {
@@ -92,12 +93,12 @@ fn the_end_of_an_inherited_change_answers_no_later_request() {
             cluster.handle(second, Event::Received { connection, bytes });
         }
     }
-    cluster.ask_to_change(GROUP, TICKET + 1, moves(third, "host:03"));
+    cluster.ask_to_change(GROUP, REQUEST_ID + 1, moves(third, "host:03"));
     cluster.held.clear();
     cluster.pass(1_000);
-    let raft = cluster.driver(second).groups.get(GROUP).and_then(|slot| slot.core.raft()).expect("a formed group");
+    let raft = cluster.endpoint(second).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a formed group");
     let index = raft.configuration_at(u64::MAX).0;
-    assert_eq!(cluster.end_of(second, TICKET + 1), Some(&End::Ended(Outcome::MembersChanged { index })));
+    assert_eq!(cluster.end_of(second, REQUEST_ID + 1), Some(&End::Ended(Outcome::MembersChanged { index })));
 }
 
 #[test]
@@ -105,7 +106,7 @@ fn hosts_hear_once_of_each_change_that_they_can_see() {
     let mut cluster = Cluster::new(3);
     cluster.start_joiner(4, 4);
     cluster.add_4();
-    cluster.ask_to_change(GROUP, TICKET + 1, MemberChange::Remove { id: ServerId(4) });
+    cluster.ask_to_change(GROUP, REQUEST_ID + 1, MemberChange::Remove { id: ServerId(4) });
     cluster.pass(1_000);
     let is_of_members = |notice: &&Notice| matches!(notice, Notice::Configuration { .. });
     for id in 1..=3 {

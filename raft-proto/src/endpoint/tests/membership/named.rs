@@ -45,20 +45,20 @@ impl Cluster {
 
     fn ask_leader(&mut self, request: Request) -> End {
         self.last_tag += 1;
-        let (leader, ticket) = (self.leader().unwrap(), Ticket(self.last_tag));
-        self.handle(leader, Event::Request { group: GROUP, ticket, request });
+        let (leader, request_id) = (self.leader().unwrap(), RequestId(self.last_tag));
+        self.handle(leader, Event::Request { group: GROUP, request_id, request });
         self.pass(200);
-        self.end_of(leader, ticket.0).expect("an end").clone()
+        self.end_of(leader, request_id.0).expect("an end").clone()
     }
 
     /// Starts a server under the name of a place, whose address leads to it from now on. A new directory draws `server` as its id.
     pub(in crate::endpoint::tests) fn start_at(&mut self, place: u64, server: u64) {
         let seed = std::array::from_fn(|at| [server, self.now.0 / 1_000_000][at % 2] as u8);
         let files = self.files.entry(server).or_default();
-        let id = Driver::id_in(files).unwrap().unwrap_or(ServerId(server));
+        let id = Endpoint::id_in(files).unwrap().unwrap_or(ServerId(server));
         let settings = Settings { name: Some(name(place)), ..self.settings[&1].clone() };
         let me = Me { cluster: ClusterId::new("test").unwrap(), id };
-        self.servers.insert(server, Server::new(Driver::open(settings, me, files, seed).unwrap()));
+        self.servers.insert(server, Server::new(Endpoint::open(settings, me, files, seed).unwrap()));
         self.names.insert(format!("shop-{place}:1"), server);
         for group in self.group_ids() {
             self.handle(server, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     fn known_members(&mut self, server: u64) -> Option<std::sync::Arc<Configuration>> {
-        self.driver(server).group_status(GROUP).unwrap().configuration
+        self.endpoint(server).group_status(GROUP).unwrap().configuration
     }
 
     /// The voters and the learners that a server knows.
@@ -103,7 +103,7 @@ impl Cluster {
     }
 
     fn waits_for(&mut self, server: u64) -> String {
-        self.driver(server).group_status(GROUP).unwrap().not_formed.expect("a server that waits")
+        self.endpoint(server).group_status(GROUP).unwrap().not_formed.expect("a server that waits")
     }
 
     fn change(&mut self, changes: Vec<MemberChange>) -> String {
@@ -113,7 +113,7 @@ impl Cluster {
     fn read_at(&mut self, server: u64) -> End {
         self.last_tag += 1;
         let request = Request::Read { consistency: Consistency::Linearizable, deadline: None };
-        self.handle(server, Event::Request { group: GROUP, ticket: Ticket(self.last_tag), request });
+        self.handle(server, Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request });
         self.pass(50);
         self.end_of(server, self.last_tag).expect("an end").clone()
     }
@@ -242,7 +242,7 @@ fn without_the_setting_no_member_is_replaced() {
     assert!(cluster.change(vec![add.clone()]).contains("two voters would have the name shop-3"));
     let changes = vec![add, MemberChange::Remove { id: ServerId(3) }];
     let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(9) };
-    cluster.handle(1, Event::Request { group: GROUP, ticket: Ticket(1_000), request });
+    cluster.handle(1, Event::Request { group: GROUP, request_id: RequestId(1_000), request });
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
     cluster.lose_volume(3, 3);
@@ -344,7 +344,7 @@ fn a_name_that_an_operator_removed_has_no_place() {
         cluster.pass(2 * AFTER_MS);
         assert_eq!(cluster.seats(1), [vec![1, 2], vec![]]);
         match server {
-            13 => assert!(cluster.driver(13).group_status(GROUP).unwrap().removed.is_some()),
+            13 => assert!(cluster.endpoint(13).group_status(GROUP).unwrap().removed.is_some()),
             _ => assert!(cluster.waits_for(server).contains("no member with the name shop-3")),
         }
     }
@@ -501,7 +501,7 @@ fn founder_turns_away(places: u64, pause_ms: u64) -> Cluster {
     cluster.start_at(1, 11);
     cluster.start_at(3, 3);
     cluster.pass(SOON_MS);
-    assert_eq!(cluster.driver(3).shared.log.storage.promised().unwrap().maker, ServerId(11));
+    assert_eq!(cluster.endpoint(3).shared.log.storage.promised().unwrap().maker, ServerId(11));
     cluster
 }
 
@@ -541,7 +541,7 @@ fn the_greatest_ballot_keeps_no_group_from_forming() {
     let greatest = PeerMessage::Founding { digest, ballot: Ballot { number: u64::MAX, maker: ServerId(11) } };
     cluster.say(11, 2, &greatest);
     cluster.pass(SOON_MS);
-    assert!(cluster.driver(2).shared.log.storage.promised().unwrap().number > 0);
+    assert!(cluster.endpoint(2).shared.log.storage.promised().unwrap().number > 0);
     cluster.lose_volume(1, 1);
     cluster.start_at(3, 3);
     cluster.pass(SOON_MS);
@@ -553,18 +553,22 @@ fn a_maker_that_lost_its_address_keeps_no_founder_busy() {
     let mut cluster = Cluster::of_places(3);
     (1..=2).for_each(|place| cluster.start_at(place, place));
     cluster.pass(SOON_MS);
-    let promised = cluster.driver(2).shared.log.storage.promised();
+    let promised = cluster.endpoint(2).shared.log.storage.promised();
     cluster.start_at(1, 11);
     cluster.names.insert("shop-1:1".into(), 1);
     cluster.pass(SOON_MS);
-    assert_eq!(cluster.driver(2).shared.log.storage.promised(), promised, "the address does not lead to server 11 yet");
+    assert_eq!(
+        cluster.endpoint(2).shared.log.storage.promised(),
+        promised,
+        "the address does not lead to server 11 yet"
+    );
     // Server 1 still runs, and dials.
     cluster.names.insert("shop-1:1".into(), 11);
     cluster.break_streams(1, 2);
     cluster.pass(SOON_MS);
-    let promised = cluster.driver(2).shared.log.storage.promised();
+    let promised = cluster.endpoint(2).shared.log.storage.promised();
     cluster.pass(SOON_MS);
-    assert_eq!(cluster.driver(2).shared.log.storage.promised(), promised);
+    assert_eq!(cluster.endpoint(2).shared.log.storage.promised(), promised);
     cluster.start_at(3, 3);
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(11)[0].len(), 3);
@@ -618,6 +622,6 @@ fn a_directory_under_another_name_is_refused() {
     cluster.kill(3);
     cluster.start_at(4, 3);
     cluster.pass(SOON_MS);
-    assert_eq!(cluster.driver(3).server_status().connected_peers, []);
+    assert_eq!(cluster.endpoint(3).server_status().connected_peers, []);
     assert!(cluster.servers[&3].notices.iter().any(|notice| notice.to_string().contains("another name")));
 }

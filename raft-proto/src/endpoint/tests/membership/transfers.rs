@@ -14,14 +14,17 @@ fn a_cancelled_transfer_ends_both_requests() {
         leader,
         Event::Request {
             group: GROUP,
-            ticket: Ticket(901),
+            request_id: RequestId(901),
             request: Request::TransferLeadership { to, give_up_after },
         },
     );
     cluster.settle();
     assert_eq!(cluster.end_of(leader, 901), None, "the target answered a moment ago");
     for (server, tag) in [(other, 902), (leader, 903), (leader, 904)] {
-        cluster.handle(server, Event::Request { group: GROUP, ticket: Ticket(tag), request: Request::CancelTransfer });
+        cluster.handle(
+            server,
+            Event::Request { group: GROUP, request_id: RequestId(tag), request: Request::CancelTransfer },
+        );
         cluster.settle();
     }
     let not_applied = |reason| Some(End::Ended(Outcome::NotApplied(reason)));
@@ -41,11 +44,12 @@ fn a_transfer_begins_only_when_the_last_one_has_ended() {
     let (leader, dead, other) = cluster.roles();
     cluster.kill(dead);
     let transfer = |to| Request::TransferLeadership { to: Some(ServerId(to)), give_up_after: Duration::MAX };
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(901), request: transfer(dead) });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(901), request: transfer(dead) });
     cluster.settle();
-    // Both in one turn: the end of the first transfer is not reported yet.
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(902), request: Request::CancelTransfer });
-    cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(903), request: transfer(other) });
+    // Both in one iteration: the end of the first transfer is not reported yet.
+    cluster
+        .handle(leader, Event::Request { group: GROUP, request_id: RequestId(902), request: Request::CancelTransfer });
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(903), request: transfer(other) });
     cluster.pass(2_000);
     assert_eq!(cluster.end_of(leader, 903), Some(&End::Ended(Outcome::NotApplied(NotApplied::Busy))));
     assert_eq!(cluster.leader(), Some(leader), "a transfer that was refused does not happen");
@@ -56,7 +60,7 @@ fn a_new_leader_keeps_a_membership_change_until_its_first_commit() {
     let mut cluster = Cluster::new(3);
     let (old, target, removed) = cluster.roles();
     let request = Request::TransferLeadership { to: Some(ServerId(target)), give_up_after: Duration::MAX };
-    cluster.handle(old, Event::Request { group: GROUP, ticket: Ticket(901), request });
+    cluster.handle(old, Event::Request { group: GROUP, request_id: RequestId(901), request });
     while cluster.leader() != Some(target) {
         assert!(cluster.deliver_one(), "the transfer completes");
     }
@@ -64,10 +68,10 @@ fn a_new_leader_keeps_a_membership_change_until_its_first_commit() {
     cluster.held.extend([(old, target), (removed, target)]);
     let changes = vec![MemberChange::Remove { id: ServerId(removed) }];
     let request = Request::ChangeMembers { changes, give_up_after: Duration::MAX };
-    cluster.handle(target, Event::Request { group: GROUP, ticket: Ticket(902), request: request.clone() });
+    cluster.handle(target, Event::Request { group: GROUP, request_id: RequestId(902), request: request.clone() });
     cluster.settle();
     assert_eq!(cluster.end_of(target, 902), None);
-    cluster.handle(target, Event::Request { group: GROUP, ticket: Ticket(903), request });
+    cluster.handle(target, Event::Request { group: GROUP, request_id: RequestId(903), request });
     cluster.settle();
     assert_eq!(cluster.end_of(target, 903), Some(&End::Ended(Outcome::NotApplied(NotApplied::Busy))));
     cluster.held.clear();

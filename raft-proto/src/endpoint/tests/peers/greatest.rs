@@ -6,7 +6,7 @@ use crate::endpoint::tests::*;
 use crate::endpoint::{Observed, Recovery, RecoveryRequest, inspect};
 use crate::raft::Raft;
 use crate::storage::{Record, Storage, StorageOptions};
-use crate::transport::{PeerMessage, RequestId};
+use crate::transport::{ForwardId, PeerMessage};
 use crate::types::{
     Configuration, HardState, Incarnation, Lineage, LogTime, MAX_INDEX, MAX_REVISION_FLOOR, MAX_TERM, Position,
     QuorumRecovery, SnapshotMeta, WallTime,
@@ -17,7 +17,7 @@ const DAY: LogTime = LogTime(24 * 3_600_000_000_000);
 
 impl Cluster {
     fn raft(&mut self, id: u64) -> &Raft {
-        self.driver(id).groups.get(GROUP).and_then(|slot| slot.core.raft()).expect("a formed group")
+        self.endpoint(id).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a formed group")
     }
 
     fn configuration(&mut self, id: u64) -> Configuration {
@@ -135,7 +135,7 @@ fn a_snapshot_uses_up_neither_indexes_nor_revisions() {
     let (_, confused, follower) = cluster.roles();
     let (configuration, to) = (cluster.configuration(follower), cluster.observed(follower));
     let formed =
-        cluster.driver(follower).groups.get(GROUP).and_then(|slot| slot.core.active()).expect("a formed group");
+        cluster.endpoint(follower).groups.get(GROUP).and_then(|slot| slot.common.active()).expect("a formed group");
     let check = |index, last_revision| {
         let meta = SnapshotMeta {
             position: Position { term: to.term, index },
@@ -169,7 +169,7 @@ fn a_forged_forward_does_not_silence_a_member() {
     let (leader, follower, _) = cluster.roles();
     let term = cluster.observed(leader).term;
     for incarnation in [1, u64::MAX] {
-        let request = RequestId { incarnation, number: u64::MAX };
+        let request = ForwardId { incarnation, number: u64::MAX };
         let forward =
             PeerMessage::Forward { request, previous: None, term, proposals: vec![NewEntry::command(None, b"forged")] };
         cluster.forge(follower, leader, &forward);

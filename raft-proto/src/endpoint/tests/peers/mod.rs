@@ -1,8 +1,8 @@
-//! What peers, strangers and operators send, and what it may cost.
+//! What members, unknown peers and operators send, and what it may cost.
 
 mod greatest;
 mod notices;
 mod operators;
 mod room;
-mod strangers;
+mod unknown_peers;
 mod validation;

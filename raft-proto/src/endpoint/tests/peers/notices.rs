@@ -54,7 +54,7 @@ fn a_peer_that_varies_its_texts_causes_few_notices() {
 }
 
 #[test]
-fn strangers_use_up_no_notice_about_members() {
+fn unknown_peers_use_up_no_notice_about_members() {
     let mut cluster = Cluster::new(3);
     for number in 0..600 {
         // Before its handshake is done, anybody can say that it is server 2.
@@ -67,8 +67,8 @@ fn strangers_use_up_no_notice_about_members() {
     for _ in 0..20 {
         cluster.now = cluster.now + Duration::from_millis(100);
         let now = cluster.now;
-        cluster.driver(1).flush(now);
-        for effect in cluster.driver(1).take_effects() {
+        cluster.endpoint(1).flush(now);
+        for effect in cluster.endpoint(1).take_effects() {
             match effect {
                 Effect::Dial { connection, address, .. } if address == "host:2" => {
                     cluster.handle(1, Event::Dialled { connection, authenticated: None });

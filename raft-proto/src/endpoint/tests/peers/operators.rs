@@ -83,7 +83,7 @@ fn operators_get_what_hosts_get() {
     else {
         panic!("no status")
     };
-    let own = cluster.driver(leader).group_status(GROUP).unwrap();
+    let own = cluster.endpoint(leader).group_status(GROUP).unwrap();
     assert_eq!(*status, crate::types::GroupStatus { may_have_old_holders: None, ..own });
     let changes = vec![MemberChange::SetPriority { id: ServerId(follower), priority: 9 }];
     let give_up_after = Duration::from_secs(5);
@@ -102,7 +102,10 @@ fn operators_get_what_hosts_get() {
     let answer = cluster.answer(&mut operator, GROUP, &OperatorRequest::CancelTransfer);
     assert_eq!(answer, OperatorAnswer::AskLeader { leader: to, address: format!("host:{follower}") });
     let hosts_know = cluster.servers.values().flat_map(|server| server.ends.keys());
-    assert!(hosts_know.into_iter().all(|&ticket| ticket < 1 << 63), "a host got the end of an operator's request");
+    assert!(
+        hosts_know.into_iter().all(|&request_id| request_id < 1 << 63),
+        "a host got the end of an operator's request"
+    );
 }
 
 #[test]
@@ -189,8 +192,8 @@ fn a_server_that_closes_answers_its_operators() {
     cluster.handle(1, Event::Received { connection: operator.connection, bytes });
     cluster.handle(1, Event::Close);
     let now = cluster.now;
-    cluster.driver(1).flush(now);
-    for effect in cluster.driver(1).take_effects() {
+    cluster.endpoint(1).flush(now);
+    for effect in cluster.endpoint(1).take_effects() {
         cluster.carry_out(1, effect);
     }
     let unknown = OperatorAnswer::Ended(Outcome::Unknown(Unknown::Closed));
@@ -203,10 +206,10 @@ fn a_stopped_server_answers_operators_and_no_peer() {
     let (leader, stopped, _) = cluster.roles();
     let mut before = cluster.welcomed(stopped, 0);
     let now = cluster.now;
-    cluster.driver(stopped).stop_server(now, "on purpose".into());
+    cluster.endpoint(stopped).stop_server(now, "on purpose".into());
     cluster.pass(3_000);
-    assert_eq!(cluster.driver(leader).server_status().connected_peers.len(), 1);
-    assert_eq!(cluster.driver(stopped).server_status().connected_peers, []);
+    assert_eq!(cluster.endpoint(leader).server_status().connected_peers.len(), 1);
+    assert_eq!(cluster.endpoint(stopped).server_status().connected_peers, []);
     let mut after = cluster.welcomed(stopped, 1);
     for operator in [&mut before, &mut after] {
         let answer = cluster.answer(operator, GroupId(0), &OperatorRequest::ServerStatus { from: GroupId(0) });
@@ -222,7 +225,7 @@ fn a_stopped_server_answers_operators_and_no_peer() {
 fn a_stopped_server_admits_only_its_own_operators() {
     let mut cluster = Cluster::new(1);
     let now = cluster.now;
-    cluster.driver(1).stop_server(now, "on purpose".into());
+    cluster.endpoint(1).stop_server(now, "on purpose".into());
     let dial = |cluster: &mut Cluster, number: u64, name: &str, authenticated, speaks: bool| {
         let connection = ConnectionId(2_000_001 + 2 * number);
         let (client, hello) = OperatorClient::dial(&ClusterId::new(name).unwrap(), None, None);
@@ -251,9 +254,9 @@ fn a_peer_is_heard_only_while_it_sends() {
     cluster.pass(2_000);
     let followers: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
     let ids: Vec<_> = followers.iter().copied().map(ServerId).collect();
-    assert_eq!(cluster.driver(leader).health().heard_peers, ids);
-    assert_eq!(cluster.driver(followers[0]).server_status().connected_peers.len(), 2);
-    assert_eq!(cluster.driver(followers[0]).health().heard_peers, [ServerId(leader)]);
+    assert_eq!(cluster.endpoint(leader).health().heard_peers, ids);
+    assert_eq!(cluster.endpoint(followers[0]).server_status().connected_peers.len(), 2);
+    assert_eq!(cluster.endpoint(followers[0]).health().heard_peers, [ServerId(leader)]);
 }
 
 #[test]
@@ -268,7 +271,7 @@ fn a_leader_measures_the_round_trip_to_each_follower() {
     cluster.held.clear();
     cluster.settle();
     let mut round_trip = |from, to| {
-        let links = cluster.driver(from).health().links;
+        let links = cluster.endpoint(from).health().links;
         links.iter().find(|link| link.peer == ServerId(to)).unwrap().round_trip_us
     };
     assert_eq!(

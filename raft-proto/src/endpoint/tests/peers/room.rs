@@ -128,7 +128,7 @@ fn groups_that_read_from_disk_let_others_send() {
     // From now on, an entry needs server 2.
     cluster.kill(3);
     let tag = cluster.propose_in(led[4], 1, &[b"short"])[0];
-    let commit = |cluster: &Cluster, id: u64| cluster.servers[&id].driver.observe(led[0]).expect("formed").commit;
+    let commit = |cluster: &Cluster, id: u64| cluster.servers[&id].endpoint.observe(led[0]).expect("formed").commit;
     while cluster.end_of(1, tag).is_none() {
         assert!(commit(&cluster, 2) < commit(&cluster, 1), "it waited until the others had caught up");
         cluster.pass(5);

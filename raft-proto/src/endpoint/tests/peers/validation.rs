@@ -1,4 +1,4 @@
-//! Messages that no correct server sends. A member with bad memory sends them, or a stranger that plays a member. None of
+//! Messages that no correct server sends. A member with bad memory sends them, or an unknown peer that plays a member. None of
 //! them may stop a group, or keep a majority of correct members from serving.
 
 use crate::endpoint::peers::validation::{GroupViolation, check_received};
@@ -15,9 +15,10 @@ impl Cluster {
     pub(in crate::endpoint::tests) fn forge(&mut self, from: u64, to: u64, message: &PeerMessage) {
         let dialled = self.streams.iter().find(|stream| stream.ends.map(|(id, _)| id) == [from, to]);
         let (_, connection) = dialled.expect("a connection").ends[1];
-        let shared = &self.driver(to).shared;
+        let shared = &self.endpoint(to).shared;
         let lineage = shared.peers.lineage(connection, GROUP).is_none().then(|| {
-            let lineage = self.driver(to).groups.get(GROUP).and_then(|slot| slot.core.active()).map(|it| it.lineage);
+            let lineage =
+                self.endpoint(to).groups.get(GROUP).and_then(|slot| slot.common.active()).map(|it| it.lineage);
             PeerMessage::Lineage(lineage.expect("a formed group"))
         });
         for message in lineage.iter().chain([message]) {
@@ -27,13 +28,13 @@ impl Cluster {
     }
 
     pub(in crate::endpoint::tests) fn observed(&self, id: u64) -> Observed {
-        self.servers[&id].driver.observe(GROUP).expect("a formed group")
+        self.servers[&id].endpoint.observe(GROUP).expect("a formed group")
     }
 
     /// Whether these servers elect a leader, apply a new command, and none of them has stopped.
     pub(in crate::endpoint::tests) fn serves(&mut self, ids: &[u64]) -> Result<(), String> {
         for id in ids {
-            if self.observed(*id).is_stopped || self.driver(*id).server_status().stopped.is_some() {
+            if self.observed(*id).is_stopped || self.endpoint(*id).server_status().stopped.is_some() {
                 return Err(format!("server {id} has stopped"));
             }
         }
@@ -238,12 +239,12 @@ fn a_server_follows_where_a_lagging_one_can_follow() {
 fn what_a_former_quorum_claimed_counts_no_more() {
     let mut cluster = Cluster::new(3);
     let (leader, one, other) = cluster.roles();
-    let change = |cluster: &mut Cluster, ticket, changes: &[(u64, MemberRole)]| {
+    let change = |cluster: &mut Cluster, request_id, changes: &[(u64, MemberRole)]| {
         let changes = changes.iter().map(|&(id, role)| MemberChange::SetRole { id: ServerId(id), role }).collect();
         let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(20) };
-        cluster.handle(leader, Event::Request { group: GROUP, ticket: Ticket(ticket), request });
+        cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(request_id), request });
         cluster.pass(1_000);
-        let end = cluster.end_of(leader, ticket);
+        let end = cluster.end_of(leader, request_id);
         assert!(matches!(end, Some(End::Ended(Outcome::MembersChanged { .. }))), "{end:?}");
     };
     change(&mut cluster, 1_000_000, &[(one, MemberRole::Learner), (other, MemberRole::Learner)]);
@@ -258,7 +259,7 @@ fn what_a_former_quorum_claimed_counts_no_more() {
 }
 
 #[test]
-fn a_stranger_cannot_replace_a_living_leader() {
+fn an_unknown_peer_cannot_replace_a_living_leader() {
     let mut cluster = Cluster::new(3);
     cluster.start_joiner(4, 4);
     cluster.pass(100);
@@ -287,7 +288,7 @@ fn a_refused_message_closes_its_connection_with_a_notice() {
     let message = Message::PreVote { campaign_term: MAX_TERM, last: at(0, 1) };
     let bytes = frame_of(GROUP, &PeerMessage::Raft(message)).to_bytes();
     cluster.handle(leader, Event::Received { connection, bytes });
-    let effects = cluster.driver(leader).take_effects();
+    let effects = cluster.endpoint(leader).take_effects();
     assert!(effects.contains(&Effect::Close { connection }), "{effects:?}");
     let notice = effects.iter().find_map(|effect| match effect {
         Effect::Notice(Notice::Refused { peer, reason, .. }) => Some((*peer, reason.clone())),
@@ -311,7 +312,7 @@ fn an_address_that_could_forge_a_line_is_refused() {
     });
     let append = Message::Append { term, number: 1, previous: last, commit: 0, entries: vec![entry] };
     cluster.forge(leader, follower, &PeerMessage::Raft(append));
-    assert_eq!(cluster.driver(follower).shared.counts.rare.messages_refused, 1);
+    assert_eq!(cluster.endpoint(follower).shared.counts.rare.messages_refused, 1);
 }
 
 #[test]
@@ -320,8 +321,8 @@ fn a_snapshot_is_checked_again_when_it_is_complete() {
     let (leader, follower, other) = cluster.roles();
     let Observed { term, last, .. } = cluster.observed(leader);
     let mut check = |at_server: u64, from: u64| {
-        let core = &cluster.driver(at_server).groups.get(GROUP).expect("a group").core;
-        check_received(core.raft().expect("it runs"), ServerId(from), (term, 1), at(term, last.index + 5))
+        let common = &cluster.endpoint(at_server).groups.get(GROUP).expect("a group").common;
+        check_received(common.raft().expect("it runs"), ServerId(from), (term, 1), at(term, last.index + 5))
     };
     assert_eq!(check(leader, other), Err(GroupViolation::Committed(last.index + 5)), "a leader has what is committed");
     assert_eq!(check(follower, other), Err(GroupViolation::SecondLeader { term, leader: ServerId(leader) }));

@@ -2,17 +2,17 @@
 //!
 //! Two states are the same if every step does the same to both. So the words that describe a state leave out everything
 //! that no later step depends on:
-//! - *Clocks.* A core only compares times with each other, and no timeout is longer than one election timeout. So a
+//! - *Clocks.* A Raft instance only compares times with each other, and no timeout is longer than one election timeout. So a
 //!   time is kept as its distance from the server's clock, and all past times are equal. The search decides when an
 //!   election timer runs out, so random waits do not matter.
 //! - *Log times, payloads and kinds of entries.* Index and term name an entry, because one leader makes it.
-//! - *The values of counters.* Marks are counted from the last durable one. The numbers of requests are only compared
+//! - *The values of counters.* Write ids are counted from the last durable one. The numbers of requests are only compared
 //!   between the same two servers in the same term, and a new number is higher than all before it. So only their order
 //!   is kept. A round of heartbeats is only compared with the rounds that reads wait for. So only the number of those
 //!   that it reaches is kept.
-//! - *Ids.* The core treats all ids alike, so a state stays the same when servers swap places.
+//! - *Ids.* Raft treats all ids alike, so a state stays the same when servers swap places.
 //!
-//! Every field of a core is named here. A new field does not compile until its author has decided whether it counts.
+//! Every field of a Raft instance is named here. A new field does not compile until its author has decided whether it counts.
 
 use super::super::*;
 use super::server::{Disk, Server};
@@ -159,9 +159,9 @@ impl Words<'_> {
         self.slots.push(Slot { place, peer, counter });
     }
 
-    /// A mark as its distance from the last durable one. All durable marks are equal.
-    fn put_mark(&mut self, mark: Mark, durable: Mark) {
-        self.put([mark.0.saturating_sub(durable.0)]);
+    /// A write id as its distance from the last durable one. All durable write ids are equal.
+    fn put_write_id(&mut self, write_id: WriteId, durable: WriteId) {
+        self.put([write_id.0.saturating_sub(durable.0)]);
     }
 
     fn put_raft(&mut self, server: &Server) {
@@ -182,7 +182,7 @@ impl Words<'_> {
         self.put_replica(replica, server.refuses_votes());
         match own_vote_pending {
             None => self.put([0]),
-            Some(mark) => self.put([1 + mark.0 - replica.durability.persisted.0]),
+            Some(write_id) => self.put([1 + write_id.0 - replica.durability.persisted.0]),
         }
         match role {
             Role::Follower { leader } => {
@@ -214,7 +214,7 @@ impl Words<'_> {
             commit,
             delivered,
             compacted,
-            truncations: _, // The core itself never reads it.
+            truncations: _, // Raft itself never reads it.
             group_time: _,  // It decides nothing here: all entries have the same time.
             clocks: _,      // No server has a wall clock.
             configurations,
@@ -243,15 +243,15 @@ impl Words<'_> {
 
     fn put_durability(&mut self, from: ServerId, durability: &Durability) {
         let Durability { issued, persisted, hard_state, appends, durable, held } = durability;
-        self.put_mark(*issued, *persisted);
-        self.put_mark(*hard_state, *persisted);
+        self.put_write_id(*issued, *persisted);
+        self.put_write_id(*hard_state, *persisted);
         self.put([*durable, appends.len() as u64, held.len() as u64]);
-        for &(mark, last) in appends {
-            self.put_mark(mark, *persisted);
+        for &(write_id, last) in appends {
+            self.put_write_id(write_id, *persisted);
             self.put([last]);
         }
-        for (at, (mark, to, message)) in held.iter().enumerate() {
-            self.put_mark(*mark, *persisted);
+        for (at, (write_id, to, message)) in held.iter().enumerate() {
+            self.put_write_id(*write_id, *persisted);
             self.put_id(Some(*to));
             let (bare, counter) = message_parts(from, *to, message);
             self.put([hash_text(&bare)]);
@@ -348,12 +348,12 @@ impl Words<'_> {
         }
     }
 
-    fn put_disk(&mut self, disk: &Disk, durable: Mark) {
+    fn put_disk(&mut self, disk: &Disk, durable: WriteId) {
         self.put_hard_state(disk.hard_state);
         self.put([disk.log.len() as u64, disk.waiting.len() as u64]);
         self.put(disk.log.iter().map(|entry| entry.term));
-        for (mark, record) in &disk.waiting {
-            self.put_mark(*mark, durable);
+        for (write_id, record) in &disk.waiting {
+            self.put_write_id(*write_id, durable);
             match record {
                 Persist::HardState(state) => {
                     self.put([1]);

@@ -1,4 +1,4 @@
-//! The exhaustive checker: runs the real core, not a model of it, in every state that three servers can reach within
+//! The exhaustive checker: runs the real Raft instance, not a model of it, in every state that three servers can reach within
 //! small bounds.
 //!
 //! A *world* is three servers with their first logs, and bounds. From each state the search tries every possible next

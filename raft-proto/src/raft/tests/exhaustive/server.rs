@@ -1,4 +1,4 @@
-//! One server of a small world: the real core, the disk under it, and the events that can happen to it.
+//! One server of a small world: the real Raft instance, the disk under it, and the events that can happen to it.
 //!
 //! The invariants that concern a single server are checked here, in each step: it sends only what its disk allows, and
 //! its term, its vote and its commit index never go back.
@@ -45,7 +45,7 @@ pub(super) struct Disk {
     /// The durable log from entry 1 on.
     pub(super) log: Vec<Entry>,
     /// Records that are not durable yet.
-    pub(super) waiting: VecDeque<(Mark, Persist)>,
+    pub(super) waiting: VecDeque<(WriteId, Persist)>,
 }
 
 impl Disk {
@@ -55,7 +55,7 @@ impl Disk {
     }
 }
 
-/// A core and its disk.
+/// A Raft instance and its disk.
 #[derive(Clone, Debug)]
 pub(super) struct Server {
     pub(super) raft: Raft,
@@ -109,9 +109,9 @@ impl Server {
             Ok::<_, String>(sent)
         }));
         let sent = sent.map_err(|panic| match panic.downcast::<String>() {
-            Ok(text) => format!("the core panicked: {text}"),
+            Ok(text) => format!("Raft panicked: {text}"),
             Err(panic) => {
-                format!("the core panicked: {}", panic.downcast_ref::<&str>().unwrap_or(&"without a message"))
+                format!("Raft panicked: {}", panic.downcast_ref::<&str>().unwrap_or(&"without a message"))
             }
         })??;
         self.check_monotony(&next, matches!(event, Event::Crash))?;
@@ -123,9 +123,9 @@ impl Server {
         match event {
             Event::Deliver { from, message } => self.raft.receive(now, *from, message.clone()),
             Event::DiskCompletes => {
-                let (mark, record) = self.disk.waiting.pop_front().expect("a record waits");
+                let (write_id, record) = self.disk.waiting.pop_front().expect("a record waits");
                 self.disk.write(record)?;
-                self.raft.persisted(now, mark);
+                self.raft.persisted(now, write_id);
             }
             Event::ElectionTimer => {
                 self.clock = self.next_clock().max(self.raft.deadline());
@@ -160,12 +160,14 @@ impl Server {
         Ok(())
     }
 
-    /// Carries out the effects of the core, and checks them.
+    /// Carries out the effects of Raft, and checks them.
     fn carry_out(&mut self, sent: &mut Sent) -> Result<(), String> {
         self.raft.flush(self.moment());
         for effect in self.raft.take_effects() {
             match effect {
-                Effect::Persist { mark, record } => self.disk.waiting.push_back((mark, timeless_record(record))),
+                Effect::Persist { write_id, record } => {
+                    self.disk.waiting.push_back((write_id, timeless_record(record)))
+                }
                 Effect::Send { to, message } => {
                     let message = timeless_message(message);
                     self.check_backing(to, &message)?;
@@ -260,7 +262,7 @@ impl Disk {
     }
 }
 
-/// Starts a core from a disk.
+/// Starts a Raft instance from a disk.
 fn open(id: ServerId, disk: &Disk, message_bytes: usize) -> Raft {
     let mut term_runs: Vec<(Index, Term)> = Vec::new();
     for entry in &disk.log {

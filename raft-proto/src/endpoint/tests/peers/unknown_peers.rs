@@ -2,26 +2,26 @@
 
 use crate::endpoint::Observed;
 use crate::endpoint::tests::*;
-use crate::transport::{PeerMessage, RequestId, frame_of};
+use crate::transport::{ForwardId, PeerMessage, frame_of};
 use crate::types::{Lineage, LogTime, Position};
 
-/// The server's end of the connection that stranger `id` opened by `let_in`.
+/// The server's end of the connection that unknown peer `id` opened by `let_in`.
 fn connection(id: u64) -> ConnectionId {
     ConnectionId(1_000_001 + 2 * id)
 }
 
 #[test]
-fn unfinished_messages_of_strangers_have_a_common_limit() {
+fn unfinished_messages_of_unknown_peers_have_a_common_limit() {
     let mut cluster = Cluster::new(3);
-    let request = RequestId { incarnation: 1, number: 1 };
+    let request = ForwardId { incarnation: 1, number: 1 };
     let proposals = vec![NewEntry::command(None, &vec![7; 2 << 20])];
     let message = PeerMessage::Forward { request, previous: None, term: 1, proposals };
     for id in 100..110 {
-        let (mut stranger, _) = cluster.let_in(1, id, None);
-        assert!(stranger.send(GROUP, Some(Lineage([7; 32])), &message));
+        let (mut unknown_peer, _) = cluster.let_in(1, id, None);
+        assert!(unknown_peer.send(GROUP, Some(Lineage([7; 32])), &message));
         let mut frames = Vec::new();
-        while let Some(frame) = stranger.next_frame(cluster.now) {
-            stranger.sent(frame.len(), cluster.now);
+        while let Some(frame) = unknown_peer.next_frame(cluster.now) {
+            unknown_peer.sent(frame.len(), cluster.now);
             frames.push(frame.to_bytes());
         }
         frames.pop().expect("the end of the message");
@@ -29,7 +29,7 @@ fn unfinished_messages_of_strangers_have_a_common_limit() {
             cluster.handle(1, Event::Received { connection: connection(id), bytes });
         }
     }
-    let peers = &cluster.driver(1).shared.peers;
+    let peers = &cluster.endpoint(1).shared.peers;
     let open: Vec<u64> = (100..110).filter(|id| peers.is_open(connection(*id))).collect();
     assert_eq!(open, [106, 107, 108, 109], "together they may hold 8 MiB");
 }
@@ -40,7 +40,8 @@ fn a_leader_may_send_long_entries_before_it_is_named() {
     let mut cluster = Cluster::new(3);
     [2, 3].into_iter().for_each(|id| cluster.kill(id));
     cluster.pass(2_000);
-    let lineage = cluster.driver(1).groups.get(GROUP).and_then(|slot| slot.core.active()).map(|formed| formed.lineage);
+    let lineage =
+        cluster.endpoint(1).groups.get(GROUP).and_then(|slot| slot.common.active()).map(|formed| formed.lineage);
     let Observed { term, last, .. } = cluster.observed(1);
     let heartbeat = Message::Heartbeat { term: term + 1, round: 1, commit: 0, log_time: LogTime(0) };
     let entry = Entry::numbered(
@@ -51,30 +52,30 @@ fn a_leader_may_send_long_entries_before_it_is_named() {
     );
     let append = Message::Append { term: term + 1, number: 1, previous: last, commit: 0, entries: vec![entry] };
     for (id, is_leader) in [(100, true), (101, false)] {
-        let (mut stranger, _) = cluster.let_in(1, id, None);
+        let (mut unknown_peer, _) = cluster.let_in(1, id, None);
         // An entry that is longer than the budget goes only when nothing else waits.
-        stranger.sent(stranger.pending_bytes(), cluster.now);
+        unknown_peer.sent(unknown_peer.pending_bytes(), cluster.now);
         if is_leader {
-            assert!(stranger.send(GROUP, lineage, &PeerMessage::Raft(heartbeat.clone())));
+            assert!(unknown_peer.send(GROUP, lineage, &PeerMessage::Raft(heartbeat.clone())));
         }
-        assert!(stranger.send(GROUP, lineage, &PeerMessage::Raft(append.clone())));
-        while let Some(frame) = stranger.next_frame(cluster.now) {
-            stranger.sent(frame.len(), cluster.now);
+        assert!(unknown_peer.send(GROUP, lineage, &PeerMessage::Raft(append.clone())));
+        while let Some(frame) = unknown_peer.next_frame(cluster.now) {
+            unknown_peer.sent(frame.len(), cluster.now);
             // The last frame would complete the entry.
-            if stranger.pending_bytes() > 0 {
+            if unknown_peer.pending_bytes() > 0 {
                 cluster.handle(1, Event::Received { connection: connection(id), bytes: frame.to_bytes() });
             }
         }
-        assert_eq!(cluster.driver(1).shared.peers.is_open(connection(id)), is_leader);
+        assert_eq!(cluster.endpoint(1).shared.peers.is_open(connection(id)), is_leader);
     }
 }
 
 #[test]
-fn a_stranger_names_a_thousand_groups_at_most() {
+fn an_unknown_peer_names_a_thousand_groups_at_most() {
     let mut cluster = Cluster::new(3);
     cluster.let_in(1, 100, None);
     let mut named = 0;
-    while cluster.driver(1).shared.peers.is_open(connection(100)) {
+    while cluster.endpoint(1).shared.peers.is_open(connection(100)) {
         let bytes = frame_of(GroupId(100 + named), &PeerMessage::Lineage(Lineage([7; 32]))).to_bytes();
         cluster.handle(1, Event::Received { connection: connection(100), bytes });
         named += 1;
@@ -83,11 +84,11 @@ fn a_stranger_names_a_thousand_groups_at_most() {
 }
 
 #[test]
-fn answers_that_a_stranger_does_not_read_have_a_limit() {
+fn answers_that_an_unknown_peer_does_not_read_have_a_limit() {
     let mut cluster = Cluster::new(3);
     cluster.start_joiner(4, 4);
-    // The stranger says where it listens, so that the others connect to it and can answer.
-    let shared = &mut cluster.driver(4).shared;
+    // The unknown peer says where it listens, so that the others connect to it and can answer.
+    let shared = &mut cluster.endpoint(4).shared;
     shared.settings.peer_addresses.insert(ServerId(4), "host:4".into());
     shared.peers.choose_again();
     cluster.pass(1_000);
@@ -97,14 +98,14 @@ fn answers_that_a_stranger_does_not_read_have_a_limit() {
         if cluster.streams.iter().any(|stream| stream.ends.map(|(id, _)| id) == [4, 1]) {
             cluster.forge(4, 1, &PeerMessage::EntryOneRequest { digest: None });
         }
-        most_bytes = most_bytes.max(cluster.driver(1).shared.peers.pending_bytes().0);
+        most_bytes = most_bytes.max(cluster.endpoint(1).shared.peers.pending_bytes().0);
     }
-    assert!((200 << 10..300 << 10).contains(&most_bytes), "{most_bytes} bytes wait for the stranger");
+    assert!((200 << 10..300 << 10).contains(&most_bytes), "{most_bytes} bytes wait for the unknown peer");
 }
 
 /// They name their addresses themselves, and could make a server dial thousands.
 #[test]
-fn strangers_are_dialled_one_after_the_other() {
+fn unknown_peers_are_dialled_one_after_the_other() {
     let mut cluster = Cluster::new(3);
     let mut dials = Vec::new();
     for id in 100..200 {
@@ -113,9 +114,9 @@ fn strangers_are_dialled_one_after_the_other() {
     for _ in 0..200 {
         cluster.now = cluster.now + Duration::from_millis(5);
         let now = cluster.now;
-        cluster.driver(1).flush(now);
-        for effect in cluster.driver(1).take_effects() {
-            if matches!(effect, Effect::Dial { is_of_stranger: true, .. }) {
+        cluster.endpoint(1).flush(now);
+        for effect in cluster.endpoint(1).take_effects() {
+            if matches!(effect, Effect::Dial { is_of_unknown_peer: true, .. }) {
                 dials.push(now);
             }
             cluster.carry_out(1, effect);
@@ -126,13 +127,13 @@ fn strangers_are_dialled_one_after_the_other() {
 }
 
 #[test]
-fn only_strangers_that_no_group_has_listened_to_wait() {
+fn only_unknown_peers_that_no_group_has_listened_to_wait() {
     let mut cluster = Cluster::new(3);
     cluster.start_joiner(4, 4);
     cluster.pass(100);
     let (leader, member, _) = cluster.roles();
     let connections = [member, 4].map(|id| cluster.heard_on(id, leader));
-    let wait = |cluster: &mut Cluster| connections.map(|connection| cluster.driver(leader).can_wait(connection));
+    let wait = |cluster: &mut Cluster| connections.map(|connection| cluster.endpoint(leader).can_wait(connection));
     assert_eq!(wait(&mut cluster), [false, true]);
     // A server that was down while the members changed does not know its leader, and still hears it.
     let Observed { term, last, .. } = cluster.observed(leader);
@@ -141,7 +142,7 @@ fn only_strangers_that_no_group_has_listened_to_wait() {
 }
 
 #[test]
-fn a_stranger_does_not_flood_the_host_with_notices() {
+fn an_unknown_peer_does_not_flood_the_host_with_notices() {
     let mut cluster = Cluster::new(3);
     cluster.let_in(1, 100, None);
     let introduction = PeerMessage::Introduce { digest: [1; 32], formed: None };
@@ -151,7 +152,7 @@ fn a_stranger_does_not_flood_the_host_with_notices() {
             let bytes = frame_of(GROUP, message).to_bytes();
             cluster.handle(1, Event::Received { connection: connection(100), bytes });
         }
-        let effects = cluster.driver(1).take_effects();
+        let effects = cluster.endpoint(1).take_effects();
         notices += effects.iter().filter(|effect| matches!(effect, Effect::Notice(_))).count();
     }
     assert!(notices <= 2, "{notices}");

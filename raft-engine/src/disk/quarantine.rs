@@ -26,7 +26,7 @@ pub(crate) fn is_replaceable(config: &Config) -> bool {
 }
 
 /// Moves the files of the log into the folder. Returns the warning for the host.
-pub(crate) fn set_aside(directory: &Directory, reason: &str) -> io::Result<Option<String>> {
+pub(crate) fn quarantine(directory: &Directory, reason: &str) -> io::Result<Option<String>> {
     let mut file = directory.make_folder(&FileName(NEW_FOLDER.into()))?.create(&FileName(REASON.into()))?;
     // The disk may be full. The reason is only for people.
     let _ = file.write_all(reason.as_bytes());
@@ -34,7 +34,7 @@ pub(crate) fn set_aside(directory: &Directory, reason: &str) -> io::Result<Optio
     finish(directory)
 }
 
-/// Completes a move that was interrupted, if there is one. If files were set aside, now or earlier, returns the warning for
+/// Completes a move that was interrupted, if there is one. If files were quarantined, now or earlier, returns the warning for
 /// the host.
 pub(crate) fn finish(directory: &Directory) -> io::Result<Option<String>> {
     let [name, new_name] = [FOLDER, NEW_FOLDER].map(|name| FileName(name.into()));

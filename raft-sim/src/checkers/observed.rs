@@ -1,8 +1,8 @@
-//! Checks what a driver shows and sends against the record, and against the synced bytes of its disk.
+//! Checks what an endpoint shows and sends against the record, and against the synced bytes of its disk.
 
 use std::sync::Arc;
 
-use raft_proto::endpoint::{Driver, Event, Me, Role, StartHow, Ticket};
+use raft_proto::endpoint::{Endpoint, Event, Me, RequestId, Role, StartHow};
 use raft_proto::memory_disk::SyncedFiles;
 use raft_proto::types::{AppendOutcome, Configuration, FIRST_INDEX, Index, Message, Time};
 
@@ -10,16 +10,16 @@ use super::history::{Ended, Request};
 use super::invariants::at as server_at;
 use super::invariants::{EntryId, Seen, View};
 use super::violation::Violation;
-use crate::cluster::tickets::{origin_of, tag_of};
+use crate::cluster::request_ids::{origin_of, tag_of};
 use crate::cluster::{Checked, World, group_at, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::faults::moments::Moment;
 use crate::run::profile::Scale;
 use crate::run::trace::Kind;
 
-/// What a driver shows of a group.
-pub(crate) fn view_of(driver: &Driver, group: usize) -> Option<View> {
-    let observed = driver.observe(group_id(group))?;
+/// What an endpoint shows of a group.
+pub(crate) fn view_of(endpoint: &Endpoint, group: usize) -> Option<View> {
+    let observed = endpoint.observe(group_id(group))?;
     Some(View {
         role: observed.role,
         term: observed.term,
@@ -63,10 +63,10 @@ fn moment_of(
 }
 
 impl World {
-    /// Checks the groups of a server after a turn: all of them, or those that the turn has touched if there are hundreds.
-    pub(crate) fn judge(&mut self, server: usize, was_ready: bool) -> Checked {
+    /// Checks the groups of a server after an iteration: all of them, or those that the iteration has touched if there are hundreds.
+    pub(crate) fn check_observed(&mut self, server: usize, was_ready: bool) -> Checked {
         let mut changed = Vec::new();
-        self.servers[server].process.iter_mut().for_each(|process| process.driver.take_changed(&mut changed));
+        self.servers[server].process.iter_mut().for_each(|process| process.endpoint.take_changed(&mut changed));
         if self.profile.scale != Scale::ManyGroups || !was_ready {
             changed = (0..self.profile.groups).map(group_id).collect();
         }
@@ -75,19 +75,20 @@ impl World {
             if !process.started[group] {
                 continue;
             }
-            let Some(view) = view_of(&process.driver, group) else { continue };
+            let Some(view) = view_of(&process.endpoint, group) else { continue };
             let is_newly_ready = process.is_ready && !was_ready;
             let before = self.invariants[group].view(server);
-            let driver = &process.driver;
-            let entry = |index| driver.observe_entry(group_id(group), index);
-            let configurations = driver.observe_configurations(group_id(group));
+            let endpoint = &process.endpoint;
+            let entry = |index| endpoint.observe_entry(group_id(group), index);
+            let configurations = endpoint.observe_configurations(group_id(group));
             let mut changed =
                 self.invariants[group].observe(server, &view, configurations, &entry, &mut self.history)?;
             let moment = moment_of(&view, before.as_ref(), configurations, changed.configured);
             let is_joint = configurations.last().is_some_and(|(_, configuration)| configuration.is_joint());
             let is_writing_a_snapshot = process.hosts[group].source.is_some();
             let is_restoring = process.hosts[group].is_restoring();
-            let is_bound = before.is_none() && driver.observe_promise(group_id(group), process.clock(self.queue.now()));
+            let is_bound =
+                before.is_none() && endpoint.observe_promise(group_id(group), process.clock(self.queue.now()));
             let was_unseen = before.is_none() && process.is_ready;
             if is_newly_ready || was_unseen {
                 changed.formed |= self.invariants[group].ready(server)?;
@@ -125,15 +126,15 @@ impl World {
             }
         }
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        let suspicions = process.driver.observe_suspicions();
+        let suspicions = process.endpoint.observe_suspicions();
         self.coverage.suspicions += suspicions - std::mem::replace(&mut process.suspicions, suspicions);
-        let forwards = process.driver.observe_forwards();
+        let forwards = process.endpoint.observe_forwards();
         let before = std::mem::replace(&mut process.forwards, forwards);
         self.coverage.forwards_refused += forwards.refused - before.refused;
         self.coverage.forwards_broken += forwards.broken - before.broken;
         self.coverage.forwards_late += forwards.late - before.late;
         self.coverage.forwarded_reads += forwards.reads - before.reads;
-        let rare = process.driver.observe_rare();
+        let rare = process.endpoint.observe_rare();
         let before = std::mem::replace(&mut process.rare, rare);
         self.coverage.torn_tails += rare.torn_tails - before.torn_tails;
         self.coverage.tables_repaired += rare.tables_repaired - before.tables_repaired;
@@ -152,7 +153,7 @@ impl World {
         self.coverage.snapshots_overtaken += rare.snapshots_overtaken - before.snapshots_overtaken;
         self.coverage.logs_cut += rare.logs_cut - before.logs_cut;
         self.coverage.messages_refused += rare.messages_refused - before.messages_refused;
-        let (longest, all) = process.driver.observe_queues();
+        let (longest, all) = process.endpoint.observe_queues();
         let limit = self.profile.settings.connection_bytes + self.profile.long_command_bytes() + (256 << 10);
         if longest > limit || all > limit * 4 * self.profile.servers {
             let what = format!("server {server} has {longest} bytes queued for one connection, {all} for all");
@@ -164,7 +165,7 @@ impl World {
     /// A majority has entry 1 on its disks. A server whose identity differs from the one in it can never take part.
     fn formed(&mut self, server: usize, group: usize) {
         self.coverage.seeds_formed += u64::from(group == 0);
-        let status = self.servers[server].process.as_ref().and_then(|it| it.driver.group_status(group_id(group)));
+        let status = self.servers[server].process.as_ref().and_then(|it| it.endpoint.group_status(group_id(group)));
         let Some(configuration) = status.and_then(|status| status.configuration) else { return };
         for other in 0..self.profile.servers {
             let identity = self.servers[other].identity;
@@ -176,9 +177,9 @@ impl World {
     }
 
     /// Checks a message before it is sent: the votes and terms in it must be on the sender's disk.
-    pub(crate) fn judge_message(&mut self, server: usize, to: usize, group: usize, message: &Message) -> Checked {
+    pub(crate) fn check_message(&mut self, server: usize, to: usize, group: usize, message: &Message) -> Checked {
         self.trace_message(server, to, group, message);
-        self.judge_damaged(server, group, message)?;
+        self.check_damaged(server, group, message)?;
         let (mut is_vote, mut through) = (None, None);
         match *message {
             Message::Vote { term, .. } => {
@@ -222,7 +223,7 @@ impl World {
     /// Counts leadership transfers by leaders that no operator asked for one.
     fn count_transfer(&mut self, server: usize, group: usize) {
         let process = self.servers[server].process.as_ref();
-        let status = process.and_then(|process| process.driver.group_status(group_id(group)));
+        let status = process.and_then(|process| process.endpoint.group_status(group_id(group)));
         let Some(configuration) = status.as_ref().and_then(|status| status.configuration.as_ref()) else { return };
         match configuration.member(self.id_of(server)) {
             Some(member) if configuration.is_voter(member.id) => {
@@ -245,14 +246,14 @@ impl World {
         let broken = |what: String| Err(Violation::new(rule, format!("server {server}: {what}")));
         let mut files = SyncedFiles(&self.servers[server].disk);
         let settings = self.profile.settings.clone();
-        let mut driver =
-            match Driver::open(settings, Me { id: self.id_of(server), ..Self::me(server) }, &mut files, [7; 32]) {
-                Ok(driver) => driver,
+        let mut endpoint =
+            match Endpoint::open(settings, Me { id: self.id_of(server), ..Self::me(server) }, &mut files, [7; 32]) {
+                Ok(endpoint) => endpoint,
                 Err(error) if self.is_rightly_refused(server, &error) => return Ok(()),
                 Err(error) => return broken(format!("its synced bytes do not open: {error}")),
             };
-        driver.handle(Time(0), Event::StartGroup { group: group_id(group), how: StartHow::Restart, applied: 0 });
-        let Some(view) = view_of(&driver, group) else {
+        endpoint.handle(Time(0), Event::StartGroup { group: group_id(group), how: StartHow::Restart, applied: 0 });
+        let Some(view) = view_of(&endpoint, group) else {
             return broken(format!("it names term {term}, and its synced bytes know no such group"));
         };
         if view.term < term {
@@ -276,7 +277,7 @@ impl World {
             if index <= view.base.index || index <= FIRST_INDEX {
                 continue;
             }
-            let synced = driver.observe_entry(group_id(group), index);
+            let synced = endpoint.observe_entry(group_id(group), index);
             let present = self.invariants[group].entry(server, index);
             let is_other = |synced: Seen, present: EntryId| {
                 synced.0 != present.term || synced.1.is_some_and(|synced| synced != present.entry)
@@ -331,11 +332,12 @@ impl World {
     }
 
     /// Counts how a request ended.
-    pub(crate) fn count_outcome(&mut self, ticket: Ticket, ended: Ended) {
-        let Some(request) = self.history.request(tag_of(ticket)) else { return };
+    pub(crate) fn count_outcome(&mut self, request_id: RequestId, ended: Ended) {
+        let Some(request) = self.history.request(tag_of(request_id)) else { return };
         let coverage = &mut self.coverage;
         let is_applied = matches!(ended, Ended::Applied(_));
-        coverage.forwards_applied += u64::from(origin_of(ticket) == crate::cluster::clients::FORWARDED && is_applied);
+        coverage.forwards_applied +=
+            u64::from(origin_of(request_id) == crate::cluster::clients::FORWARDED && is_applied);
         let count = match (request, ended) {
             (Request::Propose { .. } | Request::Joins, Ended::Applied(_)) => &mut coverage.proposals_applied,
             (Request::Propose { .. } | Request::Joins, Ended::NotApplied) => &mut coverage.proposals_not_applied,

@@ -1,6 +1,6 @@
-//! A member with bad memory, and strangers at the ports of servers.
+//! A member with bad memory, and unknown peers at the ports of servers.
 //!
-//! The *confused member* sends messages that no correct server sends, on its own connections. A *stranger* opens a
+//! The *confused member* sends messages that no correct server sends, on its own connections. An *unknown peer* opens a
 //! connection of its own, and repeats what it overheard from a member: the handshake and messages, late, doubled, out of
 //! order, or with changed bytes. Or it falls silent at any point. Neither may stop a server or break a rule.
 
@@ -15,14 +15,14 @@ use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, group_id, server_id};
 use crate::run::trace::Kind;
 
-/// How many frames of one connection strangers remember, and of how many connections.
+/// How many frames of one connection unknown peers remember, and of how many connections.
 const FRAMES: usize = 24;
 const CONNECTIONS: usize = 16;
 
 /// The kind of the frame that names the lineage of a group (docs/wire-format.md).
 const LINEAGE: u8 = 0x10;
 
-/// What strangers overheard: the first frames of connections that servers dialled.
+/// What unknown peers overheard: the first frames of connections that servers dialled.
 #[derive(Debug, Default)]
 pub(crate) struct Overheard {
     connections: VecDeque<((usize, u32, ConnectionId), Vec<Bytes>)>,
@@ -30,11 +30,11 @@ pub(crate) struct Overheard {
 
 impl Overheard {
     /// A server sent a frame. Only frames that are lost and doubled anyway are repeated, and those before them.
-    pub(crate) fn note(&mut self, from: (usize, u32, ConnectionId), frame: &Bytes, is_core: bool) {
+    pub(crate) fn note(&mut self, from: (usize, u32, ConnectionId), frame: &Bytes, is_raft: bool) {
         let was_dialled = from.2.0.is_multiple_of(2);
         let known = self.connections.iter_mut().find(|(connection, _)| *connection == from);
         match known {
-            Some((_, frames)) if frames.len() < 2 || (frames.len() < FRAMES && (is_core || frame[4] == LINEAGE)) => {
+            Some((_, frames)) if frames.len() < 2 || (frames.len() < FRAMES && (is_raft || frame[4] == LINEAGE)) => {
                 frames.push(frame.clone());
             }
             None if was_dialled => {
@@ -49,33 +49,33 @@ impl Overheard {
 }
 
 impl World {
-    /// The confused member sends a message, or a stranger comes.
+    /// The confused member sends a message, or an unknown peer comes.
     pub(crate) fn intrude(&mut self) -> Checked {
         let Some(interval) = self.profile.attacks.intrusion_interval else { return Ok(()) };
         if self.phase != Phase::Faults {
             return Ok(());
         }
         let mean = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
-        let delay = Duration::from_micros(self.stranger_rng.u64(..mean * 2));
+        let delay = Duration::from_micros(self.unknown_peer_rng.u64(..mean * 2));
         self.queue.after(delay, Scheduled::Intrude);
-        let to = self.stranger_rng.usize(..self.profile.servers);
+        let to = self.unknown_peer_rng.usize(..self.profile.servers);
         let is_up = self.servers[to].process.is_some() && self.servers[to].paused_until <= self.queue.now();
-        match self.stranger_rng.u8(..4) {
+        match self.unknown_peer_rng.u8(..4) {
             _ if !is_up => Ok(()),
-            0 => self.meet_stranger(to),
+            0 => self.meet_unknown_peer(to),
             _ => self.confuse(to),
         }
     }
 
     /// The confused member, which is always the same, sends `to` a forged message.
     fn confuse(&mut self, to: usize) -> Checked {
-        let (confused, group) = (self.profile.initial - 1, self.stranger_rng.usize(..self.profile.groups));
+        let (confused, group) = (self.profile.initial - 1, self.unknown_peer_rng.usize(..self.profile.groups));
         let Some(place) = self.network.dialled(confused, to) else { return Ok(()) };
         let Some(process) = self.process(to, place.epoch) else { return Ok(()) };
-        let Some(observed) = process.driver.observe(group_id(group)) else { return Ok(()) };
-        let committed = process.driver.observe_entry(group_id(group), observed.commit).map_or(0, |(term, _)| term);
+        let Some(observed) = process.endpoint.observe(group_id(group)) else { return Ok(()) };
+        let committed = process.endpoint.observe_entry(group_id(group), observed.commit).map_or(0, |(term, _)| term);
         let has_majority = self.profile.initial > 2 && !self.profile.has_operator();
-        let message = forge(server_id(confused), &observed, committed, has_majority, &mut self.stranger_rng);
+        let message = forge(server_id(confused), &observed, committed, has_majority, &mut self.unknown_peer_rng);
         self.coverage.messages_forged += 1;
         self.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
         if self.trace.is_read() {
@@ -85,10 +85,10 @@ impl World {
         self.feed(to, Event::Received { connection: place.connection, bytes })
     }
 
-    /// A stranger connects, repeats what it overheard, and closes the connection or falls silent.
-    fn meet_stranger(&mut self, to: usize) -> Checked {
+    /// An unknown peer connects, repeats what it overheard, and closes the connection or falls silent.
+    fn meet_unknown_peer(&mut self, to: usize) -> Checked {
         let Some(mut frames) = self.overheard_frames() else { return Ok(()) };
-        let rng = &mut self.stranger_rng;
+        let rng = &mut self.unknown_peer_rng;
         frames.truncate(rng.usize(..=frames.len()));
         match rng.u8(..4) {
             0 => rng.shuffle(&mut frames),
@@ -109,27 +109,27 @@ impl World {
         self.repeat(to, frames, listens, is_silent)
     }
 
-    /// A stranger connects as a member that it overheard, and sends a message of its own.
+    /// An unknown peer connects as a member that it overheard, and sends a message of its own.
     pub(crate) fn pose_as_a_member(&mut self, to: usize, message: Bytes) -> Checked {
         let Some(mut frames) = self.overheard_frames() else { return Ok(()) };
         frames.push(message);
         self.repeat(to, frames, true, false)
     }
 
-    /// The frames of one connection that strangers overheard.
+    /// The frames of one connection that unknown peers overheard.
     fn overheard_frames(&mut self) -> Option<Vec<Bytes>> {
         let connections = &self.overheard.connections;
-        let at = (!connections.is_empty()).then(|| self.stranger_rng.usize(..connections.len()))?;
+        let at = (!connections.is_empty()).then(|| self.unknown_peer_rng.usize(..connections.len()))?;
         Some(connections[at].1.clone())
     }
 
     fn repeat(&mut self, to: usize, frames: Vec<Bytes>, listens: bool, is_silent: bool) -> Checked {
         let Some(process) = &mut self.servers[to].process else { return Ok(()) };
-        let own = process.driver.server_status().incarnation;
+        let own = process.endpoint.server_status().incarnation;
         let connection = ConnectionId(process.next_accepted);
         process.next_accepted += 2;
-        self.coverage.strangers += 1;
-        self.note(to, Kind::Stranger, [connection.0, frames.len() as u64]);
+        self.coverage.unknown_peers += 1;
+        self.note(to, Kind::UnknownPeer, [connection.0, frames.len() as u64]);
         self.feed(to, Event::Accepted { connection, authenticated: None })?;
         for mut bytes in frames {
             if listens {

@@ -9,9 +9,9 @@ use super::damaged_entries::DamagedEntries;
 use crate::storage::format::segment::BLOCK_BYTES;
 use crate::types::Index;
 
-/// The place of one entry.
+/// The location of one entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     /// The segment's number.
     pub(crate) segment: u32,
     /// The offset of its batch, in blocks of 4 KiB.
@@ -22,7 +22,7 @@ pub(crate) struct Place {
     pub(crate) row: u32,
 }
 
-impl Place {
+impl Location {
     /// The offset of the batch in its segment, in bytes.
     pub(crate) fn offset(&self) -> u64 {
         u64::from(self.block) * BLOCK_BYTES
@@ -39,12 +39,12 @@ impl Place {
     }
 }
 
-/// The entries from `first` to `first + count - 1`. They lie in consecutive rows, and the first one at `place`.
+/// The entries from `first` to `first + count - 1`. They lie in consecutive rows, and the first one at `location`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Run {
     pub(crate) first: Index,
     pub(crate) count: u32,
-    pub(crate) place: Place,
+    pub(crate) location: Location,
     /// The size of the entries in bytes. An estimate once a run was split: each part gets its share by count.
     pub(crate) bytes: u32,
 }
@@ -55,16 +55,16 @@ impl Run {
         self.first + u64::from(self.count) - 1
     }
 
-    /// The place of the entry at `index`, which must be in the run.
-    pub(crate) fn place_of(&self, index: Index) -> Place {
-        Place { row: self.place.row + (index - self.first) as u32, ..self.place }
+    /// The location of the entry at `index`, which must be in the run.
+    pub(crate) fn location_of(&self, index: Index) -> Location {
+        Location { row: self.location.row + (index - self.first) as u32, ..self.location }
     }
 
     /// The part from `from` through `through`. Both must be in the run.
     pub(crate) fn part(&self, from: Index, through: Index) -> Self {
         let count = (through - from + 1) as u32;
         let bytes = u64::from(self.bytes) * u64::from(count) / u64::from(self.count.max(1));
-        Self { first: from, count, place: self.place_of(from), bytes: bytes as u32 }
+        Self { first: from, count, location: self.location_of(from), bytes: bytes as u32 }
     }
 }
 
@@ -79,29 +79,31 @@ impl LiveEntries {
     }
 
     fn add(&mut self, run: &Run) {
-        *self.0.entry(run.place.segment).or_default() += u64::from(run.count);
+        *self.0.entry(run.location.segment).or_default() += u64::from(run.count);
     }
 
     fn remove(&mut self, run: &Run) {
-        let live =
-            self.0.get_mut(&run.place.segment).expect("entries are removed from the segment that they were added to");
+        let live = self
+            .0
+            .get_mut(&run.location.segment)
+            .expect("entries are removed from the segment that they were added to");
         *live -= u64::from(run.count);
         if *live == 0 {
-            self.0.remove(&run.place.segment);
+            self.0.remove(&run.location.segment);
         }
     }
 }
 
-/// The places of one group's entries, in order of index. There are no gaps, except while recovery replays the log.
+/// The locations of one group's entries, in order of index. There are no gaps, except while recovery replays the log.
 #[derive(Debug, Default)]
-pub(crate) struct Places {
+pub(crate) struct Locations {
     runs: VecDeque<Run>,
     bytes: u64,
-    /// The entries whose bytes in these places are not what was written.
+    /// The entries whose bytes in these locations are not what was written.
     pub(crate) damaged: DamagedEntries,
 }
 
-impl Places {
+impl Locations {
     /// The size of all entries in bytes. An estimate.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
@@ -121,10 +123,10 @@ impl Places {
         hits.map(move |run| run.part(run.first.max(from), run.last().min(through)))
     }
 
-    /// The place of one entry.
-    pub(crate) fn place(&self, index: Index) -> Option<Place> {
+    /// The location of one entry.
+    pub(crate) fn location(&self, index: Index) -> Option<Location> {
         let run = self.runs.get(self.runs.partition_point(|run| run.last() < index))?;
-        (run.first <= index).then(|| run.place_of(index))
+        (run.first <= index).then(|| run.location_of(index))
     }
 
     /// Adds entries behind all others.
@@ -168,8 +170,8 @@ impl Places {
         }
     }
 
-    /// Gives one entry a new place.
-    pub(crate) fn set(&mut self, index: Index, place: Place, bytes: u32, live: &mut LiveEntries) {
+    /// Gives one entry a new location.
+    pub(crate) fn set(&mut self, index: Index, location: Location, bytes: u32, live: &mut LiveEntries) {
         let mut at = self.runs.partition_point(|run| run.last() < index);
         if let Some(run) = self.runs.get(at).copied().filter(|run| run.first <= index) {
             self.runs.remove(at);
@@ -186,7 +188,7 @@ impl Places {
                 at += 1;
             }
         }
-        let one = Run { first: index, count: 1, place, bytes };
+        let one = Run { first: index, count: 1, location, bytes };
         self.remember(&one, live);
         match at.checked_sub(1).and_then(|before| self.runs.get_mut(before)) {
             Some(run) if continues(run, &one) => {
@@ -197,7 +199,7 @@ impl Places {
         }
     }
 
-    /// The first entry from `from` through `through` that has no place; `None` if all have one.
+    /// The first entry from `from` through `through` that has no location; `None` if all have one.
     pub(crate) fn first_gap(&self, from: Index, through: Index) -> Option<Index> {
         let mut next = from;
         for run in self.range(from, through) {
@@ -222,21 +224,23 @@ impl Places {
 
 /// Whether `next` can be added to `run`.
 fn continues(run: &Run, next: &Run) -> bool {
-    run.last() + 1 == next.first && run.place.is_same_batch(&next.place) && run.place.row + run.count == next.place.row
+    run.last() + 1 == next.first
+        && run.location.is_same_batch(&next.location)
+        && run.location.row + run.count == next.location.row
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn place(segment: u32, block: u32, row: u32) -> Place {
-        Place { segment, block, blocks: 1, row }
+    fn location(segment: u32, block: u32, row: u32) -> Location {
+        Location { segment, block, blocks: 1, row }
     }
 
     #[test]
-    fn places_agree_with_a_map_of_single_entries() {
+    fn locations_agree_with_a_map_of_single_entries() {
         let mut random = fastrand::Rng::with_seed(7);
-        let (mut places, mut live, mut model) = (Places::default(), LiveEntries::default(), BTreeMap::new());
+        let (mut locations, mut live, mut model) = (Locations::default(), LiveEntries::default(), BTreeMap::new());
         let mut first = 1;
         for step in 0..3000_u32 {
             let last = model.keys().next_back().copied().unwrap_or(first - 1);
@@ -246,42 +250,42 @@ mod tests {
                     while row < rows {
                         let count = random.u32(1..=rows - row);
                         let first = last + 1 + u64::from(row);
-                        let run = Run { first, count, place: place(step / 100, step, row), bytes: 64 * count };
-                        places.push(run, &mut live);
+                        let run = Run { first, count, location: location(step / 100, step, row), bytes: 64 * count };
+                        locations.push(run, &mut live);
                         for at in 0..count {
-                            model.insert(first + u64::from(at), place(step / 100, step, row + at));
+                            model.insert(first + u64::from(at), location(step / 100, step, row + at));
                         }
                         row += count;
                     }
                 }
                 6 if last >= first => {
                     let from = random.u64(first..=last).max(last.saturating_sub(8));
-                    places.truncate(from, &mut live);
+                    locations.truncate(from, &mut live);
                     model.split_off(&from);
                 }
                 7 if last >= first => {
                     let through = random.u64(first..=last).min(first + 3);
-                    places.compact(through, &mut live);
+                    locations.compact(through, &mut live);
                     model = model.split_off(&(through + 1));
                     first = through + 1;
                 }
                 8 | 9 if last >= first => {
                     let from = random.u64(first..=last);
                     for row in 0..random.u64(1..5).min(last - from + 1) {
-                        places.set(from + row, place(step / 100, step, row as u32), 64, &mut live);
-                        model.insert(from + row, place(step / 100, step, row as u32));
+                        locations.set(from + row, location(step / 100, step, row as u32), 64, &mut live);
+                        model.insert(from + row, location(step / 100, step, row as u32));
                     }
                 }
                 _ => {}
             }
             let mut counts = BTreeMap::new();
             for index in first..=model.keys().next_back().copied().unwrap_or(first) + 1 {
-                assert_eq!(places.place(index), model.get(&index).copied(), "step {step}, index {index}");
+                assert_eq!(locations.location(index), model.get(&index).copied(), "step {step}, index {index}");
             }
-            model.values().for_each(|place| *counts.entry(place.segment).or_default() += 1);
+            model.values().for_each(|location| *counts.entry(location.segment).or_default() += 1);
             assert_eq!(live.0, counts, "step {step}");
             let end = model.keys().next_back().copied().unwrap_or(first - 1);
-            assert_eq!(places.first_gap(first, end), None);
+            assert_eq!(locations.first_gap(first, end), None);
         }
     }
 }

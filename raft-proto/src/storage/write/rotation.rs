@@ -1,6 +1,6 @@
-//! The switch to the next segment, the spare files that it needs, and the manifest.
+//! Segment rotation: the next segment, the spare files that it needs, and the manifest.
 //!
-//! A switch takes these steps. Each waits until the one before it is durable.
+//! A rotation takes these steps. Each waits until the one before it is durable.
 //!
 //! 1. Stop writing, and wait for all writes in flight. New records continue to gather.
 //! 2. Write the header and the checkpoint of the next segment into a spare file, and give it its name.
@@ -58,9 +58,9 @@ impl ActiveSegment {
     }
 }
 
-/// The switch, the spare files and the manifest that are under way.
+/// The rotation, the spare files and the manifest that are under way.
 #[derive(Debug, Default)]
-pub(crate) struct Switching {
+pub(crate) struct Rotation {
     stage: Stage,
     /// Spare files that are ready to become the next segment, and their lengths.
     ready: VecDeque<(FileName, u64)>,
@@ -88,7 +88,7 @@ enum Stage {
     Opening,
     /// The log takes writes.
     Idle,
-    /// The segment is full. The switch waits for writes in flight or for a spare file. The next batch needs `need`
+    /// The segment is full. The rotation waits for writes in flight or for a spare file. The next batch needs `need`
     /// bytes.
     Draining { need: u64 },
     /// The next segment is being written. Its first batch goes to `offset`.
@@ -140,8 +140,8 @@ impl Filling {
 enum Goal {
     /// What recovery kept is durable. Remove these files, and start to write.
     Recovered { leftovers: Vec<FileName> },
-    /// The switch is done. Recycle these dead segments, and start to write.
-    Switched { dead: Vec<LiveSegment> },
+    /// The rotation is done. Recycle these dead segments, and start to write.
+    Rotated { dead: Vec<LiveSegment> },
     /// The disk was full, and these segments are dead. Recycle them.
     Released { dead: Vec<LiveSegment> },
     /// The directory is refused. Report it.
@@ -152,7 +152,7 @@ enum Goal {
     Closed,
 }
 
-impl Switching {
+impl Rotation {
     /// Whether the log takes writes.
     pub(crate) fn is_idle(&self) -> bool {
         self.stage == Stage::Idle
@@ -201,34 +201,34 @@ impl Storage {
 
     /// Writes the manifest, now that what recovery kept is durable.
     pub(in crate::storage) fn recovered(&mut self, leftovers: Vec<FileName>) {
-        self.switching.is_recovered = true;
-        self.switching.goals.push(Goal::Recovered { leftovers });
+        self.rotation.is_recovered = true;
+        self.rotation.goals.push(Goal::Recovered { leftovers });
         self.pump_manifest();
     }
 
-    /// Starts a switch, because the active segment has no room for a batch of `need` bytes.
-    pub(in crate::storage) fn begin_switch(&mut self, need: u64) {
-        self.switching.stage = Stage::Draining { need };
+    /// Starts a rotation, because the active segment has no room for a batch of `need` bytes.
+    pub(in crate::storage) fn begin_rotation(&mut self, need: u64) {
+        self.rotation.stage = Stage::Draining { need };
         self.ensure_spare();
-        self.advance_switch();
+        self.advance_rotation();
     }
 
-    /// Continues a switch, unless it waits for something.
-    pub(in crate::storage) fn advance_switch(&mut self) {
-        let Stage::Draining { need } = self.switching.stage else { return };
+    /// Continues a rotation, unless it waits for something.
+    pub(in crate::storage) fn advance_rotation(&mut self) {
+        let Stage::Draining { need } = self.rotation.stage else { return };
         if self.closing != Closing::No || self.failure.is_some() || !self.in_flight.is_empty() {
             return;
         }
         if self.has_enough_spares()
-            && let Some((file, bytes)) = self.switching.ready.pop_front()
+            && let Some((file, bytes)) = self.rotation.ready.pop_front()
         {
             self.submit_segment(need, file, bytes, false);
             return;
         }
         self.release_dead_segments();
-        if self.switching.lacks_room && !self.switching.is_recycling() {
+        if self.rotation.lacks_room && !self.rotation.is_recycling() {
             if self.can_continue() {
-                self.switching.stage = Stage::Idle;
+                self.rotation.stage = Stage::Idle;
                 return;
             }
             self.give_way();
@@ -246,20 +246,20 @@ impl Storage {
     /// The disk has no room for something. Copies of entries, which would free the oldest segment, give way: a snapshot frees
     /// more, and its mark would wait behind them.
     fn lack_room(&mut self) {
-        self.switching.lacks_room = true;
+        self.rotation.lacks_room = true;
         self.give_up_moves();
     }
 
     /// Removes the spare files, so that other work has their room. Returns whether there were any.
     pub(in crate::storage) fn give_way(&mut self) -> bool {
         self.lack_room();
-        let switching = &mut self.switching;
-        let mut files: Vec<FileName> = switching.ready.drain(..).map(|(file, _)| file).collect();
+        let rotation = &mut self.rotation;
+        let mut files: Vec<FileName> = rotation.ready.drain(..).map(|(file, _)| file).collect();
         let is_waiting = self.retries.cancel(&Purpose::Fill);
-        if let Some(filling) = switching.filling.take_if(|filling| is_waiting || !filling.is_under_way) {
+        if let Some(filling) = rotation.filling.take_if(|filling| is_waiting || !filling.is_under_way) {
             // A first piece that waits may have created the file.
             files.extend(Some(filling.file).filter(|_| filling.filled > 0 || is_waiting));
-        } else if let Some(filling) = switching.filling.as_mut().filter(|filling| !filling.is_given_up) {
+        } else if let Some(filling) = rotation.filling.as_mut().filter(|filling| !filling.is_given_up) {
             filling.is_given_up = true;
             files.push(filling.file.clone());
         }
@@ -306,13 +306,13 @@ impl Storage {
         steps.push(DiskStep::SyncDirectory);
         self.work.submit(DiskWork::Job(steps), Purpose::Segment);
         let next = LiveSegment { number, nonce, bytes, first_sequence: self.next_sequence, end: None };
-        self.switching.stage = Stage::Segment { next, offset };
+        self.rotation.stage = Stage::Segment { next, offset };
     }
 
     /// The disk has no room for the next segment. If that is long because many records wait, makes one for the first of them
     /// only. The others may free some room, such as the mark of a snapshot. Returns whether it does.
     pub(in crate::storage) fn shorten_segment(&mut self, lacking: &Lacking) -> bool {
-        let (Stage::Segment { next, offset }, DiskWork::Job(steps)) = (&self.switching.stage, &lacking.rest) else {
+        let (Stage::Segment { next, offset }, DiskWork::Job(steps)) = (&self.rotation.stage, &lacking.rest) else {
             return false;
         };
         let (file, file_bytes, is_new) = match steps.first() {
@@ -329,7 +329,7 @@ impl Storage {
     }
 
     pub(in crate::storage) fn complete_segment(&mut self, result: Result<(), DiskError>) {
-        let Stage::Segment { next, offset } = std::mem::take(&mut self.switching.stage) else { return };
+        let Stage::Segment { next, offset } = std::mem::take(&mut self.rotation.stage) else { return };
         if let Err(error) = result {
             return self.fail(error.into());
         }
@@ -347,9 +347,9 @@ impl Storage {
         self.next_sequence += 1;
         self.manifest.segments.push(next);
         let dead = self.take_dead();
-        self.switching.is_recovered = true;
-        self.switching.stage = Stage::Manifest;
-        self.switching.goals.push(Goal::Switched { dead });
+        self.rotation.is_recovered = true;
+        self.rotation.stage = Stage::Manifest;
+        self.rotation.goals.push(Goal::Rotated { dead });
         self.pump_manifest();
     }
 
@@ -364,11 +364,11 @@ impl Storage {
     }
 
     /// If the disk has no room for a spare file or for the next segment, uses dead segments at once. They would else wait for
-    /// the next switch, which waits for that room.
+    /// the next rotation, which waits for that room.
     pub(in crate::storage) fn release_dead_segments(&mut self) {
-        let has_no_room = match self.switching.stage {
+        let has_no_room = match self.rotation.stage {
             Stage::Idle | Stage::Draining { .. } => {
-                self.switching.lacks_room || self.retries.waits_for_room(&Purpose::Fill)
+                self.rotation.lacks_room || self.retries.waits_for_room(&Purpose::Fill)
             }
             Stage::Segment { .. } => self.retries.waits_for_room(&Purpose::Segment),
             Stage::Opening | Stage::Manifest => false,
@@ -382,16 +382,16 @@ impl Storage {
         }
         // What is filled of the spare file may be the room that the manifest needs.
         self.give_way();
-        self.switching.goals.push(Goal::Released { dead });
+        self.rotation.goals.push(Goal::Released { dead });
         self.pump_manifest();
     }
 
     fn pump_manifest(&mut self) {
-        let switching = &mut self.switching;
-        if !switching.is_recovered || switching.goals_under_way.is_some() || switching.goals.is_empty() {
+        let rotation = &mut self.rotation;
+        if !rotation.is_recovered || rotation.goals_under_way.is_some() || rotation.goals.is_empty() {
             return;
         }
-        switching.goals_under_way = Some(std::mem::take(&mut switching.goals));
+        rotation.goals_under_way = Some(std::mem::take(&mut rotation.goals));
         self.work.submit(DiskWork::Job(self.manifest.replace()), Purpose::Manifest);
     }
 
@@ -399,20 +399,20 @@ impl Storage {
         if let Err(error) = result {
             return self.fail(error.into());
         }
-        for goal in self.switching.goals_under_way.take().unwrap_or_default() {
+        for goal in self.rotation.goals_under_way.take().unwrap_or_default() {
             match goal {
                 Goal::Recovered { leftovers } => {
                     self.work.remove(leftovers);
                     self.resume();
                 }
-                Goal::Switched { dead } => {
+                Goal::Rotated { dead } => {
                     self.recycle(dead);
                     self.resume();
                 }
                 Goal::Released { dead } => {
                     self.recycle(dead);
                     // If none of them has the length of a spare file, there is room for one now. The next segment comes first.
-                    if !matches!(self.switching.stage, Stage::Segment { .. }) {
+                    if !matches!(self.rotation.stage, Stage::Segment { .. }) {
                         self.ensure_spare();
                     }
                 }
@@ -426,7 +426,7 @@ impl Storage {
 
     /// Takes writes again. The first write after an open makes its incarnation durable.
     fn resume(&mut self) {
-        self.switching.stage = Stage::Idle;
+        self.rotation.stage = Stage::Idle;
         self.ensure_spare();
         if !self.is_ready && self.in_flight.is_empty() {
             self.write_next();
@@ -439,10 +439,10 @@ impl Storage {
         let mut purpose = Purpose::CleanUp;
         for segment in dead {
             let file = segment_name(segment.number);
-            let spares = self.switching.ready.len() + self.switching.recycling.len();
+            let spares = self.rotation.ready.len() + self.rotation.recycling.len();
             if spares < MAX_SPARES && segment.bytes == self.options.segment_bytes {
                 let to = self.next_spare_name();
-                self.switching.recycling.push((to.clone(), segment.bytes));
+                self.rotation.recycling.push((to.clone(), segment.bytes));
                 purpose = Purpose::Recycle;
                 steps.push(DiskStep::Rename { from: file, to });
             } else {
@@ -456,48 +456,48 @@ impl Storage {
     }
 
     pub(in crate::storage) fn complete_recycle(&mut self, result: Result<(), DiskError>) {
-        let recycled = std::mem::take(&mut self.switching.recycling);
+        let recycled = std::mem::take(&mut self.rotation.recycling);
         // If it failed, another spare file is filled, and the next open removes what is left.
         if result.is_ok() {
-            self.switching.ready.extend(recycled);
+            self.rotation.ready.extend(recycled);
         }
         self.ensure_spare();
-        self.advance_switch();
+        self.advance_rotation();
     }
 
     /// Whether a spare file is ready to become the next segment. A log that is longer than planned needs a second one, which
     /// stays. Else the next segment could take the last room of the disk, and no file could give way to a snapshot.
     fn has_enough_spares(&self) -> bool {
         let bytes: u64 = self.manifest.segments.iter().map(|segment| segment.bytes).sum();
-        self.switching.ready.len() > usize::from(bytes > self.options.planned_bytes)
+        self.rotation.ready.len() > usize::from(bytes > self.options.planned_bytes)
     }
 
     /// Starts to fill a spare file if there are not enough. If there are, the log has room.
     fn ensure_spare(&mut self) {
-        let is_coming = self.switching.filling.is_some() || self.switching.is_recycling();
+        let is_coming = self.rotation.filling.is_some() || self.rotation.is_recycling();
         if self.has_enough_spares() {
-            self.switching.lacks_room = false;
+            self.rotation.lacks_room = false;
         } else if !is_coming && self.failure.is_none() {
-            self.switching.filling = Some(self.new_filling());
+            self.rotation.filling = Some(self.new_filling());
         }
         self.continue_filling();
     }
 
     /// After a lack of room: fills a spare file again, unless a snapshot needs the room.
     pub(in crate::storage) fn fill_again(&mut self) {
-        let may_fill = matches!(self.switching.stage, Stage::Idle | Stage::Draining { .. });
-        if self.switching.lacks_room && may_fill && self.closing == Closing::No {
+        let may_fill = matches!(self.rotation.stage, Stage::Idle | Stage::Draining { .. });
+        if self.rotation.lacks_room && may_fill && self.closing == Closing::No {
             self.ensure_spare();
         }
     }
 
     /// Writes the next piece of the spare file if the log has come far enough, or waits for the file.
     pub(in crate::storage) fn continue_filling(&mut self) {
-        if self.switching.lacks_room && self.snapshots.is_storing() {
+        if self.rotation.lacks_room && self.snapshots.is_storing() {
             return;
         }
-        let is_awaited = matches!(self.switching.stage, Stage::Draining { .. }) || self.switching.lacks_room;
-        let Some(filling) = &mut self.switching.filling else { return };
+        let is_awaited = matches!(self.rotation.stage, Stage::Draining { .. }) || self.rotation.lacks_room;
+        let Some(filling) = &mut self.rotation.filling else { return };
         if !filling.is_under_way && (is_awaited || filling.filled < filling.goal(&self.active)) {
             filling.is_under_way = true;
             self.work.submit(filling.next_piece(self.manifest.identity), Purpose::Fill);
@@ -505,16 +505,16 @@ impl Storage {
     }
 
     pub(in crate::storage) fn complete_fill(&mut self, result: Result<(), DiskError>) {
-        if self.closing != Closing::No || self.switching.drop_given_up() {
+        if self.closing != Closing::No || self.rotation.drop_given_up() {
             return;
         }
-        let Some(filling) = &mut self.switching.filling else { return };
+        let Some(filling) = &mut self.rotation.filling else { return };
         if let Err(error) = result {
             // A spare file holds nothing, so the failure does not matter. Try another file later.
             self.work.remove([filling.file.clone()]);
             let filling = Filling { is_under_way: true, ..self.new_filling() };
             let rest = filling.next_piece(self.manifest.identity);
-            self.switching.filling = Some(filling);
+            self.rotation.filling = Some(filling);
             return self.fill_later(Lacking { what: Lack::Spare, error, rest });
         }
         filling.filled += (filling.bytes - filling.filled).min(FILL_BYTES);
@@ -522,16 +522,16 @@ impl Storage {
         if filling.filled < filling.bytes {
             return self.continue_filling();
         }
-        if let Some(Filling { file, bytes, .. }) = self.switching.filling.take() {
-            self.switching.ready.push_back((file, bytes));
+        if let Some(Filling { file, bytes, .. }) = self.rotation.filling.take() {
+            self.rotation.ready.push_back((file, bytes));
         }
         self.ensure_spare();
-        self.advance_switch();
+        self.advance_rotation();
     }
 
     /// The next piece of the spare file cannot be written now.
     pub(in crate::storage) fn fill_later(&mut self, lacking: Lacking) {
-        if self.switching.drop_given_up() {
+        if self.rotation.drop_given_up() {
             return self.retries.ended(&Purpose::Fill);
         }
         let has_no_room = matches!(lacking.what, Lack::Room | Lack::Length);
@@ -539,7 +539,7 @@ impl Storage {
             self.lack_room();
         }
         self.postpone(lacking, Purpose::Fill);
-        self.advance_switch();
+        self.advance_rotation();
     }
 
     fn new_filling(&mut self) -> Filling {
@@ -549,8 +549,8 @@ impl Storage {
     }
 
     fn next_spare_name(&mut self) -> FileName {
-        self.switching.next_spare += 1;
-        spare_name(self.switching.next_spare)
+        self.rotation.next_spare += 1;
+        spare_name(self.rotation.next_spare)
     }
 
     /// Refuses the directory: every later open fails with this reason, until an operator accepts the risk
@@ -558,22 +558,22 @@ impl Storage {
     /// [`StorageEvent::DirectoryRefused`] follows when that is durable.
     pub fn refuse_directory(&mut self, reason: String, incarnation: u64) {
         self.manifest.refused = Some(Refused { reason, incarnation });
-        self.switching.goals.push(Goal::Refused);
+        self.rotation.goals.push(Goal::Refused);
         self.pump_manifest();
     }
 
     pub(in crate::storage) fn record_promise(&mut self) {
-        self.switching.goals.push(Goal::Promise);
+        self.rotation.goals.push(Goal::Promise);
         self.pump_manifest();
     }
 
     /// Whether every call of [`Storage::promise`] is durable.
     pub fn is_promise_durable(&self) -> bool {
         !self
-            .switching
+            .rotation
             .goals
             .iter()
-            .chain(self.switching.goals_under_way.iter().flatten())
+            .chain(self.rotation.goals_under_way.iter().flatten())
             .any(|goal| *goal == Goal::Promise)
     }
 
@@ -587,7 +587,7 @@ impl Storage {
         if let Some(last) = self.manifest.segments.last_mut() {
             last.end = Some(self.active.offset);
         }
-        self.switching.goals.push(Goal::Closed);
+        self.rotation.goals.push(Goal::Closed);
         self.pump_manifest();
     }
 
@@ -607,14 +607,14 @@ impl Storage {
             Purpose::Write(_) | Purpose::Recovery | Purpose::Segment | Purpose::Manifest => true,
             _ => false,
         };
-        !self.switching.lacks_room && !self.retries.lack_room(is_needed)
+        !self.rotation.lacks_room && !self.retries.lack_room(is_needed)
     }
 
     /// Whether storage is finding out if a full disk has room again: it fills a spare file. A snapshot that begins ends that.
     pub fn is_probing_room(&self) -> bool {
         let is_written = |filling: &Filling| filling.is_under_way && !filling.is_given_up;
-        self.switching.lacks_room
-            && self.switching.filling.as_ref().is_some_and(is_written)
+        self.rotation.lacks_room
+            && self.rotation.filling.as_ref().is_some_and(is_written)
             && !self.retries.has_undone(|purpose| *purpose == Purpose::Fill)
     }
 

@@ -12,7 +12,7 @@ use crate::os::sync::{lock, wait};
 use crate::os::sys;
 
 /// The thread and its queue. Dropping it finishes the submitted work and ends the thread.
-pub(super) struct Lane {
+pub(super) struct IoQueue {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
@@ -30,7 +30,7 @@ struct State {
     is_closing: bool,
 }
 
-impl Lane {
+impl IoQueue {
     pub(super) fn start(
         name: &'static str,
         report: Report,
@@ -79,7 +79,7 @@ impl Shared {
     }
 }
 
-impl Drop for Lane {
+impl Drop for IoQueue {
     fn drop(&mut self) {
         lock(&self.shared.state).is_closing = true;
         self.shared.changed.notify_one();

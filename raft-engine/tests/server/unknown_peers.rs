@@ -15,9 +15,9 @@ use super::company::Company;
 
 /// A client that accepts every server, and shows this certificate, if it has one, to every server.
 #[derive(Debug)]
-struct Stranger(Option<Arc<CertifiedKey>>);
+struct UnknownPeer(Option<Arc<CertifiedKey>>);
 
-impl ServerCertVerifier for Stranger {
+impl ServerCertVerifier for UnknownPeer {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,
@@ -52,7 +52,7 @@ impl ServerCertVerifier for Stranger {
     }
 }
 
-impl ResolvesClientCert for Stranger {
+impl ResolvesClientCert for UnknownPeer {
     fn resolve(&self, authorities: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         assert!(authorities.is_empty(), "the server names the authorities that it trusts");
         self.0.clone()
@@ -80,8 +80,8 @@ fn shown(company: &Company, name: &str) -> Arc<CertifiedKey> {
 fn ask(server: SocketAddr, certificate: Option<Arc<CertifiedKey>>) -> (CertificateDer<'static>, AlertDescription) {
     let config =
         ClientConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions().unwrap();
-    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(Stranger(None)));
-    let mut config = config.with_client_cert_resolver(Arc::new(Stranger(certificate)));
+    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(UnknownPeer(None)));
+    let mut config = config.with_client_cert_resolver(Arc::new(UnknownPeer(certificate)));
     config.alpn_protocols = vec![b"libraft".to_vec()];
     let mut client = ClientConnection::new(Arc::new(config), ServerName::try_from("libraft").unwrap()).unwrap();
     let mut stream = TcpStream::connect(server).unwrap();
@@ -92,7 +92,7 @@ fn ask(server: SocketAddr, certificate: Option<Arc<CertifiedKey>>) -> (Certifica
         }
         assert_ne!(client.read_tls(&mut stream).unwrap(), 0, "the server says why it closes the connection");
         match client.process_new_packets() {
-            Ok(state) => assert_eq!(state.plaintext_bytes_to_read(), 0, "the server talks to a stranger"),
+            Ok(state) => assert_eq!(state.plaintext_bytes_to_read(), 0, "the server talks to an unknown peer"),
             Err(error) => break error,
         }
     };
@@ -104,7 +104,7 @@ fn ask(server: SocketAddr, certificate: Option<Arc<CertifiedKey>>) -> (Certifica
 }
 
 #[test]
-fn a_stranger_gets_a_certificate_and_an_alert() {
+fn an_unknown_peer_gets_a_certificate_and_an_alert() {
     let (company, other) = (Company::new(), Company::new());
     company.issue("1", &["raft://test/1"], 2090);
     company.issue("other-cluster", &["raft://staging/2"], 2090);

@@ -7,17 +7,17 @@ use fastrand::Rng;
 use super::{Disk, Ending, Inode, Kept, SECTOR_BYTES, error};
 use crate::types::{DiskDone, DiskStep, DiskWork, DiskWorkId, FileName, LogData};
 
-/// The lane that took a submission. The caller schedules its completion.
+/// The I/O queue that took a submission. The caller schedules its completion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Lane {
-    /// One more log write: call [`Lanes::complete_log_write`] once more.
+pub enum IoQueue {
+    /// One more log write: call [`IoQueues::complete_log_write`] once more.
     Log,
-    /// A job. If the lane was idle, call [`Lanes::step_job`] for its first step.
+    /// A job. If the I/O queue was idle, call [`IoQueues::step_job`] for its first step.
     Job {
         /// Whether no other job was under way.
         was_idle: bool,
     },
-    /// A read: call [`Lanes::complete_read`].
+    /// A read: call [`IoQueues::complete_read`].
     Read,
 }
 
@@ -50,25 +50,25 @@ struct Job {
 
 /// The submissions of one process to one disk.
 #[derive(Debug, Default)]
-pub struct Lanes {
+pub struct IoQueues {
     log_writes: VecDeque<LogWrite>,
     jobs: VecDeque<Job>,
     reads: BTreeMap<DiskWorkId, DiskWork>,
     /// Log writes go around the page cache (O_DIRECT). Otherwise a killed process may leave them in it.
     is_direct: bool,
-    /// A log write failed: no later one of this process completes, as the contract of the lane says.
+    /// A log write failed: no later one of this process completes, as the contract of the I/O queue says.
     log_failed: bool,
     fail_next_log_write: bool,
 }
 
-impl Lanes {
-    /// Empty lanes. `is_direct` says that log writes go around the page cache.
+impl IoQueues {
+    /// Empty I/O queues. `is_direct` says that log writes go around the page cache.
     pub fn new(is_direct: bool) -> Self {
         Self { is_direct, ..Self::default() }
     }
 
     /// Takes one submission.
-    pub fn submit(&mut self, disk: &Disk, id: DiskWorkId, work: DiskWork) -> Lane {
+    pub fn submit(&mut self, disk: &Disk, id: DiskWorkId, work: DiskWork) -> IoQueue {
         match work {
             DiskWork::WriteLog { file, offset, data } => {
                 let (length, alignment) = (data.length(), LogData::ALIGNMENT);
@@ -78,16 +78,16 @@ impl Lanes {
                 );
                 let inode = disk.names.visible(&file);
                 self.log_writes.push_back(LogWrite { id, inode, file, offset, data });
-                Lane::Log
+                IoQueue::Log
             }
             DiskWork::Job(steps) => {
                 let was_idle = self.jobs.is_empty();
                 self.jobs.push_back(Job { id, steps, next: 0 });
-                Lane::Job { was_idle }
+                IoQueue::Job { was_idle }
             }
             read @ DiskWork::Read { .. } => {
                 self.reads.insert(id, read);
-                Lane::Read
+                IoQueue::Read
             }
         }
     }
@@ -199,7 +199,7 @@ impl Lanes {
         report
     }
 
-    /// Afterwards nothing is under way and no injected fault is left: a new process finds the lanes so.
+    /// Afterwards nothing is under way and no injected fault is left: a new process finds the I/O queues so.
     fn end_in_flight(&mut self, disk: &mut Disk, rng: &mut Rng, is_power_cut: bool) -> CrashReport {
         let mut report = CrashReport { in_flight: self.log_writes.len() as u64, ..CrashReport::default() };
         for write in std::mem::take(&mut self.log_writes) {

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::time::Duration;
 
-use super::outcome::{NotApplied, Outcome, Ticket, Unknown};
+use super::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::endpoint::event::Consistency;
 use crate::endpoint::settings::Settings;
 use crate::types::{Commands, EntryKind, NewEntry, ServerId, Term, Time};
@@ -95,34 +95,36 @@ pub(crate) struct Prospect {
 
 /// The requests of a group that have a deadline.
 #[derive(Debug, Default)]
-pub(crate) struct Attempts {
+pub(crate) struct Retries {
     /// All that have not ended.
-    open: BTreeMap<Ticket, Request>,
+    open: BTreeMap<RequestId, Request>,
     /// When they end at the latest.
-    deadlines: BTreeSet<(Time, Ticket)>,
+    deadlines: BTreeSet<(Time, RequestId)>,
     /// Those of which no attempt is under way, oldest first.
-    refused: BTreeMap<Place, Ticket>,
+    refused: BTreeMap<Place, RequestId>,
     /// What the refused ones hold.
     refused_bytes: usize,
     /// They ended at their deadline during an attempt, whose end counts no more.
-    given_up: BTreeSet<Ticket>,
-    /// The refused ones wait until then, or until the prospect changes. `None` at the turn of the refusal.
+    given_up: BTreeSet<RequestId>,
+    /// The refused ones wait until then, or until the prospect changes. `None` at the iteration of the refusal.
     next: Option<(Time, Prospect)>,
     pause: Duration,
     /// How many requests have begun.
     begun: u64,
     /// Persistent requests that are tried again after an unknown end. The I/O layer was not told yet.
-    repeated: Vec<Ticket>,
+    repeated: Vec<RequestId>,
 }
 
-impl Attempts {
+impl Retries {
     /// A first attempt begins.
-    pub(crate) fn begin(&mut self, ticket: Ticket, asked: Asked, deadline: Time, is_persistent: bool) {
+    pub(crate) fn begin(&mut self, request_id: RequestId, asked: Asked, deadline: Time, is_persistent: bool) {
         self.begun += 1;
         let place = (asked.queue(), self.begun);
-        self.deadlines.insert((deadline, ticket));
-        self.open
-            .insert(ticket, Request { asked, place, deadline, is_persistent, may_be_applied: false, refusal: None });
+        self.deadlines.insert((deadline, request_id));
+        self.open.insert(
+            request_id,
+            Request { asked, place, deadline, is_persistent, may_be_applied: false, refusal: None },
+        );
     }
 
     /// When the group must be looked at for a request here.
@@ -142,18 +144,18 @@ impl Attempts {
     }
 
     /// Whether this one does.
-    pub(crate) fn is_refused(&self, ticket: Ticket) -> bool {
-        self.open.get(&ticket).is_some_and(|request| self.refused.contains_key(&request.place))
+    pub(crate) fn is_refused(&self, request_id: RequestId) -> bool {
+        self.open.get(&request_id).is_some_and(|request| self.refused.contains_key(&request.place))
     }
 
     /// The requests that wait in a queue, oldest first.
-    fn queued(&self, queue: Queue) -> btree_map::Range<'_, Place, Ticket> {
+    fn queued(&self, queue: Queue) -> btree_map::Range<'_, Place, RequestId> {
         self.refused.range((queue, 0)..=(queue, u64::MAX))
     }
 
     /// Why the oldest refused proposal waits.
     pub(crate) fn refusal(&self) -> Option<NotApplied> {
-        self.queued(Queue::Proposals).next().and_then(|(_, ticket)| self.open.get(ticket)?.refusal.clone())
+        self.queued(Queue::Proposals).next().and_then(|(_, request_id)| self.open.get(request_id)?.refusal.clone())
     }
 
     /// Whether no request is open.
@@ -173,26 +175,26 @@ impl Attempts {
         }
     }
 
-    fn remove(&mut self, ticket: Ticket) -> Option<Request> {
-        let request = self.open.remove(&ticket)?;
-        self.deadlines.remove(&(request.deadline, ticket));
+    fn remove(&mut self, request_id: RequestId) -> Option<Request> {
+        let request = self.open.remove(&request_id)?;
+        self.deadlines.remove(&(request.deadline, request_id));
         self.leave(request.place, request.asked.cost_bytes());
         Some(request)
     }
 
     /// A leader has appended the entry of a request. If it may not be tried again, its bytes are not needed any more.
-    pub(crate) fn appended(&mut self, ticket: Ticket) {
-        if let Some(request) = self.open.get_mut(&ticket).filter(|request| !request.asked.is_idempotent()) {
+    pub(crate) fn appended(&mut self, request_id: RequestId) {
+        if let Some(request) = self.open.get_mut(&request_id).filter(|request| !request.asked.is_idempotent()) {
             request.asked = Asked::Nothing;
         }
     }
 
     /// The state machine gets a request next, so there is no further attempt. Returns false if the request has ended.
-    pub(crate) fn succeeded(&mut self, ticket: Ticket) -> bool {
-        if !self.given_up.is_empty() && self.given_up.remove(&ticket) {
+    pub(crate) fn succeeded(&mut self, request_id: RequestId) -> bool {
+        if !self.given_up.is_empty() && self.given_up.remove(&request_id) {
             return false;
         }
-        if self.remove(ticket).is_some() && self.refused.is_empty() {
+        if self.remove(request_id).is_some() && self.refused.is_empty() {
             self.pause = Duration::ZERO;
         }
         true
@@ -203,26 +205,26 @@ impl Attempts {
         &mut self,
         now: Time,
         settings: &Settings,
-        tickets: Vec<Ticket>,
+        request_ids: Vec<RequestId>,
         outcome: Outcome,
-    ) -> Vec<(Vec<Ticket>, Outcome)> {
+    ) -> Vec<(Vec<RequestId>, Outcome)> {
         if self.open.is_empty() && self.given_up.is_empty() {
-            return vec![(tickets, outcome)];
+            return vec![(request_ids, outcome)];
         }
         let (mut ended, mut unknown, mut without_room) = (Vec::new(), Vec::new(), Vec::new());
-        for ticket in tickets {
-            if self.given_up.remove(&ticket) {
+        for request_id in request_ids {
+            if self.given_up.remove(&request_id) {
                 continue;
             }
-            let can_be_repeated = self.can_be_repeated(now, settings, ticket, &outcome);
-            if can_be_repeated && self.keep(settings, ticket) {
+            let can_be_repeated = self.can_be_repeated(now, settings, request_id, &outcome);
+            if can_be_repeated && self.keep(settings, request_id) {
                 continue;
             }
-            let may_be_applied = self.remove(ticket).is_some_and(|request| request.may_be_applied);
+            let may_be_applied = self.remove(request_id).is_some_and(|request| request.may_be_applied);
             match outcome {
-                Outcome::NotApplied(_) if may_be_applied => unknown.push(ticket),
-                Outcome::NotApplied(_) if can_be_repeated => without_room.push(ticket),
-                _ => ended.push(ticket),
+                Outcome::NotApplied(_) if may_be_applied => unknown.push(request_id),
+                Outcome::NotApplied(_) if can_be_repeated => without_room.push(request_id),
+                _ => ended.push(request_id),
             }
         }
         vec![
@@ -233,12 +235,14 @@ impl Attempts {
     }
 
     /// Whether there can be another attempt. Notes why this one failed.
-    fn can_be_repeated(&mut self, now: Time, settings: &Settings, ticket: Ticket, outcome: &Outcome) -> bool {
-        let Some(request) = self.open.get_mut(&ticket).filter(|request| now < request.deadline) else { return false };
+    fn can_be_repeated(&mut self, now: Time, settings: &Settings, request_id: RequestId, outcome: &Outcome) -> bool {
+        let Some(request) = self.open.get_mut(&request_id).filter(|request| now < request.deadline) else {
+            return false;
+        };
         let refusal = match outcome {
             Outcome::Unknown(Unknown::LeadershipLost | Unknown::DiskStalled) if request.asked.is_idempotent() => {
                 request.may_be_applied |= matches!(request.asked, Asked::Entry(_));
-                self.repeated.extend(request.is_persistent.then_some(ticket));
+                self.repeated.extend(request.is_persistent.then_some(request_id));
                 NotApplied::NotLeader { leader: None }
             }
             Outcome::NotApplied(reason) if reason.passes_by_itself(settings.forwarding) => reason.clone(),
@@ -254,8 +258,8 @@ impl Attempts {
     }
 
     /// Keeps a request for its next attempt, if there is room.
-    fn keep(&mut self, settings: &Settings, ticket: Ticket) -> bool {
-        let Some(Request { asked, place, is_persistent, .. }) = self.open.get(&ticket) else { return false };
+    fn keep(&mut self, settings: &Settings, request_id: RequestId) -> bool {
+        let Some(Request { asked, place, is_persistent, .. }) = self.open.get(&request_id) else { return false };
         let bytes = asked.cost_bytes();
         let is_full = self.refused_bytes + bytes > settings.forward_bytes && !self.refused.is_empty();
         // Later requests do not take the room of one that was under way. The limits of the attempts count that one.
@@ -264,29 +268,29 @@ impl Attempts {
             return false;
         }
         self.refused_bytes += bytes;
-        self.refused.insert(*place, ticket);
+        self.refused.insert(*place, request_id);
         true
     }
 
     /// Takes the persistent requests that are tried again although an attempt may have been applied.
-    pub(crate) fn take_repeated(&mut self) -> Vec<Ticket> {
+    pub(crate) fn take_repeated(&mut self) -> Vec<RequestId> {
         std::mem::take(&mut self.repeated)
     }
 
     /// Takes the requests whose deadline has come, and how they end.
-    pub(crate) fn take_late(&mut self, now: Time) -> Vec<(Ticket, Outcome)> {
+    pub(crate) fn take_late(&mut self, now: Time) -> Vec<(RequestId, Outcome)> {
         let mut late = Vec::new();
-        while let Some(&(_, ticket)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
-            let is_refused = self.is_refused(ticket);
-            let Some(request) = self.remove(ticket) else { break };
+        while let Some(&(_, request_id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            let is_refused = self.is_refused(request_id);
+            let Some(request) = self.remove(request_id) else { break };
             if !is_refused {
-                self.given_up.insert(ticket);
+                self.given_up.insert(request_id);
             }
             let outcome = match request.refusal {
                 Some(refusal) if is_refused && !request.may_be_applied => Outcome::NotApplied(refusal),
                 _ => Outcome::Unknown(Unknown::TimedOut),
             };
-            late.push((ticket, outcome));
+            late.push((request_id, outcome));
         }
         late
     }
@@ -297,14 +301,14 @@ impl Attempts {
     }
 
     /// Begins the next attempt of the oldest request in a queue.
-    pub(crate) fn next(&mut self, queue: Queue) -> Option<(Ticket, Asked)> {
-        let (&place, &ticket) = self.queued(queue).next()?;
-        let asked = self.open.get(&ticket)?.asked.clone();
+    pub(crate) fn next(&mut self, queue: Queue) -> Option<(RequestId, Asked)> {
+        let (&place, &request_id) = self.queued(queue).next()?;
+        let asked = self.open.get(&request_id)?.asked.clone();
         self.leave(place, asked.cost_bytes());
-        Some((ticket, asked))
+        Some((request_id, asked))
     }
 
-    /// The end of a turn: decides when requests are tried again that were refused in it.
+    /// The end of an iteration: decides when requests are tried again that were refused in it.
     pub(crate) fn plan(&mut self, now: Time, prospect: Prospect) {
         if !self.refused.is_empty() && self.next.is_none() {
             self.pause = (self.pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
@@ -314,8 +318,10 @@ impl Attempts {
 
     /// No further attempt can succeed. Takes the refused requests: those that an earlier attempt may have applied, and the
     /// others.
-    pub(crate) fn end(&mut self) -> (Vec<Ticket>, Vec<Ticket>) {
+    pub(crate) fn end(&mut self) -> (Vec<RequestId>, Vec<RequestId>) {
         let refused: Vec<_> = self.refused.values().copied().collect();
-        refused.into_iter().partition(|&ticket| self.remove(ticket).is_some_and(|request| request.may_be_applied))
+        refused
+            .into_iter()
+            .partition(|&request_id| self.remove(request_id).is_some_and(|request| request.may_be_applied))
     }
 }

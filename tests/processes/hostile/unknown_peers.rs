@@ -1,4 +1,4 @@
-//! Attacks by strangers that reach the port of a server, and know no more than that. They need no valid frame.
+//! Attacks by unknown peers that reach the port of a server, and know no more than that. They need no valid frame.
 
 use std::collections::VecDeque;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! Strangers: connections of servers that no group names, and those that have not said who they are. They may wait to be
+//! Unknown peers: connections of servers that no group names, and those that have not said who they are. They may wait to be
 //! added, or mean harm. They never take the place of members, and end when they are useless.
 
 use std::time::Duration;
@@ -10,8 +10,8 @@ use crate::transport::Connection;
 use crate::types::{ServerId, Time};
 
 /// The most accepted connections of servers that no group names, and of those that have not said who they are. Beyond that,
-/// a new one ends the oldest. So strangers never take the place of members.
-const MAX_STRANGERS: usize = 128;
+/// a new one ends the oldest. So unknown peers never take the place of members.
+const MAX_UNKNOWN_PEERS: usize = 128;
 
 /// The most groups whose lineages a server may name that no group names.
 const MAX_GROUPS: usize = 1 << 10;
@@ -26,7 +26,7 @@ const MAX_UNFINISHED_BYTES: usize = 8 << 20;
 const USELESS_AFTER: Duration = Duration::from_secs(60);
 
 /// The time between two dials of servers that no group names. They name their addresses themselves, and may name thousands.
-pub(super) const STRANGERS_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const UNKNOWN_PEERS_PAUSE: Duration = Duration::from_millis(20);
 
 impl Peers {
     /// Whether a group names this server, or may name it.
@@ -37,7 +37,7 @@ impl Peers {
     /// Which peer a notice about this server is about.
     pub(crate) fn about(&self, id: ServerId) -> About {
         let is_at_contact = || self.contacts.iter().any(|contact| contact.leads_to == Some(id));
-        if self.named.contains(&id) || is_at_contact() { About::Server(id) } else { About::Stranger }
+        if self.named.contains(&id) || is_at_contact() { About::Server(id) } else { About::UnknownPeer }
     }
 
     /// Which peer a notice about this connection is about. Before its handshake is done, a dialler may say that it is any
@@ -46,9 +46,9 @@ impl Peers {
         if let Some(contact) = self.contacts.iter().find(|contact| contact.dialled == Some(id)) {
             return About::Address(contact.address.clone());
         }
-        let Some(stream) = self.streams.get(&id) else { return About::Stranger };
+        let Some(stream) = self.streams.get(&id) else { return About::UnknownPeer };
         let dialled = stream.dialled.and_then(|(to, _)| to);
-        dialled.or(stream.peer().map(|peer| peer.id)).map_or(About::Stranger, |id| self.about(id))
+        dialled.or(stream.peer().map(|peer| peer.id)).map_or(About::UnknownPeer, |id| self.about(id))
     }
 
     /// Whether a group names the peer at a connection, or may name it.
@@ -80,7 +80,7 @@ impl Peers {
         }
     }
 
-    /// The connections that must end because a stranger makes this server hold too much. `id` is the one on which bytes
+    /// The connections that must end because an unknown peer makes this server hold too much. `id` is the one on which bytes
     /// arrived.
     ///
     /// Together, their unfinished messages have a limit. Beyond it, the oldest connection with one ends. `leads` says
@@ -101,16 +101,16 @@ impl Peers {
             return Vec::new();
         }
         let is_strange = |stream: &Stream| !self.is_named(stream) && !stream.peer().is_some_and(|peer| leads(peer.id));
-        let strangers = || self.streams.iter().filter(|(_, stream)| unfinished(stream) > 0 && is_strange(stream));
-        let total: usize = strangers().map(|(_, stream)| unfinished(stream)).sum();
+        let unknown_peers = || self.streams.iter().filter(|(_, stream)| unfinished(stream) > 0 && is_strange(stream));
+        let total: usize = unknown_peers().map(|(_, stream)| unfinished(stream)).sum();
         let is_too_much = total > MAX_UNFINISHED_BYTES;
-        strangers().map(|(id, _)| *id).take(usize::from(is_too_much)).collect()
+        unknown_peers().map(|(id, _)| *id).take(usize::from(is_too_much)).collect()
     }
 
-    /// Ends the oldest connection of a stranger if there are too many. Returns it.
+    /// Ends the oldest connection of an unknown peer if there are too many. Returns it.
     pub(crate) fn make_room(&mut self, effects: &mut Vec<Effect>) -> Option<ConnectionId> {
-        let strangers = || self.streams.iter().filter(|(_, stream)| !self.is_named(stream)).map(|(&id, _)| id);
-        let oldest = strangers().next().filter(|_| strangers().count() >= MAX_STRANGERS)?;
+        let unknown_peers = || self.streams.iter().filter(|(_, stream)| !self.is_named(stream)).map(|(&id, _)| id);
+        let oldest = unknown_peers().next().filter(|_| unknown_peers().count() >= MAX_UNKNOWN_PEERS)?;
         self.close(oldest, effects);
         Some(oldest)
     }

@@ -15,12 +15,12 @@ use crate::member::Member;
 use crate::replica::View;
 
 /// To drop it waits for the thread, which ends when the member is closed.
-pub(crate) struct Keeper {
+pub(crate) struct LeaseExpirer {
     bell: Arc<Bell>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Keeper {
+impl LeaseExpirer {
     pub(crate) fn start(member: Arc<Member>) -> io::Result<Self> {
         let bell = member.shared.bell.clone();
         member.group.watch_peers(bell.clone().into());
@@ -41,7 +41,7 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for LeaseExpirer {
     fn drop(&mut self) {
         self.bell.ring();
         self.thread.take().map(JoinHandle::join);

@@ -12,7 +12,7 @@ impl Cluster {
     fn propose_for(&mut self, id: u64, key: Option<SessionKey>, command: &[u8], milliseconds: u64) -> u64 {
         self.last_tag += 1;
         let deadline = Some(self.now + Duration::from_millis(milliseconds));
-        let entries = vec![(Ticket(self.last_tag), NewEntry::command(key.as_ref(), command))];
+        let entries = vec![(RequestId(self.last_tag), NewEntry::command(key.as_ref(), command))];
         self.handle(id, Event::Propose { group: GROUP, entries, deadline });
         self.last_tag
     }
@@ -20,7 +20,7 @@ impl Cluster {
     /// Opens a session, and returns the key of its first command.
     fn open_session(&mut self, id: u64) -> SessionKey {
         self.last_tag += 1;
-        let entries = vec![(Ticket(self.last_tag), NewEntry::session_open())];
+        let entries = vec![(RequestId(self.last_tag), NewEntry::session_open())];
         self.handle(id, Event::Propose { group: GROUP, entries, deadline: None });
         self.pass(50);
         let applier = self.servers.get_mut(&id).unwrap().appliers.get_mut(&GROUP).unwrap();
@@ -32,7 +32,7 @@ impl Cluster {
         self.last_tag += 1;
         let deadline = Some(self.now + Duration::from_millis(milliseconds));
         let request = Request::Read { consistency: Consistency::Linearizable, deadline };
-        self.handle(id, Event::Request { group: GROUP, ticket: Ticket(self.last_tag), request });
+        self.handle(id, Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request });
         self.last_tag
     }
 
@@ -47,8 +47,8 @@ fn refused_requests_go_to_the_next_leader() {
     let (leader, follower, _) = cluster.roles();
     cluster.kill(leader);
     let (proposal, read) = (cluster.propose_for(follower, None, b"x", 5_000), cluster.read_for(follower, 5_000));
-    cluster.end_turn(follower);
-    assert!(cluster.driver(follower).groups.get(GROUP).expect("a group").core.attempts.are_refused());
+    cluster.end_iteration(follower);
+    assert!(cluster.endpoint(follower).groups.get(GROUP).expect("a group").common.retries.are_refused());
     assert_eq!((cluster.end_of(follower, proposal), cluster.end_of(follower, read)), (None, None));
     cluster.until_led();
     // The leader is there: the pauses between two attempts do not count any more.
@@ -64,9 +64,9 @@ fn later_proposals_wait_behind_refused_ones() {
     let (leader, follower, _) = cluster.roles();
     cluster.kill(leader);
     let first = cluster.propose_for(follower, None, b"1", 5_000);
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     cluster.until_led();
-    // These come in the turn in which the first is tried again.
+    // These come in the iteration in which the first is tried again.
     let others = [b"2", b"3"].map(|command| cluster.propose_for(follower, None, command, 5_000));
     cluster.pass(100);
     for tag in [first, others[0], others[1]] {
@@ -113,7 +113,7 @@ fn no_proposal_passes_the_retry_of_one_whose_leader_is_lost() {
     let paused = cluster.servers.remove(&leader).expect("a server");
     let next = cluster.until_led();
     cluster.servers.insert(leader, paused);
-    // It learns of that in the turn in which its host proposes again.
+    // It learns of that in the iteration in which its host proposes again.
     for (from, to, connection, bytes) in std::mem::take(&mut cluster.wire) {
         if (from, to) == (next, leader) {
             cluster.handle(leader, Event::Received { connection, bytes });
@@ -216,7 +216,7 @@ fn an_attempt_that_outlives_the_deadline_ends_nothing_again() {
     // The test's host would panic if a request ended twice.
     cluster.pass(200);
     assert_eq!(cluster.times_applied(leader, b"x"), 1);
-    assert!(cluster.driver(leader).groups.get(GROUP).expect("a group").core.attempts.is_idle());
+    assert!(cluster.endpoint(leader).groups.get(GROUP).expect("a group").common.retries.is_idle());
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn requests_that_wait_end_with_the_server() {
     cluster.pass(20);
     assert_eq!(cluster.end_of(follower, proposal), None);
     cluster.handle(follower, Event::Close);
-    cluster.end_turn(follower);
+    cluster.end_iteration(follower);
     assert_eq!(cluster.end_of(follower, proposal), Some(&End::Ended(Outcome::NotApplied(NotApplied::Closed))));
 }
 
