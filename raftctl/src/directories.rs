@@ -296,8 +296,9 @@ fn ahead_of_clock(revision: u64) -> String {
     match Duration::from_micros(revision).saturating_sub(clock).as_secs() / 60 {
         0 => String::new(),
         minutes => format!(
-            "\n  The revisions are {minutes} minutes ahead of this machine's clock: check the clock. If you form a new group in \
-             place of this one before that time has passed, give it a `revision_floor` above the last revision."
+            "\n  The revisions are {} ahead of this machine's clock: check the clock. If you form a new group in \
+             place of this one before that time has passed, give it a `revision_floor` above the last revision.",
+            humantime::format_duration(Duration::from_secs(60 * minutes))
         ),
     }
 }
