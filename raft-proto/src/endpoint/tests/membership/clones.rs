@@ -53,7 +53,7 @@ fn a_member_that_only_hears_the_original_waits_for_others() {
 }
 
 #[test]
-fn a_member_that_dials_a_clone_does_not_count_it() {
+fn a_broken_connection_lets_no_clone_in() {
     let mut cluster = Cluster::founded(3);
     cluster.make_leader(3);
     cluster.files.insert(13, cluster.files[&3].clone());
