@@ -92,6 +92,8 @@ impl LogLength {
             self.steps = if is_half_dead { free_oldest(groups, shared) } else { snapshot_longest(groups, shared) };
             if self.steps.is_empty() && !storage.has_room() {
                 self.steps = move_unapplied(groups, storage);
+                // Their length is an estimate. Storage gives the copies up if it has read more than fits.
+                self.look_again_at = now + LOOK_AGAIN_AFTER;
             }
         }
         while let Some(step) = self.steps.pop_front() {
@@ -226,7 +228,7 @@ fn move_unapplied(groups: &Groups, storage: &Storage) -> VecDeque<Step> {
     let delivered = |id: GroupId| groups.get(id).and_then(|slot| slot.common.raft()).map(|raft| raft.delivered_index());
     let mut pinned = storage.groups_in_oldest_segment();
     let are_unapplied = pinned.iter().all(|it| delivered(it.group).is_some_and(|index| index < it.last));
-    if !are_unapplied || !storage.can_spare(pinned.iter().map(|it| it.bytes).sum()) {
+    if !are_unapplied || !storage.can_spare(pinned.iter().map(|it| it.bytes).sum(), pinned.len()) {
         pinned.clear();
     }
     pinned.into_iter().map(|it| Step::Move(it.group)).collect()

@@ -359,14 +359,19 @@ impl Storage {
         }
     }
 
-    /// Whether copies of so many bytes leave half of what the active segment has left. On a full disk, that is the reserve.
-    pub fn can_spare(&self, bytes: u64) -> bool {
-        2 * (bytes + self.pending_bytes as u64 + MARK_BYTES) <= self.active.bytes - self.active.offset
+    /// Whether copies of so many bytes leave half of what the active segment has left. On a full disk, that is the reserve. The
+    /// copies of each of the `groups` may take a write of their own.
+    pub fn can_spare(&self, bytes: u64, groups: usize) -> bool {
+        let written_bytes = bytes + groups as u64 * batch::LEAST_BYTES + self.pending_bytes as u64;
+        2 * (written_bytes + MARK_BYTES) <= self.active.bytes - self.active.offset
     }
 
     fn move_entries(&mut self, group: GroupId, entries: Option<Result<Found, ReadError>>) {
-        let bytes = |found: &Found| found.entries.iter().map(|(entry, _)| entry.cost_bytes() as u64).sum();
-        let fit = |found: &Found| !self.rotation.lacks_room || self.can_spare(bytes(found));
+        let fit = |found: &Found| {
+            let damaged = found.damaged.iter().filter_map(|(_, _, entry)| entry.as_ref());
+            let copies = found.entries.iter().map(|(entry, _)| entry).chain(damaged);
+            !self.rotation.lacks_room || self.can_spare(copies.map(|entry| entry.cost_bytes() as u64).sum(), 1)
+        };
         match entries {
             Some(Ok(found)) if fit(&found) && found.damaged.iter().all(|it| it.2.is_some()) => {
                 let damaged = found.damaged.into_iter().filter_map(|(_, from, entry)| Some((entry?, from)));
