@@ -1,4 +1,4 @@
-//! How a request ends: the names of requests, their outcomes, and what a refusal of Raft means to a host.
+//! The ids of requests, their outcomes, and what a refusal of Raft means to a host. `retries.rs` decides how a request ends.
 
 use crate::raft::{ChangeRefusal, Refusal, TransferRefusal};
 use crate::transport::ForwardRefusal;

@@ -1,4 +1,4 @@
-//! Opens a directory: makes durable what recovery found, and reports it to the endpoint.
+//! Opens a directory: cuts a torn write, makes durable what recovery found, and reports it to the endpoint.
 
 use bytes::Bytes;
 
