@@ -73,6 +73,7 @@ fn the_protocol_touches_no_file_socket_or_thread() {
 
 #[test]
 fn only_the_codec_uses_bincode() {
-    let users = sources(Path::new("raft-proto/src")).into_iter().filter(|(_, code)| code.contains("bincode::"));
-    assert_eq!(users.map(|(path, _)| path).collect::<Vec<_>>(), [Path::new("raft-proto/src/codec/mod.rs")]);
+    for (path, code) in sources(Path::new("raft-proto/src")) {
+        assert_eq!(code.contains("bincode::"), path.starts_with("raft-proto/src/codec"), "{}", path.display());
+    }
 }
