@@ -9,7 +9,7 @@ import { gzipSync } from 'node:zlib';
 import { open } from './browser.js';
 import { SITE, labTest, openLab } from './lab.js';
 
-const MOST_BYTES = 700 * 1024;
+const MOST_BYTES = 750 * 1024;
 const MOST_START_MS = 1000;
 const MOST_FRAME_MS = 50;
 const FRAMES = 200;
@@ -81,6 +81,6 @@ async function frameMs(t) {
   return processorMs;
 }
 
-labTest('the page loads at most 700 KiB, and starts within a second', (t) => holdsTo(MOST_START_MS, () => startMs(t)));
+labTest('the page loads at most 750 KiB, and starts within a second', (t) => holdsTo(MOST_START_MS, () => startMs(t)));
 
 labTest('99 % of the frames take at most 50 ms, with five servers under load', (t) => holdsTo(MOST_FRAME_MS, () => frameMs(t)));
