@@ -15,7 +15,7 @@ use crate::endpoint::log::ReadPurpose;
 use crate::raft::Raft;
 use crate::storage::ReadError;
 use crate::transport::{NoCopy, PeerMessage};
-use crate::types::{Entry, Index, ServerId, Time};
+use crate::types::{Entry, FIRST_INDEX, Index, ServerId, Time};
 
 /// An answer has the first entry, and as many more as fit so many bytes.
 const ANSWER_BYTES: usize = 96 << 10;
@@ -111,6 +111,11 @@ impl Repair {
         }
         let (others, is_blocked, is_late) =
             (others(raft), raft.blocked_at().is_some(), now.since(waiting.since) >= timeout);
+        if is_blocked && is_late && from == FIRST_INDEX {
+            // No member has helped, but every server keeps entry 1 a second time.
+            cx.log.storage.repair(cx.common.id, vec![cx.common.active()?.entry_one.clone()]);
+            return None;
+        }
         let source = waiting.next_source(now, timeout, sender).filter(|_| is_blocked && is_late);
         let has_none = |id| waiting.answers.get(id).is_some_and(|(why, _)| *why != NoCopy::Compacted);
         let is_in_vain = (is_late && others.iter().all(has_none)) || now.since(waiting.since) >= WARN_AFTER;

@@ -8,7 +8,7 @@ use super::damaged_entries::without_payload;
 use crate::storage::format::names::segment_name;
 use crate::storage::write::append::Pending;
 use crate::storage::{Storage, StorageEvent};
-use crate::types::{Entry, FileName, GroupId, Index, Position, Revision};
+use crate::types::{Entry, FIRST_INDEX, FileName, GroupId, Index, Position, Revision};
 
 impl Storage {
     /// The damaged entries of a group, ascending.
@@ -21,9 +21,10 @@ impl Storage {
     }
 
     /// If the open has found damaged entries in a group: the entry before the first one, and the last revision through that.
+    /// Entry 1 does not count: the checkpoint has a copy, from which a server repairs it.
     pub fn before_damage(&self, group: GroupId) -> Option<(Position, Revision)> {
         let log = self.groups.get(&group)?;
-        let row = log.locations.damaged.0.get(&self.damaged(group).next()?)?.as_ref()?;
+        let row = log.locations.damaged.0.get(&self.damaged(group).find(|&index| index > FIRST_INDEX)?)?.as_ref()?;
         let index = row.index - 1;
         Some((Position { term: log.appended.term_at(index)?, index }, row.revision_before()))
     }

@@ -250,6 +250,37 @@ fn an_idle_server_finds_damage_and_repairs_it() {
     }
 }
 
+#[test]
+fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
+    let mut cluster = Cluster::of_groups(1, 2, |_, settings| settings.log_bytes = 2 << 20);
+    cluster.commit(&COMMANDS);
+    // The other group writes until the entries are copied, and their first segment is gone.
+    for _ in 0..200 {
+        cluster.propose_in(cluster.group_ids()[1], 1, &[&vec![7; 20_000]]);
+        cluster.pass(5);
+    }
+    let endpoint = cluster.endpoint(1);
+    let payload = endpoint.groups.get(GROUP).and_then(|slot| slot.common.active()).unwrap().entry_one.payload.clone();
+    let piece = payload.windows(8).rfind(|piece| !piece.contains(&0)).expect("an identity");
+    cluster.kill(1);
+    let disk = cluster.files.get_mut(&1).expect("a directory");
+    for file in disk.names().into_iter().filter(|name| name.0.starts_with("segment-")) {
+        // Every copy that lies beside the commands, and so in no checkpoint.
+        let find = |block: &[u8], text: &[u8]| block.windows(text.len()).position(|window| window == text);
+        disk.damage(&file, |bytes| {
+            for block in bytes.chunks_mut(4096).filter(|block| find(block, COMMANDS[0]).is_some()) {
+                block[find(block, piece).expect("entry 1")] ^= 4;
+            }
+        });
+    }
+    let report = inspect(disk).expect("it can be read");
+    assert_eq!(report.groups[0].behind_damage, 0, "a recovery would drop nothing");
+    cluster.start(1);
+    cluster.pass(2_000);
+    assert!(cluster.was_warned(1, "the disk has damaged entry 1"));
+    assert!(cluster.applied(1).ends_with(&COMMANDS));
+}
+
 /// The group is stopped, so neither a repair nor a snapshot frees its segment.
 #[test]
 fn entries_that_cannot_be_moved_are_not_tried_in_each_iteration() {
