@@ -32,6 +32,10 @@ const MOST_MOVING: usize = 32;
 /// How many snapshots that shorten the log are in progress at once, at most.
 const MOST_TAKING: usize = 4;
 
+/// If the log is still too long when so many segments were freed, copying does not shorten it: each write takes whole blocks,
+/// and each segment a checkpoint. Then groups with little in the oldest segment are snapshotted, too.
+const MOST_FREED_IN_VAIN: u32 = 64;
+
 /// If nothing could be done, look again after this time.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
@@ -51,6 +55,8 @@ enum Step {
 pub(crate) struct LogLength {
     /// The oldest segment when `steps` were chosen.
     oldest: Option<u32>,
+    /// The oldest segment when the log became too long.
+    too_long_since: Option<u32>,
     steps: VecDeque<Step>,
     /// A step has begun something.
     has_begun: bool,
@@ -78,6 +84,8 @@ impl LogLength {
         };
         if is_too_long {
             self.shorten(now, groups, shared);
+        } else {
+            self.too_long_since = None;
         }
     }
 
@@ -89,7 +97,9 @@ impl LogLength {
             limit_retained(now, groups, shared);
             let storage = &shared.log.storage;
             let is_half_dead = 2 * storage.live_bytes() <= bytes_in_use(storage) && storage.has_room();
-            self.steps = if is_half_dead { free_oldest(groups, shared) } else { snapshot_longest(groups, shared) };
+            let may_copy = oldest.saturating_sub(*self.too_long_since.get_or_insert(oldest)) < MOST_FREED_IN_VAIN;
+            self.steps =
+                if is_half_dead { free_oldest(groups, shared, may_copy) } else { snapshot_longest(groups, shared) };
             if self.steps.is_empty() && !storage.has_room() {
                 self.steps = move_unapplied(groups, storage);
                 // Their length is an estimate. Storage gives the copies up if it has read more than fits.
@@ -183,8 +193,8 @@ fn is_overdue(shared: &Shared) -> bool {
 }
 
 /// Steps that free the oldest segment.
-fn free_oldest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
-    let is_small = |bytes: u64| bytes <= shared.settings.segment_bytes / 8;
+fn free_oldest(groups: &Groups, shared: &Shared, may_copy: bool) -> VecDeque<Step> {
+    let is_small = |bytes: u64| may_copy && bytes <= shared.settings.segment_bytes / 8;
     let recorded = |id: GroupId| groups.get(id).map_or(0, |slot| slot.group.snapshots.recorded());
     let step = |pinned: Pinned| match is_small(pinned.bytes) {
         true => Step::Move(pinned.group),

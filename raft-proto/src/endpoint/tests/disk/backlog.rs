@@ -118,3 +118,18 @@ fn uncommitted_entries_do_not_keep_a_disk_full() {
     cluster.pass(3_000);
     assert!(cluster.endpoint(leader).has_room_on_disk());
 }
+
+/// Each of these entries takes a write of 8 KiB, also as a copy.
+#[test]
+fn copies_that_do_not_shorten_the_log_come_to_an_end() {
+    let mut cluster =
+        Cluster::with_settings(1, |_, settings| (settings.log_bytes, settings.batch_bytes) = (2 << 20, 1));
+    for _ in 0..300 {
+        cluster.propose_one(1, b"short");
+        cluster.pass(5);
+    }
+    let copied = cluster.endpoint(1).observe_rare().relocations;
+    cluster.pass(2_000);
+    assert_eq!(cluster.endpoint(1).observe_rare().relocations, copied);
+    assert!(copied > 0 && cluster.snapshots[&GROUP] > 0);
+}
