@@ -156,7 +156,7 @@ static void ask(struct client *client, const char *line, size_t length) {
     raft_read read = {.tag = tag, .consistency = RAFT_READ_LINEARIZABLE};
     bool is_list = length == 4 && memcmp(line, "list", 4) == 0;
     raft_error *refusal;
-    int32_t status = is_list ? raft_group_query_submit(group, &read, 1, 0, &refusal)
+    int32_t status = is_list ? raft_group_query_submit(group, &read, 1, -1, &refusal)
                              : raft_session_propose_submit(session, &proposal, 1, GIVE_UP_MS, &refusal);
     client->is_asking = status == RAFT_OK;
     const char *why = raft_error_message(refusal);

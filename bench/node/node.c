@@ -139,7 +139,7 @@ static bool is_timed(const struct load *load) { return load->kind != COUNTED; }
 
 static int32_t submit_read(uint64_t tag, uint32_t consistency) {
     raft_read read = {.tag = tag, .consistency = consistency};
-    return raft_group_read_submit(node.group, &read, 1, 0, NULL);
+    return raft_group_read_submit(node.group, &read, 1, -1, NULL);
 }
 
 /* Submits `count` requests, with one call or with several. Returns how many were accepted. */
@@ -148,11 +148,11 @@ static size_t submit(const struct load *load, size_t count, int32_t *status) {
     for (; done < count; done++) {
         const struct raft_proposal *proposal = &load->proposals[done];
         switch (load->kind) {
-        case SINGLES: *status = raft_group_propose_submit(node.group, proposal, 1, 0, NULL); break;
+        case SINGLES: *status = raft_group_propose_submit(node.group, proposal, 1, -1, NULL); break;
         case READS: *status = submit_read(proposal->tag, RAFT_READ_LINEARIZABLE); break;
         case LEASE_READS: *status = submit_read(proposal->tag, RAFT_READ_LEASE); break;
         default:
-            *status = raft_group_propose_submit(node.group, load->proposals, count, 0, NULL);
+            *status = raft_group_propose_submit(node.group, load->proposals, count, -1, NULL);
             return *status == RAFT_OK ? count : 0;
         }
         if (*status != RAFT_OK) break;
@@ -333,7 +333,7 @@ static void propose_probe(void) {
     struct probe *probe = &node.probe;
     probe->tag++;
     struct raft_proposal proposal = {.tag = PROBE_TAG | probe->tag, .data = data, .length = sizeof data};
-    int32_t status = raft_group_propose_submit(node.group, &proposal, 1, 0, NULL);
+    int32_t status = raft_group_propose_submit(node.group, &proposal, 1, -1, NULL);
     if (status == RAFT_OK) {
         probe->waiting = true;
     } else if (is_passing(status)) {
@@ -411,7 +411,7 @@ static void obey_all(const sigset_t *while_waiting) {
     char line[MAX_LINE];
     size_t have = 0;
     while (!terminated) {
-        struct timespec give_up_after = {0, 0};
+        struct timespec pause = {0, 0};
         bool again = node.probe.active && !node.probe.waiting;
         if (again) {
             uint64_t now = now_ns();
@@ -419,10 +419,10 @@ static void obey_all(const sigset_t *while_waiting) {
                 propose_probe();
                 continue;
             }
-            give_up_after.tv_nsec = (long)(node.probe.again_at_ns - now);
+            pause.tv_nsec = (long)(node.probe.again_at_ns - now);
         }
         struct pollfd waiting[2] = {{.fd = STDIN_FILENO, .events = POLLIN}, {.fd = node.wake, .events = POLLIN}};
-        int ready = ppoll(waiting, 2, again ? &give_up_after : NULL, while_waiting);
+        int ready = ppoll(waiting, 2, again ? &pause : NULL, while_waiting);
         if (ready < 0 && errno != EINTR) exit(1);
         if (ready <= 0) continue;
         if (waiting[1].revents != 0) {

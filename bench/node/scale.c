@@ -38,7 +38,7 @@ static void sleep_until(uint64_t at_ns) {
 
 static void submit(struct raft_group *group, const struct raft_proposal *proposals, size_t count) {
     struct raft_error *error = NULL;
-    must(raft_group_propose_submit(group, proposals, count, 0, &error), &error, "proposing");
+    must(raft_group_propose_submit(group, proposals, count, -1, &error), &error, "proposing");
 }
 
 static size_t apply(void *user, const struct raft_command *commands, size_t count, struct raft_results *results) {
@@ -181,7 +181,7 @@ static void obey(const char *line) {
     } else if (strcmp(name, "transfer") == 0) {
         for (size_t group = 0; group < host.groups; group++) {
             if (status_of(group).role != RAFT_ROLE_LEADER) continue;
-            must(raft_group_transfer_leadership(groups[group], first, 5000, PATIENCE_MS, &error), &error, "a transfer");
+            must(raft_group_transfer_leadership(groups[group], first, 5000, &error), &error, "a transfer");
         }
         answer("{\"reply\": \"transfer\"}");
     } else {

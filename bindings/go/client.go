@@ -12,6 +12,7 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 )
@@ -150,7 +151,7 @@ func await[T any](ctx context.Context, undo func(T), call func() (T, error)) (T,
 		result, made.ends[0].Err = call()
 		close(made.done)
 	}()
-	ends, err := made.wait(ctx)
+	ends, err := made.wait(ctx, new(atomic.Bool))
 	if err == nil {
 		return result, ends[0].Err
 	}

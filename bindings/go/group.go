@@ -10,6 +10,7 @@ import (
 	"errors"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 )
@@ -17,14 +18,16 @@ import (
 // The number of a request's batch and its position in the batch are one tag.
 const positionBits = 20
 
-// The library ends a request at the deadline of its context, and only it knows whether the request was begun. So a goroutine
-// waits so much longer for this. Nothing comes while the state machine has the request.
-const lastWord = 100 * time.Millisecond
+// The library ends a request at the deadline of its context, and only it knows whether the request was begun. Its word takes
+// `delivery`, and on a busy machine up to `lateDelivery`. Nothing comes while the state machine runs.
+const delivery, lateDelivery = 3 * time.Millisecond, 100 * time.Millisecond
 
 // Group is one group of an open server. Its methods may be called by any goroutine.
 type Group struct {
 	id     uint64
 	handle *C.raft_group
+
+	hasTask atomic.Bool // the state machine runs
 
 	mutex     sync.Mutex
 	calls     map[uint64]*call
@@ -74,19 +77,24 @@ func (r *request) refuse(err error) {
 	close(r.done)
 }
 
-// wait waits for a request. If the context ends first, the request continues.
-func (r *request) wait(ctx context.Context) ([]Result, error) {
+// endsWithin waits for the end of a request, and returns whether it came.
+func (r *request) endsWithin(patience time.Duration) bool {
+	select {
+	case <-r.done:
+		return true
+	case <-time.After(patience):
+		return false
+	}
+}
+
+// wait waits for a request. If the context is cancelled first, the request continues.
+func (r *request) wait(ctx context.Context, hasTask *atomic.Bool) ([]Result, error) {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
-		patience := lastWord
-		if errors.Is(ctx.Err(), context.Canceled) {
-			patience = 0
-		}
-		select {
-		case <-r.done:
-		case <-time.After(patience):
-			message := "the context ended, and the request itself continues: " + ctx.Err().Error()
+		isCancelled := errors.Is(ctx.Err(), context.Canceled)
+		if isCancelled || !r.endsWithin(delivery) && (hasTask.Load() || !r.endsWithin(lateDelivery)) {
+			message := "the context ended, and the request may still take effect: " + ctx.Err().Error()
 			return nil, &Error{Status: ErrTimeout, Outcome: ErrUnknown, Message: message, cause: ctx.Err()}
 		}
 	}
@@ -243,7 +251,7 @@ func (g *Group) try(ctx context.Context, send func(tag C.uint64_t, failure **C.r
 		g.forget(tag)
 		return nil, err
 	}
-	return made.wait(ctx)
+	return made.wait(ctx, &g.hasTask)
 }
 
 // post proposes commands without a session. Those of all goroutines that propose at the same time go to the library together.
@@ -419,14 +427,14 @@ func (g *Group) proposeAll(ctx context.Context, session *C.raft_session, command
 	made.limit = limit(ctx)
 	if session == nil {
 		g.post(made, commands)
-		return made.wait(ctx)
+		return made.wait(ctx, &g.hasTask)
 	}
 	var own batch
 	own.add(made, commands)
 	if err := g.propose(session, &own); err != nil {
 		return nil, err
 	}
-	return made.wait(ctx)
+	return made.wait(ctx, &g.hasTask)
 }
 
 // Session applies each command exactly once, also if the leader dies, or if this server loses its connections for a while.
@@ -453,7 +461,7 @@ func (g *Group) Session() (*Session, error) {
 	return session, nil
 }
 
-// Propose proposes a command until it is applied. If the context ends, the session continues to propose it.
+// Propose proposes a command until it is applied. If the context is cancelled, the session continues until its deadline.
 func (s *Session) Propose(ctx context.Context, data []byte) (Applied, error) {
 	applied, err := one(s.group.proposeAll(ctx, s.handle, [][]byte{data}))
 	runtime.KeepAlive(s)
@@ -518,7 +526,7 @@ func (g *Group) Read(ctx context.Context, consistency Consistency) (uint64, erro
 // Snapshot takes a snapshot on this server now, and returns the revision of the last command that it covers.
 func (g *Group) Snapshot(ctx context.Context) (uint64, error) {
 	end, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_snapshot_submit(g.handle, tag, failure)
+		return C.raft_group_snapshot_submit(g.handle, tag, limit(ctx), failure)
 	}))
 	return end.Revision, err
 }

@@ -64,11 +64,16 @@ func SetPriority(id uint64, priority int) Change {
 	return Change{kind: C.RAFT_CHANGE_SET_PRIORITY, id: id, priority: priority}
 }
 
-// GiveUpAfter is how long the leader tries a membership change or a transfer of its leadership, before it gives it up.
-const GiveUpAfter = time.Minute
+// limitOr is as limit, for an operation that is aborted after a while even if its context has no deadline.
+func limitOr(ctx context.Context, otherwise time.Duration) C.int64_t {
+	if left := limit(ctx); left >= 0 {
+		return left
+	}
+	return C.int64_t(otherwise.Milliseconds())
+}
 
 // ChangeMembers changes the members, and returns when the change is in force, with the index of the entry that completed
-// it. On the leader only.
+// it. On the leader only. The leader aborts it shortly before the deadline of the context; without one, within a minute.
 func (g *Group) ChangeMembers(ctx context.Context, changes ...Change) (uint64, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
@@ -87,7 +92,7 @@ func (g *Group) ChangeMembers(ctx context.Context, changes ...Change) (uint64, e
 		}
 	}
 	end, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_change_members_submit(g.handle, tag, made, C.size_t(len(changes)), C.int64_t(GiveUpAfter.Milliseconds()), failure)
+		return C.raft_group_change_members_submit(g.handle, tag, made, C.size_t(len(changes)), limitOr(ctx, time.Minute), failure)
 	}))
 	return end.Revision, err
 }
@@ -95,7 +100,7 @@ func (g *Group) ChangeMembers(ctx context.Context, changes ...Change) (uint64, e
 // CancelChange cancels the membership change in progress. On the leader only.
 func (g *Group) CancelChange(ctx context.Context) error {
 	_, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_cancel_change_submit(g.handle, tag, failure)
+		return C.raft_group_cancel_change_submit(g.handle, tag, limit(ctx), failure)
 	}))
 	return err
 }
@@ -103,7 +108,7 @@ func (g *Group) CancelChange(ctx context.Context) error {
 // TransferLeadership makes another voter the leader, and returns when it leads; 0 is the best one. On the leader only.
 func (g *Group) TransferLeadership(ctx context.Context, to uint64) error {
 	_, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_transfer_leadership_submit(g.handle, tag, C.uint64_t(to), C.int64_t(GiveUpAfter.Milliseconds()), failure)
+		return C.raft_group_transfer_leadership_submit(g.handle, tag, C.uint64_t(to), limitOr(ctx, time.Minute), failure)
 	}))
 	return err
 }
@@ -111,7 +116,7 @@ func (g *Group) TransferLeadership(ctx context.Context, to uint64) error {
 // CancelTransfer cancels the leadership transfer in progress. On the leader only.
 func (g *Group) CancelTransfer(ctx context.Context) error {
 	_, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_cancel_transfer_submit(g.handle, tag, failure)
+		return C.raft_group_cancel_transfer_submit(g.handle, tag, limit(ctx), failure)
 	}))
 	return err
 }
@@ -119,7 +124,7 @@ func (g *Group) CancelTransfer(ctx context.Context) error {
 // CheckDigests compares the states of all replicas. On the leader only.
 func (g *Group) CheckDigests(ctx context.Context) (DigestVerdict, error) {
 	_, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_check_digests_submit(g.handle, tag, C.int64_t((10 * time.Second).Milliseconds()), failure)
+		return C.raft_group_check_digests_submit(g.handle, tag, limitOr(ctx, 10*time.Second), failure)
 	}))
 	if err != nil {
 		return 0, err

@@ -135,6 +135,8 @@ func (w *worker) do(work *C.raft_work) {
 			w.group.complete(len(items), func(i int) (uint64, Result) { return answer.end(i, &items[i]) })
 		}
 	}()
+	w.group.hasTask.Store(true)
+	defer w.group.hasTask.Store(false)
 	answer = w.ask(work)
 }
 

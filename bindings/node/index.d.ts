@@ -95,7 +95,7 @@ export interface Limits {
    * The library tries a request again while the group is being formed, has no leader or is overloaded. After so many milliseconds the
    * request ends, unless the state machine has it. By default there is no limit.
    */
-  giveUpAfterMs?: number;
+  timeoutMs?: number;
   /** Ends the wait: the promise then rejects with the signal's own reason, and the outcome is unknown. */
   signal?: AbortSignal;
 }

@@ -8,7 +8,7 @@ const types = require('./types');
 const { ERR, OUTCOME, READ, CHANGE, MEMBER, WORK, WORK_ITEM, WORK_RESULT } = types;
 
 const SNAPSHOT_BYTES = 256 << 10;
-const GIVE_UP_AFTER_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 // A request without a limit.
 const NEVER = -1;
 
@@ -63,15 +63,15 @@ class Gathering {
     this.commands = [];
   }
 
-  add(data, giveUpAfterMs, settle) {
-    if (this.commands.length > 0 && this.giveUpAfterMs !== giveUpAfterMs) this.flush();
+  add(data, timeoutMs, settle) {
+    if (this.commands.length > 0 && this.timeoutMs !== timeoutMs) this.flush();
     if (this.commands.length === 0) queueMicrotask(() => this.flush());
-    this.giveUpAfterMs = giveUpAfterMs;
+    this.timeoutMs = timeoutMs;
     this.commands.push({ data, settle });
   }
 
   flush() {
-    const { commands, giveUpAfterMs } = this;
+    const { commands, timeoutMs } = this;
     if (commands.length === 0) return;
     this.commands = [];
     const ends = Buffer.allocUnsafe(8 * commands.length);
@@ -81,14 +81,14 @@ class Gathering {
     try {
       this.group._check();
       const data = Buffer.concat(commands.map((command) => command.data), end);
-      call('propose', this.group._handle, this.session, first, data, ends, giveUpAfterMs);
+      call('propose', this.group._handle, this.session, first, data, ends, timeoutMs);
     } catch (error) {
       // One that is too long is refused with all others: each is on its own then.
       const isBatch = commands.length > 1 && error.code === 'too-large';
       commands.forEach(({ data, settle }, i) => {
         this.group._pending.delete(first + i);
         if (!isBatch) return settle(error);
-        this.add(data, giveUpAfterMs, settle);
+        this.add(data, timeoutMs, settle);
         this.flush();
       });
     }
@@ -100,9 +100,9 @@ class Session {
     this._gathering = new Gathering(group, call('newSession', group._handle));
   }
 
-  async propose(data, { giveUpAfterMs = NEVER, signal } = {}) {
+  async propose(data, { timeoutMs = NEVER, signal } = {}) {
     const copied = copyOf(data);
-    return appliedOf(await this._gathering.group._ask((settle) => this._gathering.add(copied, giveUpAfterMs, settle), signal));
+    return appliedOf(await this._gathering.group._ask((settle) => this._gathering.add(copied, timeoutMs, settle), signal));
   }
 }
 
@@ -177,9 +177,9 @@ class Node {
     };
   }
 
-  async propose(data, { giveUpAfterMs = NEVER, signal } = {}) {
+  async propose(data, { timeoutMs = NEVER, signal } = {}) {
     const copied = copyOf(data);
-    return appliedOf(await this._ask((settle) => this._gathering.add(copied, giveUpAfterMs, settle), signal));
+    return appliedOf(await this._ask((settle) => this._gathering.add(copied, timeoutMs, settle), signal));
   }
 
   session() {
@@ -195,32 +195,32 @@ class Node {
     return (await this._read(undefined, options)).revision;
   }
 
-  _read(request, { consistency = 'linearizable', atLeast = 0, giveUpAfterMs = NEVER, signal } = {}) {
-    return this._ask(this._call('read', consistencyOf(consistency, atLeast), atLeast, request, giveUpAfterMs), signal);
+  _read(request, { consistency = 'linearizable', atLeast = 0, timeoutMs = NEVER, signal } = {}) {
+    return this._ask(this._call('read', consistencyOf(consistency, atLeast), atLeast, request, timeoutMs), signal);
   }
 
   async snapshot() {
-    return (await this._ask(this._call('operate', 0, 0, 0))).revision;
+    return (await this._ask(this._call('operate', 0, 0, NEVER))).revision;
   }
 
   async changeMembers(...changes) {
-    await this._ask(this._call('change', changes.map(changeRow), GIVE_UP_AFTER_MS));
+    await this._ask(this._call('change', changes.map(changeRow), TIMEOUT_MS));
   }
 
   async cancelChange() {
-    await this._ask(this._call('operate', 1, 0, 0));
+    await this._ask(this._call('operate', 1, 0, NEVER));
   }
 
   async transferLeadership(to = 0) {
-    await this._ask(this._call('operate', 2, to, GIVE_UP_AFTER_MS));
+    await this._ask(this._call('operate', 2, to, TIMEOUT_MS));
   }
 
   async cancelTransfer() {
-    await this._ask(this._call('operate', 3, 0, 0));
+    await this._ask(this._call('operate', 3, 0, NEVER));
   }
 
   async checkDigests() {
-    await this._ask(this._call('operate', 4, 0, GIVE_UP_AFTER_MS));
+    await this._ask(this._call('operate', 4, 0, TIMEOUT_MS));
     return this.status().digestVerdict;
   }
 

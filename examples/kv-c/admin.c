@@ -331,7 +331,7 @@ static void remove_member(const struct call *call) {
 
 static void cancel(const struct call *call) {
     raft_error *error;
-    submitted(call, raft_group_cancel_change_submit(server_of(call)->group, call->tag, &error), &error, reply_index);
+    submitted(call, raft_group_cancel_change_submit(server_of(call)->group, call->tag, -1, &error), &error, reply_index);
 }
 
 /* Without an id, the leader chooses the next one. */
@@ -351,12 +351,12 @@ static void transfer(const struct call *call) {
 static void ping_engine(const struct call *call) {
     raft_error *error;
     raft_read read = {.tag = call->tag, .consistency = RAFT_READ_STALE};
-    submitted(call, raft_group_read_submit(server_of(call)->group, &read, 1, 0, &error), &error, reply_ok);
+    submitted(call, raft_group_read_submit(server_of(call)->group, &read, 1, -1, &error), &error, reply_ok);
 }
 
 static void snapshot(const struct call *call) {
     raft_error *error;
-    submitted(call, raft_group_snapshot_submit(server_of(call)->group, call->tag, &error), &error, reply_revision);
+    submitted(call, raft_group_snapshot_submit(server_of(call)->group, call->tag, -1, &error), &error, reply_revision);
 }
 
 static void digest(const struct call *call) {
@@ -372,7 +372,7 @@ static void session(const struct call *call) {
         return;
     }
     raft_error *error;
-    int32_t status = raft_group_open_session_submit(server_of(call)->group, call->tag, 0, &error);
+    int32_t status = raft_group_open_session_submit(server_of(call)->group, call->tag, -1, &error);
     submitted(call, status, &error, reply_session);
 }
 

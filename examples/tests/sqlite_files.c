@@ -117,7 +117,7 @@ static void serve(raft_group *group, const struct words *words, const char *line
         must(raft_group_snapshot(group, LONG_MS, NULL, &error));
     } else if (strncmp(line, "add ", 4) == 0) {
         raft_member_change change = {.kind = RAFT_CHANGE_ADD, .id = 2, .role = RAFT_MEMBER_LEARNER, .address = line + 4};
-        must(raft_group_change_members(group, &change, 1, LONG_MS, -1, NULL, &error));
+        must(raft_group_change_members(group, &change, 1, LONG_MS, NULL, &error));
     } else {
         raft_result *result;
         must(raft_group_propose(group, (const uint8_t *)line, strlen(line) + 1, LONG_MS, &result, &error));

@@ -8,7 +8,7 @@
 
 #include "api.h"
 
-enum { GIVE_UP_AFTER_MS = 5000, TICK_MS = 100, MOST_COMMAND_BYTES = 8 << 20, MOST_GATHERED = 512 };
+enum { TIMEOUT_MS = 5000, TICK_MS = 100, MOST_COMMAND_BYTES = 8 << 20, MOST_GATHERED = 512 };
 
 static raft_server *server;
 static raft_group *group;
@@ -328,10 +328,10 @@ static size_t write_count;
 static request *readers;
 
 static void submit(void) {
-    int32_t status = write_count ? raft_group_propose_submit(group, writes, write_count, GIVE_UP_AFTER_MS, NULL) : RAFT_OK;
+    int32_t status = write_count ? raft_group_propose_submit(group, writes, write_count, TIMEOUT_MS, NULL) : RAFT_OK;
     for (size_t i = 0; status != RAFT_OK && i < write_count; i++) end((request *)writes[i].tag, RAFT_OUTCOME_NOT_APPLIED, status);
     raft_read shared = {.tag = (uintptr_t)readers, .consistency = RAFT_READ_LINEARIZABLE};
-    status = readers ? raft_group_read_submit(group, &shared, 1, GIVE_UP_AFTER_MS, NULL) : RAFT_OK;
+    status = readers ? raft_group_read_submit(group, &shared, 1, TIMEOUT_MS, NULL) : RAFT_OK;
     if (status != RAFT_OK) end(readers, RAFT_OUTCOME_NOT_APPLIED, status);
     write_count = 0;
     readers = NULL;
@@ -401,7 +401,7 @@ static void dispatch(int descriptor, void *user, int mask) { raft_server_dispatc
 /* Keys must also expire while no client writes. */
 static void tick(Context *context, void *user) {
     if (is_leader && !has_time_passed && nothing_due_before != INT64_MAX) {
-        raft_group_propose_submit(group, &(raft_proposal){0}, 1, 0, NULL);
+        raft_group_propose_submit(group, &(raft_proposal){0}, 1, -1, NULL);
     }
     has_time_passed = false;
     vk.CreateTimer(context, TICK_MS, tick, NULL);

@@ -30,8 +30,7 @@
  *   at once, and the end comes as a completion. The comment of each function begins with its class.
  *
  *   Waiting, as raft_group_propose:
- *   - It blocks until the request ends, and for at most `timeout_ms` milliseconds; -1 is no limit, 0 does not wait.
- *     After that it returns RAFT_ERR_TIMEOUT, and the request continues.
+ *   - It blocks until the request ends.
  *   - With the setting `forwarding` = off, it does not wait for a leader or for its disk, but returns
  *     RAFT_ERR_NOT_LEADER or RAFT_ERR_DISK_FULL at once.
  *   - It must not be called in a callback: there it returns RAFT_ERR_IN_CALLBACK.
@@ -43,8 +42,11 @@
  *   - If it returns RAFT_OK, the request has exactly one completion, with the `tag` that you gave. The completion goes
  *     to your callback `completed`. Without one, the function returns RAFT_ERR_MODE.
  *   - If it returns an error, the request was not accepted and has no completion.
- *   - `give_up_after_ms` is for a submitted request what `timeout_ms` is for a waiting one; -1 is no limit. With 0, the
- *     request has no deadline, and is not repeated. It stays open while this server's disk or state machine is stuck.
+ *
+ *   `timeout_ms` means the same for both:
+ *   - The request ends after so many milliseconds at the latest. If it may still take effect then, it ends with
+ *     RAFT_ERR_TIMEOUT. -1 is no limit. With 0, it ends as soon as its first attempt has begun.
+ *   - Completions wait while your state machine works, and so does a submitted request that it is about to get.
  *
  *   Repeating:
  *   - You need not repeat a request yourself. Within its time, the library repeats a proposal, a read or a request
@@ -76,7 +78,6 @@
  *   This holds when the library tries again, when the leader changes, and for a command that has ended as unknown.
  *   - A command that fails gives up its place: later ones may be applied without it. If you propose it again, it is a
  *     later command. If B must not be applied without A, wait for A, or let your state machine check that.
- *   - While a command waits to be tried again, a later one that has a single attempt is refused.
  *   - The commands of a raft_session keep their order among themselves. They may wait in the session, so other commands
  *     can overtake them.
  *
@@ -1339,14 +1340,13 @@ void raft_result_free(raft_result *result);
  * many commands, whether one call proposed them or many: single proposals are nearly as fast as arrays.
  *
  * - `proposals`, `count`: the proposals. A count of 0 does nothing.
- * - `give_up_after_ms`: how long the library tries again what was refused: see the top of this file. 0: it does not.
  *
  * Errors: RAFT_ERR_TOO_LARGE, RAFT_ERR_SEQUENCE.
  */
 int32_t raft_group_propose_submit(raft_group *group,
                                   const raft_proposal *proposals,
                                   size_t count,
-                                  int64_t give_up_after_ms,
+                                  int64_t timeout_ms,
                                   raft_error **error);
 
 /* ---- Sessions ---------------------------------------------------------------------------------------------------- */
@@ -1392,15 +1392,13 @@ int32_t raft_session_propose(raft_session *session,
  * them or none. Each accepted command has a completion of its own, at the group.
  *
  * - `proposals`, `count`: the commands. Their `session`, `sequence` and `lowest_outstanding` are 0.
- * - `give_up_after_ms`: a command without an answer after so many milliseconds ends as unknown; or as not applied,
- *   if it was refused until then. -1 is no limit.
  *
  * Errors: RAFT_ERR_TOO_LARGE.
  */
 int32_t raft_session_propose_submit(raft_session *session,
                                     const raft_proposal *proposals,
                                     size_t count,
-                                    int64_t give_up_after_ms,
+                                    int64_t timeout_ms,
                                     raft_error **error);
 
 /**
@@ -1441,7 +1439,7 @@ int32_t raft_group_open_session(raft_group *group,
 /** Submitting. As raft_group_open_session. The completion's result is the session's id: 8 bytes, the lowest first. */
 int32_t raft_group_open_session_submit(raft_group *group,
                                        uint64_t tag,
-                                       int64_t give_up_after_ms,
+                                       int64_t timeout_ms,
                                        raft_error **error);
 
 /**
@@ -1479,7 +1477,7 @@ int32_t raft_group_renew_session(raft_group *group,
 int32_t raft_group_renew_session_submit(raft_group *group,
                                         uint64_t tag,
                                         uint64_t session,
-                                        int64_t give_up_after_ms,
+                                        int64_t timeout_ms,
                                         raft_error **error);
 
 /** Waiting. Ends a session. You may repeat the call after any outcome. */
@@ -1492,7 +1490,7 @@ int32_t raft_group_close_session(raft_group *group,
 int32_t raft_group_close_session_submit(raft_group *group,
                                         uint64_t tag,
                                         uint64_t session,
-                                        int64_t give_up_after_ms,
+                                        int64_t timeout_ms,
                                         raft_error **error);
 
 /* ---- Reading ----------------------------------------------------------------------------------------------------- */
@@ -1563,12 +1561,11 @@ int32_t raft_group_query(raft_group *group,
  * its own, whose `result` is the answer, and whose `revision` is that of the last command in the state.
  *
  * - `reads`, `count`: the queries. A count of 0 does nothing.
- * - `give_up_after_ms`: as in raft_group_propose_submit.
  */
 int32_t raft_group_query_submit(raft_group *group,
                                 const raft_read *reads,
                                 size_t count,
-                                int64_t give_up_after_ms,
+                                int64_t timeout_ms,
                                 raft_error **error);
 
 /**
@@ -1590,12 +1587,11 @@ int32_t raft_group_read(raft_group *group,
  * the last command that is applied.
  *
  * - `reads`, `count`: the reads. A count of 0 does nothing.
- * - `give_up_after_ms`: as in raft_group_propose_submit.
  */
 int32_t raft_group_read_submit(raft_group *group,
                                const raft_read *reads,
                                size_t count,
-                               int64_t give_up_after_ms,
+                               int64_t timeout_ms,
                                raft_error **error);
 
 /* ---- Snapshots --------------------------------------------------------------------------------------------------- */
@@ -1616,6 +1612,7 @@ int32_t raft_group_snapshot(raft_group *group,
 /** Submitting. As raft_group_snapshot. The completion's `revision` is that of the last command that it covers. */
 int32_t raft_group_snapshot_submit(raft_group *group,
                                    uint64_t tag,
+                                   int64_t timeout_ms,
                                    raft_error **error);
 
 /**
@@ -1714,9 +1711,9 @@ typedef struct raft_member_change {
  * has, linearizable reads at that server wait.
  *
  * - `changes`, `count`: the parts of the change.
- * - `give_up_after_ms`: when to give up, if a new voter cannot be reached or has not caught up; -1: never. The servers
- *   that the change added are then removed again, but new addresses, priorities, contexts and settings may stay. Once
- *   the voters have begun to change, the change always completes.
+ * - `timeout_ms`: shortly before it is over (a quarter of it, at most a second), the change is aborted if a new voter
+ *   cannot be reached or has not caught up. The servers that the change added are then removed again, but new
+ *   addresses, priorities, contexts and settings may stay. Once the voters have begun to change, it always completes.
  * - `out`: receives the index of the entry that completed the change. May be NULL.
  *
  * If the leader loses leadership, the outcome is unknown: the next leader continues the change, and raft_group_members
@@ -1727,7 +1724,6 @@ typedef struct raft_member_change {
 int32_t raft_group_change_members(raft_group *group,
                                   const raft_member_change *changes,
                                   size_t count,
-                                  int64_t give_up_after_ms,
                                   int64_t timeout_ms,
                                   uint64_t *out,
                                   raft_error **error);
@@ -1739,7 +1735,7 @@ int32_t raft_group_change_members_submit(raft_group *group,
                                          uint64_t tag,
                                          const raft_member_change *changes,
                                          size_t count,
-                                         int64_t give_up_after_ms,
+                                         int64_t timeout_ms,
                                          raft_error **error);
 
 /**
@@ -1759,6 +1755,7 @@ int32_t raft_group_cancel_change(raft_group *group,
  */
 int32_t raft_group_cancel_change_submit(raft_group *group,
                                         uint64_t tag,
+                                        int64_t timeout_ms,
                                         raft_error **error);
 
 /**
@@ -1767,15 +1764,15 @@ int32_t raft_group_cancel_change_submit(raft_group *group,
  *
  * - `to`: the next leader, which must be a voter; or 0 for the voter with the highest priority, and among equals the
  *   one with the longest log. One that did not take over the last time comes last.
- * - `give_up_after_ms`: when to give up; -1: no limit. The present leader then continues. It also gives up when `to`
- *   has not answered for an election timeout, or does not take over within three of them, as with a full disk.
+ * - `timeout_ms`: the transfer is aborted shortly before it is over, as a change is. The present leader then continues.
+ *   It also aborts when `to` has not answered for an election timeout, or does not take over within three of them, as
+ *   with a full disk.
  *
  * Errors: RAFT_ERR_BUSY (another transfer is in progress), RAFT_ERR_GIVEN_UP, RAFT_ERR_CANCELLED, RAFT_ERR_INVALID
  * (`to` leads already, does not vote or does not answer, or no other voter can lead).
  */
 int32_t raft_group_transfer_leadership(raft_group *group,
                                        uint64_t to,
-                                       int64_t give_up_after_ms,
                                        int64_t timeout_ms,
                                        raft_error **error);
 
@@ -1783,7 +1780,7 @@ int32_t raft_group_transfer_leadership(raft_group *group,
 int32_t raft_group_transfer_leadership_submit(raft_group *group,
                                               uint64_t tag,
                                               uint64_t to,
-                                              int64_t give_up_after_ms,
+                                              int64_t timeout_ms,
                                               raft_error **error);
 
 /**
@@ -1797,7 +1794,10 @@ int32_t raft_group_cancel_transfer(raft_group *group,
                                    raft_error **error);
 
 /** Submitting. As raft_group_cancel_transfer. */
-int32_t raft_group_cancel_transfer_submit(raft_group *group, uint64_t tag, raft_error **error);
+int32_t raft_group_cancel_transfer_submit(raft_group *group,
+                                          uint64_t tag,
+                                          int64_t timeout_ms,
+                                          raft_error **error);
 
 /* ---- Comparing replicas ------------------------------------------------------------------------------------------ */
 
@@ -1862,7 +1862,7 @@ const char *raft_verdict_name(uint32_t number);
  * the voters agrees, the group stops on every server whose state differs, and stops there again after a restart. A
  * leader whose own state differs transfers leadership first. docs/operations.md says what to do then.
  *
- * - `give_up_after_ms`: how long the leader waits for answers; -1: no limit. It still compares answers that come
+ * - `timeout_ms`: the leader waits for answers until shortly before it is over. It still compares answers that come
  *   later, as long as it leads.
  * - `out`: receives the result. Release it with raft_digest_check_free.
  *
@@ -1871,7 +1871,6 @@ const char *raft_verdict_name(uint32_t number);
  * time).
  */
 int32_t raft_group_check_digests(raft_group *group,
-                                 int64_t give_up_after_ms,
                                  int64_t timeout_ms,
                                  raft_digest_check **out,
                                  raft_error **error);
@@ -1882,7 +1881,7 @@ int32_t raft_group_check_digests(raft_group *group,
  */
 int32_t raft_group_check_digests_submit(raft_group *group,
                                         uint64_t tag,
-                                        int64_t give_up_after_ms,
+                                        int64_t timeout_ms,
                                         raft_error **error);
 
 /**
@@ -2974,7 +2973,6 @@ int32_t raft_snapshot_writer_end(raft_snapshot_writer *writer,
  * - `first_tag`: the tag of the first command. The others have the numbers after it.
  * - `data`: the commands, one after the other.
  * - `ends`, `count`: for each command, the offset in `data` at which it ends.
- * - `give_up_after_ms`: as in raft_group_propose_submit, or in raft_session_propose_submit.
  *
  * Errors: RAFT_ERR_TOO_LARGE.
  */
@@ -2984,7 +2982,7 @@ int32_t raft_group_propose_packed(raft_group *group,
                                   const uint8_t *data,
                                   const uint64_t *ends,
                                   size_t count,
-                                  int64_t give_up_after_ms,
+                                  int64_t timeout_ms,
                                   raft_error **error);
 
 #ifdef __cplusplus

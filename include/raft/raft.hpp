@@ -620,9 +620,9 @@ public:
     /// Proposes a command until it is applied, and returns what `apply` answers.
     returned<answer> propose(bytes_view command, milliseconds timeout = forever);
 
-    /// Ends with an answer. A command without one after `give_up_after` has an unknown outcome.
+    /// Ends with an answer. A command without one after `timeout` has an unknown outcome.
     template <class Callback = use_future>
-    auto async_propose(bytes_view command, milliseconds give_up_after = forever, Callback callback = {});
+    auto async_propose(bytes_view command, milliseconds timeout = forever, Callback callback = {});
     template <class Callback, detail::if_callback<Callback, answer> = 0>
     auto async_propose(bytes_view command, Callback callback);
 
@@ -647,9 +647,9 @@ public:
     /// Proposes a command, and returns what `apply` answers. If the outcome is unknown, the command may have been
     /// applied, and a second one may be applied, too.
     returned<answer> propose(bytes_view command, milliseconds timeout = forever);
-    /// Ends with an answer, after `give_up_after` at the latest if the state machine does not have it.
+    /// Ends with an answer, after `timeout` at the latest if the state machine does not have it.
     template <class Callback = use_future>
-    auto async_propose(bytes_view command, milliseconds give_up_after = forever, Callback callback = {});
+    auto async_propose(bytes_view command, milliseconds timeout = forever, Callback callback = {});
     template <class Callback, detail::if_callback<Callback, answer> = 0>
     auto async_propose(bytes_view command, Callback callback);
 
@@ -692,12 +692,11 @@ public:
     // ---- Operation, at the leader
 
     /// Makes all parts one change: the voters change together or not at all. Returns the index of the entry that
-    /// completed it. The leader gives up if a new voter has not caught up after `give_up_after`.
-    returned<std::uint64_t> change_members(const std::vector<change> &changes, milliseconds give_up_after = forever,
-                                           milliseconds timeout = forever);
+    /// completed it. The leader gives up if a new voter has not caught up shortly before the timeout.
+    returned<std::uint64_t> change_members(const std::vector<change> &changes, milliseconds timeout = forever);
     /// Ends with the index.
     template <class Callback = use_future>
-    auto async_change_members(const std::vector<change> &changes, milliseconds give_up_after = forever,
+    auto async_change_members(const std::vector<change> &changes, milliseconds timeout = forever,
                               Callback callback = {});
     template <class Callback, detail::if_callback<Callback, std::uint64_t> = 0>
     auto async_change_members(const std::vector<change> &changes, Callback callback);
@@ -708,10 +707,9 @@ public:
     template <class Callback = use_future> auto async_cancel_change(Callback callback = {});
 
     /// Makes another voter the leader: server `to`, or 0 for the voter that is preferred.
-    returned<void> transfer_leadership(std::uint64_t to = 0, milliseconds give_up_after = forever,
-                                       milliseconds timeout = forever);
+    returned<void> transfer_leadership(std::uint64_t to = 0, milliseconds timeout = forever);
     template <class Callback = use_future>
-    auto async_transfer_leadership(std::uint64_t to = 0, milliseconds give_up_after = forever, Callback callback = {});
+    auto async_transfer_leadership(std::uint64_t to = 0, milliseconds timeout = forever, Callback callback = {});
     template <class Callback, detail::if_callback<Callback, void> = 0>
     auto async_transfer_leadership(std::uint64_t to, Callback callback);
 
@@ -720,10 +718,10 @@ public:
     template <class Callback = use_future> auto async_cancel_transfer(Callback callback = {});
 
     /// Compares the states of all replicas by their digests.
-    returned<digest_check> check_digests(milliseconds give_up_after = forever, milliseconds timeout = forever);
+    returned<digest_check> check_digests(milliseconds timeout = forever);
     /// Ends with the digest_check.
     template <class Callback = use_future>
-    auto async_check_digests(milliseconds give_up_after = forever, Callback callback = {});
+    auto async_check_digests(milliseconds timeout = forever, Callback callback = {});
     template <class Callback, detail::if_callback<Callback, digest_check> = 0>
     auto async_check_digests(Callback callback);
     /// The latest comparison that this server knows of.
@@ -1393,10 +1391,10 @@ inline returned<answer> session::propose(bytes_view command, milliseconds timeou
 }
 
 template <class Callback>
-auto session::async_propose(bytes_view command, milliseconds give_up_after, Callback callback) {
+auto session::async_propose(bytes_view command, milliseconds timeout, Callback callback) {
     return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
         const raft_proposal proposal = detail::native(tag, command, client_sequence());
-        return raft_session_propose_submit(handle_.get(), &proposal, 1, detail::limit(give_up_after), error);
+        return raft_session_propose_submit(handle_.get(), &proposal, 1, detail::limit(timeout), error);
     });
 }
 
@@ -1422,10 +1420,10 @@ inline returned<answer> group::propose(bytes_view command, milliseconds timeout)
 }
 
 template <class Callback>
-auto group::async_propose(bytes_view command, milliseconds give_up_after, Callback callback) {
+auto group::async_propose(bytes_view command, milliseconds timeout, Callback callback) {
     return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
         const raft_proposal proposal = detail::native(tag, command, client_sequence());
-        return raft_group_propose_submit(get(), &proposal, 1, detail::limit(give_up_after), error);
+        return raft_group_propose_submit(get(), &proposal, 1, detail::limit(timeout), error);
     });
 }
 
@@ -1506,21 +1504,21 @@ inline returned<std::uint64_t> group::snapshot(milliseconds timeout) {
 }
 
 template <class Callback> auto group::async_snapshot(Callback callback) {
-    return detail::submit<std::uint64_t>(std::move(callback), detail::as_revision, raft_group_snapshot_submit, get());
+    return detail::submit<std::uint64_t>(std::move(callback), detail::as_revision, raft_group_snapshot_submit, get(),
+                                         detail::limit(forever));
 }
 
-inline returned<std::uint64_t> group::change_members(const std::vector<change> &changes, milliseconds give_up_after,
-                                                     milliseconds timeout) {
+inline returned<std::uint64_t> group::change_members(const std::vector<change> &changes, milliseconds timeout) {
     const std::vector<raft_member_change> native = detail::native(changes);
     return detail::call<std::uint64_t>(raft_group_change_members, get(), native.data(), native.size(),
-                                       detail::limit(give_up_after), detail::limit(timeout));
+                                       detail::limit(timeout));
 }
 
 template <class Callback>
-auto group::async_change_members(const std::vector<change> &changes, milliseconds give_up_after, Callback callback) {
+auto group::async_change_members(const std::vector<change> &changes, milliseconds timeout, Callback callback) {
     const std::vector<raft_member_change> native = detail::native(changes);
     return detail::submit<std::uint64_t>(std::move(callback), detail::as_index, raft_group_change_members_submit, get(),
-                                         native.data(), native.size(), detail::limit(give_up_after));
+                                         native.data(), native.size(), detail::limit(timeout));
 }
 
 template <class Callback, detail::if_callback<Callback, std::uint64_t>>
@@ -1533,17 +1531,18 @@ inline returned<std::uint64_t> group::cancel_change(milliseconds timeout) {
 }
 
 template <class Callback> auto group::async_cancel_change(Callback callback) {
-    return detail::submit<std::uint64_t>(std::move(callback), detail::as_index, raft_group_cancel_change_submit, get());
+    return detail::submit<std::uint64_t>(std::move(callback), detail::as_index, raft_group_cancel_change_submit, get(),
+                                         detail::limit(forever));
 }
 
-inline returned<void> group::transfer_leadership(std::uint64_t to, milliseconds give_up_after, milliseconds timeout) {
-    return detail::call<void>(raft_group_transfer_leadership, get(), to, detail::limit(give_up_after), detail::limit(timeout));
+inline returned<void> group::transfer_leadership(std::uint64_t to, milliseconds timeout) {
+    return detail::call<void>(raft_group_transfer_leadership, get(), to, detail::limit(timeout));
 }
 
 template <class Callback>
-auto group::async_transfer_leadership(std::uint64_t to, milliseconds give_up_after, Callback callback) {
+auto group::async_transfer_leadership(std::uint64_t to, milliseconds timeout, Callback callback) {
     return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_transfer_leadership_submit, get(),
-                                to, detail::limit(give_up_after));
+                                to, detail::limit(timeout));
 }
 
 template <class Callback, detail::if_callback<Callback, void>>
@@ -1556,15 +1555,16 @@ inline returned<void> group::cancel_transfer(milliseconds timeout) {
 }
 
 template <class Callback> auto group::async_cancel_transfer(Callback callback) {
-    return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_cancel_transfer_submit, get());
+    return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_cancel_transfer_submit, get(),
+                                detail::limit(forever));
 }
 
-inline returned<digest_check> group::check_digests(milliseconds give_up_after, milliseconds timeout) {
+inline returned<digest_check> group::check_digests(milliseconds timeout) {
     return detail::call<digest_check, raft_digest_check *>(raft_group_check_digests, get(),
-                                                           detail::limit(give_up_after), detail::limit(timeout));
+                                                           detail::limit(timeout));
 }
 
-template <class Callback> auto group::async_check_digests(milliseconds give_up_after, Callback callback) {
+template <class Callback> auto group::async_check_digests(milliseconds timeout, Callback callback) {
     const auto last = [handle = get()](const raft_completion &) -> result<digest_check> {
         raft_digest_check *check = nullptr;
         raft_error *error = nullptr;
@@ -1572,7 +1572,7 @@ template <class Callback> auto group::async_check_digests(milliseconds give_up_a
         return detail::take(check);
     };
     return detail::submit<digest_check>(std::move(callback), last, raft_group_check_digests_submit, get(),
-                                        detail::limit(give_up_after));
+                                        detail::limit(timeout));
 }
 
 template <class Callback, detail::if_callback<Callback, digest_check>>

@@ -175,7 +175,7 @@ test('with --allow-changes, the page transfers leadership and cancels a change',
 
   // The log does not get through to the new server, so the change stays in its first step.
   await Promise.all([cluster.start(4), cluster.propose(next, 100_000)]);
-  cluster.raftctl(1, 'add', 4, await narrowWay(t, cluster.address(4)), '--replace', 3, '--give-up-after', 600);
+  cluster.raftctl(1, 'add', 4, await narrowWay(t, cluster.address(4)), '--replace', 3, '--timeout', 600);
   await shows(page, '#change', 'The members will be 1, 2, 4. New: server 4. Leaving: server 3. Step 1 of 2');
   await advises(t, page, /^Server 4 is behind by \d+ s or more/);
   await checkLayout(page, 'view-change');

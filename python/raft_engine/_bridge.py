@@ -63,6 +63,22 @@ def _callback(function: _Function) -> _Function:
     return marked  # type: ignore[return-value]
 
 
+def _task(method: _Function) -> _Function:
+    """Mark a callback of `Bridge` that runs the state machine, and so may take any time."""
+
+    @wraps(method)
+    def marked(bridge: Bridge, *arguments: Any) -> Any:
+        bridge.has_task = True
+        _depth.value += 1
+        try:
+            return method(bridge, *arguments)
+        finally:
+            _depth.value -= 1
+            bridge.has_task = False
+
+    return marked  # type: ignore[return-value]
+
+
 def describe(error: BaseException) -> str:
     """Return an exception as one line of text, with the place where it was raised."""
     if isinstance(error, errors.Rejected):
@@ -86,6 +102,7 @@ class Bridge:
         self._members = tuple(members)
         self._is_joining = is_joining
         self.is_formed = False
+        self.has_task = False
         self._trouble: Optional[str] = None  # The latest problem, until there is a leader.
         self.requests = Requests(lambda: self.failure)
         self.failure: Optional[BaseException] = None
@@ -96,7 +113,7 @@ class Bridge:
 
     # ---- Called by the native part ----
 
-    @_callback
+    @_task
     def apply(self, commands: list[Command]) -> tuple[list[Result], Optional[str]]:
         """Return the results of the applied commands, and why the next command failed, if one did."""
         results: list[Result] = []
@@ -124,12 +141,12 @@ class Bridge:
             return results, describe(error)
         return results, None
 
-    @_callback
+    @_task
     def query(self, request: bytes) -> bytes:
         reply = self._machine.query(request)
         return reply if type(reply) is bytes else _as_bytes(reply, "query")
 
-    @_callback
+    @_task
     def digest(self) -> Optional[bytes]:
         """Return the digest of the state, or None."""
         digest = self._machine.digest()
@@ -140,7 +157,7 @@ class Bridge:
             raise ValueError(f"`digest` returned {len(digest)} bytes, more than {DIGEST_BYTES}")
         return digest
 
-    @_callback
+    @_task
     def snapshot(self) -> Pieces:
         """Begin a snapshot."""
         taken = self._machine.snapshot()
@@ -148,7 +165,7 @@ class Bridge:
             return Pieces(iter((bytes(taken),)))
         return Pieces(iter(taken))
 
-    @_callback
+    @_task
     def restore(self, native: NativeReader) -> Optional[str]:
         """Restore a snapshot. Return why that failed, or None."""
         try:
@@ -186,6 +203,10 @@ class Bridge:
             report_unraisable(error, self._machine.notice)
 
     # ---- Called by the group ----
+
+    def grace(self) -> float:
+        """A `Grace`. No completion comes while the state machine runs. Else one is late only on a busy machine."""
+        return 0.0 if self.has_task else 0.1
 
     @contextlib.contextmanager
     def leader_wait(self, waiter: Waiter) -> Iterator[None]:

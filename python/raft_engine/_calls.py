@@ -19,7 +19,7 @@ Keys = Sequence[Optional[SessionKey]]
 _Result = TypeVar("_Result")
 
 Send = Callable[[int, Optional[float]], None]
-"""Submits requests with consecutive tags. Gets the first tag, and after how many seconds the engine gives up; None: never."""
+"""Submits requests with consecutive tags. Gets the first tag, and the timeout in seconds; None: no limit."""
 
 
 class Call(Generic[_Result]):
@@ -85,26 +85,23 @@ class Calls:
         return Call("read", lambda tag, end: self._native.read(tag, freshness, revision, end), _revision)
 
     def snapshot(self) -> Call[int]:
-        return Call("snapshot", lambda tag, _: self._native.snapshot(tag), _revision)
+        return Call("snapshot", self._native.snapshot, _revision)
 
-    def change_members(self, changes: Iterable[MemberChange], give_up_after: float) -> Call[int]:
+    def change_members(self, changes: Iterable[MemberChange]) -> Call[int]:
         rows = [change_row(change) for change in changes]
-        send: Send = lambda tag, _: self._native.change_members(tag, rows, give_up_after)  # noqa: E731
-        return Call("change_members", send, _index)
+        return Call("change_members", lambda tag, end: self._native.change_members(tag, rows, end), _index)
 
     def cancel_change(self) -> Call[int]:
-        return Call("cancel_change", lambda tag, _: self._native.cancel_change(tag), _index)
+        return Call("cancel_change", self._native.cancel_change, _index)
 
-    def transfer_leadership(self, to: Optional[int], give_up_after: float) -> Call[None]:
-        send: Send = lambda tag, _: self._native.transfer_leadership(tag, to, give_up_after)  # noqa: E731
-        return Call("transfer_leadership", send, _nothing)
+    def transfer_leadership(self, to: Optional[int]) -> Call[None]:
+        return Call("transfer_leadership", lambda tag, end: self._native.transfer_leadership(tag, to, end), _nothing)
 
     def cancel_transfer(self) -> Call[None]:
-        return Call("cancel_transfer", lambda tag, _: self._native.cancel_transfer(tag), _nothing)
+        return Call("cancel_transfer", self._native.cancel_transfer, _nothing)
 
-    def check_digests(self, give_up_after: float) -> Call[DigestCheck]:
-        send: Send = lambda tag, _: self._native.check_digests(tag, give_up_after)  # noqa: E731
-        return Call("check_digests", send, _check)
+    def check_digests(self) -> Call[DigestCheck]:
+        return Call("check_digests", self._native.check_digests, _check)
 
 
 def unchanged(applied: Applied) -> Applied:

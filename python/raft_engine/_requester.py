@@ -16,24 +16,11 @@ from .types import Applied, Completion, ServerStatus
 
 _Result = TypeVar("_Result")
 
-# The engine ends a request at its deadline, and only it knows whether the request was begun. A caller waits so much longer for
-# this, in seconds. Nothing comes while the state machine has the request.
-_LAST_WORD = 0.1
-
 
 class OpenServer(Protocol):
     """The part of `Server` that groups use."""
 
     def status(self) -> ServerStatus: ...
-
-
-def _patience(timeout: Optional[float]) -> Optional[float]:
-    return None if timeout is None else timeout + _LAST_WORD
-
-
-def _limit(timeout: Optional[float]) -> Optional[float]:
-    """Return after how many seconds the engine gives up. With 0 it would try once, and set no limit."""
-    return None if timeout is None else max(timeout, 0.001)
 
 
 class Requester:
@@ -55,9 +42,9 @@ class Requester:
 
     async def wait_async(self, call: Call[_Result], timeout: Optional[float]) -> _Result:
         """Make a request, and wait in this coroutine."""
-        request = AsyncRequest(_patience(timeout))
+        request = AsyncRequest(timeout, self.bridge.grace)
         try:
-            self.bridge.requests.submit(request, lambda tag: call.send(tag, _limit(timeout)))
+            self.bridge.requests.submit(request, lambda tag: call.send(tag, timeout))
             completion = await request.future
         finally:
             request.future.cancel()  # If it is not done, this stops the timer of the timeout.
@@ -69,30 +56,30 @@ class Requester:
         if not call.count:
             return []
         batch = BlockingBatch(call.count)
-        self.bridge.requests.submit(batch, lambda tag: call.send(tag, _limit(timeout)))
-        return batch.wait(_patience(timeout))
+        self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
+        return batch.wait(timeout, self.bridge.grace)
 
     async def wait_all_async(self, call: Call[Any], timeout: Optional[float]) -> list[Completion]:
         """As `wait_all`, in this coroutine."""
         if not call.count:
             return []
-        batch = AsyncBatch(call.count, _patience(timeout))
+        batch = AsyncBatch(call.count, timeout, self.bridge.grace)
         try:
-            self.bridge.requests.submit(batch, lambda tag: call.send(tag, _limit(timeout)))
+            self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
             return await batch.future
         finally:
             batch.future.cancel()  # If it is not done, this stops the timer of the timeout.
 
-    def submit(self, call: Call[_Result], give_up_after: Optional[float] = 0.0) -> Future[_Result]:
+    def submit(self, call: Call[_Result], timeout: Optional[float]) -> Future[_Result]:
         """Make a request, and return its future."""
-        return self.submit_all(call, give_up_after)[0]
+        return self.submit_all(call, timeout)[0]
 
-    def submit_all(self, call: Call[_Result], give_up_after: Optional[float] = 0.0) -> list[Future[_Result]]:
+    def submit_all(self, call: Call[_Result], timeout: Optional[float]) -> list[Future[_Result]]:
         """Make a batch of requests, and return a future for each."""
         if not call.count:
             return []
         batch = Futures(call.count, call.convert)
-        self.bridge.requests.submit(batch, lambda tag: call.send(tag, give_up_after))
+        self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
         return batch.futures
 
     def wait_for_leader(self, timeout: Optional[float]) -> int:

@@ -74,7 +74,7 @@ def failure(code: int, detail: Any) -> errors.RequestError:
 
 def timeout_error() -> errors.RequestTimeoutError:
     """Return the exception for a caller whose timeout expired."""
-    return errors.RequestTimeoutError("the timeout expired; the request itself continues")
+    return errors.RequestTimeoutError("the timeout expired; the request may still take effect")
 
 
 def running_loop() -> asyncio.AbstractEventLoop:
@@ -86,6 +86,17 @@ def running_loop() -> asyncio.AbstractEventLoop:
             "the coroutines of raft_engine need the event loop of asyncio. With trio, for example, run the call that "
             "waits in a thread: `await trio.to_thread.run_sync(node.propose, data)`"
         ) from None
+
+
+Grace = Callable[[], float]
+"""Asked when a timeout has expired: for how many more seconds the engine's own end of the request is worth waiting for."""
+
+# The engine ends a request at its deadline, and only it knows whether the request was begun. Its word takes so many seconds.
+_DELIVERY = 0.003
+
+
+def _no_grace() -> float:
+    return 0.0
 
 
 class Waiter:
@@ -137,9 +148,10 @@ class BlockingBatch(Batch):
     def wake(self, wakeups: Wakeups) -> None:
         self._is_complete.set()
 
-    def wait(self, timeout: Optional[float]) -> list[Completion]:
+    def wait(self, timeout: Optional[float], grace: Grace = _no_grace) -> list[Completion]:
         """Wait until all requests have completed, or until the timeout expires."""
-        self._is_complete.wait(timeout)
+        if not self._is_complete.wait(None if timeout is None else timeout + _DELIVERY):
+            self._is_complete.wait(grace())
         return self.so_far()
 
 
@@ -172,12 +184,12 @@ class AsyncRequest(Waiter):
 
     __slots__ = ("_loop", "future")
 
-    def __init__(self, timeout: Optional[float]) -> None:
+    def __init__(self, timeout: Optional[float], grace: Grace = _no_grace) -> None:
         self.count = 1
         self._loop = loop = running_loop()
         self.future: asyncio.Future[Completion] = loop.create_future()
         if timeout is not None:
-            end_after(timeout, self.future, timeout_error)
+            end_after(timeout + _DELIVERY, self.future, timeout_error, grace)
 
     def complete(self, position: int, completion: Completion, wakeups: Wakeups) -> None:
         wakeups.setdefault(self._loop, []).append((self.future, completion))
@@ -188,22 +200,28 @@ class AsyncBatch(Batch):
 
     __slots__ = ("_loop", "future")
 
-    def __init__(self, count: int, timeout: Optional[float]) -> None:
+    def __init__(self, count: int, timeout: Optional[float], grace: Grace) -> None:
         super().__init__(count)
         self._loop = running_loop()
         self.future: asyncio.Future[list[Completion]] = self._loop.create_future()
         if timeout is not None:
-            end_after(timeout, self.future, self.so_far)
+            end_after(timeout + _DELIVERY, self.future, self.so_far, grace)
 
     def wake(self, wakeups: Wakeups) -> None:
         wakeups.setdefault(self._loop, []).append((self.future, self.so_far()))
 
 
-def end_after(timeout: float, future: asyncio.Future[_Result], result: Callable[[], _Result]) -> None:
+def end_after(
+    timeout: float, future: asyncio.Future[_Result], result: Callable[[], _Result], grace: Grace = _no_grace
+) -> None:
     """Give a future this result if it has none when the timeout expires."""
 
     def end() -> None:
-        if not future.done():
+        if future.done():
+            return
+        if longer := grace():
+            end_after(longer, future, result)
+        else:
             future.set_result(result())
 
     timer = future.get_loop().call_later(timeout, end)

@@ -78,29 +78,25 @@ class AsyncGroup(OfOneProcess):
         """As `Group.snapshot`."""
         return await self._requester.wait_async(self._calls.snapshot(), timeout)
 
-    async def change_members(
-        self, changes: Iterable[MemberChange], give_up_after: float = 60.0, timeout: Optional[float] = None
-    ) -> int:
+    async def change_members(self, changes: Iterable[MemberChange], timeout: Optional[float] = 60.0) -> int:
         """As `Group.change_members`."""
-        return await self._requester.wait_async(self._calls.change_members(changes, give_up_after), timeout)
+        return await self._requester.wait_async(self._calls.change_members(changes), timeout)
 
     async def cancel_change(self, timeout: Optional[float] = None) -> int:
         """As `Group.cancel_change`."""
         return await self._requester.wait_async(self._calls.cancel_change(), timeout)
 
-    async def transfer_leadership(
-        self, to: Optional[int] = None, give_up_after: float = 10.0, timeout: Optional[float] = None
-    ) -> None:
+    async def transfer_leadership(self, to: Optional[int] = None, timeout: Optional[float] = 10.0) -> None:
         """As `Group.transfer_leadership`."""
-        await self._requester.wait_async(self._calls.transfer_leadership(to, give_up_after), timeout)
+        await self._requester.wait_async(self._calls.transfer_leadership(to), timeout)
 
     async def cancel_transfer(self, timeout: Optional[float] = None) -> None:
         """As `Group.cancel_transfer`."""
         await self._requester.wait_async(self._calls.cancel_transfer(), timeout)
 
-    async def check_digests(self, give_up_after: float = 10.0, timeout: Optional[float] = None) -> DigestCheck:
+    async def check_digests(self, timeout: Optional[float] = 10.0) -> DigestCheck:
         """As `Group.check_digests`."""
-        return await self._requester.wait_async(self._calls.check_digests(give_up_after), timeout)
+        return await self._requester.wait_async(self._calls.check_digests(), timeout)
 
     async def wait_for_leader(self, timeout: Optional[float] = None) -> int:
         """As `Group.wait_for_leader`."""

@@ -67,9 +67,9 @@ class Group(OfOneProcess):
         """
         return self._requester.wait(self._calls.propose(data, key), timeout)
 
-    def propose_submit(self, data: Bytes, give_up_after: Optional[float] = None, *, key: Optional[SessionKey] = None) -> Future[Applied]:
-        """As `propose`, but return a future at once. After `give_up_after` seconds it has an end; None: no limit."""
-        return self._requester.submit(self._calls.propose(data, key), give_up_after)
+    def propose_submit(self, data: Bytes, timeout: Optional[float] = None, *, key: Optional[SessionKey] = None) -> Future[Applied]:
+        """As `propose`, but return a future at once."""
+        return self._requester.submit(self._calls.propose(data, key), timeout)
 
     def propose_many(
         self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, keys: Keys = ()
@@ -84,9 +84,9 @@ class Group(OfOneProcess):
         """
         return self._requester.wait_all(self._calls.propose_many(proposals, keys), timeout)
 
-    def propose_many_submit(self, proposals: Iterable[Bytes], give_up_after: Optional[float] = None, *, keys: Keys = ()) -> list[Future[Applied]]:
+    def propose_many_submit(self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, keys: Keys = ()) -> list[Future[Applied]]:
         """As `propose_many`, but return a future for each proposal at once."""
-        return self._requester.submit_all(self._calls.propose_many(proposals, keys), give_up_after)
+        return self._requester.submit_all(self._calls.propose_many(proposals, keys), timeout)
 
     # ---- Sessions ----
 
@@ -108,25 +108,25 @@ class Group(OfOneProcess):
         """
         return self._requester.wait(self._calls.open_session(), timeout)
 
-    def open_session_submit(self, give_up_after: Optional[float] = None) -> Future[PortableSession]:
+    def open_session_submit(self, timeout: Optional[float] = None) -> Future[PortableSession]:
         """As `open_session`, but return a future at once."""
-        return self._requester.submit(self._calls.open_session(), give_up_after)
+        return self._requester.submit(self._calls.open_session(), timeout)
 
     def renew_session(self, session: int, timeout: Optional[float] = None) -> None:
         """Use a session without a command, so that it does not expire. `session` is its id. Can always be repeated."""
         self._requester.wait(self._calls.renew_session(session), timeout)
 
-    def renew_session_submit(self, session: int, give_up_after: Optional[float] = None) -> Future[None]:
+    def renew_session_submit(self, session: int, timeout: Optional[float] = None) -> Future[None]:
         """As `renew_session`, but return a future at once."""
-        return self._requester.submit(self._calls.renew_session(session), give_up_after)
+        return self._requester.submit(self._calls.renew_session(session), timeout)
 
     def close_session(self, session: int, timeout: Optional[float] = None) -> None:
         """End a session. `session` is its id. Has no effect if the session has ended. Can always be repeated."""
         self._requester.wait(self._calls.close_session(session), timeout)
 
-    def close_session_submit(self, session: int, give_up_after: Optional[float] = None) -> Future[None]:
+    def close_session_submit(self, session: int, timeout: Optional[float] = None) -> Future[None]:
         """As `close_session`, but return a future at once."""
-        return self._requester.submit(self._calls.close_session(session), give_up_after)
+        return self._requester.submit(self._calls.close_session(session), timeout)
 
     # ---- Reads ----
 
@@ -137,9 +137,9 @@ class Group(OfOneProcess):
         """
         return self._requester.wait(self._calls.query(request, consistency), timeout)
 
-    def query_submit(self, request: Bytes, consistency: Consistency = LINEARIZABLE, give_up_after: Optional[float] = None) -> Future[bytes]:
+    def query_submit(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> Future[bytes]:
         """As `query`, but return a future at once."""
-        return self._requester.submit(self._calls.query(request, consistency), give_up_after)
+        return self._requester.submit(self._calls.query(request, consistency), timeout)
 
     def read(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
         """Wait until the state on this server is as fresh as `consistency` says. Then read your state machine directly.
@@ -148,9 +148,9 @@ class Group(OfOneProcess):
         """
         return self._requester.wait(self._calls.read(consistency), timeout)
 
-    def read_submit(self, consistency: Consistency = LINEARIZABLE, give_up_after: Optional[float] = None) -> Future[int]:
+    def read_submit(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> Future[int]:
         """As `read`, but return a future at once."""
-        return self._requester.submit(self._calls.read(consistency), give_up_after)
+        return self._requester.submit(self._calls.read(consistency), timeout)
 
     # ---- The group ----
 
@@ -162,20 +162,18 @@ class Group(OfOneProcess):
         """
         return self._requester.wait(self._calls.snapshot(), timeout)
 
-    def snapshot_submit(self) -> Future[int]:
+    def snapshot_submit(self, timeout: Optional[float] = None) -> Future[int]:
         """As `snapshot`, but return a future at once."""
-        return self._requester.submit(self._calls.snapshot())
+        return self._requester.submit(self._calls.snapshot(), timeout)
 
-    def change_members(
-        self, changes: Iterable[MemberChange], give_up_after: float = 60.0, timeout: Optional[float] = None
-    ) -> int:
+    def change_members(self, changes: Iterable[MemberChange], timeout: Optional[float] = 60.0) -> int:
         """Change the members or the settings of the group, and wait until all changes are in force. On the leader only.
 
         The leader connects to the added servers, and sends them the log. They do not vote yet. When the new voters have
         caught up, the old and the new voters decide on the change together (joint consensus). Return the index of the
         entry that completes the change.
 
-        If the new voters have not caught up after `give_up_after` seconds, the leader gives the change up and removes
+        If the new voters have not caught up shortly before the timeout, the leader gives the change up and removes
         the added servers again. New addresses, contexts and settings remain. Once the joint consensus has begun, the
         change cannot be given up any more.
 
@@ -183,11 +181,11 @@ class Group(OfOneProcess):
         `GivenUpError`, `RequestCancelledError` or `NotLeaderError`. After an `UnknownOutcomeError` the change may
         continue under the next leader: see `GroupStatus.change`.
         """
-        return self._requester.wait(self._calls.change_members(changes, give_up_after), timeout)
+        return self._requester.wait(self._calls.change_members(changes), timeout)
 
-    def change_members_submit(self, changes: Iterable[MemberChange], give_up_after: float = 60.0) -> Future[int]:
+    def change_members_submit(self, changes: Iterable[MemberChange], timeout: Optional[float] = 60.0) -> Future[int]:
         """As `change_members`, but return a future at once."""
-        return self._requester.submit(self._calls.change_members(changes, give_up_after))
+        return self._requester.submit(self._calls.change_members(changes), timeout)
 
     def cancel_change(self, timeout: Optional[float] = None) -> int:
         """Cancel the membership change in progress, and remove the servers that it added. On the leader only.
@@ -197,29 +195,27 @@ class Group(OfOneProcess):
         """
         return self._requester.wait(self._calls.cancel_change(), timeout)
 
-    def cancel_change_submit(self) -> Future[int]:
+    def cancel_change_submit(self, timeout: Optional[float] = None) -> Future[int]:
         """As `cancel_change`, but return a future at once."""
-        return self._requester.submit(self._calls.cancel_change())
+        return self._requester.submit(self._calls.cancel_change(), timeout)
 
-    def transfer_leadership(
-        self, to: Optional[int] = None, give_up_after: float = 10.0, timeout: Optional[float] = None
-    ) -> None:
+    def transfer_leadership(self, to: Optional[int] = None, timeout: Optional[float] = 10.0) -> None:
         """Make another voter the leader, and wait until it leads. On the leader only.
 
         `to` is the voter's id. Without it, the leader chooses the voter.
 
-        Meanwhile proposals raise `TransferringError`. The leader gives the transfer up, and continues to lead, after
-        `give_up_after` seconds, if the voter does not answer for an election timeout, or if it does not take over within
+        Meanwhile proposals raise `TransferringError`. The leader gives the transfer up, and continues to lead, shortly
+        before the timeout, if the voter does not answer for an election timeout, or if it does not take over within
         three of them.
 
         Raises `InvalidRequestError` if that server cannot lead, `BusyError` if another transfer is in progress,
         `GivenUpError`, `RequestCancelledError` or `NotLeaderError`.
         """
-        self._requester.wait(self._calls.transfer_leadership(to, give_up_after), timeout)
+        self._requester.wait(self._calls.transfer_leadership(to), timeout)
 
-    def transfer_leadership_submit(self, to: Optional[int] = None, give_up_after: float = 10.0) -> Future[None]:
+    def transfer_leadership_submit(self, to: Optional[int] = None, timeout: Optional[float] = 10.0) -> Future[None]:
         """As `transfer_leadership`, but return a future at once."""
-        return self._requester.submit(self._calls.transfer_leadership(to, give_up_after))
+        return self._requester.submit(self._calls.transfer_leadership(to), timeout)
 
     def cancel_transfer(self, timeout: Optional[float] = None) -> None:
         """Cancel the leadership transfer in progress. On the leader only, which then takes proposals again.
@@ -229,15 +225,15 @@ class Group(OfOneProcess):
         """
         self._requester.wait(self._calls.cancel_transfer(), timeout)
 
-    def cancel_transfer_submit(self) -> Future[None]:
+    def cancel_transfer_submit(self, timeout: Optional[float] = None) -> Future[None]:
         """As `cancel_transfer`, but return a future at once."""
-        return self._requester.submit(self._calls.cancel_transfer())
+        return self._requester.submit(self._calls.cancel_transfer(), timeout)
 
-    def check_digests(self, give_up_after: float = 10.0, timeout: Optional[float] = None) -> DigestCheck:
+    def check_digests(self, timeout: Optional[float] = 10.0) -> DigestCheck:
         """Compare the states of all replicas, and return the result. On the leader only.
 
         Every replica computes the digest of its state after the same entry (`StateMachine.digest`). The leader waits
-        for the digests for `give_up_after` seconds.
+        for the digests until shortly before the timeout.
 
         If replicas differ, all servers get a notice (`NoticeKind.DIVERGED`). If a majority of the voters agrees, the
         group then stops on every server whose state differs, even if that server is the leader. If no majority agrees,
@@ -246,11 +242,11 @@ class Group(OfOneProcess):
         Raises `BusyError` if another comparison is in progress, `GivenUpError` or `NotLeaderError`. Can always be
         repeated.
         """
-        return self._requester.wait(self._calls.check_digests(give_up_after), timeout)
+        return self._requester.wait(self._calls.check_digests(), timeout)
 
-    def check_digests_submit(self, give_up_after: float = 10.0) -> Future[DigestCheck]:
+    def check_digests_submit(self, timeout: Optional[float] = 10.0) -> Future[DigestCheck]:
         """As `check_digests`, but return a future at once."""
-        return self._requester.submit(self._calls.check_digests(give_up_after))
+        return self._requester.submit(self._calls.check_digests(), timeout)
 
     def wait_for_leader(self, timeout: Optional[float] = None) -> int:
         """Wait until this server knows the leader, which may be this server itself. Return the leader's id."""

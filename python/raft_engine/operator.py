@@ -52,7 +52,7 @@ class Operator:
             cluster: The name of the cluster.
             settings: What proves that you are an operator, as servers have it: `secret` or `secret_file`; or `tls_ca`,
                 `tls_certificate` and `tls_key`.
-            timeout: For how many seconds each method waits for its answer.
+            timeout: For how many seconds a method waits for its answer, unless it has a timeout of its own.
         """
         refuse_in_callback("Operator")
         words = [(key, str(value)) for key, value in (settings or {}).items()]
@@ -73,32 +73,26 @@ class Operator:
         """Return the state of a group, as the server sees it."""
         return status_of(self._native.group_status(group, self._timeout))
 
-    def change_members(self, changes: Iterable[MemberChange], group: int = 1, give_up_after: float = 60.0) -> int:
+    def change_members(self, changes: Iterable[MemberChange], group: int = 1, timeout: Optional[float] = 60.0) -> int:
         """As `Group.change_members`."""
-        return self._native.change_members(
-            group, [change_row(change) for change in changes], give_up_after, self._longer(give_up_after)
-        )
+        return self._native.change_members(group, [change_row(change) for change in changes], timeout)
 
     def cancel_change(self, group: int = 1) -> int:
         """As `Group.cancel_change`."""
         return self._native.cancel_change(group, self._timeout)
 
-    def transfer_leadership(self, to: Optional[int] = None, group: int = 1, give_up_after: float = 10.0) -> int:
+    def transfer_leadership(self, to: Optional[int] = None, group: int = 1, timeout: Optional[float] = 10.0) -> int:
         """As `Group.transfer_leadership`. Return the id of the new leader."""
-        return self._native.transfer_leadership(group, to, give_up_after, self._longer(give_up_after))
+        return self._native.transfer_leadership(group, to, timeout)
 
     def cancel_transfer(self, group: int = 1) -> None:
         """As `Group.cancel_transfer`."""
         self._native.cancel_transfer(group, self._timeout)
 
-    def check_digests(self, group: int = 1, give_up_after: float = 10.0) -> DigestCheck:
+    def check_digests(self, group: int = 1, timeout: Optional[float] = 10.0) -> DigestCheck:
         """As `Group.check_digests`."""
-        return check_of(self._native.check_digests(group, give_up_after, self._longer(give_up_after)))
+        return check_of(self._native.check_digests(group, timeout))
 
     def snapshot(self, group: int = 1) -> int:
         """As `Group.snapshot`, on the server of this operator."""
         return self._native.snapshot(group, self._timeout)
-
-    def _longer(self, give_up_after: float) -> Optional[float]:
-        """Return the timeout for a request that itself takes up to `give_up_after` seconds."""
-        return None if self._timeout is None else self._timeout + give_up_after

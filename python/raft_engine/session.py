@@ -24,7 +24,7 @@ class _Proposer(OfOneProcess):
 
     def _call(self, name: str, proposals: Iterable[Bytes]) -> Call[Applied]:
         batch = list(proposals)
-        send: Send = lambda tag, give_up_after: self._native.propose(tag, batch, give_up_after)  # noqa: E731
+        send: Send = lambda tag, timeout: self._native.propose(tag, batch, timeout)  # noqa: E731
         return Call(name, send, unchanged, len(batch))
 
 
@@ -51,19 +51,19 @@ class Session(_Proposer):
         """Propose one command, and wait until it is applied. After a timeout it is not proposed again."""
         return self._requester.wait(self._call("propose", [data]), timeout)
 
-    def propose_submit(self, data: Bytes, give_up_after: Optional[float] = None) -> Future[Applied]:
+    def propose_submit(self, data: Bytes, timeout: Optional[float] = None) -> Future[Applied]:
         """As `propose`, but return a future at once."""
-        return self._requester.submit(self._call("propose", [data]), give_up_after)
+        return self._requester.submit(self._call("propose", [data]), timeout)
 
     def propose_many(self, proposals: Iterable[Bytes], timeout: Optional[float] = None) -> list[Completion]:
         """Propose many commands, and wait until all have completed. Return a completion for each, as `Group` does."""
         return self._requester.wait_all(self._call("propose_many", proposals), timeout)
 
     def propose_many_submit(
-        self, proposals: Iterable[Bytes], give_up_after: Optional[float] = None
+        self, proposals: Iterable[Bytes], timeout: Optional[float] = None
     ) -> list[Future[Applied]]:
         """As `propose_many`, but return a future for each command at once."""
-        return self._requester.submit_all(self._call("propose_many", proposals), give_up_after)
+        return self._requester.submit_all(self._call("propose_many", proposals), timeout)
 
 
 class AsyncSession(_Proposer):

@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyTuple};
 use raft_engine::{Consistency, PastEvent, Proposal, QueryRequest, ReadRequest, ServerId, SessionId, SessionKey};
 
-use crate::change::{ChangeRow, change, duration, seconds};
+use crate::change::{ChangeRow, change, duration};
 use crate::command::bytes_of;
 use crate::process::Process;
 use crate::session::Session;
@@ -36,13 +36,13 @@ impl Group {
         first_tag: u64,
         proposals: &Bound<'_, PyList>,
         keys: Vec<Option<KeyRow>>,
-        give_up_after: Option<f64>,
+        timeout: Option<f64>,
     ) -> PyResult<()> {
         let commands = proposals.iter().map(bytes_of).collect::<PyResult<Vec<_>>>()?;
         let keys = keys.iter().map(|key| key.map(session_key)).chain(std::iter::repeat(None));
         let proposals = (first_tag..).zip(&commands).zip(keys);
         let proposals = proposals.map(|((tag, command), session)| Proposal { tag, data: command.as_bytes(), session });
-        self.group.propose_submit(proposals, duration(give_up_after)?).map_err(|refusal| error::refused(&refusal))
+        self.group.propose_submit(proposals, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
     }
 
     fn query(
@@ -51,63 +51,63 @@ impl Group {
         request: Bound<'_, PyAny>,
         freshness: &str,
         revision: u64,
-        give_up_after: Option<f64>,
+        timeout: Option<f64>,
     ) -> PyResult<()> {
         let request = Bytes::copy_from_slice(bytes_of(request)?.as_bytes());
         let consistency = consistency(freshness, revision)?;
         self.group
-            .query_submit([QueryRequest { tag, consistency, request }], duration(give_up_after)?)
+            .query_submit([QueryRequest { tag, consistency, request }], duration(timeout)?)
             .map_err(|refusal| error::refused(&refusal))
     }
 
-    fn read(&self, tag: u64, freshness: &str, revision: u64, give_up_after: Option<f64>) -> PyResult<()> {
+    fn read(&self, tag: u64, freshness: &str, revision: u64, timeout: Option<f64>) -> PyResult<()> {
         let consistency = consistency(freshness, revision)?;
         self.group
-            .read_submit([ReadRequest { tag, consistency }], duration(give_up_after)?)
+            .read_submit([ReadRequest { tag, consistency }], duration(timeout)?)
             .map_err(|refusal| error::refused(&refusal))
     }
 
-    fn snapshot(&self, tag: u64) -> PyResult<()> {
-        self.group.snapshot_submit(tag).map_err(|refusal| error::refused(&refusal))
+    fn snapshot(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
+        self.group.snapshot_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
     }
 
-    fn open_session(&self, tag: u64, give_up_after: Option<f64>) -> PyResult<()> {
-        self.group.open_session_submit(tag, duration(give_up_after)?).map_err(|refusal| error::refused(&refusal))
+    fn open_session(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
+        self.group.open_session_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
     }
 
-    fn renew_session(&self, tag: u64, session: u64, give_up_after: Option<f64>) -> PyResult<()> {
+    fn renew_session(&self, tag: u64, session: u64, timeout: Option<f64>) -> PyResult<()> {
         self.group
-            .renew_session_submit(tag, SessionId(session), duration(give_up_after)?)
+            .renew_session_submit(tag, SessionId(session), duration(timeout)?)
             .map_err(|refusal| error::refused(&refusal))
     }
 
-    fn close_session(&self, tag: u64, session: u64, give_up_after: Option<f64>) -> PyResult<()> {
+    fn close_session(&self, tag: u64, session: u64, timeout: Option<f64>) -> PyResult<()> {
         self.group
-            .close_session_submit(tag, SessionId(session), duration(give_up_after)?)
+            .close_session_submit(tag, SessionId(session), duration(timeout)?)
             .map_err(|refusal| error::refused(&refusal))
     }
 
-    fn change_members(&self, tag: u64, changes: Vec<ChangeRow>, give_up_after: f64) -> PyResult<()> {
+    fn change_members(&self, tag: u64, changes: Vec<ChangeRow>, timeout: Option<f64>) -> PyResult<()> {
         let changes = changes.into_iter().map(change).collect::<PyResult<_>>()?;
-        let submitted = self.group.change_members_submit(tag, changes, seconds(give_up_after)?);
+        let submitted = self.group.change_members_submit(tag, changes, duration(timeout)?);
         submitted.map_err(|refusal| error::refused(&refusal))
     }
 
-    fn cancel_change(&self, tag: u64) -> PyResult<()> {
-        self.group.cancel_change_submit(tag).map_err(|refusal| error::refused(&refusal))
+    fn cancel_change(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
+        self.group.cancel_change_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
     }
 
-    fn transfer_leadership(&self, tag: u64, to: Option<u64>, give_up_after: f64) -> PyResult<()> {
-        let submitted = self.group.transfer_leadership_submit(tag, to.map(ServerId), seconds(give_up_after)?);
+    fn transfer_leadership(&self, tag: u64, to: Option<u64>, timeout: Option<f64>) -> PyResult<()> {
+        let submitted = self.group.transfer_leadership_submit(tag, to.map(ServerId), duration(timeout)?);
         submitted.map_err(|refusal| error::refused(&refusal))
     }
 
-    fn cancel_transfer(&self, tag: u64) -> PyResult<()> {
-        self.group.cancel_transfer_submit(tag).map_err(|refusal| error::refused(&refusal))
+    fn cancel_transfer(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
+        self.group.cancel_transfer_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
     }
 
-    fn check_digests(&self, tag: u64, give_up_after: f64) -> PyResult<()> {
-        let submitted = self.group.check_digests_submit(tag, seconds(give_up_after)?);
+    fn check_digests(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
+        let submitted = self.group.check_digests_submit(tag, duration(timeout)?);
         submitted.map_err(|refusal| error::refused(&refusal))
     }
 

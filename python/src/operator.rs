@@ -1,14 +1,13 @@
 //! The engine's client for operators: asks running servers over the network.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyTuple};
 use raft_engine::operator::{Credentials, Operator as Engine, OperatorError};
 use raft_engine::{GroupId, ServerId};
 
-use crate::change::{ChangeRow, change, duration, seconds};
+use crate::change::{ChangeRow, change, duration};
 use crate::{described, digest, error, status};
 
 /// A connection to one running server. One thread at a time uses it, and others wait.
@@ -68,12 +67,11 @@ impl Operator {
         py: Python<'_>,
         group: u64,
         changes: Vec<ChangeRow>,
-        give_up_after: f64,
         timeout: Option<f64>,
     ) -> PyResult<u64> {
         let changes = changes.into_iter().map(change).collect::<PyResult<Vec<_>>>()?;
-        let (give_up_after, timeout) = (seconds(give_up_after)?, duration(timeout)?);
-        self.ask(py, |operator| operator.change_members(GroupId(group), changes, give_up_after, timeout))
+        let timeout = duration(timeout)?;
+        self.ask(py, |operator| operator.change_members(GroupId(group), changes, timeout))
     }
 
     fn cancel_change(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<u64> {
@@ -81,18 +79,10 @@ impl Operator {
         self.ask(py, |operator| operator.cancel_change(GroupId(group), timeout))
     }
 
-    fn transfer_leadership(
-        &self,
-        py: Python<'_>,
-        group: u64,
-        to: Option<u64>,
-        give_up_after: f64,
-        timeout: Option<f64>,
-    ) -> PyResult<u64> {
-        let (give_up_after, timeout) = (seconds(give_up_after)?, duration(timeout)?);
+    fn transfer_leadership(&self, py: Python<'_>, group: u64, to: Option<u64>, timeout: Option<f64>) -> PyResult<u64> {
+        let timeout = duration(timeout)?;
         let to = to.map(ServerId);
-        self.ask(py, |operator| operator.transfer_leadership(GroupId(group), to, give_up_after, timeout))
-            .map(|leader| leader.0)
+        self.ask(py, |operator| operator.transfer_leadership(GroupId(group), to, timeout)).map(|leader| leader.0)
     }
 
     fn cancel_transfer(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<()> {
@@ -100,20 +90,14 @@ impl Operator {
         self.ask(py, |operator| operator.cancel_transfer(GroupId(group), timeout))
     }
 
-    fn check_digests<'py>(
-        &self,
-        py: Python<'py>,
-        group: u64,
-        give_up_after: f64,
-        timeout: Option<f64>,
-    ) -> PyResult<Bound<'py, PyTuple>> {
-        let (give_up_after, timeout) = (seconds(give_up_after)?, duration(timeout)?);
-        let check = self.ask(py, |operator| operator.check_digests(GroupId(group), give_up_after, timeout))?;
+    fn check_digests<'py>(&self, py: Python<'py>, group: u64, timeout: Option<f64>) -> PyResult<Bound<'py, PyTuple>> {
+        let timeout = duration(timeout)?;
+        let check = self.ask(py, |operator| operator.check_digests(GroupId(group), timeout))?;
         digest::row(py, &check)
     }
 
     fn snapshot(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<u64> {
-        let timeout: Duration = duration(timeout)?;
+        let timeout = duration(timeout)?;
         self.ask(py, |operator| operator.snapshot(GroupId(group), timeout))
     }
 }

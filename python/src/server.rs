@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use raft_engine::{Config, Dispatch, DispatchError, GroupId, Log, LogLevel, MemberArgument, ServerId, Share, StartHow};
+use raft_engine::{
+    ApplyBudget, Config, Dispatch, DispatchError, GroupId, Log, LogLevel, MemberArgument, ServerId, StartHow,
+};
 
 use crate::change::{MemberRow, SettingsRow, settings};
 use crate::coordination::{self, Client};
@@ -83,7 +85,7 @@ impl Server {
     /// Does the work that waits, and waits up to the timeout if there is none. False: the server is closed.
     fn dispatch(&self, py: Python<'_>, timeout_seconds: f64) -> PyResult<bool> {
         let timeout = Duration::try_from_secs_f64(timeout_seconds).unwrap_or(Duration::ZERO);
-        match py.detach(|| self.server.dispatch(Share::ALL, timeout)) {
+        match py.detach(|| self.server.dispatch(ApplyBudget::ALL, timeout)) {
             Ok(_) => Ok(true),
             Err(DispatchError::Closed) => Ok(false),
             Err(failure) => Err(error::dispatch(&failure)),

@@ -27,13 +27,13 @@ impl Session {
 
 #[pymethods]
 impl Session {
-    /// Submits commands under consecutive tags. Those without an answer after `give_up_after` seconds end then; `None`:
+    /// Submits commands under consecutive tags. Those without an answer after `timeout` seconds end then; `None`:
     /// no limit.
-    fn propose(&self, first_tag: u64, proposals: &Bound<'_, PyList>, give_up_after: Option<f64>) -> PyResult<()> {
+    fn propose(&self, first_tag: u64, proposals: &Bound<'_, PyList>, timeout: Option<f64>) -> PyResult<()> {
         let commands = proposals.iter().map(bytes_of).collect::<PyResult<Vec<_>>>()?;
         let tagged = (first_tag..).zip(&commands);
         let proposals = tagged.map(|(tag, command)| Proposal { tag, data: command.as_bytes(), session: None });
-        let submitted = self.session.propose_submit(proposals, duration(give_up_after)?);
+        let submitted = self.session.propose_submit(proposals, duration(timeout)?);
         submitted.map_err(|refusal| error::refused(&refusal))
     }
 }

@@ -52,10 +52,7 @@ class Forms(unittest.TestCase):
                     )
                 )
                 self.assertEqual(waits, awaits)
-                self.assertIsNone(waits.pop("timeout").default)
-                # What limits the wait of one form limits the request of the other.
-                if "give_up_after" not in waits:
-                    submits.pop("give_up_after", None)
+                self.assertIn("timeout", waits)
                 self.assertEqual(waits, submits)
 
 

@@ -34,12 +34,12 @@ class Digests(NodeTest):
     def leader_node(self):
         return self.nodes[find_leader(self.nodes)]
 
-    def compare(self, give_up_after=60.0):
+    def compare(self, timeout=60.0):
         """Compare the replicas. Try again if the leader changed."""
 
         def attempt():
             try:
-                return self.leader_node().check_digests(give_up_after, SECONDS)
+                return self.leader_node().check_digests(timeout)
             except (raft_engine.NotLeaderError, raft_engine.BusyError, raft_engine.UnknownOutcomeError):
                 return None
 
@@ -96,7 +96,7 @@ class Digests(NodeTest):
         follower = self.nodes[leader % 3 + 1]
 
         async def run():
-            check = await self.nodes[leader].aio.check_digests(30.0, SECONDS)
+            check = await self.nodes[leader].aio.check_digests(SECONDS)
             self.assertIs(check.verdict, DigestVerdict.AGREED)
             with self.assertRaises(raft_engine.NotLeaderError):
                 await follower.aio.check_digests()

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import pickle
 import re
+import threading
+import time
 import unittest
 
 import raft_engine
 from raft_engine import errors
-from support import SECONDS, NodeTest
+from support import SECONDS, Journal, NodeTest
 
 
 class Arguments(NodeTest):
@@ -71,7 +73,7 @@ class Refusals(NodeTest):
         with self.assertRaisesRegex(raft_engine.FormingError, "no connection to server 2") as caught:
             node.propose(b"a", timeout=0.2)
         self.assertTrue(caught.exception.retriable)
-        self.assertIsInstance(node.propose_submit(b"a", give_up_after=0).exception(SECONDS), raft_engine.FormingError)
+        self.assertIsInstance(node.propose_submit(b"a", timeout=0).exception(SECONDS), raft_engine.FormingError)
         with self.assertRaises(raft_engine.RequestTimeoutError):
             node.wait_for_leader(timeout=0.01)
 
@@ -81,6 +83,24 @@ class Refusals(NodeTest):
         node.snapshot(SECONDS)
         with self.assertRaises(raft_engine.BusyError):
             node.snapshot(SECONDS)
+
+    def test_a_call_returns_at_its_deadline_although_the_state_machine_is_busy(self):
+        released = threading.Event()
+
+        class Slow(Journal):
+            def apply(self, commands):
+                released.wait(SECONDS)
+                return super().apply(commands)
+
+        def lateness():
+            began = time.monotonic()
+            self.assertRaises(raft_engine.RequestError, node.propose, b"a", timeout=0.02)
+            return time.monotonic() - began - 0.02
+
+        node = self.leader(Slow())
+        self.addCleanup(released.set)
+        # A busy machine makes some calls late. A wait that is too long makes all of them late.
+        self.assertTrue(any(lateness() < 0.01 for _ in range(100)))
 
     def test_after_a_timeout_the_outcome_is_unknown(self):
         node = self.leader()

@@ -45,7 +45,7 @@ class Members(NodeTest):
 
         def attempt():
             try:
-                return self.lead().change_members(changes, give_up_after=30, timeout=SECONDS)
+                return self.lead().change_members(changes, timeout=SECONDS)
             except (raft_engine.NotLeaderError, raft_engine.BusyError):
                 return None
 
@@ -128,13 +128,13 @@ class Members(NodeTest):
         with self.assertRaises(TypeError):
             self.lead().change_members(["add"])
         with self.assertRaises(ValueError):
-            self.lead().change_members([RemoveMember(1)], give_up_after=-1.0)
+            self.lead().change_members([RemoveMember(1)], timeout=-1.0)
         with self.assertRaises(raft_engine.InvalidRequestError):
             self.lead().cancel_change(timeout=SECONDS)
 
     def test_a_change_is_given_up_if_the_new_server_is_down(self):
         with self.assertRaises(raft_engine.GivenUpError) as caught:
-            self.lead().change_members([AddMember(4, self.addresses[4])], give_up_after=0.05)
+            self.lead().change_members([AddMember(4, self.addresses[4])], timeout=2.0)
         self.assertTrue(caught.exception.retriable)
 
     def test_leases_work_and_settings_can_be_changed(self):

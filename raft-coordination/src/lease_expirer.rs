@@ -32,7 +32,7 @@ impl LeaseExpirer {
                 for command in duties.commands {
                     // A duty stays until its command is applied. So a failure needs no handling.
                     let _ = group
-                        .propose_submit([Proposal { tag: 0, data: &encode(&command), session: None }], Duration::ZERO);
+                        .propose_submit([Proposal { tag: 0, data: &encode(&command), session: None }], Duration::MAX);
                 }
                 shared.bell.wait(duties.next.map(|at| at.saturating_sub(now())));
             }

@@ -153,7 +153,7 @@ impl Load {
         self.in_flight += slots.len();
         let (data, bytes) = (&self.data, self.bytes);
         let proposal = |tag| Proposal { tag, data: &data[tag as usize * bytes..][..bytes], session: None };
-        group.propose_submit(slots.map(proposal), Duration::ZERO).expect("the queue has room");
+        group.propose_submit(slots.map(proposal), Duration::MAX).expect("the queue has room");
     }
 }
 

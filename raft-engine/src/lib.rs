@@ -166,8 +166,7 @@ pub use net::plaintext::Plaintext;
 pub use net::tls::generate_secret;
 #[doc(inline)]
 pub use raft_proto::endpoint::{Founder, ServerStatus as EngineStatus, Settings};
-pub use runtime::signal::WorkSignal;
-pub use runtime::work::Share;
+pub use runtime::work::ApplyBudget;
 
 // A group on it, and its state machine.
 pub use api::group::Group;
@@ -176,13 +175,16 @@ pub use machine::snapshot_files::SnapshotFile;
 pub use machine::state_machine::{
     ApplyBatch, ApplyFailure, Query, SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
 };
-pub use machine::work_item::{WorkHandler, WorkItem};
 #[doc(inline)]
 pub use raft_proto::{
     apply::Command,
     endpoint::{MemberArgument, Notice, StartHow},
     types::{ElectionReason, GroupSettings, GroupStatus, Role},
 };
+
+// Poll mode: the program takes the tasks of its state machine.
+pub use machine::task::{Task, TaskResult};
+pub use runtime::poll::{PendingTask, Polled};
 
 // Requests to a group, and how they end.
 pub use api::group::{Answered, Applied, QueryRequest, ReadRequest};

@@ -294,7 +294,7 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
         context: Vec::new(),
     };
     let changes = nodes[1..].iter().map(add).collect();
-    nodes[0].group(LOST).change_members(changes, BOUND, BOUND).unwrap();
+    nodes[0].group(LOST).change_members(changes, BOUND).unwrap();
     propose(&nodes[..1], LOST, &mut items, 10);
     nodes.iter().for_each(|node| node.seen(LOST).wait_for_items(&items));
 

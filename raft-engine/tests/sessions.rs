@@ -239,7 +239,7 @@ fn a_retry_at_any_server_is_applied_once() {
         let now = leader(&nodes);
         if now != old {
             // A loaded machine may elect another leader after the transfer, so look again.
-            let _ = nodes[now].group().transfer_leadership(to, BOUND, BOUND);
+            let _ = nodes[now].group().transfer_leadership(to, BOUND);
         }
         (now == old).then_some(())
     });
@@ -278,16 +278,16 @@ fn a_batch_may_hold_a_command_and_its_retry() {
         proposal(6, Some(SessionKey { session: SessionId(999), ..first }), "3"),
     ];
     let group = nodes[0].group();
-    group.propose_submit(proposals, Duration::ZERO).unwrap();
+    group.propose_submit(proposals, Duration::MAX).unwrap();
     let ended = |count| Some(nodes[0].shown.completions.lock().unwrap().clone()).filter(|ends| ends.len() == count);
     let completions = until("all completions", || ended(6));
     let results: Vec<_> = completions.iter().map(|it| (it.tag, std::str::from_utf8(&it.result).unwrap())).collect();
     assert_eq!(results, [(1, "3"), (2, "13"), (3, "3"), (4, "17"), (5, "3"), (6, "")]);
     assert_eq!((completions[2].revision, completions[4].revision), (completions[0].revision, completions[0].revision));
     assert_eq!(completions[5].outcome, Outcome::Unknown(Unknown::SessionExpired));
-    group.open_session_submit(7, Duration::ZERO).unwrap();
-    group.renew_session_submit(8, session.id, Duration::ZERO).unwrap();
-    group.close_session_submit(9, session.id, Duration::ZERO).unwrap();
+    group.open_session_submit(7, Duration::MAX).unwrap();
+    group.renew_session_submit(8, session.id, Duration::MAX).unwrap();
+    group.close_session_submit(9, session.id, Duration::MAX).unwrap();
     let completions = until("three more", || ended(9));
     assert!(completions[6..].iter().all(|it| it.outcome == Outcome::Applied));
     let mut other = PortableSession::new(SessionId::read(&completions[6].result).unwrap());
@@ -309,8 +309,7 @@ fn an_invalid_session_key_refuses_the_whole_batch() {
         let refused = |position| Refused::SessionKey { position, error };
         let proposal = |session| Proposal { tag: 1, data: b"1", session };
         assert_eq!(
-            group
-                .propose_submit(vec![proposal(Some(key(1, 1))), proposal(None), proposal(Some(wrong))], Duration::ZERO),
+            group.propose_submit(vec![proposal(Some(key(1, 1))), proposal(None), proposal(Some(wrong))], Duration::MAX),
             Err(refused(2))
         );
         assert_eq!(group.propose_in_session(wrong, "1", BOUND), Err(refused(0).into()));
@@ -326,7 +325,7 @@ fn a_late_command_is_applied_or_reported_as_abandoned() {
     let key = |sequence, lowest_outstanding| SessionKey { session, sequence, lowest_outstanding };
     let group = nodes[0].group();
     let proposals = (3..=1024).map(|sequence| Proposal { tag: sequence, data: b"1", session: Some(key(sequence, 1)) });
-    group.propose_submit(proposals, Duration::ZERO).unwrap();
+    group.propose_submit(proposals, Duration::MAX).unwrap();
     assert_eq!(add(&nodes, key(1, 1), 1), Ok(1023), "it is applied after the commands that overtook it");
     assert_eq!(add(&nodes, key(1025, 3), 1), Ok(1024));
     assert_eq!(add(&nodes, key(1, 1), 1), Err(CallError::ReplyForgotten));

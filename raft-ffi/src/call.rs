@@ -293,11 +293,6 @@ pub(crate) fn timeout(timeout_ms: i64) -> Result<Duration, Failure> {
     Ok(duration("timeout_ms", timeout_ms)?.min(FOREVER))
 }
 
-/// After what time the library gives up a request.
-pub(crate) fn give_up_after(give_up_after_ms: i64) -> Result<Duration, Failure> {
-    Ok(duration("give_up_after_ms", give_up_after_ms)?.min(FOREVER))
-}
-
 /// A time from the host, in milliseconds.
 pub(crate) fn duration(name: &str, milliseconds: i64) -> Result<Duration, Failure> {
     match u64::try_from(milliseconds) {

@@ -4,7 +4,7 @@ use std::ffi::c_char;
 
 use raft_engine::{Group, MemberChange, MemberRole, ServerId};
 
-use crate::call::{argument, array, give_up_after, text, timeout};
+use crate::call::{argument, array, text, timeout};
 use crate::error::{Failure, raft_error};
 use crate::group::{self, raft_group_settings};
 use crate::live::raft_group;
@@ -67,9 +67,9 @@ pub struct raft_member_change {
 /// has, linearizable reads at that server wait.
 ///
 /// - `changes`, `count`: the parts of the change.
-/// - `give_up_after_ms`: when to give up, if a new voter cannot be reached or has not caught up; -1: never. The servers
-///   that the change added are then removed again, but new addresses, priorities, contexts and settings may stay. Once
-///   the voters have begun to change, the change always completes.
+/// - `timeout_ms`: shortly before it is over (a quarter of it, at most a second), the change is aborted if a new voter
+///   cannot be reached or has not caught up. The servers that the change added are then removed again, but new
+///   addresses, priorities, contexts and settings may stay. Once the voters have begun to change, it always completes.
 /// - `out`: receives the index of the entry that completed the change. May be NULL.
 ///
 /// If the leader loses leadership, the outcome is unknown: the next leader continues the change, and raft_group_members
@@ -81,7 +81,6 @@ pub unsafe extern "C" fn raft_group_change_members(
     group: *mut raft_group,
     changes: *const raft_member_change,
     count: usize,
-    give_up_after_ms: i64,
     timeout_ms: i64,
     out: *mut u64,
     error: *mut *mut raft_error,
@@ -89,7 +88,7 @@ pub unsafe extern "C" fn raft_group_change_members(
     let ask = |group: &Group| {
         // SAFETY: the changes are as the header asks.
         let changes = unsafe { parts(changes, count) }?;
-        Ok(group.change_members(changes, give_up_after(give_up_after_ms)?, timeout(timeout_ms)?)?)
+        Ok(group.change_members(changes, timeout(timeout_ms)?)?)
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { wait_for_number("raft_group_change_members", group, out, error, ask) }
@@ -102,13 +101,13 @@ pub unsafe extern "C" fn raft_group_change_members_submit(
     tag: u64,
     changes: *const raft_member_change,
     count: usize,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     let ask = |group: &Group| {
         // SAFETY: the changes are as the header asks.
         let changes = unsafe { parts(changes, count) }?;
-        Ok(group.change_members_submit(tag, changes, give_up_after(give_up_after_ms)?)?)
+        Ok(group.change_members_submit(tag, changes, timeout(timeout_ms)?)?)
     };
     // SAFETY: `error` is as the header asks.
     unsafe { submit(group, error, ask) }
@@ -139,10 +138,11 @@ pub unsafe extern "C" fn raft_group_cancel_change(
 pub unsafe extern "C" fn raft_group_cancel_change_submit(
     group: *mut raft_group,
     tag: u64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
-    unsafe { submit(group, error, |group| Ok(group.cancel_change_submit(tag)?)) }
+    unsafe { submit(group, error, |group| Ok(group.cancel_change_submit(tag, timeout(timeout_ms)?)?)) }
 }
 
 /// Waiting; at the leader. Transfers leadership, and returns when the other server leads. Meanwhile proposals are
@@ -150,8 +150,9 @@ pub unsafe extern "C" fn raft_group_cancel_change_submit(
 ///
 /// - `to`: the next leader, which must be a voter; or 0 for the voter with the highest priority, and among equals the
 ///   one with the longest log. One that did not take over the last time comes last.
-/// - `give_up_after_ms`: when to give up; -1: no limit. The present leader then continues. It also gives up when `to`
-///   has not answered for an election timeout, or does not take over within three of them, as with a full disk.
+/// - `timeout_ms`: the transfer is aborted shortly before it is over, as a change is. The present leader then continues.
+///   It also aborts when `to` has not answered for an election timeout, or does not take over within three of them, as
+///   with a full disk.
 ///
 /// Errors: RAFT_ERR_BUSY (another transfer is in progress), RAFT_ERR_GIVEN_UP, RAFT_ERR_CANCELLED, RAFT_ERR_INVALID
 /// (`to` leads already, does not vote or does not answer, or no other voter can lead).
@@ -159,14 +160,13 @@ pub unsafe extern "C" fn raft_group_cancel_change_submit(
 pub unsafe extern "C" fn raft_group_transfer_leadership(
     group: *mut raft_group,
     to: u64,
-    give_up_after_ms: i64,
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
     unsafe {
         wait("raft_group_transfer_leadership", group, error, |group| {
-            Ok(group.transfer_leadership(target(to), give_up_after(give_up_after_ms)?, timeout(timeout_ms)?)?)
+            Ok(group.transfer_leadership(target(to), timeout(timeout_ms)?)?)
         })
     }
 }
@@ -177,14 +177,12 @@ pub unsafe extern "C" fn raft_group_transfer_leadership_submit(
     group: *mut raft_group,
     tag: u64,
     to: u64,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
     unsafe {
-        submit(group, error, |group| {
-            Ok(group.transfer_leadership_submit(tag, target(to), give_up_after(give_up_after_ms)?)?)
-        })
+        submit(group, error, |group| Ok(group.transfer_leadership_submit(tag, target(to), timeout(timeout_ms)?)?))
     }
 }
 
@@ -209,10 +207,11 @@ pub unsafe extern "C" fn raft_group_cancel_transfer(
 pub unsafe extern "C" fn raft_group_cancel_transfer_submit(
     group: *mut raft_group,
     tag: u64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
-    unsafe { submit(group, error, |group| Ok(group.cancel_transfer_submit(tag)?)) }
+    unsafe { submit(group, error, |group| Ok(group.cancel_transfer_submit(tag, timeout(timeout_ms)?)?)) }
 }
 
 fn target(to: u64) -> Option<ServerId> {

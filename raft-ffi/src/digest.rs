@@ -5,7 +5,7 @@ use std::ptr;
 
 use raft_engine::{DigestAnswer, DigestCheck, DigestVerdict, Group};
 
-use crate::call::{accessor, clear, entry, give_up_after, refuse_in_callback, timeout};
+use crate::call::{accessor, clear, entry, refuse_in_callback, timeout};
 use crate::error::{Failure, RAFT_ERR_BUSY, RAFT_ERR_CLOSED, name, raft_error};
 use crate::handle::{self, Boxed, Kind};
 use crate::live::{self, raft_group};
@@ -112,7 +112,7 @@ impl raft_digest_check {
 /// the voters agrees, the group stops on every server whose state differs, and stops there again after a restart. A
 /// leader whose own state differs transfers leadership first. docs/operations.md says what to do then.
 ///
-/// - `give_up_after_ms`: how long the leader waits for answers; -1: no limit. It still compares answers that come
+/// - `timeout_ms`: the leader waits for answers until shortly before it is over. It still compares answers that come
 ///   later, as long as it leads.
 /// - `out`: receives the result. Release it with raft_digest_check_free.
 ///
@@ -122,7 +122,6 @@ impl raft_digest_check {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_check_digests(
     group: *mut raft_group,
-    give_up_after_ms: i64,
     timeout_ms: i64,
     out: *mut *mut raft_digest_check,
     error: *mut *mut raft_error,
@@ -132,7 +131,7 @@ pub unsafe extern "C" fn raft_group_check_digests(
         unsafe { clear(out, "out") }?;
         let group = live::group(group)?;
         refuse_in_callback("raft_group_check_digests")?;
-        let check = group.group.check_digests(give_up_after(give_up_after_ms)?, timeout(timeout_ms)?)?;
+        let check = group.group.check_digests(timeout(timeout_ms)?)?;
         // SAFETY: `clear` found that it may be written.
         unsafe { out.write(raft_digest_check::hand_over(&check)) };
         Ok(())
@@ -147,10 +146,10 @@ pub unsafe extern "C" fn raft_group_check_digests(
 pub unsafe extern "C" fn raft_group_check_digests_submit(
     group: *mut raft_group,
     tag: u64,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let ask = |group: &Group| Ok(group.check_digests_submit(tag, give_up_after(give_up_after_ms)?)?);
+    let ask = |group: &Group| Ok(group.check_digests_submit(tag, timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
     unsafe { submit(group, error, ask) }
 }

@@ -12,7 +12,6 @@ use raft_coordination::Client;
 use raft_engine::{Group, Server, Session};
 
 use crate::error::{Failure, RAFT_ERR_FORKED, RAFT_ERR_HANDLE};
-use crate::work_queue::WorkQueue;
 
 const _: () = assert!(usize::BITS >= 64, "handles are 64-bit numbers");
 
@@ -58,16 +57,13 @@ pub(crate) struct LiveServer {
     pub(crate) server: Server,
     /// Whether the library has a thread for the callbacks.
     pub(crate) is_threaded: bool,
-    /// The work of its pulled groups.
-    pub(crate) queue: Arc<WorkQueue>,
     /// Held shared while a group starts.
     starts: RwLock<()>,
 }
 
 impl LiveServer {
-    pub(crate) fn new(server: Server, is_threaded: bool, queue: Arc<WorkQueue>) -> Self {
-        queue.announce_by(server.work_signal());
-        Self { server, is_threaded, queue, starts: RwLock::default() }
+    pub(crate) fn new(server: Server, is_threaded: bool) -> Self {
+        Self { server, is_threaded, starts: RwLock::default() }
     }
 
     /// Lets no [`LiveServer::close`] return until the result is dropped.
@@ -75,13 +71,9 @@ impl LiveServer {
         self.starts.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closes the server, and then ends the work for the host.
+    /// Closes the server.
     pub(crate) fn close(&self) -> Result<(), Failure> {
-        // This comes first: the engine then knows that a missing answer is not a failure.
-        self.server.begin_close()?;
-        self.queue.abandon();
         self.server.close()?;
-        self.queue.end();
         // A group that was starting meanwhile may still drop its state machine, which calls `destroy`.
         drop(self.starts.write().unwrap_or_else(PoisonError::into_inner));
         Ok(())

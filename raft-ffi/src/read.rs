@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_engine::{Consistency, QueryRequest, ReadRequest};
 
-use crate::call::{argument, array, clear, entry, give_up_after, refuse_in_callback, store, timeout};
+use crate::call::{argument, array, clear, entry, refuse_in_callback, store, timeout};
 use crate::error::{Failure, RAFT_ERR_MEMORY, raft_error};
 use crate::live::{self, LiveGroup, raft_group};
 use crate::propose::{not_applied, raft_result};
@@ -84,19 +84,18 @@ pub struct raft_read {
 /// its own, whose `result` is the answer, and whose `revision` is that of the last command in the state.
 ///
 /// - `reads`, `count`: the queries. A count of 0 does nothing.
-/// - `give_up_after_ms`: as in raft_group_propose_submit.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_query_submit(
     group: *mut raft_group,
     reads: *const raft_read,
     count: usize,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
         let group = live::group(group)?;
         group.refuse_without_completions()?;
-        let give_up_after = give_up_after(give_up_after_ms)?;
+        let timeout = timeout(timeout_ms)?;
         // SAFETY: the reads are as the header asks.
         let reads = unsafe { array(reads, count, "reads") }?;
         let queries = reads.iter().map(|read| {
@@ -105,7 +104,7 @@ pub unsafe extern "C" fn raft_group_query_submit(
             let request = unsafe { question(&group, read.data, read.length) }?;
             Ok(QueryRequest { tag: read.tag, consistency, request })
         });
-        Ok(group.group.query_submit(queries.collect::<Result<Vec<_>, Failure>>()?, give_up_after)?)
+        Ok(group.group.query_submit(queries.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
     unsafe { entry(error, || body().map_err(not_applied)) }
@@ -143,26 +142,25 @@ pub unsafe extern "C" fn raft_group_read(
 /// the last command that is applied.
 ///
 /// - `reads`, `count`: the reads. A count of 0 does nothing.
-/// - `give_up_after_ms`: as in raft_group_propose_submit.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_read_submit(
     group: *mut raft_group,
     reads: *const raft_read,
     count: usize,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
         let group = live::group(group)?;
         group.refuse_without_completions()?;
-        let give_up_after = give_up_after(give_up_after_ms)?;
+        let timeout = timeout(timeout_ms)?;
         // SAFETY: the reads are as the header asks.
         let reads = unsafe { array(reads, count, "reads") }?;
         let requests = reads.iter().map(|read| match read.length {
             0 => Ok(ReadRequest { tag: read.tag, consistency: how_fresh_in(read)? }),
             _ => Err(argument("a read has no `data`: use raft_group_query_submit to ask the state machine")),
         });
-        Ok(group.group.read_submit(requests.collect::<Result<Vec<_>, Failure>>()?, give_up_after)?)
+        Ok(group.group.read_submit(requests.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
     unsafe { entry(error, || body().map_err(not_applied)) }

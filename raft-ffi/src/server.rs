@@ -1,9 +1,8 @@
 //! Section "Server" of the header.
 
 use std::os::fd::AsRawFd;
-use std::sync::Arc;
 
-use raft_engine::{CloseError, Dispatch, DispatchError, OpenError, ReloadError, Server, Share};
+use raft_engine::{ApplyBudget, CloseError, Dispatch, DispatchError, OpenError, ReloadError, Server};
 
 use crate::call::{argument, clear, duration, entry, refuse_in_callback, silence_panics, store, timeout};
 use crate::config::{self, raft_config};
@@ -40,8 +39,7 @@ pub unsafe extern "C" fn raft_server_open(
         let opening = Opening::begin();
         let is_threaded = config.dispatch == Dispatch::Threaded;
         let server = Server::open(config)?;
-        let queue = Arc::default();
-        let handle = live::add_server(LiveServer::new(server, is_threaded, queue), opening);
+        let handle = live::add_server(LiveServer::new(server, is_threaded), opening);
         // SAFETY: `clear` found that it may be written.
         unsafe { out.write(handle) };
         Ok(())
@@ -77,7 +75,7 @@ pub unsafe extern "C" fn raft_server_dispatch(
         refuse_in_callback("raft_server_dispatch")?;
         let commands = if max_commands == 0 { usize::MAX } else { max_commands };
         let time = duration("max_ms", max_ms)?;
-        let dispatched = server.server.dispatch(Share { commands, time }, timeout)?;
+        let dispatched = server.server.dispatch(ApplyBudget::new(commands, time), timeout)?;
         // SAFETY: as above.
         unsafe { store(count, dispatched) };
         Ok(())

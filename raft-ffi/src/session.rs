@@ -4,7 +4,7 @@ use std::ptr;
 
 use raft_engine::SessionId;
 
-use crate::call::{accessor, argument, array, clear, entry, give_up_after, refuse_in_callback, store, timeout};
+use crate::call::{accessor, argument, array, clear, entry, refuse_in_callback, store, timeout};
 use crate::error::{Failure, raft_error};
 use crate::live::{self, raft_group, raft_session};
 use crate::propose::{self, not_applied, raft_proposal, raft_result};
@@ -69,8 +69,6 @@ pub unsafe extern "C" fn raft_session_propose(
 /// them or none. Each accepted command has a completion of its own, at the group.
 ///
 /// - `proposals`, `count`: the commands. Their `session`, `sequence` and `lowest_outstanding` are 0.
-/// - `give_up_after_ms`: a command without an answer after so many milliseconds ends as unknown; or as not applied,
-///   if it was refused until then. -1 is no limit.
 ///
 /// Errors: RAFT_ERR_TOO_LARGE.
 #[unsafe(no_mangle)]
@@ -78,13 +76,13 @@ pub unsafe extern "C" fn raft_session_propose_submit(
     session: *mut raft_session,
     proposals: *const raft_proposal,
     count: usize,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
         let live = live::session(session)?;
         live.group.refuse_without_completions()?;
-        let give_up_after = give_up_after(give_up_after_ms)?;
+        let timeout = timeout(timeout_ms)?;
         // SAFETY: the proposals are as the header asks.
         let given = unsafe { array(proposals, count, "proposals") }?;
         if given.iter().any(|proposal| proposal.session != 0) {
@@ -92,7 +90,7 @@ pub unsafe extern "C" fn raft_session_propose_submit(
         }
         // SAFETY: as above.
         let proposals = unsafe { propose::borrow(given) }?;
-        Ok(live.session.propose_submit(proposals, give_up_after)?)
+        Ok(live.session.propose_submit(proposals, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
     unsafe { entry(error, || body().map_err(not_applied)) }
@@ -156,11 +154,11 @@ pub unsafe extern "C" fn raft_group_open_session(
 pub unsafe extern "C" fn raft_group_open_session_submit(
     group: *mut raft_group,
     tag: u64,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
-    unsafe { submit(group, error, |group| Ok(group.open_session_submit(tag, give_up_after(give_up_after_ms)?)?)) }
+    unsafe { submit(group, error, |group| Ok(group.open_session_submit(tag, timeout(timeout_ms)?)?)) }
 }
 
 /// Waiting. As raft_group_propose, for one command of a session. The call repeats the command if a leader was lost.
@@ -230,14 +228,12 @@ pub unsafe extern "C" fn raft_group_renew_session_submit(
     group: *mut raft_group,
     tag: u64,
     session: u64,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
     unsafe {
-        submit(group, error, |group| {
-            Ok(group.renew_session_submit(tag, SessionId(session), give_up_after(give_up_after_ms)?)?)
-        })
+        submit(group, error, |group| Ok(group.renew_session_submit(tag, SessionId(session), timeout(timeout_ms)?)?))
     }
 }
 
@@ -263,13 +259,11 @@ pub unsafe extern "C" fn raft_group_close_session_submit(
     group: *mut raft_group,
     tag: u64,
     session: u64,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
     unsafe {
-        submit(group, error, |group| {
-            Ok(group.close_session_submit(tag, SessionId(session), give_up_after(give_up_after_ms)?)?)
-        })
+        submit(group, error, |group| Ok(group.close_session_submit(tag, SessionId(session), timeout(timeout_ms)?)?))
     }
 }

@@ -37,10 +37,11 @@ pub unsafe extern "C" fn raft_group_snapshot(
 pub unsafe extern "C" fn raft_group_snapshot_submit(
     group: *mut raft_group,
     tag: u64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     // SAFETY: `error` is as the header asks.
-    unsafe { submit(group, error, |group| Ok(group.snapshot_submit(tag)?)) }
+    unsafe { submit(group, error, |group| Ok(group.snapshot_submit(tag, timeout(timeout_ms)?)?)) }
 }
 
 /// Adds a file to a snapshot, or a folder with all files below it.

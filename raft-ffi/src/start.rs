@@ -3,7 +3,7 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use raft_engine::{GroupId, MemberArgument, ServerId, StartError, StartHow, StateMachine};
+use raft_engine::{GroupId, MemberArgument, ServerId, StartError, StartHow};
 
 use crate::call::{Versioned, argument, array, clear, entry, refuse_in_callback, sized, store, text, timeout};
 use crate::error::{Failure, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_OUTCOME_NONE, raft_error};
@@ -110,9 +110,7 @@ pub unsafe extern "C" fn raft_server_start_group(
         let started = start.and_then(|start| unsafe {
             clear(out, "out")?;
             check(machine.functions())?;
-            let (has_completed, has_query) =
-                (machine.functions().completed.is_some(), machine.functions().query.is_some());
-            let group = run(server, &start, Box::new(machine), has_completed, has_query)?;
+            let group = run(server, &start, Some(machine))?;
             out.write(group);
             Ok(())
         });
@@ -145,16 +143,14 @@ pub unsafe extern "C" fn raft_group_wait_leader(
     }
 }
 
-/// Starts a group.
+/// Starts a group; without a state machine, in poll mode.
 ///
 /// # Safety
 /// The members in `start` are as the header asks.
 pub(crate) unsafe fn run(
     server: *mut raft_server,
     start: &raft_start,
-    machine: Box<dyn StateMachine>,
-    has_completed: bool,
-    has_query: bool,
+    machine: Option<HostMachine>,
 ) -> Result<*mut raft_group, Failure> {
     let live = live::server(server)?;
     refuse_in_callback("raft_server_start_group")?;
@@ -163,7 +159,13 @@ pub(crate) unsafe fn run(
     }
     // SAFETY: the caller vouches for the members.
     let how = unsafe { how(start) }?;
-    let group = live.server.start_group(GroupId(start.group), machine, how)?;
+    let functions = machine.as_ref().map(HostMachine::functions);
+    let has_completed = functions.is_none_or(|functions| functions.completed.is_some());
+    let has_query = functions.is_none_or(|functions| functions.query.is_some());
+    let group = match machine {
+        Some(machine) => live.server.start_group(GroupId(start.group), Box::new(machine), how)?,
+        None => live.server.start_polled_group(GroupId(start.group), start.applied, how)?,
+    };
     live::add_group(server, LiveGroup::new(group, live, has_completed, has_query))
 }
 

@@ -4,28 +4,21 @@
 //! Everything that the host can see belongs to the piece of work. So the host may keep it for as long as it likes, also
 //! after the server is closed.
 
-use std::collections::BTreeSet;
 use std::ffi::c_char;
 use std::io::Read;
 use std::ptr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use raft_engine::{HostDigest, Proposal};
+use raft_engine::{DispatchError, Proposal, Task};
 
-use crate::call::{
-    Versioned, argument, array, clear, entry, give_up_after, given_failure, refuse_in_callback, sized, store, timeout,
-};
+use crate::call::{Versioned, argument, array, clear, entry, given_failure, refuse_in_callback, sized, store, timeout};
 use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_END, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_MODE, raft_error};
 use crate::handle;
-use crate::live::{self, raft_group, raft_server, raft_session, refuse_forked};
+use crate::live::{self, raft_group, raft_server, raft_session};
+use crate::piece::Piece;
 use crate::propose::not_applied;
-use crate::pulled::PulledMachine;
 use crate::start::{self, raft_start};
 use crate::state_machine::MOST_READ_BYTES;
-use crate::work_queue::{
-    Answer, RAFT_WORK_APPLY, RAFT_WORK_DIGEST, Taken, Work, WorkQueue, raft_snapshot_writer, raft_work,
-    raft_work_result,
-};
+use crate::work_types::{raft_snapshot_writer, raft_work, raft_work_result};
 
 /// The answer to a piece of work. Zero it, then set `size`.
 #[repr(C)]
@@ -82,11 +75,8 @@ pub unsafe extern "C" fn raft_server_start_pulled_group(
             let message = "a pulled group needs the setting `dispatch` = threaded";
             return Err(Failure::new(RAFT_ERR_MODE, message));
         }
-        let machine = PulledMachine::new(start.group, live.queue.clone(), start.applied);
-        let end = machine.end.clone();
         // SAFETY: as above.
-        let group = unsafe { start::run(server, &start, Box::new(machine), true, true) }?;
-        end.approach();
+        let group = unsafe { start::run(server, &start, None) }?;
         // SAFETY: `clear` found that it may be written.
         unsafe { out.write(group) };
         Ok(())
@@ -119,17 +109,19 @@ pub unsafe extern "C" fn raft_server_next(
         }
         // SAFETY: not NULL, and as the header asks.
         unsafe { out.write(ptr::null()) };
-        let queue = live::server(server)?.queue.clone();
-        let timeout = timeout(timeout_ms)?;
+        let (live, timeout) = (live::server(server)?, timeout(timeout_ms)?);
         refuse_in_callback("raft_server_next")?;
-        match queue.take(timeout) {
-            Taken::Work(work) => {
+        loop {
+            let polled = live.server.poll(timeout).map_err(|error| match error {
+                DispatchError::Closed => Failure::new(RAFT_ERR_END, "the server is closed, and all work was taken"),
+                other => other.into(),
+            })?;
+            let Some(polled) = polled else { return Ok(()) };
+            if let Some(piece) = Piece::new(polled) {
                 // SAFETY: as above.
-                unsafe { out.write(work.hand_over(queue)) };
-                Ok(())
+                unsafe { out.write(piece.give_out()) };
+                return Ok(());
             }
-            Taken::Nothing => Ok(()),
-            Taken::End => Err(Failure::new(RAFT_ERR_END, "the server is closed, and all work was taken")),
         }
     };
     // SAFETY: `error` is as the header asks.
@@ -150,18 +142,20 @@ pub unsafe extern "C" fn raft_work_done(
 ) -> i32 {
     let body = || {
         // SAFETY: the work is as the header asks.
-        let piece = unsafe { Work::of(work) }?;
+        let piece = unsafe { Piece::of(work) }?;
         let answer = match answer.is_null() {
-            true if piece.needs_answer() => {
+            true if piece.task.is_some() => {
                 return Err(argument("this work needs an answer; if it failed, say so in the `failure` of the answer"));
             }
-            true => Answer::default(),
+            true => None,
             // SAFETY: as above.
-            false => unsafe { Answer::copy(&sized(answer)?, piece.shown.item_count, piece.shown.kind) }?,
+            false => Some(unsafe { piece.check(&sized(answer)?) }?),
         };
         // SAFETY: as above.
-        let Shown { piece, queue, .. } = unsafe { Work::take_back(work) }.ok_or_else(not_work)?;
-        queue.answer(&piece.place, answer);
+        let piece = unsafe { Piece::take_back(work) }?;
+        if let Some(answer) = answer {
+            piece.complete(answer);
+        }
         Ok(())
     };
     // SAFETY: `error` is as the header asks.
@@ -186,16 +180,13 @@ pub unsafe extern "C" fn raft_work_read(
         // SAFETY: the pointers are as the header asks.
         let piece = unsafe {
             store(read, 0);
-            Work::of(work)
+            Piece::of(work)
         }?;
         if read.is_null() || buffer.is_null() && capacity > 0 {
             return Err(argument("`read` or `buffer` is NULL"));
         }
-        let Some(reader) = &piece.snapshot else { return Err(argument("this work has no snapshot to read")) };
-        let mut reader = reader.lock();
-        let Some(reader) = reader.0.as_mut() else {
-            return Err(Failure::new(RAFT_ERR_CLOSED, "the server was closed while the snapshot was read"));
-        };
+        let task = piece.task.as_ref().filter(|_| piece.has_snapshot());
+        let task = task.ok_or_else(|| argument("this work has no snapshot to read"))?;
         if capacity == 0 {
             return Ok(());
         }
@@ -205,8 +196,9 @@ pub unsafe extern "C" fn raft_work_read(
             ptr::write_bytes(buffer, 0, capacity);
             std::slice::from_raw_parts_mut(buffer, capacity)
         };
-        // SAFETY: the machine takes the pointer back, under this lock, before it becomes invalid.
-        let count = unsafe { reader.as_mut() }.read(buffer);
+        let count = task.with(|task| if let Task::Restore(reader) = task { reader.read(buffer) } else { Ok(0) });
+        let count =
+            count.ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server was closed while the snapshot was read"))?;
         let count = count.map_err(|failure| Failure::new(RAFT_ERR_IO, failure.to_string()))?;
         // SAFETY: not NULL, and as the header asks.
         unsafe { store(read, count) };
@@ -268,7 +260,6 @@ pub unsafe extern "C" fn raft_snapshot_writer_end(
 /// - `first_tag`: the tag of the first command. The others have the numbers after it.
 /// - `data`: the commands, one after the other.
 /// - `ends`, `count`: for each command, the offset in `data` at which it ends.
-/// - `give_up_after_ms`: as in raft_group_propose_submit, or in raft_session_propose_submit.
 ///
 /// Errors: RAFT_ERR_TOO_LARGE.
 #[unsafe(no_mangle)]
@@ -279,7 +270,7 @@ pub unsafe extern "C" fn raft_group_propose_packed(
     data: *const u8,
     ends: *const u64,
     count: usize,
-    give_up_after_ms: i64,
+    timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
@@ -299,11 +290,11 @@ pub unsafe extern "C" fn raft_group_propose_packed(
             data: &data[begin as usize..*end as usize],
             session: None,
         });
-        let give_up_after = give_up_after(give_up_after_ms)?;
+        let timeout = timeout(timeout_ms)?;
         if session.is_null() {
-            return Ok(live.group.propose_submit(proposals, give_up_after)?);
+            return Ok(live.group.propose_submit(proposals, timeout)?);
         }
-        Ok(live::session(session)?.session.propose_submit(proposals, give_up_after)?)
+        Ok(live::session(session)?.session.propose_submit(proposals, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
     unsafe { entry(error, || body().map_err(not_applied)) }
@@ -311,100 +302,4 @@ pub unsafe extern "C" fn raft_group_propose_packed(
 
 fn not_a_writer() -> Failure {
     Failure::new(RAFT_ERR_HANDLE, "this is not a raft_snapshot_writer, or it was ended")
-}
-
-fn not_work() -> Failure {
-    Failure::new(RAFT_ERR_HANDLE, "this is not a raft_work, or it was given back")
-}
-
-// ---- What the host sees ----
-
-/// What the host points to: the struct of the header, and behind it the piece and where its answer goes.
-#[repr(C)]
-struct Shown {
-    work: raft_work,
-    piece: Work,
-    queue: Arc<WorkQueue>,
-}
-
-/// The addresses of the pieces that hosts have. So a piece that was given back is recognised.
-static HANDED_OVER: Mutex<BTreeSet<usize>> = Mutex::new(BTreeSet::new());
-
-fn handed_over() -> MutexGuard<'static, BTreeSet<usize>> {
-    HANDED_OVER.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl Work {
-    /// Gives the piece to the host.
-    fn hand_over(mut self: Box<Self>, queue: Arc<WorkQueue>) -> *const raft_work {
-        if !self.items.is_empty() {
-            (self.shown.items, self.shown.item_count) = (self.items.as_ptr(), self.items.len());
-        }
-        if !self.data.is_empty() {
-            (self.shown.data, self.shown.length) = (self.data.as_ptr(), self.data.len());
-        }
-        if let Some((notice, message)) = &mut self.notice {
-            notice.message = message.as_ptr();
-            self.shown.notice = &raw const **notice;
-        }
-        if let Some(pipe) = self.pipe.take() {
-            self.shown.writer = handle::own(raft_snapshot_writer { pipe });
-        }
-        let work = Box::into_raw(Box::new(Shown { work: self.shown, piece: *self, queue }));
-        handed_over().insert(work.addr());
-        work.cast_const().cast()
-    }
-
-    /// The piece behind a pointer of the host.
-    ///
-    /// # Safety
-    /// The piece is not given back while it is used.
-    unsafe fn of<'a>(work: *const raft_work) -> Result<&'a Self, Failure> {
-        refuse_forked()?;
-        match handed_over().contains(&work.addr()) {
-            // SAFETY: `hand_over` made it, and `take_back` did not release it.
-            true => Ok(unsafe { &(*work.cast::<Shown>()).piece }),
-            false => Err(not_work()),
-        }
-    }
-
-    /// Takes a piece back from the host. `None` if the host does not have it, or gave it back already.
-    ///
-    /// # Safety
-    /// The host does not use the pointer again.
-    unsafe fn take_back(work: *const raft_work) -> Option<Shown> {
-        let is_out = handed_over().remove(&work.addr());
-        // SAFETY: `hand_over` made it, and only one caller finds it in the set.
-        is_out.then(|| *unsafe { Box::from_raw(work.cast_mut().cast::<Shown>()) })
-    }
-}
-
-impl Answer {
-    /// Copies an answer to work with so many items.
-    ///
-    /// # Safety
-    /// The pointers in `given` are as the header asks.
-    unsafe fn copy(given: &raft_work_answer, items: usize, kind: u32) -> Result<Self, Failure> {
-        // SAFETY: the caller vouches for it.
-        let (results, data, failure) = unsafe {
-            let results = match given.results.is_null() {
-                true => &[],
-                false => array(given.results, given.result_count, "results")?,
-            };
-            (results, array(given.data, given.length, "data")?, given_failure(given.failure))
-        };
-        if kind == RAFT_WORK_APPLY && (given.result_count > items || given.result_count < items && failure.is_none()) {
-            return Err(argument(format!("there are {items} commands and {} results", given.result_count)));
-        }
-        let is_inside = |result: &raft_work_result| {
-            result.offset.checked_add(result.length).is_some_and(|end| end <= data.len() as u64)
-        };
-        if let Some(position) = results.iter().position(|result| !is_inside(result)) {
-            return Err(argument(format!("result {position} is not inside `data`")));
-        }
-        if kind == RAFT_WORK_DIGEST && data.len() > HostDigest::BYTES {
-            return Err(argument(format!("a digest has at most {} bytes", HostDigest::BYTES)));
-        }
-        Ok(Self { results: results.to_vec(), applied: given.result_count, data: data.to_vec(), failure })
-    }
 }

@@ -62,7 +62,8 @@ pub(crate) struct Target {
     /// Where to ask without encryption, if the cluster has no secret
     #[arg(long, global = true, value_name = "WHERE", value_parser = ["loopback", "anywhere"])]
     pub(crate) plaintext: Option<String>,
-    /// How long to wait for each server. Without it: 2, but only a moment for a member that its peers do not hear either
+    /// How long a request may take. Without it: 60 for a change, 10 for a comparison, and else 2, but only a moment for a
+    /// member that its peers do not hear either
     #[arg(long, global = true, value_name = "SECONDS", value_parser = seconds)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -172,15 +173,11 @@ pub(crate) enum Change {
         /// What the program keeps about each member, often its address for clients. `raftctl members` shows the others
         #[arg(long, value_name = "TEXT")]
         context: Option<String>,
-        #[command(flatten)]
-        limit: Limit,
     },
     /// Remove a member. Its id is never used again
     Remove {
         /// The member
         id: u64,
-        #[command(flatten)]
-        limit: Limit,
     },
     /// Tell the group the new address of a member
     Move {
@@ -189,38 +186,21 @@ pub(crate) enum Change {
         /// Where the other members connect to it from now on
         #[arg(value_name = "HOST:PORT")]
         member_address: String,
-        #[command(flatten)]
-        limit: Limit,
     },
     /// Cancel the membership change that is in progress
-    Cancel {
-        #[command(flatten)]
-        limit: Limit,
-    },
+    Cancel,
     /// Make another member the leader
     Transfer {
         /// The next leader; without it, the best one
         #[arg(value_name = "ID")]
         to: Option<u64>,
-        #[command(flatten)]
-        limit: Limit,
     },
     /// Set the group's wall time to that of the voters' clocks. Check these first: it may go back, or make data expire
-    ResetTime {
-        #[command(flatten)]
-        limit: Limit,
-    },
+    ResetTime,
     /// Take a snapshot on the server at --address
-    Snapshot {
-        #[command(flatten)]
-        limit: Limit,
-    },
+    Snapshot,
     /// Find out whether replicas differ. The group stops on those that differ from the majority
-    Compare {
-        /// How long to wait for the digest of a replica
-        #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "10")]
-        give_up_after: Duration,
-    },
+    Compare,
 }
 
 #[derive(Args)]
@@ -295,13 +275,6 @@ pub(crate) struct Channel {
     /// The key of that certificate (PEM)
     #[arg(long, env = "RAFT_CLIENT_TLS_KEY", value_name = "FILE", hide_env_values = true)]
     pub(crate) client_tls_key: Option<String>,
-}
-
-#[derive(Args)]
-pub(crate) struct Limit {
-    /// How long it may take
-    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "60")]
-    pub(crate) give_up_after: Duration,
 }
 
 #[derive(Args)]

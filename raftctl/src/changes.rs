@@ -6,25 +6,28 @@ use raft_engine::operator::{Operator, OperatorError};
 use raft_engine::{DigestVerdict, GroupId, Member, MemberChange, MemberRole, NotApplied, ServerId};
 use serde_json::{Value, json};
 
-use crate::arguments::{Change, Limit, Target};
+use crate::arguments::{Change, Target};
 use crate::output::{Exit, Failure, Output, list};
 use crate::status::answered;
 use crate::survey::{Scope, credentials, timeout};
 
+/// Without `--timeout`: how long a change may take, and how long the leader waits for the digests of the replicas.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
 pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<Exit, Failure> {
     let group = GroupId(target.group);
-    // The group ends a request in time, and its answer still has to arrive.
-    let wait = |give_up_after: Duration| give_up_after + timeout(target);
-    let change_members = |changes, Limit { give_up_after }, text: String| {
-        let changed = connect_to_leader(target)?.change_members(group, changes, give_up_after, wait(give_up_after));
+    let limit = target.timeout.unwrap_or(CHANGE_TIMEOUT);
+    let change_members = |changes, text: String| {
+        let changed = connect_to_leader(target)?.change_members(group, changes, limit);
         output.finish(&json!({ "index": changed.map_err(explained)? }), &text)
     };
     let finish = |(json, text): (Value, String)| output.finish(&json, &text);
     match change {
-        Change::Add { id, member_address: address, replace, learner, context, limit } => {
+        Change::Add { id, member_address: address, replace, learner, context } => {
             let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
             let (priority, context) = (Member::DEFAULT_PRIORITY, context.unwrap_or_default().into_bytes());
-            let (id, members) = (ServerId(id), answered(target, Scope::Members)?.configuration);
+            let (id, members) = (ServerId(id), answered(target, Scope::Reachable)?.configuration);
             let present = members.and_then(|members| members.member(id).map(|member| member.role));
             let mut changes = match (present, role) {
                 (Some(MemberRole::Learner), MemberRole::Voter) => {
@@ -34,51 +37,48 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             };
             changes.extend(replace.map(|old| MemberChange::Remove { id: ServerId(old) }));
             let instead = replace.map(|old| format!(", in place of server {old}")).unwrap_or_default();
-            change_members(changes, limit, format!("server {id} is a member now{instead}"))
+            change_members(changes, format!("server {id} is a member now{instead}"))
         }
-        Change::Remove { id, limit } => {
+        Change::Remove { id } => {
             let text = format!("server {id} is no member any more: stop it, unless it has other groups");
-            change_members(vec![MemberChange::Remove { id: ServerId(id) }], limit, text)
+            change_members(vec![MemberChange::Remove { id: ServerId(id) }], text)
         }
-        Change::Move { id, member_address: address, limit } => {
+        Change::Move { id, member_address: address } => {
             let text = format!("server {id} has the address {address} now");
-            change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], limit, text)
+            change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], text)
         }
-        Change::ResetTime { limit } => change_members(
+        Change::ResetTime => change_members(
             vec![MemberChange::ResetWallTime],
-            limit,
             "the wall time is set to the voters' clocks, with their next heartbeat".into(),
         ),
-        Change::Cancel { limit } => finish(cancel(target, limit.give_up_after)?),
-        Change::Transfer { to, limit } => finish(transfer(target, to, limit.give_up_after)?),
-        Change::Snapshot { limit } => {
+        Change::Cancel => finish(cancel(target, limit)?),
+        Change::Transfer { to } => finish(transfer(target, to, limit)?),
+        Change::Snapshot => {
             let mut operator = connect_to_named(target)?;
-            let (revision, id) = (operator.snapshot(group, limit.give_up_after).map_err(explained)?, operator.server());
+            let (revision, id) = (operator.snapshot(group, limit).map_err(explained)?, operator.server());
             let text = format!("the snapshot of server {id} covers every command up to revision {revision}");
             output.finish(&json!({ "server": id.0, "revision": revision }), &text)
         }
-        Change::Compare { give_up_after } => compare(target, give_up_after, output),
+        Change::Compare => compare(target, target.timeout.unwrap_or(CHECK_TIMEOUT), output),
     }
 }
 
 /// Returns the result as JSON and as text.
-pub(crate) fn cancel(target: &Target, give_up_after: Duration) -> Result<(Value, String), Failure> {
-    let index = connect_to_leader(target)?.cancel_change(GroupId(target.group), give_up_after).map_err(explained)?;
+pub(crate) fn cancel(target: &Target, limit: Duration) -> Result<(Value, String), Failure> {
+    let index = connect_to_leader(target)?.cancel_change(GroupId(target.group), limit).map_err(explained)?;
     Ok((json!({ "index": index }), "the change is cancelled".into()))
 }
 
 /// Returns the result as JSON and as text.
-pub(crate) fn transfer(target: &Target, to: Option<u64>, give_up_after: Duration) -> Result<(Value, String), Failure> {
-    let (group, wait) = (GroupId(target.group), give_up_after + timeout(target));
-    let leader = connect_to_leader(target)?.transfer_leadership(group, to.map(ServerId), give_up_after, wait);
+pub(crate) fn transfer(target: &Target, to: Option<u64>, limit: Duration) -> Result<(Value, String), Failure> {
+    let group = GroupId(target.group);
+    let leader = connect_to_leader(target)?.transfer_leadership(group, to.map(ServerId), limit);
     let leader = leader.map_err(explained)?;
     Ok((json!({ "leader": leader.0 }), format!("server {leader} leads now")))
 }
 
-fn compare(target: &Target, give_up_after: Duration, output: Output) -> Result<Exit, Failure> {
-    let wait = give_up_after + timeout(target);
-    let check =
-        connect_to_leader(target)?.check_digests(GroupId(target.group), give_up_after, wait).map_err(explained)?;
+fn compare(target: &Target, limit: Duration, output: Output) -> Result<Exit, Failure> {
+    let check = connect_to_leader(target)?.check_digests(GroupId(target.group), limit).map_err(explained)?;
     let different = check.replicas.iter().map(|(id, _)| *id).filter(|id| check.differs_from_majority(*id));
     let different = list(different.map(|id| format!("server {id}")));
     let (verdict, meaning) = match check.verdict() {
@@ -101,7 +101,7 @@ fn compare(target: &Target, give_up_after: Duration, output: Output) -> Result<E
 
 /// Connects to the leader, or to the server that is most likely to find it.
 fn connect_to_leader(target: &Target) -> Result<Operator, Failure> {
-    let survey = answered(target, Scope::Members)?;
+    let survey = answered(target, Scope::Reachable)?;
     let best = survey.best_informed().map(|(asked, _)| asked).or(survey.answers().map(|(asked, _)| asked).next());
     connect(target, &best.expect("a server answered").address)
 }

@@ -34,6 +34,8 @@ pub(crate) enum Scope {
     Named,
     /// The state of all members.
     Members,
+    /// As `Members`, but `--timeout` is not spent on a member that its peers do not hear either: it is for what follows.
+    Reachable,
     /// Their state, all their events and their metrics.
     Everything,
 }
@@ -134,7 +136,7 @@ impl Survey {
         let (cluster, credentials) = credentials(target)?;
         let inquiry = Inquiry { credentials, group: GroupId(target.group), scope, timeout: timeout(target) };
         let began = Instant::now();
-        let results = inquiry.ask_all(&target.address, target.timeout.is_some())?;
+        let results = inquiry.ask_all(&target.address, target.timeout.is_some() && scope != Scope::Reachable)?;
         let message = format!("it did not answer within {} ms", began.elapsed().as_millis());
         let silent = Absence { cause: ConnectFailure::Silent, message };
         let results = results.into_iter().map(|(address, result)| (address, result.unwrap_or(Err(silent.clone()))));

@@ -318,7 +318,7 @@ static napi_value new_session(napi_env env, napi_callback_info info) {
     return made;
 }
 
-/* propose(group, session, tag, data, ends, giveUpAfterMs) */
+/* propose(group, session, tag, data, ends, timeoutMs) */
 static napi_value propose(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     void *session = NULL;
@@ -331,7 +331,7 @@ static napi_value propose(napi_env env, napi_callback_info info) {
     return NULL;
 }
 
-/* read(group, tag, consistency, revision, request, giveUpAfterMs) */
+/* read(group, tag, consistency, revision, request, timeoutMs) */
 static napi_value read_state(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     raft_read read = {.tag = (uint64_t)INTEGER(1), .consistency = (uint32_t)INTEGER(2), .revision = (uint64_t)INTEGER(3)};
@@ -347,23 +347,23 @@ static napi_value read_state(napi_env env, napi_callback_info info) {
     return NULL;
 }
 
-/* operate(group, tag, what, to, giveUpAfterMs) */
+/* operate(group, tag, what, to, timeoutMs) */
 static napi_value operate(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     raft_group *group = HANDLE(raft_group, 0);
     uint64_t tag = (uint64_t)INTEGER(1);
-    int64_t give_up_after_ms = INTEGER(4);
+    int64_t timeout_ms = INTEGER(4);
     switch (INTEGER(2)) {
-    case 0: TRY(raft_group_snapshot_submit(group, tag, &error)); break;
-    case 1: TRY(raft_group_cancel_change_submit(group, tag, &error)); break;
-    case 2: TRY(raft_group_transfer_leadership_submit(group, tag, (uint64_t)INTEGER(3), give_up_after_ms, &error)); break;
-    case 3: TRY(raft_group_cancel_transfer_submit(group, tag, &error)); break;
-    default: TRY(raft_group_check_digests_submit(group, tag, give_up_after_ms, &error)); break;
+    case 0: TRY(raft_group_snapshot_submit(group, tag, -1, &error)); break;
+    case 1: TRY(raft_group_cancel_change_submit(group, tag, -1, &error)); break;
+    case 2: TRY(raft_group_transfer_leadership_submit(group, tag, (uint64_t)INTEGER(3), timeout_ms, &error)); break;
+    case 3: TRY(raft_group_cancel_transfer_submit(group, tag, -1, &error)); break;
+    default: TRY(raft_group_check_digests_submit(group, tag, timeout_ms, &error)); break;
     }
     return NULL;
 }
 
-/* change(group, tag, changes, giveUpAfterMs); a change is [kind, id, role, priority, address, context] */
+/* change(group, tag, changes, timeoutMs); a change is [kind, id, role, priority, address, context] */
 static napi_value change(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     uint32_t count = 0;

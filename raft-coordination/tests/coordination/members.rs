@@ -82,7 +82,7 @@ fn a_watch_continues_at_a_member_that_restored_a_snapshot() {
     cluster.open(1);
     let check = until(|| {
         let leader = cluster.group(2).wait_leader(BOUND).unwrap().0 as usize;
-        cluster.group(leader).check_digests(BOUND, BOUND).ok()
+        cluster.group(leader).check_digests(BOUND).ok()
     });
     assert_eq!(check.verdict(), DigestVerdict::Agreed);
 }
@@ -101,7 +101,7 @@ fn no_call_waits_for_a_removed_member() {
     let cluster = Cluster::start(3, &[]);
     put(&cluster.own(3), "k", b"");
     let remove = || vec![raft_engine::MemberChange::Remove { id: raft_engine::ServerId(3) }];
-    until(|| (1..=3).find_map(|id| cluster.group(id).change_members(remove(), BOUND, BOUND).ok()));
+    until(|| (1..=3).find_map(|id| cluster.group(id).change_members(remove(), BOUND).ok()));
     until(|| cluster.group(3).status()?.removed);
     assert!(matches!(cluster.own(3).acquire("boss", b"", LONG, BOUND), Err(Error::Refused(_))));
 }

@@ -8,23 +8,23 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_proto::apply::{Completion, Outcome};
+use raft_proto::apply::{Completion, Outcome, Unknown};
 use raft_proto::endpoint::{Consistency, GroupStatus, Request};
 use raft_proto::types::{
     CommandsBuilder, DigestCheck, GroupId, Index, MemberChange, NewEntry, Revision, ServerId, Term, Time,
 };
 
-use crate::error::{CallError, Refused};
+use crate::error::{CallError, Refused, result_of};
 use crate::monitoring::history::PastEvent;
 use crate::monitoring::metrics::GroupMetrics;
 use crate::monitoring::peers::PeerStatus;
 use crate::os::sync::lock;
-use crate::requests::proposal::OpenEntry;
-use crate::requests::proposal::Proposal;
-use crate::requests::responder::Responder;
+use crate::requests::budget::Budget;
+use crate::requests::proposal::{OpenEntry, Proposal};
+use crate::requests::responder::{Responder, Waiter};
 use crate::requests::table::{OpenRequest, RequestKind};
 use crate::runtime::cell::GroupCell;
-use crate::runtime::input::Input;
+use crate::runtime::input::{Input, Way};
 use crate::runtime::shared::Shared;
 
 /// The result of a proposal that was applied.
@@ -36,6 +36,12 @@ pub struct Applied {
     pub term: Term,
     /// What the state machine answered.
     pub result: Bytes,
+}
+
+impl Applied {
+    pub(crate) fn of(Completion { revision, term, result, .. }: Completion) -> Self {
+        Self { revision, term, result }
+    }
 }
 
 /// The answer to a query.
@@ -73,15 +79,18 @@ pub struct ReadRequest {
 ///
 /// Every request has two methods, which do the same and differ in how they end:
 ///
-/// - *Waiting*, as [`Group::propose`]: blocks until the request ends, and for at most `timeout`. After that the outcome
-///   is [unknown](crate::Unknown::TimedOut), and the request continues. In a callback it fails with [`Refused::InCallback`].
+/// - *Waiting*, as [`Group::propose`]: blocks until the request ends. In a callback it fails with [`Refused::InCallback`].
 ///   With [`Dispatch::Host`](crate::Dispatch::Host), another thread must call
 ///   [`Server::dispatch`](super::server::Server::dispatch) meanwhile.
 /// - *Submitting*, as [`Group::propose_submit`]: returns at once, also in a callback. The request then has exactly one
 ///   [`Completion`] with the `tag` that you gave, also if the server is closed. If the method returns an error, nothing
 ///   was accepted, and no completion comes.
 ///
-/// A proposal, a read or a request about a session is tried again until its `timeout` or `give_up_after` is over: while
+/// `timeout` means the same for both: the request ends after this time at the latest. If it may still take effect then, its
+/// outcome is [unknown](Unknown::TimedOut). [`Duration::MAX`] is no limit, and with zero it ends after its first attempt has
+/// begun. Completions wait while the state machine works, and so does a submitted request that the state machine has.
+///
+/// A proposal, a read or a request about a session is tried again until its `timeout` is over: while
 /// the group is being formed, has no leader, transfers leadership or is overloaded. If it was never begun until then, it
 /// ends with the last refusal, and nothing was done. After an attempt with an unknown end, only reads and commands of
 /// sessions are tried again, since another command could be applied twice.
@@ -138,11 +147,15 @@ impl Group {
     /// As [`Group::propose`], with one attempt. It suits a client that can turn to another server. Waits.
     ///
     /// # Errors
-    /// Also [`CallError::NotApplied`], at once, if this server cannot take the command now.
+    /// Also [`CallError::NotApplied`], at once, if this server cannot take the command now, or an earlier one waits to be
+    /// tried again.
     pub fn propose_once(&self, data: impl AsRef<[u8]>, timeout: Duration) -> Result<Applied, CallError> {
         let proposal = std::iter::once(Proposal { tag: 0, data: data.as_ref(), session: None });
-        let completion = self.wait(timeout, |it| self.submit_proposals(proposal, Some(Responder::Waiter(it)), None))?;
-        Ok(Applied { revision: completion.revision, term: completion.term, result: completion.result })
+        self.refuse_in_callback()?;
+        let waiter = Arc::new(Waiter::default());
+        self.submit_proposals(proposal, Some(Responder::Waiter(waiter.clone())), Way::Once, None)?;
+        let completion = result_of(waiter.wait(timeout).ok_or(CallError::Unknown(Unknown::TimedOut))?)?;
+        Ok(Applied::of(completion))
     }
 
     /// Submits many proposals, in this order. All of them are accepted or none, and each has a completion of its own.
@@ -154,43 +167,42 @@ impl Group {
     /// Everything that waits for the engine becomes one entry of the log, up to 96 KiB. So a system call, a lock or a
     /// write to the disk serves many proposals, whether one call submitted them or many.
     ///
-    /// With `give_up_after` = 0, there is one attempt, and no deadline. It is refused while an earlier command waits to be
-    /// tried again.
-    ///
     /// # Errors
     /// [`Refused::TooLarge`] and [`Refused::SessionKey`] name the proposal that is wrong.
-    pub fn propose_submit<'a, P>(&self, proposals: P, give_up_after: Duration) -> Result<(), Refused>
+    pub fn propose_submit<'a, P>(&self, proposals: P, timeout: Duration) -> Result<(), Refused>
     where
         P: IntoIterator<Item = Proposal<'a>, IntoIter: Clone>,
     {
-        self.submit_proposals(proposals.into_iter(), None, self.deadline_of(give_up_after))
-    }
-
-    /// The deadline of a request that is submitted now; `None` if it has one attempt.
-    pub(crate) fn deadline_of(&self, give_up_after: Duration) -> Option<Time> {
-        (!give_up_after.is_zero()).then(|| self.deadline(give_up_after))
+        self.submit_proposals(proposals.into_iter(), None, Way::Until(self.deadline(timeout)), None)
     }
 
     pub(crate) fn propose_and_wait(&self, proposal: Proposal<'_>, timeout: Duration) -> Result<Applied, CallError> {
         let deadline = self.deadline(timeout);
-        let submit =
-            |waiter| self.submit_proposals(std::iter::once(proposal), Some(Responder::Waiter(waiter)), Some(deadline));
+        let submit = |waiter| {
+            self.submit_proposals(
+                std::iter::once(proposal),
+                Some(Responder::Waiter(waiter)),
+                Way::Until(deadline),
+                None,
+            )
+        };
         let completion = self.wait_by(deadline, submit)?;
-        Ok(Applied { revision: completion.revision, term: completion.term, result: completion.result })
+        Ok(Applied::of(completion))
     }
 
     /// Copies proposals into the queue, behind the last commands of this group that wait there. The answers go to the
-    /// host's completion stream, or to `responder`.
+    /// host's completion stream, or to `responder`. The commands hold a part of `budget` until then.
     pub(crate) fn submit_proposals<'a>(
         &self,
         proposals: impl Iterator<Item = Proposal<'a>> + Clone,
         responder: Option<Responder>,
-        deadline: Option<Time>,
+        way: Way,
+        budget: Option<&Arc<Budget>>,
     ) -> Result<(), Refused> {
         let limit_bytes = self.shared.max_entry_bytes;
         let (mut cost_bytes, mut packed_bytes, mut count) = (Proposal::CALL_BYTES, 0, 0);
         for (position, proposal) in proposals.clone().enumerate() {
-            if let Some(key) = &proposal.session {
+            if let (Some(key), Way::Once | Way::Until(_)) = (&proposal.session, way) {
                 key.check().map_err(|error| Refused::SessionKey { position, error })?;
             }
             let bytes = proposal.data.len();
@@ -208,37 +220,31 @@ impl Group {
         if cost_bytes > limit_bytes {
             return Err(Refused::TooLarge { position: count - 1, bytes: cost_bytes, limit_bytes });
         }
-        let (group, more) = (self.id(), (count, packed_bytes));
-        let is_persistent = matches!(responder, Some(Responder::Session(..)));
-        let input = |entries| Some(Input::Propose { group, entries, deadline, is_persistent });
+        let charge = budget.map(|budget| budget.charge(cost_bytes).ok_or(Refused::Full { limit_bytes })).transpose()?;
+        let add = |entries: &mut Vec<OpenEntry>| {
+            OpenEntry::add(entries, (count, packed_bytes), proposals, responder.as_ref());
+            entries.last_mut().expect("there is a command").responders.charges.extend(charge);
+        };
+        let (group, mut entries) = (self.id(), Vec::new());
         if packed_bytes > CommandsBuilder::MOST_BYTES {
             // A long copy must not keep the queue locked.
-            let mut entries = Vec::new();
-            OpenEntry::add(&mut entries, more, proposals, responder.as_ref());
-            return self.shared.submit_to(group, cost_bytes, |_| input(entries));
+            add(&mut entries);
+            return self.shared.submit_to(group, cost_bytes, |_| Some(Input::Propose { group, entries, way }));
         }
         self.shared.submit_to(group, cost_bytes, |last| match last {
-            Some(Input::Propose { entries, deadline: of_last, is_persistent: was_persistent, .. })
-                if is_close(*of_last, deadline) && *was_persistent == is_persistent =>
-            {
-                OpenEntry::add(entries, more, proposals, responder.as_ref());
+            Some(Input::Propose { entries, way: of_last, .. }) if can_join(*of_last, way) => {
+                add(entries);
                 None
             }
             _ => {
-                let mut entries = Vec::new();
-                OpenEntry::add(&mut entries, more, proposals, responder.as_ref());
-                input(entries)
+                add(&mut entries);
+                Some(Input::Propose { group, entries, way })
             }
         })
     }
 
     /// Submits an entry that opens, renews or closes a session. Commands that come later do not join earlier ones.
-    pub(crate) fn submit_session(
-        &self,
-        entry: NewEntry,
-        responder: Responder,
-        deadline: Option<Time>,
-    ) -> Result<(), Refused> {
+    pub(crate) fn submit_session(&self, entry: NewEntry, responder: Responder, deadline: Time) -> Result<(), Refused> {
         let (group, bytes) = (self.id(), entry.cost_bytes());
         self.shared.submit_to(group, bytes, |_| Some(Input::Session { group, entry, responder, deadline }))
     }
@@ -248,8 +254,8 @@ impl Group {
     /// # Errors
     /// [`NotApplied::Failed`](crate::NotApplied::Failed) has the message of the state machine.
     pub fn query(&self, request: Bytes, consistency: Consistency, timeout: Duration) -> Result<Answered, CallError> {
-        let completion =
-            self.wait_for_read(timeout, || RequestKind::Query(Box::new(request.clone())), request.len(), consistency)?;
+        let kind = || RequestKind::Query(Box::new(request.clone()));
+        let completion = self.wait_for(kind, Request::Read { consistency }, request.len(), timeout)?;
         Ok(Answered { revision: completion.revision, result: completion.result })
     }
 
@@ -261,12 +267,12 @@ impl Group {
     pub fn query_submit(
         &self,
         queries: impl IntoIterator<Item = QueryRequest>,
-        give_up_after: Duration,
+        timeout: Duration,
     ) -> Result<(), Refused> {
         let open = |QueryRequest { tag, consistency, request }| {
             (tag, consistency, request.len(), RequestKind::Query(Box::new(request)))
         };
-        self.submit_reads(queries.into_iter().map(open), give_up_after)
+        self.submit_reads(queries.into_iter().map(open), timeout)
     }
 
     /// Returns when this server's state is as fresh as `consistency` demands, with the revision of the last command applied.
@@ -275,7 +281,7 @@ impl Group {
     /// # Errors
     /// The state did not become fresh enough; the read may be repeated.
     pub fn read(&self, consistency: Consistency, timeout: Duration) -> Result<Revision, CallError> {
-        Ok(self.wait_for_read(timeout, || RequestKind::Read, 0, consistency)?.revision)
+        Ok(self.wait_for(|| RequestKind::Read, Request::Read { consistency }, 0, timeout)?.revision)
     }
 
     /// As [`Group::read`], but submits many reads. All of them are accepted or none, and each has a completion of its
@@ -283,13 +289,9 @@ impl Group {
     ///
     /// # Errors
     /// The reads were not accepted.
-    pub fn read_submit(
-        &self,
-        reads: impl IntoIterator<Item = ReadRequest>,
-        give_up_after: Duration,
-    ) -> Result<(), Refused> {
+    pub fn read_submit(&self, reads: impl IntoIterator<Item = ReadRequest>, timeout: Duration) -> Result<(), Refused> {
         let open = |ReadRequest { tag, consistency }| (tag, consistency, 0, RequestKind::Read);
-        self.submit_reads(reads.into_iter().map(open), give_up_after)
+        self.submit_reads(reads.into_iter().map(open), timeout)
     }
 
     /// Takes a snapshot now, and returns the revision of the last command that it covers. The engine also takes snapshots by
@@ -306,8 +308,8 @@ impl Group {
     ///
     /// # Errors
     /// The request was not accepted.
-    pub fn snapshot_submit(&self, tag: u64) -> Result<(), Refused> {
-        self.operate_submit(tag, Request::Snapshot)
+    pub fn snapshot_submit(&self, tag: u64, timeout: Duration) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::Snapshot, timeout)
     }
 
     /// Changes the members of the group, and returns the index of the entry that completed the change. To be called at
@@ -317,22 +319,17 @@ impl Group {
     /// connects to it, sends it the log, and promotes it when it has caught up. Then the voters change by joint
     /// consensus (§6).
     ///
-    /// The change is given up after `give_up_after` if a new voter cannot be reached or has not caught up by then. The
-    /// servers that it added are then removed again, but new addresses, priorities, contexts and settings may stay.
-    /// Once the voters have begun to change, it always completes.
+    /// The change is aborted if a new voter cannot be reached or has not caught up shortly before the `timeout`: a quarter
+    /// of it before, and at most a second. The servers that it added are then removed again, but new addresses, priorities,
+    /// contexts and settings may stay. Once the voters have begun to change, it always completes.
     ///
     /// # Errors
     /// [`NotApplied::Invalid`](crate::NotApplied::Invalid) says what is impossible, and
     /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp) what the change waited for.
     /// [`NotApplied::Busy`](crate::NotApplied::Busy): another change or a leadership transfer is in progress. If the
     /// outcome is unknown, the next leader continues the change, and [`Group::status`] shows the result.
-    pub fn change_members(
-        &self,
-        changes: Vec<MemberChange>,
-        give_up_after: Duration,
-        timeout: Duration,
-    ) -> Result<Index, CallError> {
-        Ok(self.operate(Request::ChangeMembers { changes, give_up_after }, timeout)?.index)
+    pub fn change_members(&self, changes: Vec<MemberChange>, timeout: Duration) -> Result<Index, CallError> {
+        Ok(self.operate(Request::ChangeMembers { changes }, timeout)?.index)
     }
 
     /// As [`Group::change_members`], but submits.
@@ -343,9 +340,9 @@ impl Group {
         &self,
         tag: u64,
         changes: Vec<MemberChange>,
-        give_up_after: Duration,
+        timeout: Duration,
     ) -> Result<(), Refused> {
-        self.operate_submit(tag, Request::ChangeMembers { changes, give_up_after })
+        self.operate_submit(tag, Request::ChangeMembers { changes }, timeout)
     }
 
     /// Cancels the membership change in progress, and removes the servers that it added. To be called at the leader.
@@ -361,41 +358,31 @@ impl Group {
     ///
     /// # Errors
     /// The request was not accepted.
-    pub fn cancel_change_submit(&self, tag: u64) -> Result<(), Refused> {
-        self.operate_submit(tag, Request::CancelChange)
+    pub fn cancel_change_submit(&self, tag: u64, timeout: Duration) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::CancelChange, timeout)
     }
 
     /// Transfers leadership to `to`, or to the best voter, and returns when that server leads (dissertation §3.10). To
     /// be called at the leader. Meanwhile proposals are refused as not applied. Waits.
     ///
-    /// The transfer is given up after `give_up_after`, when the target has not answered for an election timeout, or when it
-    /// does not take over within three of them. This server then continues to lead.
+    /// The transfer is aborted shortly before the `timeout`, as a change is; when the target has not answered for an election
+    /// timeout; or when it does not take over within three of them. This server then continues to lead.
     ///
     /// # Errors
     /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp): the target did not take over.
     /// [`NotApplied::Cancelled`](crate::NotApplied::Cancelled): see [`Group::cancel_transfer`].
     /// [`NotApplied::Invalid`](crate::NotApplied::Invalid): the target cannot lead. The outcome is unknown if no leader
     /// is known now.
-    pub fn transfer_leadership(
-        &self,
-        to: Option<ServerId>,
-        give_up_after: Duration,
-        timeout: Duration,
-    ) -> Result<(), CallError> {
-        self.operate(Request::TransferLeadership { to, give_up_after }, timeout).map(drop)
+    pub fn transfer_leadership(&self, to: Option<ServerId>, timeout: Duration) -> Result<(), CallError> {
+        self.operate(Request::TransferLeadership { to }, timeout).map(drop)
     }
 
     /// As [`Group::transfer_leadership`], but submits.
     ///
     /// # Errors
     /// The request was not accepted.
-    pub fn transfer_leadership_submit(
-        &self,
-        tag: u64,
-        to: Option<ServerId>,
-        give_up_after: Duration,
-    ) -> Result<(), Refused> {
-        self.operate_submit(tag, Request::TransferLeadership { to, give_up_after })
+    pub fn transfer_leadership_submit(&self, tag: u64, to: Option<ServerId>, timeout: Duration) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::TransferLeadership { to }, timeout)
     }
 
     /// Cancels the leadership transfer in progress, so that this leader accepts proposals again. If the target was
@@ -411,16 +398,16 @@ impl Group {
     ///
     /// # Errors
     /// The request was not accepted.
-    pub fn cancel_transfer_submit(&self, tag: u64) -> Result<(), Refused> {
-        self.operate_submit(tag, Request::CancelTransfer)
+    pub fn cancel_transfer_submit(&self, tag: u64, timeout: Duration) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::CancelTransfer, timeout)
     }
 
     /// Compares the states of all replicas, to find one that differs because of a defect in the state machine or in the
     /// memory. To be called at the leader. Waits.
     ///
     /// The leader appends an entry. Each replica computes its digest when it has applied everything up to that entry
-    /// ([`StateMachine::digest`](crate::StateMachine::digest)), and the leader waits for the answers, for at most
-    /// `give_up_after`. If they differ, all members are notified. If a majority of the voters agrees, the group stops
+    /// ([`StateMachine::digest`](crate::StateMachine::digest)), and the leader waits for the answers until shortly
+    /// before the `timeout`. If they differ, all members are notified. If a majority of the voters agrees, the group stops
     /// on every server whose state differs, and stops there again after a restart.
     ///
     /// You may repeat the call after any outcome.
@@ -428,8 +415,8 @@ impl Group {
     /// # Errors
     /// [`NotApplied::Busy`](crate::NotApplied::Busy): another comparison is in progress.
     /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp): this server did not apply the entry in time.
-    pub fn check_digests(&self, give_up_after: Duration, timeout: Duration) -> Result<Arc<DigestCheck>, CallError> {
-        match self.operate(Request::CheckDigests { give_up_after }, timeout)?.outcome {
+    pub fn check_digests(&self, timeout: Duration) -> Result<Arc<DigestCheck>, CallError> {
+        match self.operate(Request::CheckDigests, timeout)?.outcome {
             Outcome::DigestsChecked(check) => Ok(check),
             other => unreachable!("a comparison of replicas ended as {other:?}"),
         }
@@ -439,8 +426,8 @@ impl Group {
     ///
     /// # Errors
     /// The request was not accepted.
-    pub fn check_digests_submit(&self, tag: u64, give_up_after: Duration) -> Result<(), Refused> {
-        self.operate_submit(tag, Request::CheckDigests { give_up_after })
+    pub fn check_digests_submit(&self, tag: u64, timeout: Duration) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::CheckDigests, timeout)
     }
 
     /// The group's status, also after the server is closed; `None` while the group is being started. Never blocks.
@@ -455,7 +442,7 @@ impl Group {
     fn submit_reads(
         &self,
         reads: impl Iterator<Item = (u64, Consistency, usize, RequestKind)>,
-        give_up_after: Duration,
+        timeout: Duration,
     ) -> Result<(), Refused> {
         let reads: Vec<_> = reads.collect();
         if reads.is_empty() {
@@ -463,18 +450,12 @@ impl Group {
         }
         let cost_bytes = reads.iter().map(|(_, _, query_bytes, _)| REQUEST_BYTES + query_bytes).sum();
         let charge = self.shared.charge(cost_bytes)?;
-        let deadline = self.deadline_of(give_up_after);
         let open = |(tag, consistency, _, kind)| {
-            let open = OpenRequest {
-                group: self.id(),
-                responder: Responder::Stream(tag),
-                kind,
-                _charge: charge.clone(),
-                deadline: deadline.unwrap_or(Time::NEVER),
-            };
-            (open, Request::Read { consistency, deadline })
+            let open =
+                OpenRequest { group: self.id(), responder: Responder::Stream(tag), kind, _charge: charge.clone() };
+            (open, Request::Read { consistency })
         };
-        self.shared.submit(Input::Requests(reads.into_iter().map(open).collect()), cost_bytes)
+        self.shared.submit(Input::Requests(reads.into_iter().map(open).collect(), self.deadline(timeout)), cost_bytes)
     }
 
     /// Which peers this server hears, and which seem dead. Empty until [`Group::watch_peers`] was called and the loop has
@@ -503,31 +484,26 @@ impl Group {
         events
     }
 
-    fn wait_for_read(
+    /// Submits a request that is no proposal, and waits for its end. `query_bytes` is the length of its query.
+    fn wait_for(
         &self,
-        timeout: Duration,
         kind: impl Fn() -> RequestKind,
+        request: Request,
         query_bytes: usize,
-        consistency: Consistency,
+        timeout: Duration,
     ) -> Result<Completion, CallError> {
         let deadline = self.deadline(timeout);
-        let request = Request::Read { consistency, deadline: Some(deadline) };
-        let submit = |waiter| {
-            self.submit_request(Responder::Waiter(waiter), kind(), request.clone(), REQUEST_BYTES + query_bytes)
-        };
-        self.wait_by(deadline, submit)
+        self.wait_by(deadline, |waiter| {
+            self.submit_request(Responder::Waiter(waiter), kind(), request.clone(), query_bytes, deadline)
+        })
     }
 
     fn operate(&self, request: Request, timeout: Duration) -> Result<Completion, CallError> {
-        self.wait(timeout, |waiter| self.submit_operation(Responder::Waiter(waiter), request))
+        self.wait_for(|| RequestKind::Operation, request, 0, timeout)
     }
 
-    fn operate_submit(&self, tag: u64, request: Request) -> Result<(), Refused> {
-        self.submit_operation(Responder::Stream(tag), request)
-    }
-
-    fn submit_operation(&self, responder: Responder, request: Request) -> Result<(), Refused> {
-        self.submit_request(responder, RequestKind::Operation, request, REQUEST_BYTES)
+    fn operate_submit(&self, tag: u64, request: Request, timeout: Duration) -> Result<(), Refused> {
+        self.submit_request(Responder::Stream(tag), RequestKind::Operation, request, 0, self.deadline(timeout))
     }
 
     fn submit_request(
@@ -535,20 +511,21 @@ impl Group {
         responder: Responder,
         kind: RequestKind,
         request: Request,
-        cost_bytes: usize,
+        query_bytes: usize,
+        deadline: Time,
     ) -> Result<(), Refused> {
-        let charge = self.shared.charge(cost_bytes)?;
-        let deadline = if let Request::Read { deadline, .. } = request { deadline } else { None };
-        let deadline = deadline.unwrap_or(Time::NEVER);
-        let open = OpenRequest { group: self.id(), responder, kind, _charge: charge, deadline };
-        self.shared.submit(Input::Request { open, request }, cost_bytes)
+        let cost_bytes = REQUEST_BYTES + query_bytes;
+        let open = OpenRequest { group: self.id(), responder, kind, _charge: self.shared.charge(cost_bytes)? };
+        self.shared.submit(Input::Request { open, request, deadline }, cost_bytes)
     }
 }
 
-/// Whether a proposal with the second deadline may get the first one.
-fn is_close(first: Option<Time>, second: Option<Time>) -> bool {
+/// Whether commands that go the second way may join an entry that goes the first, and so get its deadline.
+fn can_join(first: Way, second: Way) -> bool {
+    let is_close = |first: Time, second: Time| first <= second && second.since(first) <= CLOSE_DEADLINES;
     match (first, second) {
-        (Some(first), Some(second)) => first <= second && second.since(first) <= CLOSE_DEADLINES,
+        (Way::Until(first), Way::Until(second)) => is_close(first, second),
+        (Way::InSession(one, first), Way::InSession(other, second)) => one == other && is_close(first, second),
         _ => first == second,
     }
 }

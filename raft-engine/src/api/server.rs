@@ -11,7 +11,7 @@ use std::time::Duration;
 use mio::Poll;
 use mio::net::TcpListener;
 use raft_proto::endpoint::{Endpoint, Event, StartHow};
-use raft_proto::types::GroupId;
+use raft_proto::types::{GroupId, Revision};
 
 use super::group::Group;
 use crate::callback::{call, caught, is_in_callback};
@@ -35,12 +35,14 @@ use crate::requests::responder::Waiter;
 use crate::runtime::dispatch::{Dispatcher, Queue, dispatch};
 use crate::runtime::event_loop::{self, EventLoop, FIRST_CONNECTION, LISTENER, WAKER};
 use crate::runtime::input::{Input, Start};
+use crate::runtime::machine::{Host, Tools};
 use crate::runtime::ownership::Ownership;
+use crate::runtime::poll::{Polled, Poller};
 use crate::runtime::shared::{LoopWaker, Shared};
-use crate::runtime::signal::{Signal, WorkSignal};
-use crate::runtime::snapshots::{SnapshotWriter, Sources};
+use crate::runtime::signal::Signal;
+use crate::runtime::snapshots::{SendReport, SnapshotWriter, Sources};
 use crate::runtime::submission::Inbox;
-use crate::runtime::work::Share;
+use crate::runtime::work::ApplyBudget;
 use crate::runtime::work_queue::WorkQueue;
 
 /// An open server: a data directory, a listen address, and the groups on it. Any thread may use it. A clone is cheap
@@ -64,6 +66,7 @@ struct Handle {
 struct Open {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
+    poller: Arc<Poller>,
     /// `None` if connections are not encrypted.
     watch: Option<Watch>,
     life: Mutex<Life>,
@@ -109,7 +112,14 @@ impl Server {
             Watch::new(config.sources.clone(), config.owner(), loaded, report)
         });
         let closed = Condvar::new();
-        let open = Arc::new(Open { shared: shared.clone(), queue: queue.clone(), watch, life, closed });
+        let open = Arc::new(Open {
+            shared: shared.clone(),
+            queue: queue.clone(),
+            poller: event_loop.poller.clone(),
+            watch,
+            life,
+            closed,
+        });
         // From here on, dropping the handle stops the threads.
         let server = Self { handle: Arc::new(Handle { open }) };
         let watching = server.handle.open.watch.as_ref().map(Watch::start).transpose();
@@ -149,32 +159,42 @@ impl Server {
         machine: Box<dyn StateMachine>,
         how: StartHow,
     ) -> Result<Group, StartError> {
+        let applied = call(|| machine.applied());
+        let applied = applied.map_err(|panic| StartError::Stopped { group, reason: format!("applied {panic}") })?;
+        self.start(group, Host::Called(machine), applied, how)
+    }
+
+    /// As [`Server::start_group`], for a group in poll mode: the engine calls nothing, and the program takes the tasks of the
+    /// state machine with [`Server::poll`]. `applied` is as [`StateMachine::applied`].
+    ///
+    /// # Errors
+    /// Nothing was started.
+    pub fn start_polled_group(&self, group: GroupId, applied: Revision, how: StartHow) -> Result<Group, StartError> {
+        self.start(group, Host::Polls(Vec::new()), applied, how)
+    }
+
+    fn start(&self, group: GroupId, host: Host, applied: Revision, how: StartHow) -> Result<Group, StartError> {
         let shared = self.shared();
         shared.check_process()?;
         if is_in_callback() {
             return Err(Refused::InCallback.into());
         }
-        let stopped = |reason| StartError::Stopped { group, reason };
-        let asked = call(|| (machine.applied(), machine.takes_work()));
-        let (applied, takes_work) = asked.map_err(|panic| stopped(format!("applied {panic}")))?;
-        if takes_work {
-            shared.has_work_takers.store(true, Ordering::Relaxed);
-        }
         let answer = Arc::new(Waiter::default());
-        let start = Box::new(Start { group, machine, applied, takes_work, how, answer: answer.clone() });
+        let start = Box::new(Start { group, host, applied, how, answer: answer.clone() });
         shared.submit(Input::Start(start), START_BYTES)?;
         answer.wait(Duration::MAX).expect("a wait without an end")?;
-        let cell = shared.cell(group).ok_or_else(|| stopped("it was closed at once".into()))?;
+        let cell =
+            shared.cell(group).ok_or_else(|| StartError::Stopped { group, reason: "it was closed at once".into() })?;
         Ok(Group::new(shared.clone(), cell))
     }
 
     /// With [`Dispatch::Host`], calls the state machines on this thread. Waits up to `timeout` for work, and does as much
-    /// as `share` allows. Returns how many commands and other pieces of work it did. Several threads may call it: they
+    /// as `budget` allows. Returns how many commands and other pieces of work it did. Several threads may call it: they
     /// take turns.
     ///
     /// # Errors
     /// The server is closed, or dispatches by itself; or the call was made in a callback.
-    pub fn dispatch(&self, share: Share, timeout: Duration) -> Result<usize, DispatchError> {
+    pub fn dispatch(&self, budget: ApplyBudget, timeout: Duration) -> Result<usize, DispatchError> {
         let shared = self.shared();
         if shared.check_process().is_err() {
             return Err(DispatchError::Forked);
@@ -185,18 +205,31 @@ impl Server {
         if is_in_callback() {
             return Err(DispatchError::InCallback);
         }
-        dispatch(shared, &self.handle.open.queue, share, Some(timeout)).map_err(|_| DispatchError::Closed)
+        dispatch(shared, &self.handle.open.queue, budget, Some(timeout)).map_err(|_| DispatchError::Closed)
     }
 
-    /// A file descriptor for the host's event loop. It is readable while there is work for [`Server::dispatch`], and
-    /// after the server is closed. Only wait on it: do not read or write it.
+    /// Takes the next task, completions or notice of the groups in poll mode. Waits up to `timeout` for one, and returns `None`
+    /// after that. Several threads may call it. Waiting calls to these groups end only while some thread polls.
+    ///
+    /// After the server is closed, it returns what is left: the completions of all requests, and the end of each group.
+    ///
+    /// # Errors
+    /// The server is closed, and nothing is left; or the call was made in a callback.
+    pub fn poll(&self, timeout: Duration) -> Result<Option<Polled>, DispatchError> {
+        let shared = self.shared();
+        if shared.check_process().is_err() {
+            return Err(DispatchError::Forked);
+        }
+        if is_in_callback() {
+            return Err(DispatchError::InCallback);
+        }
+        self.handle.open.poller.next(shared, shared.clock.now() + timeout).map_err(|_| DispatchError::Closed)
+    }
+
+    /// A file descriptor for the host's event loop. It is readable while there is work for [`Server::dispatch`] or
+    /// [`Server::poll`], and after the server is closed. Only wait on it: do not read or write it.
     pub fn descriptor(&self) -> BorrowedFd<'_> {
         self.shared().signal.descriptor()
-    }
-
-    /// For a host that takes its work out ([`StateMachine::takes_work`]), and waits for it on [`Server::descriptor`].
-    pub fn work_signal(&self) -> WorkSignal {
-        WorkSignal(self.shared().signal.clone())
     }
 
     /// The server's status at the end of the loop's last iteration. Never blocks.
@@ -243,32 +276,19 @@ impl Server {
     /// killed.
     ///
     /// It makes [`Server::dispatch`] return, waits for the callback in progress, ends the threads, and completes the
-    /// open requests, on this thread . A second call waits for the first.
+    /// open requests, on this thread. It waits up to a second for a task that the program has polled. A second call waits
+    /// for the first.
     ///
     /// # Errors
     /// The call was made in a callback, or in a forked child. Nothing was done.
     pub fn close(&self) -> Result<(), CloseError> {
-        self.begin_close()?;
-        self.handle.open.close();
-        Ok(())
-    }
-
-    /// Begins to close the server, and returns at once. The server refuses requests from now on. [`Server::close`] does the
-    /// rest.
-    ///
-    /// This is for a host that takes its work out ([`StateMachine::takes_work`]) and does not answer everything that it has.
-    /// If its state machine fails after this call, the requests end as closed, and the group does not stop.
-    ///
-    /// # Errors
-    /// As [`Server::close`].
-    pub fn begin_close(&self) -> Result<(), CloseError> {
         if self.shared().check_process().is_err() {
             return Err(CloseError::Forked);
         }
         if is_in_callback() {
             return Err(CloseError::InCallback);
         }
-        self.handle.open.begin_close();
+        self.handle.open.close();
         Ok(())
     }
 }
@@ -299,8 +319,9 @@ impl Open {
         self.begin_close();
         let shared = &self.shared;
         // The loop queues its last work before it ends; the other threads end with the loop or with the queue. Only the
-        // snapshot thread runs until the dispatcher is dropped.
-        let (dispatcher, mut left) = self.queue.take_last();
+        // snapshot thread runs until the dispatchers are dropped.
+        let (mut dispatcher, mut left) = self.queue.take_last();
+        self.poller.begin_close(shared);
         let mut joined_later = Vec::new();
         for thread in threads {
             if thread.thread().name() == Some("raft-snapshot") {
@@ -313,6 +334,8 @@ impl Open {
         if let Err(defect) = caught(|| dispatcher.close(left, shared)) {
             debug_assert!(false, "closing {defect}");
         }
+        drop(dispatcher);
+        self.poller.close(shared);
         joined_later.into_iter().for_each(|thread| drop(thread.join()));
         shared.end();
         drop(directory_lock);
@@ -374,15 +397,18 @@ fn assemble(
 
     let mut threads = Vec::new();
     let for_snapshots = inbox.clone();
-    let report = Arc::new(move |group, report| for_snapshots.report(Input::Event(Event::Report { group, report })));
+    let report: SendReport =
+        Arc::new(move |group, report| for_snapshots.report(Input::Event(Event::Report { group, report })));
     let snapshots = match config.dispatch {
-        Dispatch::Host => SnapshotWriter::Here(Sources::new(report)),
+        Dispatch::Host => [(); 2].map(|()| SnapshotWriter::Here(Sources::new(report.clone()))),
         Dispatch::Threaded => {
-            let (writer, thread) = SnapshotWriter::start_thread(report).map_err(system("starting raft-snapshot"))?;
+            let (sender, thread) = SnapshotWriter::start_thread(report).map_err(system("starting raft-snapshot"))?;
             threads.push(thread);
-            writer
+            [sender.clone(), sender].map(SnapshotWriter::Thread)
         }
     };
+    let [called, polled] =
+        snapshots.map(|snapshots| Dispatcher::new(Tools { directory: directory.clone(), snapshots }));
     let signal = Arc::new(Signal::new().map_err(system("making a descriptor"))?);
     let status = ServerStatus {
         engine: endpoint.server_status(),
@@ -392,11 +418,11 @@ fn assemble(
         is_closed: false,
         queued_bytes: 0,
     };
-    let dispatcher = Box::new(Dispatcher::new(directory.clone(), snapshots, config.settings.max_entry_bytes));
     let announcer = (config.dispatch == Dispatch::Host).then(|| signal.clone());
-    let queue = Arc::new(WorkQueue::new(dispatcher, announcer));
+    let queue = Arc::new(WorkQueue::new(Box::new(called), announcer));
+    let poller = Arc::new(Poller::new(polled, signal.clone()));
     let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));
-    Ok((EventLoop::new(endpoint, clock, poll, shared, queue, sockets, disk), threads))
+    Ok((EventLoop::new(endpoint, clock, poll, shared, (queue, poller), sockets, disk), threads))
 }
 
 fn listen(config: &Config, is_encrypted: bool) -> Result<Unshared<TcpListener>, OpenError> {
@@ -487,9 +513,7 @@ mod tests {
             )
             .unwrap();
         // This one waits for a command that will never come.
-        group
-            .read_submit([ReadRequest { tag: 1_000, consistency: Consistency::AtLeast(1_000_000) }], Duration::ZERO)
-            .unwrap();
+        group.read_submit([ReadRequest { tag: 1_000, consistency: Consistency::AtLeast(1_000_000) }], BOUND).unwrap();
         // When the defect strikes, some are open in the endpoint, some are on their way, and some are still queued.
         let batch = |first: u64| (first..first + 10).map(|tag| Proposal { tag, data: b"x", session: None });
         let mut expected = 0;
@@ -497,7 +521,7 @@ mod tests {
             if first == 500 {
                 server.shared().inbox.report(Input::Defect("on purpose".into()));
             }
-            expected += group.propose_submit(batch(first), Duration::ZERO).map_or(0, |()| 10);
+            expected += group.propose_submit(batch(first), BOUND).map_or(0, |()| 10);
         }
         let waited = group.propose("y", BOUND).unwrap_err();
         assert_ne!(waited, CallError::Unknown(Unknown::TimedOut));
@@ -506,9 +530,9 @@ mod tests {
         tags.sort_unstable();
         assert_eq!(tags, (0..expected).chain([1_000]).collect::<Vec<_>>());
         assert!(server.status().engine.stopped.unwrap().contains("on purpose"));
-        assert_eq!(group.propose_submit(batch(0), Duration::ZERO), Err(Refused::Stopped));
+        assert_eq!(group.propose_submit(batch(0), BOUND), Err(Refused::Stopped));
         server.close().unwrap();
-        assert_eq!(group.propose_submit(batch(0), Duration::ZERO), Err(Refused::Closed));
+        assert_eq!(group.propose_submit(batch(0), BOUND), Err(Refused::Closed));
     }
 
     #[test]

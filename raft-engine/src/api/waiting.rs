@@ -1,6 +1,6 @@
 //! Waiting calls: a thread submits a request, and waits for its end.
 //!
-//! The endpoint tries the request again, and ends it at its deadline (`endpoint/requests/retries.rs`). Only what the state machine has, or
+//! The endpoint tries the request again, and ends it at its deadline (`endpoint/requests/table.rs`). Only what the state machine has, or
 //! what the queue into the loop has no room for, is left to the thread itself.
 
 use std::sync::Arc;
@@ -16,10 +16,6 @@ use crate::callback::is_in_callback;
 use crate::error::{CallError, Refused, result_of};
 use crate::requests::responder::Waiter;
 use crate::runtime::cell::Leadership;
-use crate::runtime::input::Input;
-
-/// After its deadline, a thread waits so long for the loop to say how the request ended. Mostly that takes microseconds.
-const LAST_WORD: Duration = Duration::from_millis(500);
 
 /// While the queue is full, a thread looks this often whether there is room.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -99,24 +95,6 @@ impl Group {
         self.refuse_in_callback()?;
         let waiter = Arc::new(Waiter::default());
         self.submit_by(deadline, || submit(waiter.clone()))?;
-        if let Some(completion) = waiter.wait(self.left(deadline)) {
-            return result_of(completion);
-        }
-        // The loop knows whether the request was applied, unless the state machine has it.
-        self.shared().inbox.report(Input::TimedOut(waiter.clone()));
-        let completion = waiter.wait(LAST_WORD);
-        result_of(completion.unwrap_or_else(|| Completion::unknown(Unknown::TimedOut)))
-    }
-
-    /// Submits a request that has one attempt, and waits for its end.
-    pub(crate) fn wait(
-        &self,
-        timeout: Duration,
-        submit: impl FnOnce(Arc<Waiter>) -> Result<(), Refused>,
-    ) -> Result<Completion, CallError> {
-        self.refuse_in_callback()?;
-        let waiter = Arc::new(Waiter::default());
-        submit(waiter.clone())?;
-        result_of(waiter.wait(timeout).ok_or(CallError::Unknown(Unknown::TimedOut))?)
+        result_of(waiter.wait_for_endpoint(self.left(deadline)).ok_or(CallError::Unknown(Unknown::TimedOut))?)
     }
 }

@@ -3,10 +3,9 @@
 use std::fmt;
 
 use bytes::Bytes;
-use raft_proto::apply::{Applier, Completion, Outcome, Results};
-use raft_proto::endpoint::NotApplied;
+use raft_proto::apply::{Applier, Completion, Outcome, Proposed, Results};
 use raft_proto::types::{
-    Entry, EntryKind, HostDigest, NewEntry, Position, ReadPoint, Reading, ServerId, SnapshotSection,
+    Entry, EntryKind, HostDigest, NewEntry, Position, ReadPoint, Reading, RequestId, ServerId, SnapshotSection,
 };
 use sha2::{Digest, Sha256};
 
@@ -15,7 +14,7 @@ use super::options::Factory;
 use crate::callback::call;
 use crate::machine::snapshot_files::{Packing, SnapshotFile};
 use crate::machine::state_machine::{ApplyBatch, Query, SnapshotReader, SnapshotSource, StateMachine};
-use crate::requests::proposal::Responders;
+use crate::requests::table::OpenRequests;
 
 /// The id of its server.
 const ME: ServerId = ServerId(1);
@@ -41,7 +40,7 @@ pub(super) type Piece = (SnapshotSection, Bytes);
 /// A state machine in one process, with the applier that decides for it as in a server.
 pub(super) struct Machine {
     machine: Option<Box<dyn StateMachine>>,
-    applier: Applier<()>,
+    applier: Applier,
     results: Results,
 }
 
@@ -52,7 +51,7 @@ impl Machine {
         let machine = made.map_err(|message| format!("no state machine was made: {message}"))?;
         let applied = call(|| machine.applied()).map_err(|message| format!("`applied` {message}"))?;
         let results = Results::new(Entry::LONGEST_COMMAND_BYTES);
-        let machine = Self { machine: Some(machine), applier: Applier::new(ME, 0), results };
+        let machine = Self { machine: Some(machine), applier: Applier::new(0), results };
         if applied > 0 {
             return Err(format!("a new state machine says that it has applied command {applied}: make it empty"));
         }
@@ -67,10 +66,16 @@ impl Machine {
     pub(super) fn apply(&mut self, commands: &[Logged]) -> Result<Vec<Seen>, String> {
         let Some(last) = commands.last() else { return Ok(Vec::new()) };
         // Every result is needed, and no client waits for an answer from `apply`.
-        let proposed = (0..commands.len()).map(|at| (2 * at as u32 + 1, Responders::default()));
-        let batch = self.applier.committed(commands.iter().flat_map(entries_of).collect(), proposed.collect());
+        let proposed = (0..commands.len()).map(|at| Proposed {
+            entry: 2 * at as u32 + 1,
+            request_id: RequestId(0),
+            is_of_session_object: false,
+        });
+        let batch = self.applier.committed(ME, commands.iter().flat_map(entries_of).collect(), proposed.collect());
         let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
-        match call(|| machine.apply(&mut ApplyBatch::new(&batch, &mut self.results))) {
+        batch.begin(&mut self.results);
+        let no_callers = OpenRequests::new();
+        match call(|| machine.apply(&mut ApplyBatch::new(&batch, 0..batch.len(), &mut self.results, &no_callers))) {
             Ok(Ok(())) => {
                 let mut completions = Vec::with_capacity(commands.len());
                 self.applier.applied(batch, &self.results, None).end_requests(&mut self.results, |_, ends| {
@@ -100,10 +105,10 @@ impl Machine {
     /// Replaces the state by that of a snapshot whose last command is `last`.
     pub(super) fn restore(&mut self, pieces: &[Piece], last: Option<&Logged>) -> Result<(), String> {
         let (revision, term) = last.map_or((0, 0), |last| (last.revision, last.term));
-        self.applier = Applier::new(ME, 0);
+        self.applier = Applier::new(0);
         if let Some(last) = last {
             // The last command tells the applier the revision and the times. The state machine does not get it.
-            let batch = self.applier.committed::<()>(entries_of(last).into(), Vec::new());
+            let batch = self.applier.committed(ME, entries_of(last).into(), Vec::new());
             drop(self.applier.applied(batch, &self.results, None));
         }
         let mut reader = SnapshotReader::in_memory(pieces, revision, term);
@@ -124,21 +129,12 @@ impl Machine {
             Err(_) => State::Hidden,
         };
         let mut answers = Vec::with_capacity(queries.len());
-        for query in queries {
-            let machine = self.machine.as_deref_mut().expect("only `drop` takes it");
-            let mut panicked = None;
-            let completion = self.applier.answer(ReadPoint::Index(0), |revision, log_time, wall_time| {
-                let mut reply = Vec::new();
-                match call(|| machine.query(Query { request: query, revision, log_time, wall_time }, &mut reply)) {
-                    Ok(answered) => answered.map(|()| reply.into()).map_err(NotApplied::Failed),
-                    Err(message) => Err(NotApplied::Failed(panicked.insert(message).clone())),
-                }
-            });
-            match (panicked, completion.outcome) {
-                (Some(message), _) => return Err(format!("`query` {message}")),
-                (None, Outcome::NotApplied(NotApplied::Failed(message))) => answers.push(Err(message)),
-                (None, _) => answers.push(Ok(Seen::from(&completion.result[..]))),
-            }
+        let at = self.applier.read(ReadPoint::Index(0)).expect("a failure ends the check");
+        for request in queries {
+            let query = Query { request, revision: at.revision, log_time: at.log_time, wall_time: at.wall_time };
+            let mut reply = Vec::new();
+            let answered = call(|| self.machine().query(query, &mut reply));
+            answers.push(answered.map_err(|message| format!("`query` {message}"))?.map(|()| Seen::from(&reply[..])));
         }
         Ok(Shown { state, answers })
     }

@@ -2,4 +2,4 @@
 
 pub(crate) mod snapshot_files;
 pub(crate) mod state_machine;
-pub(crate) mod work_item;
+pub(crate) mod task;

@@ -14,13 +14,14 @@ use bytes::Bytes;
 use raft_proto::apply::{Batch, Command, CommandEnd, Completion, Results, Sessions, SessionsReader};
 use raft_proto::endpoint;
 use raft_proto::endpoint::Notice;
-use raft_proto::types::{GroupId, HostDigest, LogTime, Revision, SnapshotMeta, SnapshotSection, Term, WallTime};
+use raft_proto::types::{
+    GroupId, HostDigest, LogTime, RequestId, Revision, SnapshotMeta, SnapshotSection, Term, WallTime,
+};
 
 use super::snapshot_files::{Folder, SnapshotFile};
-use super::work_item::WorkHandler;
 use crate::disk::Directory;
 use crate::os::sys::SurvivesFileLimit;
-use crate::requests::proposal::Responders;
+use crate::requests::table::{Open, OpenRequests};
 
 /// A replicated state machine. Every server of the group has a copy.
 ///
@@ -93,23 +94,6 @@ pub trait StateMachine: Send {
     fn applied(&self) -> Revision {
         0
     }
-
-    /// Whether the host takes its work out and does it on a thread of its own, instead of being called. Then the engine
-    /// offers every batch with [`StateMachine::hand_over`], and the other methods mostly wait for that thread. Called once,
-    /// as [`StateMachine::applied`].
-    fn takes_work(&self) -> bool {
-        false
-    }
-
-    /// Takes a copy of a batch to another thread. The function that it returns gets the engine's [`WorkItem`](crate::WorkItem). Call
-    /// [`WorkItem::complete`](crate::WorkItem::complete) once the commands are applied: the engine then calls [`StateMachine::apply`] with the same
-    /// batch, for the results. Until then it gives this server's hosts no other work, and does not wait.
-    ///
-    /// `None`: the engine calls [`StateMachine::apply`] at once.
-    fn hand_over(&mut self, batch: &ApplyBatch<'_>) -> Option<WorkHandler> {
-        let _ = batch;
-        None
-    }
 }
 
 /// What a client asks the state machine.
@@ -138,25 +122,35 @@ pub struct ApplyFailure {
 
 /// A batch of committed commands, and room for their results.
 pub struct ApplyBatch<'a> {
-    batch: &'a Batch<Responders>,
+    batch: &'a Batch,
     /// Which commands of it the state machine gets now.
     range: Range<usize>,
     results: &'a mut Results,
+    /// Who waits for the entries that were proposed here.
+    requests: &'a OpenRequests,
 }
 
 impl<'a> ApplyBatch<'a> {
     /// The longest reason of a rejection in bytes. The rest is cut off.
     pub const MAX_REASON_BYTES: usize = 1 << 20;
 
-    /// A batch for the state machine. Its results replace those in `results`.
-    pub(crate) fn new(batch: &'a Batch<Responders>, results: &'a mut Results) -> Self {
-        batch.begin(results);
-        Self::part(batch, 0..batch.len(), results)
+    /// A part of a batch. `results` has those of the parts before.
+    pub(crate) fn new(
+        batch: &'a Batch,
+        range: Range<usize>,
+        results: &'a mut Results,
+        requests: &'a OpenRequests,
+    ) -> Self {
+        Self { batch, range, results, requests }
     }
 
-    /// A part of a batch. `results` has those of the parts before.
-    pub(crate) fn part(batch: &'a Batch<Responders>, range: Range<usize>, results: &'a mut Results) -> Self {
-        Self { batch, range, results }
+    /// The requests within `range` of an entry whose answers go to the completion stream: their positions, and their tags.
+    fn stream_tags(&self, request_id: RequestId, range: Range<usize>) -> impl Iterator<Item = (usize, u64)> + use<'a> {
+        let responders = match self.requests.get(&request_id) {
+            Some(Open::Entry { responders, .. }) => Some(responders),
+            _ => None,
+        };
+        responders.into_iter().flat_map(move |responders| responders.stream_tags(range.clone()))
     }
 
     /// How many commands there are; at least 1.
@@ -194,19 +188,18 @@ impl<'a> ApplyBatch<'a> {
     /// waiting calls and of sessions are never named: set their results, on every server, because a retry may ask any.
     pub fn proposed_here(&self) -> impl Iterator<Item = (usize, u64)> {
         let Range { start, end } = self.range;
-        self.batch.proposed_without_session().flat_map(move |(first, responders)| {
-            let tags = responders.stream_tags(start.saturating_sub(first)..end.saturating_sub(first));
+        self.batch.proposed_without_session().flat_map(move |(first, request_id)| {
+            let tags = self.stream_tags(request_id, start.saturating_sub(first)..end.saturating_sub(first));
             tags.map(move |(position, tag)| (first + position - start, tag))
         })
     }
 
-    /// As [`ApplyBatch::proposed_here`], and also the commands of sessions. For hosts that take their work out: they set
-    /// every result.
-    #[doc(hidden)]
+    /// As [`ApplyBatch::proposed_here`], and also the commands of sessions. For programs that poll: they set every
+    /// result, and answer these callers by themselves.
     pub fn tags(&self) -> impl Iterator<Item = (usize, u64)> {
         let (batch, range) = (self.batch, self.range.clone());
-        let all = batch.proposed().flat_map(move |(first, responders)| {
-            let tags = responders.stream_tags(0..usize::MAX);
+        let all = batch.proposed().flat_map(move |(first, request_id)| {
+            let tags = self.stream_tags(request_id, 0..usize::MAX);
             tags.filter_map(move |(position, tag)| Some((batch.command_of(first + position)?, tag)))
         });
         let start = range.start;

@@ -1,11 +1,16 @@
 //! Proposals on their way to the loop: commands gather in entries, each with the responders that get the answers.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use raft_proto::apply::Completion;
 use raft_proto::types::{CommandsBuilder, Entry, SessionKey};
 
-use super::responder::{Responder, SessionAnswer};
+use super::budget::Charge;
+use super::responder::Responder;
+
+/// The most commands of sessions in one entry. Several such entries fit the window of a session, so that it never stands still.
+const MOST_IN_SESSION: u64 = SessionKey::WINDOW / 4;
 
 /// A command to append to a group's log, for [`crate::Group::propose_submit`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,6 +45,8 @@ pub(crate) struct Responders {
     tags: Vec<u64>,
     /// Where the other answers go, by the position of their request, ascending.
     others: Vec<(u32, Responder)>,
+    /// What the commands of a session object hold of its budget, until they are answered.
+    pub(crate) charges: Vec<Arc<Charge>>,
 }
 
 impl Responders {
@@ -58,13 +65,9 @@ impl Responders {
         self.tags.push(0);
     }
 
-    /// Their entry is tried again, although it may have been applied. Session objects learn this with the answer.
-    pub(crate) fn note_repeated(&mut self) {
-        for (_, responder) in &mut self.others {
-            if let Responder::Session(_, SessionAnswer::Command { is_repeated, .. }) = responder {
-                *is_repeated = true;
-            }
-        }
+    /// The state machine gets their entry next.
+    pub(crate) fn leave_endpoint(&self) {
+        self.others.iter().for_each(|(_, responder)| responder.leave_endpoint());
     }
 
     /// How many requests there are.
@@ -84,23 +87,31 @@ impl Responders {
     }
 
     /// Answers every request. `end` gives the end of each, by position and tag. Those for the host's completion stream
-    /// are appended to `stream`.
-    pub(crate) fn answer(self, stream: &mut Vec<Completion>, mut end: impl FnMut(usize, u64) -> Completion) {
+    /// are appended to `stream`, if their position `is_due`.
+    pub(crate) fn answer(
+        self,
+        stream: &mut Vec<Completion>,
+        is_due: impl Fn(usize) -> bool,
+        mut end: impl FnMut(usize, u64) -> Completion,
+    ) {
+        // A caller that gets its answer may propose again at once.
+        drop(self.charges);
+        let is_due = |(_, position): &(u64, usize)| is_due(*position);
         let mut answered = 0;
         let mut tags = self.tags.into_iter();
         for (position, responder) in self.others {
             let before = tags.by_ref().take(position as usize - answered);
-            stream.extend(before.zip(answered..).map(|(tag, position)| end(position, tag)));
+            stream.extend(before.zip(answered..).filter(is_due).map(|(tag, position)| end(position, tag)));
             answered = position as usize + 1;
             let tag = tags.next().expect("there is a tag for each request");
             responder.answer(end(position as usize, tag), stream);
         }
-        stream.extend(tags.zip(answered..).map(|(tag, position)| end(position, tag)));
+        stream.extend(tags.zip(answered..).filter(is_due).map(|(tag, position)| end(position, tag)));
     }
 
     /// Ends every request in this way.
     pub(crate) fn end(self, stream: &mut Vec<Completion>, end: &Completion) {
-        self.answer(stream, |_, tag| Completion { tag, ..end.clone() });
+        self.answer(stream, |_| true, |_, tag| Completion { tag, ..end.clone() });
     }
 }
 
@@ -113,7 +124,8 @@ pub(crate) struct OpenEntry {
 
 impl OpenEntry {
     /// Adds `more` proposals to the last of these entries as long as they fit, and then to new ones. `more_bytes` is what
-    /// they add together. Commands with and without a session are kept apart, because only the former may be tried again at any time. The answers go to the host's completion stream, or to `responder`.
+    /// they add together. Commands with and without a session are kept apart, because only the former may be tried
+    /// again at any time. The answers go to the host's completion stream, or to `responder`.
     pub(crate) fn add<'a>(
         entries: &mut Vec<Self>,
         (mut more, mut more_bytes): (usize, usize),
@@ -122,7 +134,9 @@ impl OpenEntry {
     ) {
         for proposal in proposals {
             let bytes = proposal.packed_bytes();
-            let has_room = entries.last().is_some_and(|last| last.commands.has_room(bytes));
+            let most = if proposal.session.is_some() { MOST_IN_SESSION } else { u64::MAX };
+            let fits = |last: &Self| last.commands.has_room(bytes) && (last.responders.len() as u64) < most;
+            let has_room = entries.last().is_some_and(fits);
             let is_mixed = entries.last().is_some_and(|last| !last.commands.accepts(proposal.session.as_ref()));
             if !has_room || is_mixed {
                 let mut entry = Self::default();
@@ -130,7 +144,7 @@ impl OpenEntry {
                 let (more, more_bytes) = if is_mixed { (1, bytes) } else { (more, more_bytes) };
                 let room = more_bytes.min(CommandsBuilder::MOST_BYTES).max(bytes);
                 // As many as fit if all of them are equally long.
-                let share = (more as u64 * room as u64).div_ceil(more_bytes as u64) as usize;
+                let share = (more as u64 * room as u64).div_ceil(more_bytes as u64).min(most) as usize;
                 entry.commands.reserve(share, room);
                 entry.responders.tags.reserve(share);
                 entries.push(entry);
@@ -149,8 +163,6 @@ impl OpenEntry {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::super::responder::Waiter;
     use super::*;
     use raft_proto::types::{Commands, NewEntry};
@@ -200,7 +212,7 @@ mod tests {
             tag,
             ..Completion::new(raft_proto::apply::Outcome::Applied, 10 + position as u64)
         };
-        responders.answer(&mut stream, end);
+        responders.answer(&mut stream, |_| true, end);
         assert_eq!(stream.iter().map(|it| (it.tag, it.revision)).collect::<Vec<_>>(), [(5, 10), (6, 12)]);
         assert_eq!(waiter.wait(std::time::Duration::ZERO).unwrap().revision, 11);
     }

@@ -1,11 +1,9 @@
-//! Where the answer to a request goes: into the group's completion stream, to a thread that waits for it, or to a session
-//! object.
+//! Where the answer to a request goes: into the group's completion stream, or to a thread that waits for it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raft_proto::apply::{Completion, Unknown};
-use raft_proto::types::{GroupId, SessionId};
+use raft_proto::apply::Completion;
 
 use crate::os::sync::{Condvar, Mutex, lock, wait};
 
@@ -16,36 +14,6 @@ pub(crate) enum Responder {
     Stream(u64),
     /// A thread that waits for it.
     Waiter(Arc<Waiter>),
-    /// A session object.
-    Session(Arc<dyn Recipient>, SessionAnswer),
-}
-
-/// Which request of a session object was answered.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SessionAnswer {
-    /// To open the session.
-    Opened,
-    /// The command with this number, in the order of the calls. `is_repeated`: an earlier attempt may have been applied.
-    Command { id: u64, is_repeated: bool },
-    /// To renew this session.
-    Renewed(SessionId),
-    /// To close the session.
-    Closed,
-}
-
-/// A session object, as the loop and the dispatch see it. Completions for the host are appended to `stream`.
-pub(crate) trait Recipient: Send + Sync {
-    /// Its group.
-    fn group_id(&self) -> GroupId;
-
-    /// The group answered.
-    fn answered(self: Arc<Self>, answer: SessionAnswer, completion: Completion, stream: &mut Vec<Completion>);
-
-    /// The time is over after which the object wanted to be woken.
-    fn wake(self: Arc<Self>, stream: &mut Vec<Completion>);
-
-    /// The server is closed: no answer will come any more.
-    fn end(&self, stream: &mut Vec<Completion>);
 }
 
 impl Responder {
@@ -54,58 +22,84 @@ impl Responder {
         matches!(self, Self::Waiter(waiter) if Arc::strong_count(waiter) == 1)
     }
 
+    /// The state machine gets the request next.
+    pub(crate) fn leave_endpoint(&self) {
+        if let Self::Waiter(waiter) = self {
+            let mut state = lock(&waiter.state);
+            state.has_left_endpoint = true;
+            if state.is_late {
+                waiter.changed.notify_one();
+            }
+        }
+    }
+
     /// Answers. A completion for the host is appended to `stream`.
     pub(crate) fn answer(self, completion: Completion, stream: &mut Vec<Completion>) {
         match self {
             Self::Waiter(waiter) => waiter.complete(completion),
             Self::Stream(tag) => stream.push(Completion { tag, ..completion }),
-            Self::Session(session, answer) => session.answered(answer, completion, stream),
         }
     }
 }
 
 /// An answer that one thread waits for.
 pub(crate) struct Waiter<T = Completion> {
-    answer: Mutex<Option<T>>,
-    answered: Condvar,
+    state: Mutex<State<T>>,
+    changed: Condvar,
 }
+
+struct State<T> {
+    answer: Option<T>,
+    /// The state machine has the request, and no other answer comes than its own.
+    has_left_endpoint: bool,
+    /// The deadline has passed, and the thread waits for the endpoint's answer.
+    is_late: bool,
+}
+
+/// The endpoint ends a request at its deadline, within microseconds. A thread waits so long for that, in case the loop is held
+/// up: by a machine without a free processor, or by a host's log that blocks.
+const LOOP_HELD_UP: Duration = Duration::from_millis(250);
 
 impl<T> Default for Waiter<T> {
     fn default() -> Self {
-        Self { answer: Mutex::new(None), answered: Condvar::new() }
-    }
-}
-
-impl Waiter {
-    /// Ends the wait at its deadline, if there is no answer. Another one may still come, and is lost.
-    pub(crate) fn give_up(&self) {
-        lock(&self.answer).get_or_insert_with(|| Completion::unknown(Unknown::TimedOut));
-        self.answered.notify_one();
+        Self {
+            state: Mutex::new(State { answer: None, has_left_endpoint: false, is_late: false }),
+            changed: Condvar::new(),
+        }
     }
 }
 
 impl<T> Waiter<T> {
     /// Gives the answer, and ends the wait.
     pub(crate) fn complete(&self, answer: T) {
-        *lock(&self.answer) = Some(answer);
-        self.answered.notify_one();
+        lock(&self.state).answer = Some(answer);
+        self.changed.notify_one();
     }
 
     /// Waits for the answer. `None` after `timeout`; a later answer is lost.
-    #[allow(clippy::disallowed_methods, reason = "a host's timeout is real time")]
     pub(crate) fn wait(&self, timeout: Duration) -> Option<T> {
+        self.wait_unless(timeout, |_| false)
+    }
+
+    /// As [`Waiter::wait`], for a request that the endpoint ends after `timeout`. Only it knows whether an attempt was made.
+    pub(crate) fn wait_for_endpoint(&self, timeout: Duration) -> Option<T> {
+        self.wait(timeout).or_else(|| {
+            lock(&self.state).is_late = true;
+            self.wait_unless(LOOP_HELD_UP, |state| state.has_left_endpoint)
+        })
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "a host's timeout is real time")]
+    fn wait_unless(&self, timeout: Duration, is_in_vain: impl Fn(&State<T>) -> bool) -> Option<T> {
         // If the deadline is beyond the range of the clock, there is none.
         let deadline = Instant::now().checked_add(timeout);
-        let mut answer = lock(&self.answer);
+        let mut state = lock(&self.state);
         loop {
-            if answer.is_some() {
-                return answer.take();
-            }
             let remaining = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            if remaining.is_some_and(|remaining| remaining.is_zero()) {
-                return None;
+            if state.answer.is_some() || is_in_vain(&state) || remaining.is_some_and(|remaining| remaining.is_zero()) {
+                return state.answer.take();
             }
-            answer = wait(&self.answered, answer, remaining);
+            state = wait(&self.changed, state, remaining);
         }
     }
 }

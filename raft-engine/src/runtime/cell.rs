@@ -14,6 +14,8 @@ use crate::os::sync::{Condvar, Mutex, lock, wait};
 /// A group: its status, its history and its numbers.
 pub(crate) struct GroupCell {
     pub(crate) id: GroupId,
+    /// The program polls for its tasks.
+    pub(crate) is_polled: bool,
     status: Mutex<Option<Arc<GroupStatus>>>,
     /// Notified when the group is formed, and when the term or the leader changes.
     leadership_changed: Condvar,
@@ -30,9 +32,10 @@ pub(crate) struct GroupCell {
 }
 
 impl GroupCell {
-    pub(crate) fn new(id: GroupId) -> Self {
+    pub(crate) fn new(id: GroupId, is_polled: bool) -> Self {
         Self {
             id,
+            is_polled,
             status: Mutex::new(None),
             leadership_changed: Condvar::new(),
             applied: AtomicU64::new(0),

@@ -4,24 +4,25 @@
 //! Frames go to the system before the log write begins, so that the followers work while this server's disk does
 //! (dissertation §10.2.1). Both come before the state machines, which the same thread calls between two iterations.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mio::{Events, Poll, Token};
-use raft_proto::apply::{Completion, Unknown};
+use raft_proto::apply::{self, Completion, Report, Unknown};
 use raft_proto::endpoint::{self, Effect, Endpoint, Event, NotApplied, Notice, Request, RequestId};
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time};
 
 use super::cell::GroupCell;
-use super::dispatch::{Queue, carry_out, dispatch, hand_over};
-use super::input::{Input, Start, StartAnswer};
+use super::dispatch::{Queue, carry_out, dispatch};
+use super::input::{Input, Start, StartAnswer, Way};
+use super::machine::Host;
 use super::ownership::{Blocking, Ownership};
+use super::poll::Poller;
 use super::shared::{Shared, Stream};
 use super::submission::Rejection;
-use super::work::{Restore, Share, Work};
+use super::work::{ApplyBudget, Work};
 use super::work_queue::Taken;
 use crate::callback::caught;
 use crate::config::Dispatch;
@@ -33,8 +34,7 @@ use crate::net::tls::Update;
 use crate::os::clock::Clock;
 use crate::os::sync::lock;
 use crate::requests::proposal::{OpenEntry, Responders};
-use crate::requests::responder::{Recipient, Waiter};
-use crate::requests::table::{Open, OpenRequest, RequestKind, Requests};
+use crate::requests::table::{Open, OpenRequest, OpenRequests, RequestKind};
 
 /// Wakes the poll.
 pub(crate) const WAKER: Token = Token(0);
@@ -49,7 +49,7 @@ const ROUNDS: usize = 8;
 /// The bytes of host requests that one iteration gives to the endpoint. Under overload most are refused, and the disk and the peers must not
 /// wait for the refusals.
 const REQUEST_BYTES: usize = 2 << 20;
-/// If the dispatch could not do work for lack of a descriptor, it gets the work again after this time.
+/// If the dispatch could not open a snapshot for lack of a descriptor, it tries again after this time.
 const POSTPONED_FOR: Duration = Duration::from_millis(100);
 /// A loop that has not looked at its sockets for this time was held up. It looks again before the endpoint acts on timeouts:
 /// heartbeats may have come meanwhile.
@@ -67,9 +67,12 @@ pub(crate) struct EventLoop {
     polled: Events,
     pub(crate) shared: Arc<Shared>,
     pub(crate) queue: Arc<Queue>,
+    pub(crate) poller: Arc<Poller>,
     sockets: Sockets,
     disk: Disk,
-    requests: Requests,
+    requests: OpenRequests,
+    /// How many requests the loop has taken.
+    request_count: u64,
     /// Taken from the inbox, and not given to the endpoint yet.
     inputs: VecDeque<(Input, usize)>,
     /// Empty: exchanged with the vector of the inbox.
@@ -80,14 +83,12 @@ pub(crate) struct EventLoop {
     completed: Vec<Completed>,
     /// Work that gathers for the dispatch.
     work: Vec<Work>,
-    /// Work that the dispatch gets again, and when.
-    postponed: Vec<(Time, Work)>,
-    /// Session objects to wake, and when.
-    sleeping: Vec<(Time, Arc<dyn Recipient>)>,
-    /// When reads are late that wait for their state, by group.
-    late_reads: BTreeMap<GroupId, Time>,
-    /// Threads whose deadline is over. The endpoint ends what it has at the end of the iteration.
-    timed_out: Vec<Arc<Waiter>>,
+    /// The same for a program that polls.
+    polled_work: Vec<Work>,
+    /// How many groups it has.
+    polled_groups: usize,
+    /// Groups whose executors go on, and when.
+    postponed: Vec<(Time, GroupId)>,
     stream: Stream,
     cells: GroupMap<Arc<GroupCell>>,
     /// Groups that the endpoint is starting, and the threads that wait for that.
@@ -131,7 +132,7 @@ pub(crate) fn run(ownership: &Ownership<Box<EventLoop>>, shared: &Arc<Shared>, q
             owned = match event_loop.disk.take_write() {
                 Some(write) => {
                     has_work_waited = queue.has_work();
-                    write_log(event_loop, write, ownership, shared, queue)
+                    write_log(event_loop, write, ownership, shared)
                 }
                 None => call_hosts(event_loop, ownership, shared, queue),
             };
@@ -139,7 +140,7 @@ pub(crate) fn run(ownership: &Ownership<Box<EventLoop>>, shared: &Arc<Shared>, q
     }
     // A server that failed still answers its host, until it is closed.
     if shared.dispatch == Dispatch::Threaded {
-        while dispatch(shared, queue, Share::ALL, None).is_ok() {}
+        while dispatch(shared, queue, ApplyBudget::ALL, None).is_ok() {}
     }
 }
 
@@ -148,16 +149,11 @@ fn write_log(
     event_loop: Box<EventLoop>,
     write: LogWrite,
     ownership: &Ownership<Box<EventLoop>>,
-    shared: &Arc<Shared>,
-    queue: &Arc<Queue>,
+    shared: &Shared,
 ) -> Option<Box<EventLoop>> {
     let clock = event_loop.clock;
     let blocking = if write.length() < LONG_WRITE_BYTES { Blocking::Write } else { Blocking::Wait };
     ownership.release(event_loop, blocking);
-    if shared.has_work_takers.load(Ordering::Relaxed) {
-        // A host that does not take the batch is called here.
-        hand_over(shared, queue);
-    }
     let began = clock.now();
     let written = write.carry_out();
     let took = clock.now().since(began);
@@ -192,12 +188,11 @@ fn call_hosts(
     };
     let clock = event_loop.clock;
     let began = clock.now();
-    let blocking = if work.iter().any(|work| dispatcher.waits_in(work)) { Blocking::Wait } else { Blocking::Call };
-    ownership.release(event_loop, blocking);
-    carry_out(dispatcher, work, shared, queue);
+    ownership.release(event_loop, Blocking::Call);
+    carry_out(dispatcher, work, ApplyBudget::ALL, shared, queue);
     // Another thread may have queued more meanwhile.
-    while let Ok(1..) = dispatch(shared, queue, Share::ALL, Some(Duration::ZERO)) {}
-    ownership.acquire_again(blocking, clock.now().since(began))
+    while let Ok(1..) = dispatch(shared, queue, ApplyBudget::ALL, Some(Duration::ZERO)) {}
+    ownership.acquire_again(Blocking::Call, clock.now().since(began))
 }
 
 fn defect(panic: &str) -> String {
@@ -229,7 +224,7 @@ impl EventLoop {
         clock: Clock,
         poll: Poll,
         shared: Arc<Shared>,
-        queue: Arc<Queue>,
+        (queue, poller): (Arc<Queue>, Arc<Poller>),
         sockets: Sockets,
         disk: Disk,
     ) -> Self {
@@ -240,9 +235,11 @@ impl EventLoop {
             polled: Events::with_capacity(256),
             shared,
             queue,
+            poller,
             sockets,
             disk,
-            requests: Requests::default(),
+            requests: OpenRequests::new(),
+            request_count: 0,
             inputs: VecDeque::new(),
             spare_inputs: Vec::new(),
             processed_bytes: 0,
@@ -250,9 +247,8 @@ impl EventLoop {
             completed: Vec::new(),
             work: Vec::new(),
             postponed: Vec::new(),
-            sleeping: Vec::new(),
-            late_reads: BTreeMap::new(),
-            timed_out: Vec::new(),
+            polled_work: Vec::new(),
+            polled_groups: 0,
             stream: Stream::default(),
             cells: GroupMap::default(),
             starting: Vec::new(),
@@ -277,24 +273,10 @@ impl EventLoop {
         self.take_polled();
         self.take_inputs();
         self.drive();
-        // Sessions know better than a waiting thread how a late command ended.
-        self.wake_sessions();
-        self.timed_out.drain(..).for_each(|waiter| waiter.give_up());
         self.announce_room();
         self.publish();
         lock(&self.shared.peers).update(&self.endpoint, &self.clock);
         Ok(())
-    }
-
-    fn wake_sessions(&mut self) {
-        if self.sleeping.is_empty() {
-            return;
-        }
-        let now = self.clock.now();
-        for (_, session) in self.sleeping.extract_if(.., |(at, _)| *at <= now) {
-            let group = session.group_id();
-            session.wake(self.stream.of(group));
-        }
     }
 
     /// Lets the endpoint close its log. Only events of the disk count; requests that still come are refused at the end.
@@ -330,10 +312,7 @@ impl EventLoop {
     fn sleep(&mut self) -> io::Result<()> {
         let now = self.clock.now();
         let postponed = self.postponed.iter().map(|(at, _)| *at).min().unwrap_or(Time::NEVER);
-        let sleeping = self.sleeping.iter().map(|(at, _)| *at).min().unwrap_or(Time::NEVER);
-        let late_reads = self.late_reads.values().min().copied().unwrap_or(Time::NEVER);
-        let deadline =
-            self.endpoint.deadline().min(self.sockets.deadline()).min(postponed).min(sleeping).min(late_reads);
+        let deadline = self.endpoint.deadline().min(self.sockets.deadline()).min(postponed);
         let is_busy = deadline <= now || self.sockets.is_busy() || !self.events.is_empty() || !self.inputs.is_empty();
         let has_requests = !self.shared.inbox.may_sleep();
         let timeout = match is_busy || has_requests {
@@ -372,9 +351,10 @@ impl EventLoop {
                 _ => self.sockets.ready(polled, &mut self.events),
             }
         }
-        self.work.extend(self.postponed.extract_if(.., |(at, _)| *at <= now).map(|(_, work)| work));
-        let late = self.late_reads.extract_if(.., |_, until| *until <= now);
-        self.work.extend(late.map(|(group, _)| Work::EndLateReads { group }));
+        while let Some(due) = self.postponed.iter().position(|(at, _)| *at <= now) {
+            let (_, group) = self.postponed.swap_remove(due);
+            self.work_of(group).push(Work::Resume { group });
+        }
         self.sockets.tick(now, &mut self.events);
         self.sockets.read(now, |id| self.endpoint.can_wait(id), &mut self.events);
     }
@@ -383,7 +363,9 @@ impl EventLoop {
         self.shared.inbox.take(&mut self.spare_inputs, std::mem::take(&mut self.processed_bytes));
         // Reports of the server's own threads come before requests of the host, because they free what the requests wait for.
         let mut reports = std::mem::take(&mut self.spare_inputs);
-        self.inputs.extend(reports.extract_if(.., |(_, cost_bytes)| *cost_bytes > 0));
+        let is_request =
+            |(input, cost_bytes): &mut (Input, usize)| *cost_bytes > 0 || matches!(input, Input::ReleaseSession { .. });
+        self.inputs.extend(reports.extract_if(.., is_request));
         for (report, _) in reports.drain(..) {
             self.take_input(report);
         }
@@ -398,31 +380,34 @@ impl EventLoop {
 
     fn take_input(&mut self, input: Input) {
         match input {
-            Input::Propose { group, entries, deadline, is_persistent } => {
-                let (requests, at) = (&mut self.requests, self.clock.now());
+            Input::Propose { group, entries, way } => {
+                let at = self.clock.now();
                 if let Some(cell) = self.cells.get(&group) {
                     cell.counters.proposed(entries.iter().map(|entry| entry.responders.len()).sum());
                 }
                 let entries = entries.into_iter().map(|OpenEntry { commands, responders }| {
-                    (requests.insert(Open::Entry { group, responders, at }), NewEntry::commands(commands))
+                    (self.open(Open::Entry { group, responders, at }), NewEntry::commands(commands))
                 });
                 let entries = entries.collect();
-                self.events.push(match deadline {
-                    Some(deadline) if is_persistent => Event::ProposePersistently { group, entries, deadline },
-                    _ => Event::Propose { group, entries, deadline },
+                self.events.push(match way {
+                    Way::Once => Event::Propose { group, entries, deadline: None },
+                    Way::Until(deadline) => Event::Propose { group, entries, deadline: Some(deadline) },
+                    Way::InSession(session, deadline) => Event::ProposeInSession { group, session, entries, deadline },
                 });
             }
             Input::Session { group, entry, responder, deadline } => {
                 let responders = Responders::one(responder);
-                let request_id = self.requests.insert(Open::Entry { group, responders, at: self.clock.now() });
-                self.events.push(Event::Propose { group, entries: vec![(request_id, entry)], deadline });
+                let entries = vec![(self.open(Open::Entry { group, responders, at: self.clock.now() }), entry)];
+                self.events.push(Event::Propose { group, entries, deadline: Some(deadline) });
             }
-            Input::Request { open, request } => self.request(open, request),
-            Input::Requests(requests) => requests.into_iter().for_each(|(open, request)| self.request(open, request)),
-            Input::TimedOut(waiter) => self.timed_out.push(waiter),
-            Input::ReadWaits(group, until) => {
-                let first = self.late_reads.entry(group).or_insert(until);
-                *first = until.min(*first);
+            Input::ReleaseSession { group, session } => self.events.push(Event::ReleaseSession { group, session }),
+            Input::Request { open, request, deadline } => self.request(open, request, deadline),
+            Input::Requests(requests, deadline) => {
+                requests.into_iter().for_each(|(open, request)| self.request(open, request, deadline));
+            }
+            Input::Returned(request_id, open) => {
+                self.events.push(Event::Report { group: open.group(), report: Report::SessionExpired { request_id } });
+                self.requests.insert(request_id, open);
             }
             Input::Start(start) => self.start(*start),
             Input::Event(event) => self.events.push(event),
@@ -431,8 +416,7 @@ impl EventLoop {
                 self.events.push(Event::Disk { id, result });
             }
             Input::Disk((id, result)) => self.events.push(Event::Disk { id, result }),
-            Input::Postponed(work) => self.postponed.push((self.clock.now() + POSTPONED_FOR, work)),
-            Input::Wake(session, at) => self.sleeping.push((at, session)),
+            Input::Postponed(group) => self.postponed.push((self.clock.now() + POSTPONED_FOR, group)),
             Input::Resolved(resolved) => self.sockets.resolved(resolved, &mut self.events),
             Input::Credentials(Update::Credentials(new)) => self.sockets.use_credentials(new, &mut self.events),
             Input::Credentials(Update::Warning(message)) => self.sockets.warn(message),
@@ -445,35 +429,52 @@ impl EventLoop {
         }
     }
 
-    fn request(&mut self, open: OpenRequest, request: Request) {
-        let group = open.group;
-        let request_id = self.requests.insert(Open::Request(open));
-        self.events.push(Event::Request { group, request_id, request });
+    /// Gives a request its id.
+    fn open(&mut self, open: Open) -> RequestId {
+        self.request_count += 1;
+        self.requests.insert(RequestId(self.request_count), open);
+        RequestId(self.request_count)
     }
 
-    /// Takes the responders of an entry that was proposed here, and is committed now.
-    fn take_responders(&mut self, request_id: RequestId, now: Time) -> Responders {
-        match self.requests.take(request_id) {
-            Open::Entry { group, responders, at } => {
-                if let Some(cell) = self.cells.get(&group) {
-                    cell.counters.commit.add(now.since(at), responders.len());
-                }
-                responders
+    fn request(&mut self, open: OpenRequest, request: Request, deadline: Time) {
+        let (group, request_id) = (open.group, self.open(Open::Request(open)));
+        self.events.push(Event::Request { group, request_id, request, deadline: Some(deadline) });
+    }
+
+    /// Gives a group's executor work, and the requests in it. Those that session objects made by themselves have no caller.
+    fn execute(&mut self, group: GroupId, work: apply::Work) {
+        let mut take = |request_id| self.requests.remove_entry(request_id);
+        let requests: Vec<_> = match &work {
+            apply::Work::Apply { proposed, .. } => proposed.iter().filter_map(|it| take(&it.request_id)).collect(),
+            apply::Work::Read { request_id, .. } => take(request_id).into_iter().collect(),
+            _ => Vec::new(),
+        };
+        for (_, open) in &requests {
+            open.leave_endpoint();
+            if let (Open::Entry { responders, at, .. }, Some(cell)) = (open, self.cells.get(&group)) {
+                cell.counters.commit.add(self.clock.now().since(*at), responders.len());
             }
-            Open::Request(_) => panic!("{request_id:?} is not that of an entry"),
         }
+        self.work_of(group).push(Work::Execute { group, work, requests });
+    }
+
+    /// Where the work of a group gathers.
+    fn work_of(&mut self, group: GroupId) -> &mut Vec<Work> {
+        let is_polled = self.cells.get(&group).is_some_and(|cell| cell.is_polled);
+        if is_polled { &mut self.polled_work } else { &mut self.work }
     }
 
     fn start(&mut self, start: Start) {
-        let Start { group, machine, applied, takes_work, how, answer } = start;
+        let Start { group, host, applied, how, answer } = start;
         if self.cells.get(&group).is_some() {
-            let _ = crate::callback::call(|| drop(machine));
+            let _ = crate::callback::call(|| drop(host));
             return answer.complete(Err(StartError::AlreadyStarted(group)));
         }
-        let cell = Arc::new(GroupCell::new(group));
+        let cell = Arc::new(GroupCell::new(group, matches!(host, Host::Polls(_))));
+        self.polled_groups += usize::from(cell.is_polled);
         self.cells.insert(group, cell.clone());
         lock(&self.shared.groups).insert(group, cell.clone());
-        self.work.push(Work::Start { cell, machine, included: applied, takes_work });
+        self.work_of(group).push(Work::Start { cell, host, included: applied });
         self.events.push(Event::StartGroup { group, how, applied });
         self.starting.push((group, answer));
     }
@@ -519,40 +520,16 @@ impl EventLoop {
                 }
                 Effect::Send { connection, frame } => self.sockets.send(connection, frame),
                 Effect::Close { connection } => self.sockets.close(connection),
-                Effect::Apply { group, entries, request_ids } => {
-                    let now = self.clock.now();
-                    let proposed =
-                        request_ids.into_iter().map(|(at, request_id)| (at, self.take_responders(request_id, now)));
-                    let proposed = proposed.collect();
-                    self.work.push(Work::Apply { group, entries, proposed });
-                }
+                Effect::Execute { group, work } => self.execute(group, work),
                 Effect::Complete { group, request_ids, outcome } => {
                     if outcome == endpoint::Outcome::NotApplied(NotApplied::Overloaded) {
                         self.crowded.insert(group);
                     }
                     let completion = Completion::from(outcome);
                     for request_id in request_ids {
-                        self.requests.take(request_id).answer(&completion, self.stream.of(group));
+                        let open = self.requests.remove(&request_id).expect("a request ends once");
+                        open.answer(&completion, self.stream.of(group));
                     }
-                }
-                Effect::Repeating { request_ids } => {
-                    request_ids.into_iter().for_each(|it| self.requests.note_repeated(it))
-                }
-                Effect::ReadReady { request_id, after, .. } => match self.requests.take(request_id) {
-                    Open::Request(request) => self.work.push(Work::Read { request, after }),
-                    Open::Entry { .. } => panic!("{request_id:?} is not that of a read"),
-                },
-                Effect::EndReads { group, reason } => self.work.push(Work::EndReads { group, reason }),
-                Effect::BeginSnapshot { group, .. } => self.work.push(Work::BeginSnapshot { group }),
-                Effect::SnapshotMore { group } => self.work.push(Work::SnapshotStep { group }),
-                Effect::ReleaseSnapshot { group } => self.work.push(Work::ReleaseSnapshot { group }),
-                Effect::Restore { group, file, meta } => {
-                    let restore = Restore { group, file, meta, with_host: true, is_waiting: false };
-                    self.work.push(Work::Restore(restore));
-                }
-                Effect::RestoreSessions { group, file, meta } => {
-                    let restore = Restore { group, file, meta, with_host: false, is_waiting: false };
-                    self.work.push(Work::Restore(restore));
                 }
                 Effect::Started { group, result } => self.started(group, result),
                 Effect::Ask { connection, group, question } => {
@@ -576,7 +553,13 @@ impl EventLoop {
     /// Tells the host what happened.
     fn notify(&mut self, notice: Notice) {
         self.shared.record(&notice);
-        self.work.push(Work::Notice(notice));
+        match notice.group() {
+            Some(group) => self.work_of(group).push(Work::Notice(notice)),
+            None => {
+                self.polled_work.extend((self.polled_groups > 0).then(|| Work::Notice(notice.clone())));
+                self.work.push(Work::Notice(notice));
+            }
+        }
     }
 
     /// Tells the host when there is room again, after requests were refused for lack of it.
@@ -601,10 +584,13 @@ impl EventLoop {
     fn hand_out(&mut self) {
         for (group, completions) in self.stream.take() {
             self.shared.will_deliver(completions.len());
-            self.work.push(Work::Complete { group, completions });
+            self.work_of(group).push(Work::Complete { group, completions });
         }
         if !self.work.is_empty() {
             self.queue.push(self.work.drain(..));
+        }
+        if !self.polled_work.is_empty() {
+            self.poller.push(self.polled_work.drain(..));
         }
     }
 
@@ -619,12 +605,18 @@ impl EventLoop {
                 answer.complete(Ok(()));
             }
             Err(reason) => {
-                self.cells.remove(&group);
-                lock(&self.shared.groups).remove(&group);
-                self.work.push(Work::Forget { group });
+                self.forget(group);
                 answer.complete(Err(StartError::Stopped { group, reason }));
             }
         }
+    }
+
+    /// A group did not start after all.
+    fn forget(&mut self, group: GroupId) {
+        self.work_of(group).push(Work::Forget { group });
+        self.polled_groups -= usize::from(self.cells.get(&group).is_some_and(|cell| cell.is_polled));
+        self.cells.remove(&group);
+        lock(&self.shared.groups).remove(&group);
     }
 
     /// Publishes the statuses that have changed.
@@ -659,25 +651,18 @@ impl EventLoop {
         }
         let left = self.shared.inbox.end(rejection);
         let inputs: Vec<Input> = self.inputs.drain(..).map(|(input, _)| input).chain(left).collect();
-        for (_, answer) in std::mem::take(&mut self.starting) {
+        for (group, answer) in std::mem::take(&mut self.starting) {
+            self.forget(group);
             answer.complete(Err(refused.clone().into()));
         }
         for input in inputs {
             self.refuse(input, &refused, &not_applied);
         }
-        for open in self.requests.drain() {
-            let (group, completion) = match &open {
-                Open::Entry { group, .. } => (*group, Completion::unknown(reason)),
-                Open::Request(OpenRequest { group, kind: RequestKind::Operation, .. }) => {
-                    (*group, Completion::unknown(reason))
-                }
-                Open::Request(request) => (request.group, not_applied.clone()),
-            };
-            open.answer(&completion, self.stream.of(group));
-        }
-        self.timed_out.drain(..).for_each(|waiter| waiter.give_up());
-        for (_, session) in std::mem::take(&mut self.sleeping) {
-            session.end(self.stream.of(session.group_id()));
+        let unknown = Completion::unknown(reason);
+        for open in std::mem::take(&mut self.requests).into_values() {
+            let is_read = matches!(&open, Open::Request(request) if !matches!(request.kind, RequestKind::Operation));
+            let stream = self.stream.of(open.group());
+            open.answer(if is_read { &not_applied } else { &unknown }, stream);
         }
         if let Some(reason) = stopped {
             self.notify(Notice::ServerStopped { reason: reason.to_owned() });
@@ -695,16 +680,18 @@ impl EventLoop {
             }
             Input::Session { group, responder, .. } => responder.answer(not_applied.clone(), self.stream.of(group)),
             Input::Request { open, .. } => open.responder.answer(not_applied.clone(), self.stream.of(open.group)),
-            Input::Requests(requests) => {
+            Input::Requests(requests, _) => {
                 for (open, _) in requests {
                     open.responder.answer(not_applied.clone(), self.stream.of(open.group));
                 }
             }
-            Input::TimedOut(waiter) => waiter.give_up(),
-            Input::Wake(session, _) => session.end(self.stream.of(session.group_id())),
+            Input::Returned(_, open) => {
+                let stream = self.stream.of(open.group());
+                open.answer(&Completion::unknown(Unknown::SessionExpired), stream);
+            }
             Input::Start(start) => {
-                let Start { machine, answer, .. } = *start;
-                let _ = crate::callback::call(|| drop(machine));
+                let Start { host, answer, .. } = *start;
+                let _ = crate::callback::call(|| drop(host));
                 answer.complete(Err(refused.clone().into()));
             }
             _ => (),

@@ -2,34 +2,32 @@
 
 use std::sync::Arc;
 
-use raft_proto::endpoint::{Event, Request, StartHow};
-use raft_proto::types::{GroupId, NewEntry, Revision, Time};
+use raft_proto::endpoint::{Event, Request, SessionHandle, StartHow};
+use raft_proto::types::{GroupId, NewEntry, RequestId, Revision, Time};
 
-use super::work::Work;
+use super::machine::Host;
 use crate::disk::{Completed, Written};
 use crate::error::StartError;
-use crate::machine::state_machine::StateMachine;
 use crate::net::resolve::Resolved;
 use crate::net::tls::Update;
 use crate::requests::proposal::OpenEntry;
-use crate::requests::responder::{Recipient, Responder, Waiter};
-use crate::requests::table::OpenRequest;
+use crate::requests::responder::{Responder, Waiter};
+use crate::requests::table::{Open, OpenRequest};
 
 /// One thing for the loop to take.
 pub(crate) enum Input {
-    /// Commands, in as many entries as they need. The endpoint tries them again until the deadline, if there is one.
-    /// Those of session objects are [persistent](Event::ProposePersistently).
-    Propose { group: GroupId, entries: Vec<OpenEntry>, deadline: Option<Time>, is_persistent: bool },
+    /// Commands, in as many entries as they need.
+    Propose { group: GroupId, entries: Vec<OpenEntry>, way: Way },
     /// An entry that opens, renews or closes a session.
-    Session { group: GroupId, entry: NewEntry, responder: Responder, deadline: Option<Time> },
+    Session { group: GroupId, entry: NewEntry, responder: Responder, deadline: Time },
+    /// A session object was dropped. This stays behind its commands.
+    ReleaseSession { group: GroupId, session: SessionHandle },
     /// Any other request to a group.
-    Request { open: OpenRequest, request: Request },
-    /// Many requests.
-    Requests(Vec<(OpenRequest, Request)>),
-    /// The deadline of a request is over, and its thread has no answer yet.
-    TimedOut(Arc<Waiter>),
-    /// A read waits until the state is fresh enough, or until this time.
-    ReadWaits(GroupId, Time),
+    Request { open: OpenRequest, request: Request, deadline: Time },
+    /// Many requests, and their deadline.
+    Requests(Vec<(OpenRequest, Request)>, Time),
+    /// The executor returns an entry of a session object: its session has ended.
+    Returned(RequestId, Open),
     /// A group to start, with its state machine.
     Start(Box<Start>),
     /// A report of the dispatch to the endpoint.
@@ -42,10 +40,8 @@ pub(crate) enum Input {
     Defect(String),
     /// An address that was looked up.
     Resolved(Resolved),
-    /// A session object that the loop wakes at this time.
-    Wake(Arc<dyn Recipient>, Time),
-    /// Work that the dispatch could not do now. It gets it again in a moment.
-    Postponed(Work),
+    /// The state machine of this group could not go on now. It is resumed in a moment.
+    Postponed(GroupId),
     /// New credentials for connections, or a warning about them.
     Credentials(Update),
     /// A request was refused because the queue was full: the host waits for room.
@@ -54,15 +50,25 @@ pub(crate) enum Input {
     Close,
 }
 
+/// How the endpoint gets commands to the log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Way {
+    /// With one attempt.
+    Once,
+    /// With as many as are safe until the deadline.
+    Until(Time),
+    /// Through a session object, until the deadline.
+    InSession(SessionHandle, Time),
+}
+
 /// The answer for the thread that starts a group.
 pub(crate) type StartAnswer = Arc<Waiter<Result<(), StartError>>>;
 
 /// A group to start.
 pub(crate) struct Start {
     pub(crate) group: GroupId,
-    pub(crate) machine: Box<dyn StateMachine>,
+    pub(crate) host: Host,
     pub(crate) applied: Revision,
-    pub(crate) takes_work: bool,
     pub(crate) how: StartHow,
     pub(crate) answer: StartAnswer,
 }

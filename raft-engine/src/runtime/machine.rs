@@ -1,4 +1,5 @@
-//! The state machine of one group: calls it, catches its panics, and passes on what the applier decides.
+//! The state machine of one group: shows it the executor's tasks, and carries what the executor decides to the loop and to the
+//! callers.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -6,339 +7,384 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use raft_proto::apply::{
-    Applied, Applier, Batch, Completion, DigestRequest, Failure, FrozenSessions, Results, Stop, Unknown,
+    self, Completion, Ends, Executor, Failure, FrozenSessions, Recipient, Report, Sessions, StateAt,
 };
-use raft_proto::endpoint::{Event, NotApplied, Notice, Report};
-use raft_proto::types::{Entry, FileName, ReadPoint, Revision, ServerId, SnapshotMeta, Time};
+use raft_proto::endpoint::{Event, Notice};
+use raft_proto::types::{FileName, RequestId, Revision, SnapshotMeta, Unknown};
 
 use super::cell::GroupCell;
 use super::input::Input;
+use super::poll::Ready;
 use super::shared::Shared;
+use super::snapshots::{self, SnapshotWriter};
 use crate::callback::call;
-use crate::machine::state_machine::{ApplyBatch, Query, SnapshotReader, SnapshotSource, StateMachine};
-use crate::machine::work_item::WorkHandler;
-use crate::requests::proposal::Responders;
-use crate::requests::table::{OpenRequest, RequestKind};
+use crate::disk::{Directory, may_open_later};
+use crate::machine::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, StateMachine};
+use crate::machine::task::{Task, TaskResult};
+use crate::requests::table::{Open, OpenRequest, OpenRequests, RequestKind};
 
 /// So many completions go to the host before those of the next entry are made. They still fit the processor's caches then.
 const MANY_COMPLETIONS: usize = 512;
 
+/// Results may be as long as commands, and at least this long: a state machine may answer a short command with more.
+const LEAST_RESULT_LIMIT_BYTES: usize = 1 << 20;
+
+/// Who does the tasks of a group.
+pub(crate) enum Host {
+    /// The engine calls a state machine.
+    Called(Box<dyn StateMachine>),
+    /// The program polls. This has gathered for it.
+    Polls(Vec<Ready>),
+}
+
+/// What all state machines of a dispatcher use.
+pub(crate) struct Tools {
+    pub(crate) directory: Arc<Directory>,
+    pub(crate) snapshots: SnapshotWriter,
+}
+
+/// The task that the host must do next, with what it needs.
+enum Current {
+    /// The commands of the batch from `part.start` on. The host was last shown this part.
+    Apply {
+        part: Range<usize>,
+    },
+    Query {
+        request: Bytes,
+        at: StateAt,
+    },
+    Snapshot(Box<FrozenSessions>),
+    /// The file of a snapshot waits for a descriptor. The host was warned.
+    Unopened {
+        file: FileName,
+        meta: SnapshotMeta,
+        with_host: bool,
+    },
+    Restore {
+        reader: Box<SnapshotReader>,
+        sessions: Box<Sessions>,
+    },
+    Digest,
+}
+
 /// The state machine of a group.
 pub(crate) struct Machine {
-    host: Box<dyn StateMachine>,
-    /// Its host takes the commands out ([`StateMachine::takes_work`]).
-    pub(crate) takes_work: bool,
+    executor: Executor,
+    current: Option<Current>,
+    outlet: Outlet,
+}
+
+/// Where the decisions of the executor go.
+struct Outlet {
+    host: Host,
     cell: Arc<GroupCell>,
-    applier: Applier<OpenRequest>,
+    /// The requests that the executor has.
+    requests: OpenRequests,
+    completions: Vec<Completion>,
+    /// Why the state is not reliable any more. The executor does not know it yet.
+    panicked: Option<String>,
+}
+
+/// An [`Outlet`] during one call of the executor.
+struct Delivery<'a> {
+    outlet: &'a mut Outlet,
+    shared: &'a Shared,
+    /// A program that polls has the tags of a batch, and has answered those callers by itself.
+    has_answered: bool,
 }
 
 impl Machine {
     /// `included` is the last command that the host's own state includes already.
-    pub(crate) fn new(
-        me: ServerId,
-        cell: Arc<GroupCell>,
-        host: Box<dyn StateMachine>,
-        included: Revision,
-        takes_work: bool,
-    ) -> Self {
-        Self { host, takes_work, cell, applier: Applier::new(me, included) }
+    pub(crate) fn new(cell: Arc<GroupCell>, host: Host, included: Revision, shared: &Shared) -> Self {
+        let executor = Executor::new(included, shared.max_entry_bytes.max(LEAST_RESULT_LIMIT_BYTES));
+        let outlet = Outlet { host, cell, requests: OpenRequests::new(), completions: Vec::new(), panicked: None };
+        Self { executor, current: None, outlet }
     }
 
-    /// The server is closing, and a host that takes its work out does not answer any more. So a failure is not one of the
-    /// state machine.
-    fn is_host_gone(&self, shared: &Shared) -> bool {
-        self.takes_work && shared.inbox.is_closed()
+    /// Takes work for the executor, and the requests in it.
+    pub(crate) fn push(&mut self, work: apply::Work, requests: Vec<(RequestId, Open)>) {
+        self.outlet.requests.extend(requests);
+        self.executor.push(work);
     }
 
-    fn report(&self, report: Report, shared: &Shared) {
-        shared.inbox.report(Input::Event(Event::Report { group: self.cell.id, report }));
-    }
-
-    // ---- commands ----
-
-    /// Takes committed entries, and who waits for them.
-    pub(crate) fn committed(&mut self, entries: Vec<Entry>, proposed: Vec<(u32, Responders)>) -> Batch<Responders> {
-        self.applier.committed(entries, proposed)
-    }
-
-    /// Offers a batch to a host that takes its work out. `None`: apply it here.
-    pub(crate) fn hand_over(&mut self, batch: &Batch<Responders>, results: &mut Results) -> Option<WorkHandler> {
-        if !self.takes_work || batch.is_empty() {
-            return None;
+    /// Calls the executor, and then gives the host the completions that have gathered.
+    fn execute<R>(&mut self, shared: &Shared, step: impl FnOnce(&mut Executor, &mut Delivery<'_>) -> R) -> R {
+        let mut delivery = Delivery { outlet: &mut self.outlet, shared, has_answered: false };
+        let result = step(&mut self.executor, &mut delivery);
+        delivery.outlet.deliver();
+        while let Some(reason) = delivery.outlet.panicked.take() {
+            self.current = None;
+            self.executor.fail(reason, &mut delivery);
+            delivery.outlet.deliver();
         }
-        let batch = ApplyBatch::new(batch, results);
-        call(|| self.host.hand_over(&batch)).ok().flatten()
+        result
     }
 
-    /// The state machine has applied a batch, or failed: ends the requests in it. Returns the digest request at its end.
-    pub(crate) fn applied(
-        &mut self,
-        batch: Batch<Responders>,
-        results: &mut Results,
-        failure: Option<Failure>,
-        shared: &Shared,
-    ) -> Option<DigestRequest> {
-        let mut applied = self.applier.applied(batch, results, failure);
-        self.cell.counters.applied(applied.commands);
-        self.publish_reached();
-        let stop = applied.stop.take();
-        self.publish_stop(stop.as_ref());
-        // Report this before the completions: if the host answers them with proposals, the loop wakes once for both.
-        let reached = Event::Report {
-            group: self.cell.id,
-            report: Report::Applied(self.applier.reached(), self.applier.clock()),
-        };
-        shared.inbox.report_quietly(Input::Event(reached));
-        let digest_request = applied.digest_request;
-        self.end_requests(applied, results, shared);
-        self.stop(stop, shared);
-        digest_request
-    }
-
-    /// Applies a part of a batch, or takes the results of one that the host took. `results` is ready for the whole batch.
-    pub(crate) fn apply(
-        &mut self,
-        batch: &Batch<Responders>,
-        part: Range<usize>,
-        results: &mut Results,
-        shared: &Shared,
-    ) -> Option<Failure> {
-        if part.is_empty() {
-            return None;
-        }
-        let (before, count) = (part.start, part.len());
-        let mut part = ApplyBatch::part(batch, part, results);
-        let (applied, message) = match call(|| self.host.apply(&mut part)) {
-            Ok(Ok(())) => return None,
-            Ok(Err(failure)) => (failure.applied.min(count - 1), failure.message),
-            Err(panic) if count > 1 => (0, format!("apply {panic}, in a batch of {count} commands")),
-            Err(panic) => (0, format!("apply {panic}")),
-        };
-        Some(Failure { applied: before + applied, message, is_closing: self.is_host_gone(shared) })
-    }
-
-    fn end_requests(&mut self, applied: Applied<Responders>, results: &mut Results, shared: &Shared) {
-        let mut completions = Vec::new();
-        applied.end_requests(results, |responders, ends| {
-            assert_eq!(responders.len(), ends.entry().count as usize, "an entry comes back with its own responders");
-            responders.answer(&mut completions, |position, tag| ends.of(position, tag));
-            if completions.len() >= MANY_COMPLETIONS {
-                self.deliver(&mut completions, shared);
+    /// Does the work that needs no host. Returns whether a task waits for the host.
+    pub(crate) fn advance(&mut self, tools: &mut Tools, shared: &Shared) -> bool {
+        let group = self.outlet.cell.id;
+        while self.current.is_none() {
+            let Some(task) = self.execute(shared, |executor, delivery| executor.next(delivery)) else { return false };
+            match task {
+                apply::Task::ReleaseSnapshot => tools.snapshots.run(snapshots::Task::Release(group)),
+                // The host has just failed at a completion.
+                _ if self.executor.applier().is_over() => (),
+                apply::Task::Apply if self.executor.batch().0.is_empty() => {
+                    self.finish(apply::TaskResult::Apply(None), shared);
+                }
+                apply::Task::Apply => self.current = Some(Current::Apply { part: 0..0 }),
+                apply::Task::Read { request_id, at, .. } => match self.outlet.requests.get(&request_id) {
+                    Some(Open::Request(OpenRequest { kind: RequestKind::Query(request), responder, .. }))
+                        if !responder.is_abandoned() =>
+                    {
+                        self.current = Some(Current::Query { request: Bytes::clone(request), at });
+                    }
+                    _ => self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared),
+                },
+                apply::Task::BeginSnapshot { sessions, .. } => self.current = Some(Current::Snapshot(sessions)),
+                apply::Task::WriteSnapshot => tools.snapshots.run(snapshots::Task::Step(group)),
+                apply::Task::Restore { file, meta, with_host } => {
+                    self.open(file, meta, with_host, false, tools, shared)
+                }
+                apply::Task::Digest { .. } => self.current = Some(Current::Digest),
             }
+        }
+        !matches!(self.current, Some(Current::Unopened { .. }))
+    }
+
+    /// Tries again to open the snapshot that waits for a descriptor, if there is one.
+    pub(crate) fn resume(&mut self, tools: &Tools, shared: &Shared) {
+        let unopened = self.current.take_if(|current| matches!(current, Current::Unopened { .. }));
+        if let Some(Current::Unopened { file, meta, with_host }) = unopened {
+            self.open(file, meta, with_host, true, tools, shared);
+        }
+    }
+
+    /// Opens a snapshot to restore, and reads its sessions.
+    fn open(
+        &mut self,
+        file: FileName,
+        meta: SnapshotMeta,
+        with_host: bool,
+        has_waited: bool,
+        tools: &Tools,
+        shared: &Shared,
+    ) {
+        let (group, opened) = (self.outlet.cell.id, tools.directory.file(&file));
+        let mut warn = |text: String| {
+            let warning = Notice::Warning { group: Some(group), message: format!("group {group}: {text}") };
+            shared.record(&warning);
+            self.notice(&warning, shared);
+        };
+        match &opened {
+            Err(error) if may_open_later(error) => {
+                if !has_waited {
+                    warn(format!("open {}: {error}; this is tried again", file.0));
+                }
+                self.current =
+                    (!self.executor.applier().is_over()).then_some(Current::Unopened { file, meta, with_host });
+                return shared.inbox.report(Input::Postponed(group));
+            }
+            Ok(_) if has_waited => warn(format!("{} is opened after all", file.0)),
+            _ => (),
+        }
+        let read = opened.and_then(|opened| {
+            let mut reader = Box::new(SnapshotReader::new(opened, &tools.directory, group, &meta));
+            Ok((Box::new(reader.take_sessions()?), reader))
         });
-        self.deliver(&mut completions, shared);
-    }
-
-    /// Hands completions to the host.
-    pub(crate) fn deliver(&mut self, completions: &mut Vec<Completion>, shared: &Shared) {
-        if completions.is_empty() {
-            return;
-        }
-        if let Err(panic) = call(|| self.host.completed(completions)) {
-            self.fail(format!("completed {panic}"), shared);
-        }
-        completions.clear();
-    }
-
-    /// The status has the reason from now on, so that those find it there whose requests end now.
-    fn publish_stop(&self, stop: Option<&Stop>) {
-        if let Some(stop) = stop {
-            self.cell.failure.get_or_init(|| stop.to_string());
+        match read {
+            _ if self.executor.applier().is_over() => (),
+            Ok((sessions, reader)) if with_host => self.current = Some(Current::Restore { reader, sessions }),
+            Ok((sessions, _)) => self.finish(apply::TaskResult::Restore(Ok(sessions)), shared),
+            Err(error) => self.finish(apply::TaskResult::Restore(Err(format!("{}: {error}", file.0))), shared),
         }
     }
 
-    fn publish_reached(&self) {
-        let reached = self.applier.reached();
+    /// The task that waits for the host, with at most so many commands; and the host.
+    pub(crate) fn task(&mut self, most_commands: usize) -> Option<(Task<'_>, &mut Host)> {
+        let task = match self.current.as_mut()? {
+            Current::Apply { part } => {
+                let (batch, results) = self.executor.batch();
+                part.end = batch.len().min(part.start.saturating_add(most_commands));
+                Task::Apply(ApplyBatch::new(batch, part.clone(), results, &self.outlet.requests))
+            }
+            Current::Query { request, at: StateAt { revision, log_time, wall_time } } => {
+                Task::Query(Query { request, revision: *revision, log_time: *log_time, wall_time: *wall_time })
+            }
+            Current::Snapshot(_) => Task::Snapshot,
+            Current::Unopened { .. } => return None,
+            Current::Restore { reader, .. } => Task::Restore(reader),
+            Current::Digest => Task::Digest,
+        };
+        Some((task, &mut self.outlet.host))
+    }
+
+    /// Calls the state machine for the task that waits, with at most so many commands. Returns how many it was given; 1 for
+    /// another task.
+    pub(crate) fn call(&mut self, most_commands: usize, tools: &mut Tools, shared: &Shared) -> usize {
+        let Some((task, Host::Called(machine))) = self.task(most_commands) else { unreachable!("a task waits") };
+        let (name, count) = (task.name(), if let Task::Apply(batch) = &task { batch.len() } else { 1 });
+        match call(|| task.run(machine.as_mut())) {
+            Ok(result) => self.complete(result, tools, shared),
+            Err(panic) => {
+                let within = if count > 1 { format!(", in a batch of {count} commands") } else { String::new() };
+                let reason = format!("{name} {panic}{within}");
+                self.complete(TaskResult::failed(&reason), tools, shared);
+                self.fail(reason, shared);
+            }
+        }
+        count
+    }
+
+    /// Takes the result of the task that the host was shown last.
+    pub(crate) fn complete(&mut self, result: TaskResult, tools: &mut Tools, shared: &Shared) {
+        let Some(current) = self.current.take() else { return };
+        let failure = |result| match result {
+            TaskResult::Failed(failure) => failure,
+            _ => ApplyFailure { applied: 0, message: "the result is that of another kind of task".into() },
+        };
+        let result = match (current, result) {
+            (Current::Apply { part }, TaskResult::Done) => {
+                self.outlet.cell.counters.applied(part.len());
+                if part.end < self.executor.batch().0.len() {
+                    self.current = Some(Current::Apply { part: part.end..part.end });
+                    return;
+                }
+                return self.execute(shared, |executor, delivery| {
+                    delivery.has_answered = matches!(delivery.outlet.host, Host::Polls(_));
+                    executor.complete(apply::TaskResult::Apply(None), delivery);
+                });
+            }
+            (Current::Apply { part }, other) => {
+                let ApplyFailure { applied, message } = failure(other);
+                let applied = applied.min(part.len().saturating_sub(1));
+                self.outlet.cell.counters.applied(applied);
+                apply::TaskResult::Apply(Some(Failure { applied: part.start + applied, message }))
+            }
+            (Current::Query { .. }, TaskResult::Answer(answer)) => apply::TaskResult::Read(Ok(answer.into())),
+            (Current::Query { .. }, other) => apply::TaskResult::Read(Err(failure(other).message)),
+            (Current::Snapshot(sessions), TaskResult::Snapshot(source)) => {
+                tools.snapshots.run(snapshots::Task::Begin(self.outlet.cell.id, sessions, source));
+                apply::TaskResult::BeginSnapshot(Ok(()))
+            }
+            (Current::Snapshot(_), other) => apply::TaskResult::BeginSnapshot(Err(failure(other).message)),
+            (Current::Restore { reader, sessions }, TaskResult::Done) => {
+                apply::TaskResult::Restore(reader.check_files_were_taken().map(|()| sessions))
+            }
+            (Current::Restore { .. } | Current::Unopened { .. }, other) => {
+                apply::TaskResult::Restore(Err(failure(other).message))
+            }
+            (Current::Digest, TaskResult::Digest(digest)) => apply::TaskResult::Digest(Ok(digest)),
+            (Current::Digest, other) => apply::TaskResult::Digest(Err(failure(other).message)),
+        };
+        self.finish(result, shared);
+    }
+
+    fn finish(&mut self, result: apply::TaskResult, shared: &Shared) {
+        self.execute(shared, |executor, delivery| executor.complete(result, delivery));
+        // A restore moves the state, too, and the report of it does not say how far.
+        self.outlet.publish(self.executor.applier().reached());
+    }
+
+    /// Gives the host completions that the loop made.
+    pub(crate) fn deliver(&mut self, completions: Vec<Completion>, shared: &Shared) {
+        self.execute(shared, |_, delivery| delivery.outlet.completions = completions);
+    }
+
+    /// Tells the host what happened.
+    pub(crate) fn notice(&mut self, notice: &Notice, shared: &Shared) {
+        match &mut self.outlet.host {
+            Host::Called(machine) => {
+                call(|| machine.notice(notice)).unwrap_or_else(|panic| self.fail(format!("notice {panic}"), shared));
+            }
+            Host::Polls(ready) => ready.push(Ready::Notice(self.outlet.cell.id, notice.clone())),
+        }
+    }
+
+    /// The state is not reliable any more: the group stops.
+    pub(crate) fn fail(&mut self, reason: String, shared: &Shared) {
+        self.execute(shared, |_, delivery| delivery.outlet.panicked = Some(reason));
+    }
+
+    /// The server is closed: the host gets no more tasks.
+    pub(crate) fn close(&mut self, shared: &Shared) {
+        self.current = None;
+        self.execute(shared, |executor, delivery| executor.close(delivery));
+    }
+
+    /// Takes what has gathered for a program that polls.
+    pub(crate) fn take_ready(&mut self) -> Vec<Ready> {
+        if let Host::Polls(ready) = &mut self.outlet.host { std::mem::take(ready) } else { Vec::new() }
+    }
+
+    /// Ends the requests that are left, which only a defect leaves.
+    pub(crate) fn end_requests(&mut self, shared: &Shared) {
+        let (mut completions, unknown) = (Vec::new(), Completion::unknown(Unknown::Stopped));
+        std::mem::take(&mut self.outlet.requests)
+            .into_values()
+            .for_each(|open| open.answer(&unknown, &mut completions));
+        self.deliver(completions, shared);
+    }
+}
+
+impl Outlet {
+    /// Hands the completions to the host.
+    fn deliver(&mut self) {
+        match &mut self.host {
+            _ if self.completions.is_empty() => (),
+            Host::Called(machine) => {
+                if let Err(panic) = call(|| machine.completed(&self.completions)) {
+                    self.panicked.get_or_insert(format!("completed {panic}"));
+                }
+                self.completions.clear();
+            }
+            Host::Polls(ready) => ready.push(Ready::Completions(self.cell.id, std::mem::take(&mut self.completions))),
+        }
+    }
+
+    fn publish(&self, reached: raft_proto::types::Reached) {
         self.cell.applied.store(reached.index, Ordering::Release);
         self.cell.applied_revision.store(reached.revision, Ordering::Release);
     }
+}
 
-    // ---- reads ----
-
-    /// Answers a read, or keeps it until the state is fresh enough.
-    pub(crate) fn read(&mut self, after: ReadPoint, request: OpenRequest, shared: &Shared) {
-        let deadline = request.deadline;
-        match self.applier.read(after, request) {
-            Some(request) => self.answer([(after, request)], shared),
-            None if deadline != Time::NEVER => shared.inbox.report(Input::ReadWaits(self.cell.id, deadline)),
-            None => (),
-        }
-    }
-
-    /// Whether reads wait for the next entries.
-    pub(crate) fn has_reads(&self) -> bool {
-        self.applier.has_reads()
-    }
-
-    /// Answers the reads that waited for what is applied now.
-    fn answer_due_reads(&mut self, shared: &Shared) {
-        if self.applier.has_reads() {
-            let due = self.applier.take_due_reads();
-            self.answer(due, shared);
-        }
-    }
-
-    fn answer(&mut self, requests: impl IntoIterator<Item = (ReadPoint, OpenRequest)>, shared: &Shared) {
-        let mut completions = Vec::new();
-        for (after, OpenRequest { responder, kind, .. }) in requests {
-            let mut panicked = None;
-            let is_host_gone = || self.takes_work && shared.inbox.is_closed();
-            let completion = self.applier.answer(after, |revision, log_time, wall_time| {
-                let RequestKind::Query(request) = kind else { return Ok(Bytes::new()) };
-                let mut reply = Vec::new();
-                let query = Query { request: &request, revision, log_time, wall_time };
-                let message = match call(|| self.host.query(query, &mut reply)) {
-                    Ok(Ok(())) => return Ok(reply.into()),
-                    Ok(Err(_)) if is_host_gone() => return Err(NotApplied::Closed),
-                    Ok(Err(message)) => message,
-                    Err(panic) => panicked.insert(format!("query {panic}")).clone(),
-                };
-                Err(NotApplied::Failed(message))
-            });
-            responder.answer(completion, &mut completions);
-            if let Some(message) = panicked {
-                self.fail(message, shared);
+impl Recipient for Delivery<'_> {
+    fn report(&mut self, report: Report) {
+        let (Outlet { cell, requests, completions, .. }, inbox) = (&mut *self.outlet, &self.shared.inbox);
+        let group = cell.id;
+        match report {
+            // If the host answers the completions with proposals, the loop wakes once for both.
+            Report::Applied(reached, _) => {
+                self.outlet.publish(reached);
+                return inbox.report_quietly(Input::Event(Event::Report { group, report }));
             }
-        }
-        self.deliver(&mut completions, shared);
-    }
-
-    /// Ends the reads that waited for too long.
-    pub(crate) fn end_late_reads(&mut self, shared: &Shared) {
-        let now = shared.clock.now();
-        let late = self.applier.take_late_reads(|request| request.deadline <= now);
-        let mut completions = Vec::new();
-        let completion = Completion::unknown(Unknown::TimedOut);
-        late.into_iter().for_each(|request| request.responder.answer(completion.clone(), &mut completions));
-        self.deliver(&mut completions, shared);
-        self.report_deadline(shared);
-    }
-
-    /// Lets the loop return when the next read is late.
-    fn report_deadline(&self, shared: &Shared) {
-        let next = self.applier.reads().map(|request| request.deadline).min().filter(|next| *next != Time::NEVER);
-        next.into_iter().for_each(|next| shared.inbox.report(Input::ReadWaits(self.cell.id, next)));
-    }
-
-    /// Ends the reads that wait, as `end` says.
-    pub(crate) fn end_reads(
-        &mut self,
-        shared: &Shared,
-        end: impl FnOnce(&mut Applier<OpenRequest>, &mut dyn FnMut(OpenRequest, Completion)),
-    ) {
-        let mut completions = Vec::new();
-        end(&mut self.applier, &mut |request, completion| request.responder.answer(completion, &mut completions));
-        self.deliver(&mut completions, shared);
-    }
-
-    // ---- the whole state ----
-
-    /// Begins a snapshot. `None` if there can be none now, which is reported.
-    pub(crate) fn snapshot(&mut self, shared: &Shared) -> Option<(FrozenSessions, Box<dyn SnapshotSource>)> {
-        let (message, has_panicked) = match self.applier.snapshot() {
-            None => ("the group stopped".to_owned(), false),
-            Some(sessions) => match call(|| self.host.snapshot()) {
-                Ok(Ok(source)) => return Some((sessions, source)),
-                Ok(Err(message)) => (message, false),
-                Err(panic) => (format!("snapshot {panic}"), true),
-            },
-        };
-        self.report(Report::SnapshotFailed { message: message.clone() }, shared);
-        if has_panicked {
-            self.fail(message, shared);
-        }
-        None
-    }
-
-    /// Whether the state machine gets nothing more.
-    pub(crate) fn is_over(&self) -> bool {
-        self.applier.is_over()
-    }
-
-    /// Restores the sessions from a snapshot, and the state, too, if `with_host`.
-    pub(crate) fn restore(
-        &mut self,
-        reader: Result<SnapshotReader, String>,
-        file: &FileName,
-        meta: &SnapshotMeta,
-        with_host: bool,
-        shared: &Shared,
-    ) {
-        let failed = |error: String| format!("{}: {error}", file.0);
-        let restored = reader.map_err(failed).and_then(|mut reader| {
-            let sessions = reader.take_sessions().map_err(|error| failed(error.to_string()))?;
-            if with_host {
-                call(|| self.host.restore(&mut reader)).unwrap_or_else(|panic| Err(format!("restore {panic}")))?;
-                reader.check_files_were_taken()?;
+            // The status has the reason from now on, so that callers find it there whose requests end now.
+            Report::Stopped(ref stop) => _ = cell.failure.get_or_init(|| stop.to_string()),
+            Report::SessionExpired { request_id } if let Some(open) = requests.remove(&request_id) => {
+                if let Some(Input::Returned(_, open)) = inbox.try_report(Input::Returned(request_id, open)) {
+                    open.answer(&Completion::unknown(Unknown::SessionExpired), completions);
+                }
+                return;
             }
-            Ok(sessions)
-        });
-        match restored {
-            Ok(sessions) => {
-                self.applier.restored(sessions, meta);
-                self.publish_reached();
-                self.report(Report::Restored { index: meta.position.index }, shared);
-                self.answer_due_reads(shared);
-            }
-            Err(message) => self.fail(format!("restore failed: {message}"), shared),
-        }
-    }
-
-    /// Does what follows a batch.
-    pub(crate) fn follow(&mut self, digest: Option<DigestRequest>, shared: &Shared) {
-        self.answer_due_reads(shared);
-        if let Some(request) = digest {
-            self.digest(request, shared);
-        }
-    }
-
-    /// The state is at a digest request: asks the host for the digest.
-    fn digest(&mut self, DigestRequest { index, has_state }: DigestRequest, shared: &Shared) {
-        if self.applier.is_over() {
-            return;
-        }
-        let host = if has_state { call(|| self.host.digest()) } else { Ok(Ok(None)) };
-        let host = host.unwrap_or_else(|panic| {
-            self.fail(format!("digest {panic}"), shared);
-            Ok(None)
-        });
-        let digest = host.map(|host| host.map(|host| self.applier.digested(index, host)));
-        self.report(Report::Digested { index, digest }, shared);
-    }
-
-    // ---- the end ----
-
-    /// Tells the host what happened. Some of it ends the reads that wait.
-    pub(crate) fn notice(&mut self, notice: &Notice, shared: &Shared) {
-        if let Err(panic) = call(|| self.host.notice(notice)) {
-            self.fail(format!("notice {panic}"), shared);
-        }
-        match notice {
-            Notice::GroupStopped { .. } | Notice::ServerStopped { .. } => {
-                self.end_reads(shared, |applier, end| applier.stopped(end));
-            }
-            // A named server may have taken another id since the group was started.
-            Notice::Formed { .. } => self.applier.set_server(shared.server_status().engine.id),
-            Notice::Removed { .. } => self.end_reads(shared, |applier, end| applier.removed(end)),
             _ => (),
         }
+        inbox.report(Input::Event(Event::Report { group, report }));
     }
 
-    /// The state is not reliable any more, because a callback panicked or a snapshot was not restored.
-    fn fail(&mut self, reason: String, shared: &Shared) {
-        let is_host_gone = self.is_host_gone(shared);
-        let stop = self.applier.failed(reason, is_host_gone);
-        self.publish_stop(stop.as_ref());
-        self.stop(stop, shared);
+    fn entry_ended(&mut self, request_id: RequestId, ends: Ends<'_>) {
+        let Some(Open::Entry { responders, .. }) = self.outlet.requests.remove(&request_id) else {
+            panic!("{request_id:?} is not that of an entry")
+        };
+        assert_eq!(responders.len(), ends.entry().count as usize, "an entry comes back with its own responders");
+        let is_due = |position| !self.has_answered || !ends.is_applied_now(position);
+        responders.answer(&mut self.outlet.completions, is_due, |position, tag| ends.of(position, tag));
+        if self.outlet.completions.len() >= MANY_COMPLETIONS {
+            self.outlet.deliver();
+        }
     }
 
-    /// The group stops here, if there is a reason. Then no read waits any more.
-    fn stop(&mut self, stop: Option<Stop>, shared: &Shared) {
-        if let Some(stop) = stop {
-            self.report(Report::Stopped(stop), shared);
-        }
-        if self.applier.is_over() {
-            self.answer_due_reads(shared);
-        }
+    fn read_ended(&mut self, request_id: RequestId, completion: Completion) {
+        let open = self.outlet.requests.remove(&request_id).expect("a read ends once");
+        open.answer(&completion, &mut self.outlet.completions);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Host threads put requests into a bounded queue. An iteration of the event loop takes them together with what arrived from sockets
 //! and disk, gives all of it to the endpoint, and carries out the effects. The dispatch calls the state machines, on threads of the
-//! host or on one of the engine, and passes on the completions.
+//! host or on one of the engine, and passes on the completions. A program in poll mode takes the tasks instead.
 //!
 //! The code here moves bytes and decides nothing. It must never know what a term, a vote or a quorum is for.
 
@@ -10,10 +10,11 @@ pub(crate) mod cell;
 pub(crate) mod dispatch;
 pub(crate) mod event_loop;
 pub(crate) mod input;
-mod machine;
+pub(crate) mod machine;
 #[cfg(test)]
 mod model;
 pub(crate) mod ownership;
+pub(crate) mod poll;
 mod questions;
 pub(crate) mod shared;
 pub(crate) mod signal;

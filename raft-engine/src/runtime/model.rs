@@ -243,7 +243,7 @@ fn work(queue: &Queue) {
     let mut taken = VecDeque::new();
     while let Taken::Work(mut done) = queue.take(usize::MAX, None, &mut taken) {
         done.extend(taken.drain(..));
-        queue.give_back(done);
+        queue.give_back(done, VecDeque::new());
     }
 }
 
@@ -281,7 +281,7 @@ fn new_work_wakes_a_sleeping_worker() {
                         panic!("an open queue ended the wait")
                     };
                     all.extend(taken);
-                    queue.give_back(done);
+                    queue.give_back(done, VecDeque::new());
                 }
                 all
             })
@@ -304,7 +304,7 @@ fn the_descriptor_shows_work_that_no_thread_does() {
         // A host that takes one piece at a time, without waiting.
         let mut taken = VecDeque::new();
         if let Taken::Work(done) = queue.take(1, Some(std::time::Duration::ZERO), &mut taken) {
-            queue.give_back(done);
+            queue.give_back(done, VecDeque::new());
         }
         pusher.join().unwrap();
         assert!(*descriptor.0.lock().unwrap(), "one or two pieces are left");
@@ -312,7 +312,7 @@ fn the_descriptor_shows_work_that_no_thread_does() {
             let Taken::Work(done) = queue.take(1, Some(std::time::Duration::ZERO), &mut taken) else {
                 panic!("the work that is left was not given out")
             };
-            queue.give_back(done);
+            queue.give_back(done, VecDeque::new());
         }
         assert_eq!(taken, [1, 2]);
         assert!(!*descriptor.0.lock().unwrap());

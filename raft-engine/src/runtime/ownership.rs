@@ -35,7 +35,7 @@ pub(crate) enum Blocking {
     Write,
     /// It calls the host.
     Call,
-    /// It waits for another thread of the host, or for a long write. The watching thread acquires the loop at once.
+    /// It waits for a long write. The watching thread acquires the loop at once.
     Wait,
 }
 

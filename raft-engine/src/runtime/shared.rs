@@ -51,8 +51,6 @@ pub(crate) struct Shared {
     /// How many forks led to the process that opened the server.
     forks: u32,
     pub(crate) is_closed: AtomicBool,
-    /// Some host takes its commands out: see [`StateMachine::takes_work`](crate::StateMachine::takes_work).
-    pub(crate) has_work_takers: AtomicBool,
     pub(crate) clock: Clock,
     /// How long log writes took.
     pub(crate) sync: Histogram,
@@ -102,7 +100,6 @@ impl Shared {
             undelivered: AtomicUsize::new(0),
             forks: forks::count(),
             is_closed: AtomicBool::new(false),
-            has_work_takers: AtomicBool::new(false),
             clock,
             sync: Histogram::default(),
             history: History::default(),

@@ -15,8 +15,8 @@ use crate::os::sync::{Mutex, lock};
 pub(crate) enum Reason {
     /// There is something to dispatch.
     Work = 1,
-    /// The host keeps work in a queue of its own.
-    HostWork = 2,
+    /// There is something to poll.
+    Poll = 2,
     /// The server is closed.
     Closed = 4,
 }
@@ -71,17 +71,6 @@ impl Signal {
     }
 }
 
-/// Makes the descriptor of a server readable for a host that keeps its work in a queue of its own.
-#[derive(Clone)]
-pub struct WorkSignal(pub(crate) Arc<Signal>);
-
-impl WorkSignal {
-    /// Says whether there is work. Repeated calls are cheap.
-    pub fn set(&self, has_work: bool) {
-        self.0.set(Reason::HostWork, has_work);
-    }
-}
-
 /// `None` if the server's own threads do the work.
 impl Announce for Option<Arc<Signal>> {
     fn announce(&self, has_work: bool) {
@@ -108,10 +97,10 @@ mod tests {
         signal.set(Reason::Work, true);
         let descriptor = signal.descriptor();
         assert!(is_readable(descriptor), "an earlier reason counts, too");
-        signal.set(Reason::HostWork, true);
+        signal.set(Reason::Poll, true);
         signal.set(Reason::Work, false);
         assert!(is_readable(descriptor));
-        signal.set(Reason::HostWork, false);
+        signal.set(Reason::Poll, false);
         assert!(!is_readable(descriptor));
         signal.set(Reason::Closed, true);
         assert!(is_readable(descriptor));

@@ -36,13 +36,13 @@ pub(crate) type SendReport = Arc<dyn Fn(GroupId, Report) + Send + Sync>;
 pub(crate) enum SnapshotWriter {
     /// On the thread that dispatches.
     Here(Sources),
-    /// On `raft-snapshot`, which ends when this is dropped.
+    /// On `raft-snapshot`.
     Thread(mpsc::Sender<Task>),
 }
 
 impl SnapshotWriter {
-    /// Starts the thread.
-    pub(crate) fn start_thread(report: SendReport) -> io::Result<(Self, JoinHandle<()>)> {
+    /// Starts the thread, which ends when all senders are dropped.
+    pub(crate) fn start_thread(report: SendReport) -> io::Result<(mpsc::Sender<Task>, JoinHandle<()>)> {
         let (sender, receiver) = mpsc::channel();
         let mut sources = Sources::new(report);
         let thread = sys::spawn("raft-snapshot", move || {
@@ -50,7 +50,7 @@ impl SnapshotWriter {
                 sources.run(task);
             }
         })?;
-        Ok((Self::Thread(sender), thread))
+        Ok((sender, thread))
     }
 
     pub(crate) fn run(&mut self, task: Task) {

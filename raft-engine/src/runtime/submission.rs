@@ -133,13 +133,9 @@ impl<T, W: Wake> Inbox<T, W> {
         self.try_report(item);
     }
 
-    /// As [`Inbox::report`]. Returns false if the report was dropped.
-    pub(crate) fn try_report(&self, item: T) -> bool {
-        let pushed = self.push(item, true);
-        if pushed == Some(true) {
-            self.waker.wake();
-        }
-        pushed.is_some()
+    /// As [`Inbox::report`], but returns the report if the loop has ended.
+    pub(crate) fn try_report(&self, item: T) -> Option<T> {
+        self.push(item, true)
     }
 
     /// Like [`Inbox::report`], but does not wake the loop. It gets the report when something else or [`Inbox::nudge`]
@@ -167,14 +163,20 @@ impl<T, W: Wake> Inbox<T, W> {
         }
     }
 
-    /// Queues a report. Returns whether the loop must be woken, or `None` if the loop has ended.
-    fn push(&self, item: T, may_wake: bool) -> Option<bool> {
-        let mut state = lock(&self.state);
-        if state.is_ended {
-            return None;
+    /// Queues a report. Returns it if the loop has ended.
+    fn push(&self, item: T, may_wake: bool) -> Option<T> {
+        let must_wake = {
+            let mut state = lock(&self.state);
+            if state.is_ended {
+                return Some(item);
+            }
+            state.items.push((item, 0));
+            may_wake && state.must_wake()
+        };
+        if must_wake {
+            self.waker.wake();
         }
-        state.items.push((item, 0));
-        Some(may_wake && state.must_wake())
+        None
     }
 
     /// Refuses requests from now on, and queues `last` behind all accepted ones. Only the first call has an effect.
@@ -193,11 +195,6 @@ impl<T, W: Wake> Inbox<T, W> {
         if must_wake {
             self.waker.wake();
         }
-    }
-
-    /// Whether [`Inbox::close`] was called.
-    pub(crate) fn is_closed(&self) -> bool {
-        lock(&self.state).rejection == Some(Rejection::Closed)
     }
 
     /// For the loop: swaps the queued items and their costs with `empty`, an empty vector. Also returns

@@ -106,11 +106,12 @@ impl<W, D, A: Announce> WorkQueue<W, D, A> {
         }
     }
 
-    /// Returns the dispatcher after [`WorkQueue::take`]. Returns whether there is work for it.
-    pub(crate) fn give_back(&self, dispatcher: D) -> bool {
+    /// Returns the dispatcher after [`WorkQueue::take`], and the work that was not done. Returns whether there is work for it.
+    pub(crate) fn give_back(&self, dispatcher: D, undone: VecDeque<W>) -> bool {
         let (must_wake, is_closing, has_work) = {
             let mut state = lock(&self.state);
             state.dispatcher = Some(dispatcher);
+            undone.into_iter().rev().for_each(|work| state.work.push_front(work));
             (self.must_wake_worker(&state), state.is_closing, !state.work.is_empty())
         };
         if is_closing {
@@ -119,16 +120,6 @@ impl<W, D, A: Announce> WorkQueue<W, D, A> {
             self.changed.notify_one();
         }
         has_work
-    }
-
-    /// For the thread that has the dispatcher: puts work back that it took and did not do. Then takes the first pieces, as
-    /// long as they are `wanted`.
-    pub(crate) fn exchange(&self, mut left: VecDeque<W>, wanted: impl FnMut(&W) -> bool) -> VecDeque<W> {
-        let mut state = lock(&self.state);
-        left.append(&mut state.work);
-        let count = left.iter().map(wanted).take_while(|is_wanted| *is_wanted).count();
-        state.work = left.split_off(count);
-        left
     }
 
     /// Makes every present and later [`WorkQueue::take`] return [`Taken::Closing`].

@@ -104,19 +104,19 @@ impl Hosted {
             let mut refused = Vec::new();
             for group in fresh.drain(..) {
                 match self.groups[&group]
-                    .propose_submit(vec![Proposal { tag: item, data: &data, session: None }], Duration::ZERO)
+                    .propose_submit(vec![Proposal { tag: item, data: &data, session: None }], Duration::MAX)
                 {
                     Ok(()) => waiting += 1,
                     Err(_) => refused.push(group),
                 }
             }
-            let mut give_up_after = Duration::from_millis(20);
-            while let Ok((group, completion)) = self.completions.recv_timeout(give_up_after) {
+            let mut timeout = Duration::from_millis(20);
+            while let Ok((group, completion)) = self.completions.recv_timeout(timeout) {
                 waiting -= 1;
                 if completion.outcome != Outcome::Applied {
                     refused.push(group);
                 } else if waiting == 0 {
-                    give_up_after = Duration::ZERO;
+                    timeout = Duration::ZERO;
                 }
             }
             fresh = refused;

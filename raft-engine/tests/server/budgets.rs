@@ -55,7 +55,8 @@ fn an_overloaded_group_refuses_and_recovers() {
     /// Each call proposes this many: more than one entry holds, and more than may be uncommitted.
     const IN_A_CALL: usize = 30;
     let budgets = [("uncommitted_bytes", "65536"), ("max_entry_bytes", "8192"), ("queue_bytes", "1048576")];
-    let cluster = Cluster::new(3, Dispatch::Threaded, &budgets);
+    // Few of them may wait for their next attempt.
+    let cluster = Cluster::new(3, Dispatch::Threaded, &[&budgets[..], &[("forward_bytes", "8192")]].concat());
     cluster.propose("first");
     let leader = cluster.leader();
     let command = |tag: &u64| {
@@ -78,7 +79,7 @@ fn an_overloaded_group_refuses_and_recovers() {
         for tags in open.iter().copied().collect::<Vec<u64>>().chunks(IN_A_CALL) {
             let commands: Vec<_> = tags.iter().map(command).collect();
             let proposals = tags.iter().zip(&commands).map(|(&tag, data)| Proposal { tag, data, session: None });
-            match leader.group().propose_submit(proposals, Duration::ZERO) {
+            match leader.group().propose_submit(proposals, Duration::MAX) {
                 Ok(()) => accepted += tags.len(),
                 Err(Refused::Full { .. }) => break,
                 Err(refused) => panic!("{refused}"),
@@ -121,13 +122,13 @@ fn queries_that_wait_for_a_busy_host_are_limited() {
     let cluster = Cluster::new(1, Dispatch::Threaded, &budgets);
     cluster.propose("first");
     let node = cluster.leader();
-    let propose = |tag, data| node.group().propose_submit([Proposal { tag, data, session: None }], Duration::ZERO);
+    let propose = |tag, data| node.group().propose_submit([Proposal { tag, data, session: None }], Duration::MAX);
     propose(1, b"wait").unwrap();
     node.seen.wait("a busy host", |state| state.is_waiting);
     let request = Bytes::from(vec![0; 250_000]);
     let query = |tag| {
         let query = QueryRequest { tag, consistency: Consistency::Stale, request: request.clone() };
-        let submitted = node.group().query_submit([query], Duration::ZERO);
+        let submitted = node.group().query_submit([query], Duration::MAX);
         pass_through(node.group());
         submitted
     };

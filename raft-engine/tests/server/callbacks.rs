@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_engine::{
-    CallError, CloseError, Config, Consistency, Dispatch, DispatchError, Group, MemberArgument, NotApplied, Notice,
-    OpenError, Proposal, Refused, Role, Server, ServerId, Share, StartHow, Unknown,
+    ApplyBudget, CallError, CloseError, Config, Consistency, Dispatch, DispatchError, Group, MemberArgument,
+    NotApplied, Notice, OpenError, Proposal, Refused, Role, Server, ServerId, StartHow, Unknown,
 };
 
 use super::cluster::Cluster;
@@ -47,7 +47,7 @@ fn a_callback_that_blocks_costs_no_leadership() {
     let group = leader.group();
     let status = || group.status().unwrap();
     let before = status();
-    group.propose_submit([Proposal { tag: 0, data: b"wait", session: None }], Duration::ZERO).unwrap();
+    group.propose_submit([Proposal { tag: 0, data: b"wait", session: None }], Duration::MAX).unwrap();
     let start = now();
     let mut count = 1;
     while start.elapsed() < COMMITTING_FOR {
@@ -79,10 +79,10 @@ fn a_callback_may_submit_but_not_wait() {
         let Some((server, group)) = &*handles else { return };
         if completions[0].tag == 1 {
             assert_eq!(server.close(), Err(CloseError::InCallback));
-            assert_eq!(server.dispatch(Share::ALL, BOUND), Err(DispatchError::Threaded));
+            assert_eq!(server.dispatch(ApplyBudget::ALL, BOUND), Err(DispatchError::Threaded));
             let waited = group.propose("waits", BOUND);
             assert_eq!(waited, Err(CallError::Refused(Refused::InCallback)));
-            group.propose_submit(vec![Proposal { tag: 2, data: b"again", session: None }], Duration::ZERO).unwrap();
+            group.propose_submit(vec![Proposal { tag: 2, data: b"again", session: None }], Duration::MAX).unwrap();
         }
     });
     let group = node.server().start_group(GROUP, machine, StartHow::Restart).unwrap();

@@ -7,7 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_engine::{Config, Dispatch, DispatchError, Group, MemberArgument, Role, Server, ServerId, Share, StartHow};
+use raft_engine::{
+    ApplyBudget, Config, Dispatch, DispatchError, Group, MemberArgument, Role, Server, ServerId, StartHow,
+};
 
 use super::machine::{List, Seen};
 use super::{BOUND, GROUP, bootstrap, now};
@@ -118,8 +120,7 @@ impl Cluster {
         if self.dispatch == Dispatch::Host {
             let server = server.clone();
             node.dispatcher = Some(thread::spawn(move || {
-                while server.dispatch(Share { commands: 3, time: Duration::MAX }, BOUND) != Err(DispatchError::Closed) {
-                }
+                while server.dispatch(ApplyBudget::new(3, Duration::MAX), BOUND) != Err(DispatchError::Closed) {}
             }));
         }
         node.server = Some(server);

@@ -13,10 +13,10 @@ use super::{BOUND, now};
 
 impl Cluster {
     /// Compares the replicas at the leader, and tries again after a failure.
-    fn compare(&self, give_up_after: Duration) -> Arc<DigestCheck> {
+    fn compare(&self, timeout: Duration) -> Arc<DigestCheck> {
         let start = now();
         loop {
-            match self.leader().group().check_digests(give_up_after, BOUND) {
+            match self.leader().group().check_digests(timeout) {
                 Ok(check) => return check,
                 Err(error) => assert!(start.elapsed() < BOUND, "{error}"),
             }
@@ -52,7 +52,7 @@ fn compared(dispatch: Dispatch) {
     // The leader's own state differs: it reports this, transfers leadership and stops.
     let odd = cluster.nodes.iter().position(Node::is_leader).unwrap();
     cluster.nodes[odd].seen.change(|state| state.skew = 1000);
-    let check = cluster.nodes[odd].group().check_digests(BOUND, BOUND).unwrap();
+    let check = cluster.nodes[odd].group().check_digests(BOUND).unwrap();
     assert_eq!(check.verdict(), DigestVerdict::Diverged);
     assert!((1..=3).all(|id| check.differs_from_majority(ServerId(id)) == (id == cluster.nodes[odd].id)));
     let is_stop = |notice: &Notice| matches!(notice, Notice::GroupStopped { .. });
@@ -83,8 +83,8 @@ fn compared(dispatch: Dispatch) {
     // A panic in `digest` stops the group on that server, like a panic in any callback.
     let odd = cluster.nodes.iter().position(|node| !node.is_leader()).unwrap();
     cluster.nodes[odd].seen.change(|state| state.skew = 3);
-    let check = cluster.compare(Duration::from_millis(200));
-    assert_eq!(check.answer_of(ServerId(cluster.nodes[odd].id)), Some(DigestAnswer::Missing), "a panic stops it");
+    let check = cluster.compare(BOUND);
+    assert_eq!(check.answer_of(ServerId(cluster.nodes[odd].id)), Some(DigestAnswer::Unable));
     cluster.nodes[odd].seen.wait("a stop", |state| state.notices.iter().any(is_stop));
 }
 

@@ -81,7 +81,7 @@ fn a_session_applies_each_command_once_when_leaders_change() {
         if first % 400 == 200 {
             cluster.leader();
             match cluster.nodes.iter().position(Node::is_leader) {
-                Some(0) => drop(group.transfer_leadership(None, BOUND, BOUND)),
+                Some(0) => drop(group.transfer_leadership(None, BOUND)),
                 Some(leader) => cluster.restart(leader),
                 None => (),
             }
@@ -223,7 +223,7 @@ fn a_removed_server_says_so_also_after_a_restart() {
     let leader = cluster.leader();
     let place = cluster.nodes.iter().position(|node| node.id != leader.id).unwrap();
     let change = vec![MemberChange::Remove { id: ServerId(cluster.nodes[place].id) }];
-    leader.group().change_members(change, BOUND, BOUND).unwrap();
+    leader.group().change_members(change, BOUND).unwrap();
     for _ in 0..2 {
         let group = cluster.nodes[place].group().clone();
         until("the server knows it", || group.status().unwrap().removed.is_some());
@@ -251,7 +251,7 @@ fn a_command_that_ends_as_not_applied_is_not_applied() {
         let before = seen.state.lock().unwrap().completions.len();
         let proposals = (0..).zip(&texts).map(|(tag, text)| Proposal { tag, data: text.as_bytes(), session: None });
         session.propose_submit(proposals, BOUND).unwrap();
-        drop(group.transfer_leadership(None, BOUND, BOUND));
+        drop(group.transfer_leadership(None, BOUND));
         seen.wait("every end", |state| state.completions.len() as u64 == before as u64 + COMMANDS);
         let state = seen.state.lock().unwrap();
         let ended = state.completions[before..].iter();
@@ -302,12 +302,12 @@ fn a_command_of_a_session_is_repeated_when_the_leader_is_lost() {
 }
 
 #[test]
-fn a_repeated_command_does_not_move_to_the_next_session() {
+fn a_repeated_command_of_an_expired_session_is_unknown() {
     const EXPIRY_MS: u64 = 1_000;
     let mut cluster = Cluster::new(3, Dispatch::Threaded, &[]);
     cluster.propose("first");
     let settings = GroupSettings { session_expiry: Duration::from_millis(EXPIRY_MS), ..GroupSettings::default() };
-    cluster.leader().group().change_members(vec![MemberChange::SetSettings(settings)], BOUND, BOUND).unwrap();
+    cluster.leader().group().change_members(vec![MemberChange::SetSettings(settings)], BOUND).unwrap();
     let sessions: Vec<_> = cluster.nodes.iter().map(|node| node.group().session()).collect();
     sessions.iter().for_each(|session| drop(session.propose("opens it", BOUND).unwrap()));
     let leader = leader_alone(&mut cluster);

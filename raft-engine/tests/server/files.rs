@@ -6,7 +6,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Config, Dispatch, Group, MemberArgument, Server, ServerId, Share, SnapshotFile,
+    ApplyBatch, ApplyBudget, ApplyFailure, Config, Dispatch, Group, MemberArgument, Server, ServerId, SnapshotFile,
     SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
 };
 
@@ -56,7 +56,7 @@ fn with_group<R>(root: &Path, dispatch: Dispatch, keeper: Keeper, act: impl FnOn
     let how = bootstrap(vec![MemberArgument::new(ServerId(1), "127.0.0.1:1")]);
     let group = server.start_group(GROUP, Box::new(keeper), how).unwrap();
     std::thread::scope(|scope| {
-        scope.spawn(|| while server.dispatch(Share::ALL, Duration::from_millis(10)).is_ok() {});
+        scope.spawn(|| while server.dispatch(ApplyBudget::ALL, Duration::from_millis(10)).is_ok() {});
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| act(&group)));
         server.close().unwrap();
         result.unwrap()

@@ -14,13 +14,13 @@ mod machine;
 mod named;
 mod operators;
 mod outcomes;
+mod poll_mode;
 mod refusals;
 mod results;
 mod security;
 mod stories;
 mod unknown_peers;
 mod watch;
-mod work_items;
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -63,6 +63,6 @@ fn submit(group: &Group, first_tag: u64, count: u64) -> Result<(), Refused> {
     let commands: Vec<_> = (first_tag..first_tag + count).map(|tag| (tag, tag.to_string())).collect();
     group.propose_submit(
         commands.iter().map(|(tag, data)| Proposal { tag: *tag, data: data.as_bytes(), session: None }),
-        Duration::ZERO,
+        Duration::MAX,
     )
 }

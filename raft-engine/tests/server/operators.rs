@@ -56,18 +56,18 @@ fn ask_everything(cluster: &mut Cluster, credentials: &Credentials) {
     until("a snapshot", || operator.snapshot(GROUP, BOUND).is_ok_and(|covered| covered >= number));
     assert_eq!(operator.snapshot(GROUP, BOUND), Err(OperatorError::NotApplied(NotApplied::Busy)));
 
-    let to = retried(|| operator.transfer_leadership(GROUP, Some(id), BOUND, BOUND));
+    let to = retried(|| operator.transfer_leadership(GROUP, Some(id), BOUND));
     assert_eq!(to, id);
     assert_eq!(follower.group().status().unwrap().role, Role::Leader);
     let nothing = operator.cancel_transfer(GROUP, BOUND).unwrap_err();
     assert!(matches!(nothing, OperatorError::NotApplied(NotApplied::Invalid(_))), "{nothing}");
-    let check = retried(|| operator.check_digests(GROUP, BOUND, BOUND));
+    let check = retried(|| operator.check_digests(GROUP, BOUND));
     assert_eq!(check.verdict(), DigestVerdict::Agreed);
 
     // From another server, so that the operator must find the leader.
     let mut operator = connect(cluster.node(leader), credentials).unwrap();
     let changes = vec![MemberChange::SetPriority { id, priority: 7 }];
-    retried(|| operator.change_members(GROUP, changes.clone(), BOUND, BOUND));
+    retried(|| operator.change_members(GROUP, changes.clone(), BOUND));
     let configuration = follower.group().status().unwrap().configuration.unwrap();
     assert_eq!(configuration.member(id).unwrap().priority, 7);
     let nothing = operator.cancel_change(GROUP, BOUND).unwrap_err();
@@ -96,7 +96,7 @@ fn a_change_is_cancelled_from_another_connection() {
     let (role, address) = (MemberRole::Voter, "127.0.0.1:1".to_owned());
     let add = MemberChange::Add { id: ServerId(2), role, priority: 1, address, context: Vec::new() };
     thread::scope(|scope| {
-        let change = scope.spawn(|| one.change_members(GROUP, vec![add], BOUND, BOUND));
+        let change = scope.spawn(|| one.change_members(GROUP, vec![add], BOUND));
         until("the change", || other.cancel_change(GROUP, BOUND).is_ok());
         assert_eq!(change.join().unwrap(), Err(OperatorError::NotApplied(NotApplied::Cancelled)));
     });
@@ -170,7 +170,7 @@ fn a_malformed_request_ends_only_its_own_connection() {
     }
     assert!(operator.group_status(GROUP, BOUND).is_ok());
     let changes = vec![MemberChange::SetContext { id: ServerId(1), context: vec![0; 100_000] }];
-    let refused = operator.change_members(GROUP, changes, BOUND, BOUND).unwrap_err().to_string();
+    let refused = operator.change_members(GROUP, changes, BOUND).unwrap_err().to_string();
     assert!(refused.contains("longer than 65536 bytes"), "{refused}");
 }
 

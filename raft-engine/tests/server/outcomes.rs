@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use raft_engine::{
-    Completion, Config, Consistency, Dispatch, DispatchError, MemberArgument, MemberChange, NotApplied, Outcome,
-    ReadRequest, Refused, Role, Server, ServerId, Share, Unknown,
+    ApplyBudget, Completion, Config, Consistency, Dispatch, DispatchError, MemberArgument, MemberChange, NotApplied,
+    Outcome, ReadRequest, Refused, Role, Server, ServerId, Unknown,
 };
 
 use super::cluster::{Cluster, Node};
@@ -163,7 +163,7 @@ fn a_host_with_one_thread_gets_every_completion() {
         if rustix::event::poll(&mut polled, Some(&wait)).unwrap() == 0 {
             continue;
         }
-        server.dispatch(Share { commands: 7, time: Duration::MAX }, Duration::ZERO).unwrap();
+        server.dispatch(ApplyBudget::new(7, Duration::MAX), Duration::ZERO).unwrap();
         let applied = seen.state.lock().unwrap().items.len();
         assert!(applied - before <= 7, "{} commands in one call", applied - before);
         assert!(applied <= accepted.len(), "a command was applied twice");
@@ -171,7 +171,7 @@ fn a_host_with_one_thread_gets_every_completion() {
     submit(&group, 500, 100).unwrap();
     accepted.extend(500..600);
     server.close().unwrap();
-    assert_eq!(server.dispatch(Share::ALL, Duration::ZERO), Err(DispatchError::Closed));
+    assert_eq!(server.dispatch(ApplyBudget::ALL, Duration::ZERO), Err(DispatchError::Closed));
     let completions = completions();
     check_once(&accepted, &completions);
     assert!(completions[..500].iter().all(|completion| completion.outcome == Outcome::Applied));
@@ -191,15 +191,46 @@ fn a_removed_server_ends_the_reads_that_wait_for_a_command() {
     let leader = cluster.leader().id;
     let removed = cluster.nodes.iter().find(|node| node.id != leader).unwrap();
     let ahead = |tag| ReadRequest { tag, consistency: Consistency::AtLeast(number + 100) };
-    removed.group().read_submit([ahead(1)], Duration::ZERO).unwrap();
+    removed.group().read_submit([ahead(1)], Duration::MAX).unwrap();
     let change = MemberChange::Remove { id: ServerId(removed.id) };
-    cluster.node(leader).group().change_members(vec![change], BOUND, BOUND).unwrap();
+    cluster.node(leader).group().change_members(vec![change], BOUND).unwrap();
     let end_of = |tag| {
         removed.seen.wait("the end of the read", |state| state.completions.iter().any(|end| end.tag == tag));
         let state = removed.seen.state.lock().unwrap();
         state.completions.iter().find(|end| end.tag == tag).unwrap().outcome.clone()
     };
     assert_eq!(end_of(1), Outcome::NotApplied(NotApplied::Removed));
-    removed.group().read_submit([ahead(2)], Duration::ZERO).unwrap();
+    removed.group().read_submit([ahead(2)], Duration::MAX).unwrap();
     assert_eq!(end_of(2), Outcome::NotApplied(NotApplied::Removed));
+}
+
+/// A busy machine makes some calls late. So this looks at the best of many: a wait that is too long makes all of them late.
+#[test]
+fn a_call_returns_at_its_deadline() {
+    const TIMEOUT: Duration = Duration::from_millis(20);
+    let check = |what: &str, call: &dyn Fn() -> bool| {
+        let lateness = |_| {
+            let began = now();
+            assert!(call(), "{what} has succeeded");
+            began.elapsed().saturating_sub(TIMEOUT)
+        };
+        assert!((0..100).map(lateness).any(|late| late < Duration::from_millis(10)), "{what} is always late");
+    };
+    let mut cluster = Cluster::new(3, Dispatch::Threaded, &[]);
+    cluster.propose("first");
+    let (node, session) = (&cluster.nodes[0], cluster.nodes[0].group().session());
+    let group = node.group().clone();
+    let check_all = || {
+        check("a proposal", &|| group.propose(b"x", TIMEOUT).is_err());
+        check("a command of a session", &|| session.propose(b"x", TIMEOUT).is_err());
+        check("a query", &|| group.query(Vec::new().into(), Consistency::Linearizable, TIMEOUT).is_err());
+    };
+    // The state machine is busy.
+    _ = group.propose(b"wait", TIMEOUT);
+    until("apply waits", || node.seen.state.lock().unwrap().is_waiting || group.propose(b"wait", TIMEOUT).is_ok());
+    check_all();
+    cluster.nodes.iter().for_each(|node| node.seen.change(|state| state.is_released = true));
+    // There is no majority.
+    cluster.nodes[1..].iter_mut().for_each(Node::stop);
+    check_all();
 }

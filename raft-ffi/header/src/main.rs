@@ -45,7 +45,7 @@ const SECTIONS: [(&[&str], &str); 21] = [
     (&["leases"], "Coordination: leases, elections and locks"),
     (&["directory"], "Directories without a server"),
     (&["simulate"], "Testing your state machine"),
-    (&["work_queue", "work"], "Work for other languages"),
+    (&["work_types", "work"], "Work for other languages"),
 ];
 
 const OPENING: &str = include_str!("opening.h");

@@ -30,8 +30,7 @@
  *   at once, and the end comes as a completion. The comment of each function begins with its class.
  *
  *   Waiting, as raft_group_propose:
- *   - It blocks until the request ends, and for at most `timeout_ms` milliseconds; -1 is no limit, 0 does not wait.
- *     After that it returns RAFT_ERR_TIMEOUT, and the request continues.
+ *   - It blocks until the request ends.
  *   - With the setting `forwarding` = off, it does not wait for a leader or for its disk, but returns
  *     RAFT_ERR_NOT_LEADER or RAFT_ERR_DISK_FULL at once.
  *   - It must not be called in a callback: there it returns RAFT_ERR_IN_CALLBACK.
@@ -43,8 +42,11 @@
  *   - If it returns RAFT_OK, the request has exactly one completion, with the `tag` that you gave. The completion goes
  *     to your callback `completed`. Without one, the function returns RAFT_ERR_MODE.
  *   - If it returns an error, the request was not accepted and has no completion.
- *   - `give_up_after_ms` is for a submitted request what `timeout_ms` is for a waiting one; -1 is no limit. With 0, the
- *     request has no deadline, and is not repeated. It stays open while this server's disk or state machine is stuck.
+ *
+ *   `timeout_ms` means the same for both:
+ *   - The request ends after so many milliseconds at the latest. If it may still take effect then, it ends with
+ *     RAFT_ERR_TIMEOUT. -1 is no limit. With 0, it ends as soon as its first attempt has begun.
+ *   - Completions wait while your state machine works, and so does a submitted request that it is about to get.
  *
  *   Repeating:
  *   - You need not repeat a request yourself. Within its time, the library repeats a proposal, a read or a request
@@ -76,7 +78,6 @@
  *   This holds when the library tries again, when the leader changes, and for a command that has ended as unknown.
  *   - A command that fails gives up its place: later ones may be applied without it. If you propose it again, it is a
  *     later command. If B must not be applied without A, wait for A, or let your state machine check that.
- *   - While a command waits to be tried again, a later one that has a single attempt is refused.
  *   - The commands of a raft_session keep their order among themselves. They may wait in the session, so other commands
  *     can overtake them.
  *

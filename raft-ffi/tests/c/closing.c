@@ -60,7 +60,7 @@ int main(void) {
     open_all();
     propose(1);
     answer(take(RAFT_WORK_APPLY));
-    OK(raft_group_snapshot_submit(group, 2, &error));
+    OK(raft_group_snapshot_submit(group, 2, -1, &error));
     const raft_work *snapshot = take(RAFT_WORK_SNAPSHOT);
     raft_snapshot_writer *writer = snapshot->writer;
     answer(snapshot);
@@ -83,7 +83,7 @@ int main(void) {
 
     open_all();
     answer(take(RAFT_WORK_APPLY));
-    OK(raft_group_snapshot_submit(group, 1, &error));
+    OK(raft_group_snapshot_submit(group, 1, -1, &error));
     snapshot = take(RAFT_WORK_SNAPSHOT);
     writer = snapshot->writer;
     close_with(snapshot, 1);

@@ -29,11 +29,11 @@ static uint64_t find_leader(void) {
 }
 
 /* Compares the replicas at the leader, and tries again after a failure. */
-static raft_digest_check *compare(int64_t give_up_after_ms) {
+static raft_digest_check *compare(int64_t timeout_ms) {
     for (;;) {
         raft_digest_check *check = NULL;
         raft_error *error = NULL;
-        int32_t status = raft_group_check_digests(groups[find_leader()], give_up_after_ms, -1, &check, &error);
+        int32_t status = raft_group_check_digests(groups[find_leader()], timeout_ms, &check, &error);
         if (status == RAFT_OK) {
             CHECK(check != NULL && error == NULL);
             return check;
@@ -49,8 +49,8 @@ int main(void) {
     propose_text(groups[leader], "some state");
     raft_digest_check *none = NULL;
     FAILS(RAFT_ERR_BUSY, raft_group_last_digest_check(groups[leader], &none, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_check_digests(groups[leader], -2, -1, &none, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_check_digests(groups[leader], -1, -1, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_check_digests(groups[leader], -2, &none, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_check_digests(groups[leader], -1, NULL, &error));
     CHECK(raft_digest_check_index(NULL) == 0 && raft_digest_check_count(NULL) == 0);
     raft_digest_check_free(NULL);
 

@@ -47,7 +47,7 @@ static uint64_t leader(void) {
 static uint64_t change(const raft_member_change *changes, size_t count) {
     uint64_t index = 0;
     raft_error *error = NULL;
-    while (raft_group_change_members(groups[leader()], changes, count, 30000, -1, &index, &error) != RAFT_OK) {
+    while (raft_group_change_members(groups[leader()], changes, count, 30000, &index, &error) != RAFT_OK) {
         if (!raft_status_retriable(raft_error_code(error))) {
             fprintf(stderr, "change: %s\n", raft_error_message(error));
             abort();
@@ -63,7 +63,7 @@ static void refused(int32_t expected, raft_member_change part, const char *text)
     raft_error *error = NULL;
     uint64_t index = 9;
     int32_t status;
-    while ((status = raft_group_change_members(groups[leader()], &part, 1, 30000, -1, &index, &error)) == RAFT_ERR_BUSY ||
+    while ((status = raft_group_change_members(groups[leader()], &part, 1, 30000, &index, &error)) == RAFT_ERR_BUSY ||
            status == RAFT_ERR_NOT_LEADER) {
         raft_error_free(error);
     }
@@ -102,33 +102,32 @@ static void what_cannot_be(void) {
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 3}, "address");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_SET_PRIORITY, .id = 1, .priority = -2}, "priority");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_SET_SETTINGS}, "settings");
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 1, 0, -1, NULL, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 0, 0, -1, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 1, 0, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 0, 0, NULL, &error));
     raft_member_change remove = {.kind = RAFT_CHANGE_REMOVE, .id = 2};
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], &remove, 1, -2, -1, NULL, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], &remove, 1, 0, -2, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], &remove, 1, -2, NULL, &error));
     FAILS(RAFT_ERR_INVALID, raft_group_cancel_change(groups[leader()], -1, NULL, &error));
-    FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[leader()], 77, 1000, -1, &error));
-    FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[leader()], leader(), 1000, -1, &error));
+    FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[leader()], 77, 1000, &error));
+    FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[leader()], leader(), 1000, &error));
     FAILS(RAFT_ERR_INVALID, raft_group_cancel_transfer(groups[leader()], -1, &error));
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_transfer(groups[3 - leader()], -1, &error));
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_change_members(groups[3 - leader()], &remove, 1, 0, -1, NULL, &error));
+    FAILS(RAFT_ERR_NOT_LEADER, raft_group_change_members(groups[3 - leader()], &remove, 1, 60000, NULL, &error));
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_change(groups[3 - leader()], -1, NULL, &error));
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_transfer_leadership(groups[3 - leader()], 1, 1000, -1, &error));
+    FAILS(RAFT_ERR_NOT_LEADER, raft_group_transfer_leadership(groups[3 - leader()], 1, 1000, &error));
 }
 
 /* A change that adds an unreachable server is given up at its deadline, or cancelled by the operator. */
 static void absent(void) {
     raft_member_change add = {.kind = RAFT_CHANGE_ADD, .id = 6, .address = address_of(6)};
     raft_error *failure = NULL;
-    CHECK(raft_group_change_members(groups[leader()], &add, 1, 50, -1, NULL, &failure) == RAFT_ERR_GIVEN_UP);
+    CHECK(raft_group_change_members(groups[leader()], &add, 1, 2000, NULL, &failure) == RAFT_ERR_GIVEN_UP);
     CHECK(strstr(raft_error_message(failure), "could not be reached") != NULL && raft_status_retriable(raft_error_code(failure)));
     CHECK(raft_error_outcome(failure) == RAFT_OUTCOME_NOT_APPLIED);
     raft_error_free(failure);
     uint64_t at = leader();
     size_t before = journals[at].completed;
     OK(raft_group_change_members_submit(groups[at], 41, &add, 1, -1, &error));
-    OK(raft_group_cancel_change_submit(groups[at], 42, &error));
+    OK(raft_group_cancel_change_submit(groups[at], 42, -1, &error));
     WAIT(&journals[at], journals[at].completed == before + 2);
     for (size_t i = before; i < before + 2; i++) {
         const raft_completion *end = &journals[at].completions[i];
@@ -187,7 +186,7 @@ int main(void) {
 
     /* Leadership moves to the chosen server, with everything that was acknowledged. */
     uint64_t to = 3 - leader();
-    OK(raft_group_transfer_leadership(groups[leader()], to, 30000, -1, &error));
+    OK(raft_group_transfer_leadership(groups[leader()], to, 30000, &error));
     CHECK(leader() == to);
     propose_text(groups[to], "handed ");
     size_t before = journals[to].completed;

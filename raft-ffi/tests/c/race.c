@@ -33,7 +33,7 @@ static void *propose(void *argument) {
         proposals[i].length = 1;
     }
     for (;;) {
-        int32_t status = raft_group_propose_submit(group, proposals, BATCH, 0, NULL);
+        int32_t status = raft_group_propose_submit(group, proposals, BATCH, -1, NULL);
         if (status == RAFT_OK) accepted[me] += BATCH;
         if (status == RAFT_ERR_OVERLOADED) continue;
         if (status == RAFT_ERR_HANDLE) return NULL;

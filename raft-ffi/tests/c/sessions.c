@@ -48,10 +48,10 @@ static void misuse(void) {
     FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_in_session(group, NULL, -1, NULL, &error));
     proposal.session = 0;
     FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_in_session(group, &proposal, -1, NULL, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, &proposal, 1, 0, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, &proposal, 1, -1, &error));
     proposal = proposal_of(1, "x");
     proposal.reserved[1] = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, &proposal, 1, 0, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, &proposal, 1, -1, &error));
     proposal = proposal_of(1, "x");
     proposal.length = 8388609;
     FAILS(RAFT_ERR_TOO_LARGE, raft_group_propose_in_session(group, &proposal, -1, NULL, &error));
@@ -63,12 +63,12 @@ static void misuse(void) {
     for (size_t i = 0; i < 4; i++) {
         raft_proposal proposals[2] = {proposal_of(2, "two"), wrong[i]};
         FAILS(RAFT_ERR_SEQUENCE, raft_group_propose_in_session(group, &wrong[i], -1, NULL, &error));
-        FAILS(RAFT_ERR_SEQUENCE, raft_group_propose_submit(group, proposals, 2, 0, &error));
+        FAILS(RAFT_ERR_SEQUENCE, raft_group_propose_submit(group, proposals, 2, -1, &error));
     }
     uint64_t none = 1;
     FAILS(RAFT_ERR_HANDLE, raft_group_open_session(NULL, -1, &none, &error));
     CHECK(none == 0);
-    FAILS(RAFT_ERR_HANDLE, raft_group_renew_session_submit(NULL, 1, session, 0, &error));
+    FAILS(RAFT_ERR_HANDLE, raft_group_renew_session_submit(NULL, 1, session, -1, &error));
 }
 
 /* One array with commands of the session, a repeated one, and one without a session. */
@@ -76,20 +76,20 @@ static void in_arrays(journal *j, answer first) {
     raft_proposal proposals[4] = {proposal_of(1, "one"), proposal_of(2, "two"), proposal_of(2, "two"),
                           {.tag = 13, .data = (const uint8_t *)"!", .length = 1}};
     for (uint64_t i = 0; i < 3; i++) proposals[i].tag = 10 + i;
-    OK(raft_group_propose_submit(group, proposals, 4, 0, &error));
+    OK(raft_group_propose_submit(group, proposals, 4, -1, &error));
     WAIT(j, j->completed == 4);
     CHECK(j->completions[0].revision == first.revision && j->results[0] == first.length);
     CHECK(j->completions[1].status == RAFT_OK && j->completions[2].status == RAFT_OK);
     CHECK(j->completions[1].revision == j->completions[2].revision && j->results[1] == j->results[2]);
     CHECK(strcmp(j->text, "onetwo!") == 0);
 
-    OK(raft_group_open_session_submit(group, 20, 0, &error));
-    OK(raft_group_renew_session_submit(group, 21, session, 0, &error));
+    OK(raft_group_open_session_submit(group, 20, -1, &error));
+    OK(raft_group_renew_session_submit(group, 21, session, -1, &error));
     WAIT(j, j->completed == 6);
     uint64_t other = j->results[4];
     CHECK(j->completions[4].outcome == RAFT_OUTCOME_APPLIED && other != session);
-    OK(raft_group_close_session_submit(group, 22, other, 0, &error));
-    OK(raft_group_renew_session_submit(group, 23, other, 0, &error));
+    OK(raft_group_close_session_submit(group, 22, other, -1, &error));
+    OK(raft_group_renew_session_submit(group, 23, other, -1, &error));
     WAIT(j, j->completed == 8);
     CHECK(j->completions[6].outcome == RAFT_OUTCOME_APPLIED);
     CHECK(j->completions[7].status == RAFT_ERR_SESSION_EXPIRED && j->completions[7].outcome == RAFT_OUTCOME_UNKNOWN);

@@ -25,9 +25,9 @@ static void from_callback(journal *j, const raft_completion *completion) {
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_read(group, RAFT_READ_STALE, 0, -1, NULL, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_snapshot(group, -1, NULL, &error));
     raft_member_change change = {.kind = RAFT_CHANGE_REMOVE, .id = 1};
-    FAILS(RAFT_ERR_IN_CALLBACK, raft_group_change_members(group, &change, 1, 0, -1, NULL, &error));
+    FAILS(RAFT_ERR_IN_CALLBACK, raft_group_change_members(group, &change, 1, 0, NULL, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_cancel_change(group, -1, NULL, &error));
-    FAILS(RAFT_ERR_IN_CALLBACK, raft_group_transfer_leadership(group, 0, 0, -1, &error));
+    FAILS(RAFT_ERR_IN_CALLBACK, raft_group_transfer_leadership(group, 0, 0, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_cancel_transfer(group, -1, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_dispatch(server, 0, -1, -1, NULL, &error));
     config = config_of(2);
@@ -38,7 +38,7 @@ static void from_callback(journal *j, const raft_completion *completion) {
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_start_group(server, &start, &machine, &second, &error));
     CHECK(group_info(group).role == RAFT_ROLE_LEADER);
     raft_proposal proposal = {.tag = 1001, .data = (const uint8_t *)"!", .length = 1};
-    OK(raft_group_propose_submit(group, &proposal, 1, 0, &error));
+    OK(raft_group_propose_submit(group, &proposal, 1, -1, &error));
     OK(ask(group, 1002, RAFT_READ_LINEARIZABLE, "text", 4));
 }
 
@@ -53,26 +53,26 @@ static void proposing(journal *j) {
     }
     /* If one proposal of a batch is invalid, none is accepted. */
     proposals[299].sequence = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, 0, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, -1, &error));
     proposals[299].sequence = 0;
     proposals[299].reserved[1] = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, 0, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, -1, &error));
     proposals[299].reserved[1] = 0;
     proposals[299].length = SIZE_MAX;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, 0, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, -1, &error));
     proposals[299].length = 8388609;
-    FAILS(RAFT_ERR_TOO_LARGE, raft_group_propose_submit(group, proposals, 300, 0, &error));
+    FAILS(RAFT_ERR_TOO_LARGE, raft_group_propose_submit(group, proposals, 300, -1, &error));
     proposals[299].data = NULL;
     proposals[299].length = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, 0, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, -1, &error));
     proposals[299].data = (const uint8_t *)"x";
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, NULL, 300, 0, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, SIZE_MAX, 0, &error));
-    OK(raft_group_propose_submit(group, proposals, 0, 0, &error));
-    OK(raft_group_propose_submit(group, NULL, 0, 0, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, NULL, 300, -1, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, SIZE_MAX, -1, &error));
+    OK(raft_group_propose_submit(group, proposals, 0, -1, &error));
+    OK(raft_group_propose_submit(group, NULL, 0, -1, &error));
     CHECK(j->completed == 0 && j->length == 0);
 
-    OK(raft_group_propose_submit(group, proposals, 300, 0, &error));
+    OK(raft_group_propose_submit(group, proposals, 300, -1, &error));
     WAIT(j, j->completed == 300);
     for (size_t i = 0; i < 300; i++) {
         CHECK(j->completions[i].tag == i);
@@ -141,7 +141,7 @@ static void reading(journal *j) {
     WAIT(j, j->completed == before + 1);
     CHECK(j->completions[before].tag == 77 && j->completions[before].result_length == j->length);
     raft_read read = {.tag = 78, .consistency = RAFT_READ_LINEARIZABLE};
-    OK(raft_group_read_submit(group, &read, 1, 0, &error));
+    OK(raft_group_read_submit(group, &read, 1, -1, &error));
     WAIT(j, j->completed == before + 2);
     CHECK(j->completions[before + 1].tag == 78 && j->completions[before + 1].revision == j->last_number);
     OK(ask(group, 79, RAFT_READ_STALE, "?", 1));
@@ -263,7 +263,7 @@ static void closed(journal *j) {
     OK(raft_server_status(server, &state, &error));
     CHECK(state.closed);
     CHECK(group_info(group).applied_revision > 0);
-    FAILS(RAFT_ERR_CLOSED, raft_group_propose_submit(group, &proposal, 1, 0, &error));
+    FAILS(RAFT_ERR_CLOSED, raft_group_propose_submit(group, &proposal, 1, -1, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_propose(group, proposal.data, 1, -1, &result, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_query(group, RAFT_READ_STALE, 0, NULL, 0, -1, &result, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_read(group, RAFT_READ_STALE, 0, -1, NULL, &error));
@@ -272,7 +272,7 @@ static void closed(journal *j) {
     FAILS(RAFT_ERR_HANDLE, raft_server_free(server, &error));
     FAILS(RAFT_ERR_HANDLE, raft_server_close(server, &error));
     FAILS(RAFT_ERR_HANDLE, raft_server_status(server, &state, &error));
-    FAILS(RAFT_ERR_HANDLE, raft_group_propose_submit(group, &proposal, 1, 0, &error));
+    FAILS(RAFT_ERR_HANDLE, raft_group_propose_submit(group, &proposal, 1, -1, &error));
 }
 
 int main(void) {
@@ -290,7 +290,7 @@ int main(void) {
     size_t before = first.completed;
     first.on_completed = from_callback;
     raft_proposal proposal = {.tag = 1000, .data = (const uint8_t *)"!", .length = 1};
-    OK(raft_group_propose_submit(group, &proposal, 1, 0, &error));
+    OK(raft_group_propose_submit(group, &proposal, 1, -1, &error));
     WAIT(&first, first.completed == before + 3);
 
     OK(raft_group_snapshot(group, -1, &covered, &error));
@@ -298,7 +298,7 @@ int main(void) {
     FAILS(RAFT_ERR_BUSY, raft_group_snapshot(group, -1, NULL, &error));
     propose_text(group, "after the snapshot");
     before = first.completed;
-    OK(raft_group_snapshot_submit(group, 55, &error));
+    OK(raft_group_snapshot_submit(group, 55, -1, &error));
     WAIT(&first, first.completed == before + 1);
     CHECK(first.completions[before].tag == 55 && first.completions[before].status == RAFT_OK);
     CHECK(first.completions[before].revision == covered + 1);
@@ -322,7 +322,7 @@ int main(void) {
     raft_proposal proposals[3] = {{.tag = 1, .data = (const uint8_t *)"a", .length = 1},
                           {.tag = 2, .data = (const uint8_t *)"!fail", .length = 5},
                           {.tag = 3, .data = (const uint8_t *)"b", .length = 1}};
-    OK(raft_group_propose_submit(group, proposals, 3, 0, &error));
+    OK(raft_group_propose_submit(group, proposals, 3, -1, &error));
     WAIT(&second, second.stopped && second.completed == 3);
     CHECK(second.completions[0].outcome == RAFT_OUTCOME_APPLIED);
     CHECK(second.completions[1].outcome == RAFT_OUTCOME_UNKNOWN);
@@ -359,15 +359,15 @@ int main(void) {
     OK(raft_server_start_group(server, &start, &machine, &group, &error));
     propose_text(group, "unheard");
     CHECK(strcmp(third.text, "unheard") == 0);
-    FAILS(RAFT_ERR_MODE, raft_group_propose_submit(group, proposals, 1, 0, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_propose_submit(group, proposals, 1, -1, &error));
     raft_read read = {.tag = 1, .consistency = RAFT_READ_STALE};
-    FAILS(RAFT_ERR_MODE, raft_group_read_submit(group, &read, 1, 0, &error));
-    FAILS(RAFT_ERR_MODE, raft_group_snapshot_submit(group, 1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_read_submit(group, &read, 1, -1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_snapshot_submit(group, 1, -1, &error));
     raft_member_change change = {.kind = RAFT_CHANGE_REMOVE, .id = 1};
-    FAILS(RAFT_ERR_MODE, raft_group_change_members_submit(group, 1, &change, 1, 0, &error));
-    FAILS(RAFT_ERR_MODE, raft_group_cancel_change_submit(group, 1, &error));
-    FAILS(RAFT_ERR_MODE, raft_group_transfer_leadership_submit(group, 1, 0, 0, &error));
-    FAILS(RAFT_ERR_MODE, raft_group_cancel_transfer_submit(group, 1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_change_members_submit(group, 1, &change, 1, -1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_cancel_change_submit(group, 1, -1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_transfer_leadership_submit(group, 1, 0, -1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_cancel_transfer_submit(group, 1, -1, &error));
     raft_result *result = NULL;
     FAILS(RAFT_ERR_ARGUMENT, raft_group_query(group, RAFT_READ_STALE, 0, NULL, 0, -1, &result, &error));
 

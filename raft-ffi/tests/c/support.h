@@ -366,7 +366,7 @@ static inline raft_group_info group_info(raft_group *group) {
 /* Submits one query. Returns the status. */
 static inline int32_t ask(raft_group *group, uint64_t tag, uint32_t consistency, const char *text, size_t length) {
     raft_read read = {.tag = tag, .consistency = consistency, .data = (const uint8_t *)text, .length = length};
-    return raft_group_query_submit(group, &read, 1, 0, NULL);
+    return raft_group_query_submit(group, &read, 1, -1, NULL);
 }
 
 /* Proposes a text. Returns the revision of the command. */

@@ -33,7 +33,7 @@ static raft::simulation simulation_of(bool forgets) {
     simulation.create = [forgets] { return std::make_unique<sum>(forgets); };
     simulation.command = [](std::uint64_t random) { return std::string(random % 3, '+'); };
     simulation.query = [](std::uint64_t) { return "total"; };
-    simulation.seeds = 5;
+    simulation.seeds = 20;
     return simulation;
 }
 

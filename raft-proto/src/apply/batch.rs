@@ -2,37 +2,43 @@
 
 use bytes::Bytes;
 
-use super::DigestRequest;
-use super::completion::{Completion, Outcome, Unknown};
+use super::completion::{Completion, Outcome};
 use super::results::{CommandEnd, Results, SharedResults};
 use super::sessions::{Admitted, Command, Decision, Reply, ReplyChanges};
 use super::stop::Stop;
-use crate::types::{Commands, Entry, Index, NotApplied, Revision};
+use super::{DigestRequest, Report};
+use crate::types::{Commands, Entry, Index, NotApplied, RequestId, Revision, ServerId, Unknown};
 
-/// Committed entries that the state machine applies together. `P` is who proposed the requests of one entry.
+/// Committed entries that the state machine applies together.
 #[derive(Debug)]
-pub struct Batch<P> {
+pub struct Batch {
+    /// The server that applies them.
+    pub(super) me: ServerId,
     /// The last entry.
     pub(super) last: Index,
     pub(super) admitted: Admitted,
     pub(super) changes: ReplyChanges,
     /// The entries that were proposed at this server.
-    pub(super) proposed: Vec<Proposed<P>>,
+    pub(super) proposed: Vec<Placed>,
     /// The last entry, if it asks for a digest or has the verdict.
     pub(super) digest_entry: Option<Entry>,
 }
 
-/// An entry that was proposed at this server.
-#[derive(Debug)]
-pub(super) struct Proposed<P> {
-    /// Its place in the batch.
-    entry: usize,
-    /// The position of its first request among those of the batch.
-    first: usize,
-    responder: P,
+/// An entry of a batch that was proposed at this server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Proposed {
+    /// Its position among the entries.
+    pub entry: u32,
+    /// Its request.
+    pub request_id: RequestId,
+    /// The endpoint wants to know what the entry finds of its session.
+    pub is_of_session_object: bool,
 }
 
-impl<P> Batch<P> {
+/// Such an entry, and the position of its first request among those of the batch.
+pub(super) type Placed = (Proposed, usize);
+
+impl Batch {
     /// How many commands the state machine must apply.
     pub fn len(&self) -> usize {
         self.admitted.len()
@@ -51,23 +57,28 @@ impl<P> Batch<P> {
         self.admitted.command(at)
     }
 
+    /// The entries.
+    pub fn entries(&self) -> &[Entry] {
+        self.admitted.entries()
+    }
+
     /// Makes room for the results.
     pub fn begin(&self, results: &mut Results) {
         results.begin(self.len(), !self.proposed.is_empty() || !self.changes.is_empty());
     }
 
-    /// The entries that were proposed here: the position of the first request of each, and who proposed them.
-    pub fn proposed(&self) -> impl Iterator<Item = (usize, &P)> {
-        self.proposed.iter().map(|proposed| (proposed.first, &proposed.responder))
+    /// The entries that were proposed here: the position of the first request of each, and its request id.
+    pub fn proposed(&self) -> impl Iterator<Item = (usize, RequestId)> {
+        self.proposed.iter().map(|(proposed, first)| (*first, proposed.request_id))
     }
 
-    /// Those of them whose commands have no session: the place of the first command of each in the batch, and who proposed
-    /// them. The other commands of the entry follow it. A server never mixes commands with and without a session in an entry.
-    pub fn proposed_without_session(&self) -> impl Iterator<Item = (usize, &P)> {
-        self.proposed.iter().filter_map(|proposed| {
-            let first = self.command_of(proposed.first)?;
-            let payload = &self.admitted.entries()[proposed.entry].payload;
-            (!Commands::are_in_sessions(payload)).then_some((first, &proposed.responder))
+    /// Those of them whose commands have no session: the place of the first command of each in the batch, and its request
+    /// id. The other commands of the entry follow it. A server never mixes commands with and without a session in an entry.
+    pub fn proposed_without_session(&self) -> impl Iterator<Item = (usize, RequestId)> {
+        self.proposed.iter().filter_map(|(proposed, first)| {
+            let first = self.command_of(*first)?;
+            let payload = &self.entries()[proposed.entry as usize].payload;
+            (!Commands::are_in_sessions(payload)).then_some((first, proposed.request_id))
         })
     }
 
@@ -78,48 +89,62 @@ impl<P> Batch<P> {
     }
 }
 
-/// Finds the first request of each entry that was proposed here. `proposed` has their places among the entries, ascending.
-pub(super) fn with_positions<P>(entries: &[Entry], proposed: Vec<(u32, P)>) -> Vec<Proposed<P>> {
+/// Finds the first request of each entry that was proposed here. They ascend.
+pub(super) fn with_positions(entries: &[Entry], proposed: Vec<Proposed>) -> Vec<Placed> {
     let (mut counted, mut first) = (0, 0);
-    let place = |(entry, responder): (u32, P)| {
-        let entry = entry as usize;
+    let place = |proposed: Proposed| {
+        let entry = proposed.entry as usize;
         first += entries[counted..entry].iter().map(|entry| entry.count as usize).sum::<usize>();
         counted = entry;
-        Proposed { entry, first, responder }
+        (proposed, first)
     };
     proposed.into_iter().map(place).collect()
 }
 
 /// A batch that went through the state machine. Everything about it is decided.
 #[must_use = "its requests have not ended"]
-pub struct Applied<P> {
-    /// How many commands the state machine applied.
-    pub commands: usize,
+pub struct Applied {
     /// Why the group stops at this server now.
     pub stop: Option<Stop>,
     /// The last entry asks for a digest of the state.
     pub digest_request: Option<DigestRequest>,
     pub(super) admitted: Admitted,
-    pub(super) proposed: Vec<Proposed<P>>,
+    pub(super) proposed: Vec<Placed>,
     /// The last request that is applied.
     pub(super) through: Revision,
     /// How the requests after it end.
     pub(super) unapplied: Unknown,
 }
 
-impl<P> Applied<P> {
+impl Applied {
+    /// Takes out the entries that the endpoint ends or continues: those without a caller, and those of a session object
+    /// whose session has ended. Returns what the endpoint must know of them.
+    pub(super) fn take_returned(&mut self) -> Vec<Report> {
+        let mut reports = Vec::new();
+        self.proposed.retain(|&(Proposed { entry, request_id, is_of_session_object }, first)| {
+            let is_applied = self.admitted.entries()[entry as usize].last_revision <= self.through;
+            match (is_of_session_object && is_applied).then(|| self.admitted.decision(first)) {
+                Some(Decision::Opened { session, .. }) => reports.push(Report::SessionOpened { request_id, session }),
+                Some(Decision::Expired) => reports.push(Report::SessionExpired { request_id }),
+                _ => return !request_id.has_no_caller(),
+            }
+            false
+        });
+        reports
+    }
+
     /// Ends the requests that were proposed here. `end` is called for each entry, in the order of the log, and must answer
     /// every request in it.
-    pub fn end_requests(self, results: &mut Results, mut end: impl FnMut(P, Ends<'_>)) {
+    pub fn end_requests(self, results: &mut Results, mut end: impl FnMut(RequestId, Ends<'_>)) {
         if self.proposed.is_empty() {
             return results.release();
         }
         let results = results.share();
-        for Proposed { entry, first, responder } in self.proposed {
-            let entry = &self.admitted.entries()[entry];
+        for (Proposed { entry, request_id, .. }, first) in self.proposed {
+            let entry = &self.admitted.entries()[entry as usize];
             let revision = entry.revision_before() + 1;
             let (admitted, through, unapplied) = (&self.admitted, self.through, self.unapplied);
-            end(responder, Ends { entry, first, revision, admitted, results: &results, through, unapplied });
+            end(request_id, Ends { entry, first, revision, admitted, results: &results, through, unapplied });
         }
     }
 }
@@ -140,6 +165,11 @@ impl Ends<'_> {
     /// The entry.
     pub fn entry(&self) -> &Entry {
         self.entry
+    }
+
+    /// Whether the state machine has just applied the request at this position in the entry.
+    pub fn is_applied_now(&self, position: usize) -> bool {
+        self.revision + position as u64 <= self.through && self.admitted.command_of(self.first + position).is_some()
     }
 
     /// How the request at this position in the entry ends. `tag` is that of the request.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::types::{self, DigestCheck, Index, NotApplied, Revision, ServerId, Term};
+use crate::types::{self, DigestCheck, Index, NotApplied, Revision, ServerId, Term, Unknown};
 
 /// How a request ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,38 +37,6 @@ pub enum Outcome {
     NotApplied(NotApplied),
     /// The request may be carried out, now or later, or not at all.
     Unknown(Unknown),
-}
-
-/// Why a request's outcome is unknown.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unknown {
-    /// This server lost leadership, or its connection to the leader, before the entry was applied.
-    LeadershipLost,
-    /// The server was closed before the entry was applied.
-    Closed,
-    /// The group or the server stopped because of a failure before the entry was applied.
-    Stopped,
-    /// The disk of this server makes no progress, so it cannot say how the request ends. The group may apply it.
-    DiskStalled,
-    /// The timeout of a waiting call is over. The request continues.
-    TimedOut,
-    /// The session has ended, or never existed. The command was not applied now, but may have been applied before.
-    SessionExpired,
-    /// The client abandoned this command of its session too long ago. It was not applied now, but may have been applied
-    /// before.
-    Abandoned,
-}
-
-impl From<types::Unknown> for Unknown {
-    fn from(reason: types::Unknown) -> Self {
-        match reason {
-            types::Unknown::LeadershipLost => Self::LeadershipLost,
-            types::Unknown::Closed => Self::Closed,
-            types::Unknown::Stopped => Self::Stopped,
-            types::Unknown::DiskStalled => Self::DiskStalled,
-            types::Unknown::TimedOut => Self::TimedOut,
-        }
-    }
 }
 
 /// The end of one request.
@@ -123,7 +91,7 @@ impl From<types::Outcome> for Completion {
     fn from(outcome: types::Outcome) -> Self {
         match outcome {
             types::Outcome::NotApplied(reason) => Self::not_applied(reason),
-            types::Outcome::Unknown(reason) => Self::unknown(reason.into()),
+            types::Outcome::Unknown(reason) => Self::unknown(reason),
             types::Outcome::SnapshotTaken { revision, .. } => Self::new(Outcome::SnapshotTaken, revision),
             types::Outcome::MembersChanged { index } | types::Outcome::ChangeCancelled { index } => {
                 Self::by_entry(Outcome::Done, index)

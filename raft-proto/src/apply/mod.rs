@@ -1,20 +1,24 @@
 //! From a committed entry to the answer of its proposer, for one group on one server.
 //!
-//! An [`Applier`] decides which commands the state machine gets, how each request ends, which reads may be answered, and
-//! when the group stops because its state machine failed or differs. It knows no state machine, thread, disk or clock.
-//! The server, the simulator and the tests call it in the same way:
+//! An [`Executor`] takes the [`Work`] that the endpoint has for a state machine. [`Executor::next`] gives a [`Task`], and
+//! [`Executor::complete`] takes its result. Every host is a short loop over these two: the threads of a server, a program
+//! that polls, and the simulator. Inside, an [`Applier`] decides which commands the state machine gets, how each request
+//! ends, and when the group stops because its state machine failed or differs. Neither knows a state machine, a thread, a
+//! disk or a clock.
 //!
 //! ```text
-//!   committed entries --- committed ---> Batch --- the state machine applies it ---> Results
-//!                                                                                       |
-//!   a completion for each request  <--- Applied::end_requests <--- Applied <--- applied +
+//!   endpoint --- Work ---> Executor --- Task ------> state machine
+//!            <-- Report --          <-- TaskResult --
+//!                              |
+//!                              +------> a completion for each request
 //! ```
 //!
 //! | question | file |
 //! |---|---|
 //! | **how does a proposal end whose entry is committed?** | `batch.rs`: `Ends::of` |
 //! | and one that never gets here? | `endpoint/group/proposals.rs`, `endpoint/group/forwarding.rs` |
-//! | when may a read be answered, and what if the group stops? | this one |
+//! | which task comes next, and what does the endpoint learn? | `executor.rs` |
+//! | how does a read end, and what if the group stops? | this one |
 //! | which ends are there? | `completion.rs` |
 //! | was the command of a session applied before? | `sessions/` |
 //! | where are the results of a batch? | `results.rs` |
@@ -25,37 +29,35 @@
 
 mod batch;
 mod completion;
+mod executor;
 mod results;
 pub mod sessions;
 mod stop;
 #[cfg(test)]
 mod tests;
 
-use bytes::Bytes;
-
-pub use self::batch::{Applied, Batch, Ends};
-pub use self::completion::{Completion, Outcome, Unknown};
+pub use self::batch::{Applied, Batch, Ends, Proposed};
+pub use self::completion::{Completion, Outcome};
+pub use self::executor::{Executor, Recipient, Report, Task, TaskResult, Work};
 pub use self::results::{CommandEnd, Results};
 pub use self::sessions::{Command, FrozenSessions, Sessions, SessionsReader, digest_check};
 pub use self::stop::Stop;
+pub use crate::types::Unknown;
 
 use self::sessions::Admitted;
 use crate::types::{
-    Entry, EntryKind, GroupClock, HostDigest, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId,
-    SnapshotMeta, StateDigest, WallTime,
+    Entry, EntryKind, GroupClock, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId, SnapshotMeta,
+    WallTime,
 };
 
-/// What decides about the committed entries of a group, and about reads of its state. `R` is who reads.
+/// What decides about the committed entries of a group, and about reads of its state.
 #[derive(Debug)]
-pub struct Applier<R> {
-    me: ServerId,
+pub struct Applier {
     sessions: Sessions,
     /// How far the log has passed through here. The host's own state may be ahead of it.
     reached: Reached,
     /// The last command that the host's own state included at the start.
     included: Revision,
-    /// Reads that wait until the state is fresh enough.
-    reads: Vec<(ReadPoint, R)>,
     /// The state machine gets no more entries and reads.
     over: Option<Over>,
 }
@@ -69,13 +71,24 @@ enum Over {
     Closed,
 }
 
-/// The last entry of a batch asks for a digest of the state, which [`Applier::digested`] takes.
+/// The last entry of a batch asks for a digest of the state, which the state machine gives next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DigestRequest {
     /// The entry.
     pub index: Index,
     /// The host has the state at this entry. Else there is no digest.
     pub has_state: bool,
+}
+
+/// Where the state is that answers a read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StateAt {
+    /// Its last command.
+    pub revision: Revision,
+    /// The group's time at its last entry.
+    pub log_time: LogTime,
+    /// The wall time of its last command.
+    pub wall_time: WallTime,
 }
 
 /// The state machine did not apply all commands of a batch.
@@ -85,19 +98,12 @@ pub struct Failure {
     pub applied: usize,
     /// Why the next one is not applied.
     pub message: String,
-    /// The server is closing, and the host does not answer any more. So the state machine did not fail.
-    pub is_closing: bool,
 }
 
-impl<R> Applier<R> {
+impl Applier {
     /// Begins with an empty log. `included` is the last command that the host's own state includes already, or 0.
-    pub fn new(me: ServerId, included: Revision) -> Self {
-        Self { me, sessions: Sessions::default(), reached: Reached::default(), included, reads: Vec::new(), over: None }
-    }
-
-    /// The server has this id, now that it has entry 1.
-    pub fn set_server(&mut self, me: ServerId) {
-        self.me = me;
+    pub fn new(included: Revision) -> Self {
+        Self { sessions: Sessions::default(), reached: Reached::default(), included, over: None }
     }
 
     /// What the state machine has applied.
@@ -117,9 +123,9 @@ impl<R> Applier<R> {
 
     // ---- commands ----
 
-    /// Takes the next committed entries. `proposed` has the places of those that were proposed here, ascending. The state
-    /// machine must apply the commands of the batch, and [`Applier::applied`] must follow.
-    pub fn committed<P>(&mut self, entries: Vec<Entry>, proposed: Vec<(u32, P)>) -> Batch<P> {
+    /// Takes the next committed entries at the server `me`. `proposed` has those that were proposed here, ascending. The
+    /// state machine must apply the commands of the batch, and [`Applier::applied`] must follow.
+    pub fn committed(&mut self, me: ServerId, entries: Vec<Entry>, proposed: Vec<Proposed>) -> Batch {
         let last = entries.last().map_or(self.reached.index, |last| last.index);
         let digest_entry = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
         let proposed = batch::with_positions(&entries, proposed);
@@ -127,30 +133,30 @@ impl<R> Applier<R> {
             None => self.sessions.admit(entries, self.included),
             Some(_) => (Admitted::refused(entries), Default::default()),
         };
-        Batch { last, admitted, changes, proposed, digest_entry }
+        Batch { me, last, admitted, changes, proposed, digest_entry }
     }
 
     /// The state machine has applied a batch, or failed. Decides how far the state is, how the requests in the batch end,
     /// and whether the group stops.
-    pub fn applied<P>(&mut self, batch: Batch<P>, results: &Results, failure: Option<Failure>) -> Applied<P> {
-        let Batch { last, mut admitted, changes, proposed, digest_entry } = batch;
+    pub fn applied(&mut self, batch: Batch, results: &Results, failure: Option<Failure>) -> Applied {
+        let Batch { me, last, mut admitted, changes, proposed, digest_entry } = batch;
         if self.over.is_some() {
-            return self.decided(admitted, proposed, 0, None);
+            return self.decided(admitted, proposed, None);
         }
         // If the host counts every command as applied, the last one counts as the one that failed.
         let failure = failure.map(|it| Failure { applied: it.applied.min(admitted.len().saturating_sub(1)), ..it });
         let commands = failure.as_ref().map_or(admitted.len(), |failure| failure.applied);
         self.sessions.keep_replies(&mut admitted, changes, commands, |command| results.answer(command));
         let stop = match failure {
-            Some(Failure { applied, message, is_closing }) => {
+            Some(Failure { applied, message }) => {
                 self.reached.advance(admitted.reached_before(applied));
                 let revision = admitted.command(applied).revision;
-                self.failed(format!("apply of command {revision} failed: {message}"), is_closing)
+                self.failed(format!("apply of command {revision} failed: {message}"))
             }
             None => {
                 // A state of the host's own that has later commands has passed this verdict before.
                 let check = digest_entry.as_ref().filter(|it| it.last_revision >= self.included).and_then(digest_check);
-                let divergence = check.and_then(|check| self.sessions.check_state(&check, self.me).err());
+                let divergence = check.and_then(|check| self.sessions.check_state(&check, me).err());
                 // A verdict is the last of its batch, and takes no revision.
                 self.reached.advance(admitted.reached(last - u64::from(divergence.is_some())));
                 self.over = self.over.or(divergence.is_some().then_some(Over::Stopped));
@@ -162,111 +168,48 @@ impl<R> Applier<R> {
         let request =
             |entry: Entry| DigestRequest { index: entry.index, has_state: entry.last_revision >= self.included };
         let digest_request = digest_entry.filter(asks).map(request);
-        Applied { digest_request, ..self.decided(admitted, proposed, commands, stop) }
+        Applied { digest_request, ..self.decided(admitted, proposed, stop) }
     }
 
-    fn decided<P>(
-        &self,
-        admitted: Admitted,
-        proposed: Vec<batch::Proposed<P>>,
-        commands: usize,
-        stop: Option<Stop>,
-    ) -> Applied<P> {
+    fn decided(&self, admitted: Admitted, proposed: Vec<batch::Placed>, stop: Option<Stop>) -> Applied {
         let unapplied = match self.over {
             Some(Over::Closed) => Unknown::Closed,
             Some(Over::Stopped) | None => Unknown::Stopped,
         };
         let through = self.reached().revision;
-        Applied { commands, stop, digest_request: None, admitted, proposed, through, unapplied }
+        Applied { stop, digest_request: None, admitted, proposed, through, unapplied }
     }
 
     /// The state machine failed: its state is not reliable any more. Returns why the group stops, unless it has stopped already
-    /// or the server is closing.
-    pub fn failed(&mut self, reason: String, is_closing: bool) -> Option<Stop> {
-        if self.is_over() {
-            return None;
-        }
-        self.over = Some(if is_closing { Over::Closed } else { Over::Stopped });
-        (!is_closing).then_some(Stop::Failed { reason })
+    /// or the server is closed.
+    fn failed(&mut self, reason: String) -> Option<Stop> {
+        let was_over = self.is_over();
+        self.over.get_or_insert(Over::Stopped);
+        (!was_over).then_some(Stop::Failed { reason })
     }
 
     // ---- reads ----
 
-    /// A read that needs the state to cover `after`. Returns it if it ends now ([`Applier::answer`]). Else it waits.
-    /// The log must have come so far, and not only the host's own state: it tells to which lineage a revision belongs.
-    pub fn read(&mut self, after: ReadPoint, reader: R) -> Option<R> {
-        if self.reached.covers(after) || self.is_over() {
-            return Some(reader);
-        }
-        self.reads.push((after, reader));
-        None
-    }
-
-    /// Takes the reads that waited and end now. Call it after each batch, snapshot and failure.
-    pub fn take_due_reads(&mut self) -> Vec<(ReadPoint, R)> {
-        let (reached, is_over) = (self.reached, self.is_over());
-        self.reads.extract_if(.., |(after, _)| reached.covers(*after) || is_over).collect()
-    }
-
-    /// Whether reads wait.
-    pub fn has_reads(&self) -> bool {
-        !self.reads.is_empty()
-    }
-
-    /// Ends a read that is due. `query` asks the state machine, which is given the revision of its last command, its log
-    /// time and its wall time.
-    pub fn answer(
-        &self,
-        after: ReadPoint,
-        query: impl FnOnce(Revision, LogTime, WallTime) -> Result<Bytes, NotApplied>,
-    ) -> Completion {
-        let revision = self.reached().revision;
+    /// The state that answers a read which must cover `after`. The log must have come so far, and not only the host's own
+    /// state: it tells to which lineage a revision belongs.
+    ///
+    /// # Errors
+    /// Why the read is not answered.
+    ///
+    /// # Panics
+    /// If the log has not come so far.
+    pub fn read(&self, after: ReadPoint) -> Result<StateAt, NotApplied> {
         let is_behind = matches!(after, ReadPoint::Revision(it) if (1..self.sessions.first_revision()).contains(&it));
-        let answer = match self.over {
+        match self.over {
             Some(Over::Stopped) => Err(NotApplied::Stopped),
             Some(Over::Closed) => Err(NotApplied::Closed),
             None if is_behind => Err(NotApplied::Behind),
-            None => query(revision, self.sessions.log_time(), self.sessions.wall_time()),
-        };
-        match answer {
-            Ok(result) => Completion { result, ..Completion::new(Outcome::Answered, revision) },
-            Err(reason) => Completion::not_applied(reason),
+            None => {
+                assert!(self.reached.covers(after), "a read of {after:?} comes at {:?}", self.reached);
+                let (log_time, wall_time) = (self.sessions.log_time(), self.sessions.wall_time());
+                Ok(StateAt { revision: self.reached().revision, log_time, wall_time })
+            }
         }
-    }
-
-    /// Takes the reads that waited for too long.
-    pub fn take_late_reads(&mut self, is_late: impl Fn(&R) -> bool) -> Vec<R> {
-        self.reads.extract_if(.., |(_, reader)| is_late(reader)).map(|(_, reader)| reader).collect()
-    }
-
-    /// The reads that wait.
-    pub fn reads(&self) -> impl Iterator<Item = &R> {
-        self.reads.iter().map(|(_, reader)| reader)
-    }
-
-    /// No more entries come for now: ends the reads that wait for them.
-    pub fn end_reads(&mut self, reason: NotApplied, mut end: impl FnMut(R, Completion)) {
-        let completion = Completion::not_applied(reason);
-        self.reads.drain(..).for_each(|(_, reader)| end(reader, completion.clone()));
-    }
-
-    // ---- the end ----
-
-    /// A committed entry removed this server from the group: no more entries come.
-    pub fn removed(&mut self, end: impl FnMut(R, Completion)) {
-        self.end_reads(NotApplied::Removed, end);
-    }
-
-    /// The group or the server stopped for another reason than the state machine.
-    pub fn stopped(&mut self, end: impl FnMut(R, Completion)) {
-        self.over.get_or_insert(Over::Stopped);
-        self.end_reads(NotApplied::Stopped, end);
-    }
-
-    /// The server is closed. Batches that come after this end as unknown.
-    pub fn closed(&mut self, end: impl FnMut(R, Completion)) {
-        self.over.get_or_insert(Over::Closed);
-        self.end_reads(NotApplied::Closed, end);
     }
 
     // ---- the whole state ----
@@ -276,20 +219,9 @@ impl<R> Applier<R> {
         &mut self.sessions
     }
 
-    /// The sessions, for a snapshot that begins now; `None` if there can be none any more.
-    pub fn snapshot(&mut self) -> Option<FrozenSessions> {
-        (!self.is_over()).then(|| self.sessions.freeze())
-    }
-
     /// The state is that of a snapshot now, with these sessions.
-    pub fn restored(&mut self, sessions: Sessions, snapshot: &SnapshotMeta) {
+    fn restored(&mut self, sessions: Sessions, snapshot: &SnapshotMeta) {
         self.sessions = sessions;
         self.reached.advance(Reached { index: snapshot.position.index, revision: snapshot.last_revision });
-    }
-
-    /// Takes the digest that the host gave at the digest request at `index`, the last entry. Returns that of the whole
-    /// state.
-    pub fn digested(&mut self, index: Index, host: HostDigest) -> StateDigest {
-        self.sessions.digested(index, host)
     }
 }

@@ -15,8 +15,9 @@ use super::multi::campaigns::Campaigns;
 use super::notices::{About, Topic};
 use super::peers::Peers;
 use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
-use super::requests::retries::Retries;
+use super::requests::table::Requests;
 use super::settings::Settings;
+use crate::apply::Work;
 use crate::raft::{self, Raft};
 use crate::storage::Record;
 use crate::transport::{Peer, PeerMessage};
@@ -101,10 +102,8 @@ impl Machine {
     pub(super) fn restore(&mut self, group: GroupId, file: FileName, meta: SnapshotMeta) -> Effect {
         self.is_restoring = true;
         self.given = Given { log_time: meta.log_time, last_revision: meta.last_revision };
-        match self.included == 0 || meta.last_revision > self.included {
-            true => Effect::Restore { group, file, meta },
-            false => Effect::RestoreSessions { group, file, meta },
-        }
+        let with_host = self.included == 0 || meta.last_revision > self.included;
+        Effect::Execute { group, work: Work::Restore { file, meta, with_host } }
     }
 }
 
@@ -120,7 +119,7 @@ pub(super) struct Common {
     pub(super) left_out: Option<String>,
     pub(super) machine: Machine,
     pub(super) contact: LeaderContact,
-    pub(super) retries: Retries,
+    pub(super) requests: Requests,
 }
 
 impl Common {
@@ -132,7 +131,7 @@ impl Common {
             left_out: None,
             machine: Machine::default(),
             contact: LeaderContact::default(),
-            retries: Retries::default(),
+            requests: Requests::default(),
         }
     }
 
@@ -330,16 +329,13 @@ impl Context<'_> {
     /// Ends requests, except those that are tried again.
     pub(super) fn complete(&mut self, request_ids: impl IntoIterator<Item = RequestId>, outcome: Outcome) {
         let request_ids = request_ids.into_iter().collect();
-        let ended = self.common.retries.failed(self.now, self.settings, request_ids, outcome);
+        let ended = self.common.requests.failed(self.now, self.settings, request_ids, outcome);
         ended.into_iter().for_each(|(request_ids, outcome)| self.end(request_ids, outcome));
-        let request_ids = self.common.retries.take_repeated();
-        if !request_ids.is_empty() {
-            self.effects.push(Effect::Repeating { request_ids });
-        }
     }
 
     /// Ends requests for good.
-    pub(super) fn end(&mut self, request_ids: Vec<RequestId>, outcome: Outcome) {
+    pub(super) fn end(&mut self, mut request_ids: Vec<RequestId>, outcome: Outcome) {
+        request_ids.retain(|request_id| !request_id.has_no_caller());
         if !request_ids.is_empty() {
             self.effects.push(Effect::Complete { group: self.common.id, request_ids, outcome });
         }
@@ -347,16 +343,46 @@ impl Context<'_> {
 
     /// Ends requests whose deadline has come.
     pub(super) fn end_late_requests(&mut self) {
-        for (request_id, outcome) in self.common.retries.take_late(self.now) {
+        for (request_id, outcome) in self.common.requests.take_late(self.now) {
             self.end(vec![request_id], outcome);
         }
     }
 
-    /// The state machine answers a read once it has applied this.
+    /// Gives the state machine work.
+    pub(super) fn execute(&mut self, work: Work) {
+        self.effects.push(Effect::Execute { group: self.common.id, work });
+    }
+
+    /// What the state machine has applied when it comes to the work that it gets now; `None` while it is being restored.
+    fn given(&self) -> Option<Reached> {
+        let Machine { given, is_restoring, .. } = self.common.machine;
+        let raft = self.common.raft().filter(|_| !is_restoring)?;
+        Some(Reached { index: raft.delivered_index(), revision: given.last_revision })
+    }
+
+    /// The state machine gets a read behind the entries that it must cover.
     pub(super) fn read_ready(&mut self, request_id: RequestId, after: ReadPoint) {
-        if self.common.retries.succeeded(request_id) {
-            self.effects.push(Effect::ReadReady { group: self.common.id, request_id, after });
+        let given = self.given();
+        if self.common.requests.read_ready(request_id, after, given) {
+            self.execute(Work::Read { request_id, after });
         }
+    }
+
+    /// The state machine was given more: it gets the reads that waited for that. A removed server ends the others.
+    pub(super) fn release_reads(&mut self) {
+        let Some(given) = self.common.requests.has_reads().then(|| self.given()).flatten() else { return };
+        for (after, request_id) in self.common.requests.take_due_reads(given) {
+            self.execute(Work::Read { request_id, after });
+        }
+        if self.common.raft().is_some_and(|raft| raft.removed().is_some()) {
+            self.end_waiting_reads(NotApplied::Removed);
+        }
+    }
+
+    /// No more entries come for now: refuses the reads that wait for some.
+    pub(super) fn end_waiting_reads(&mut self, reason: NotApplied) {
+        let waiting = self.common.requests.take_waiting_reads();
+        self.refuse(waiting, reason);
     }
 
     /// Ends requests that were certainly not applied.

@@ -6,17 +6,17 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::requests::outcome::{NotApplied, Outcome, RequestId};
-use crate::apply::Stop;
+use super::requests::outcome::{Outcome, RequestId};
+use super::requests::session::SessionHandle;
+use crate::apply::{Report, Work};
 use crate::transport::{Frame, OperatorAnswer};
 use crate::types::{
-    Configuration, DigestCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, Entry, FileName, GroupClock,
-    GroupId, GroupSettings, Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Reached, ReadPoint,
-    Revision, Role, ServerId, SnapshotMeta, SnapshotSection, StateDigest, Subject, Term, Time, is_plain,
+    Configuration, DigestCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
+    Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Revision, Role, ServerId, Subject, Term,
+    Time, is_plain,
 };
 
 /// One connection to or from a peer. The endpoint gives even numbers to connections that it dials; the I/O layer gives
@@ -102,42 +102,20 @@ pub enum StartHow {
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
-    /// Says when the state machine is fresh enough to answer a read. `deadline` is as in [`Event::Propose`].
-    Read { consistency: Consistency, deadline: Option<Time> },
+    /// Gives the state machine a read, as soon as that is fresh enough.
+    Read { consistency: Consistency },
     /// Takes a snapshot now.
     Snapshot,
-    /// Changes the members. Given up after `give_up_after` if a new voter was not reached or has not caught up by then.
-    ChangeMembers { changes: Vec<MemberChange>, give_up_after: Duration },
+    /// Changes the members. Aborted shortly before the deadline if a new voter was not reached or has not caught up.
+    ChangeMembers { changes: Vec<MemberChange> },
     /// Cancels the membership change in progress.
     CancelChange,
-    /// Makes `to`, or else the best voter, the leader. Given up after `give_up_after`.
-    TransferLeadership { to: Option<ServerId>, give_up_after: Duration },
+    /// Makes `to`, or else the best voter, the leader. Aborted shortly before the deadline.
+    TransferLeadership { to: Option<ServerId> },
     /// Cancels the leadership transfer in progress.
     CancelTransfer,
-    /// Compares the digests of all replicas, at an entry that this appends. Does not wait longer than `give_up_after`
-    /// for a replica.
-    CheckDigests { give_up_after: Duration },
-}
-
-/// What the state machine of a group did.
-#[allow(missing_docs, reason = "the text of each variant describes its fields")]
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Report {
-    /// It has applied this much, and the group's clock stands so.
-    Applied(Reached, GroupClock),
-    /// It failed, or differs from the majority: the group stops.
-    Stopped(Stop),
-    /// The digest of its state at the digest request at `index`, with everything through it applied
-    /// ([`crate::apply::Sessions::digested`]). `None` if the host gives no digests, or if its state is ahead of
-    /// `index`. `Err` if the host failed. Said once for each digest request that the state machine was given.
-    Digested { index: Index, digest: Result<Option<StateDigest>, String> },
-    /// The next part of the snapshot that [`Effect::BeginSnapshot`] began: first the sessions, piece by piece, as they
-    /// were when it began ([`crate::apply::Sessions::freeze`]); then what the host writes.
-    SnapshotChunk { section: SnapshotSection, bytes: Bytes, is_last: bool },
-    /// The host could not write the snapshot. The log stays as it is.
-    SnapshotFailed { message: String },
-    /// What [`Effect::Restore`] or [`Effect::RestoreSessions`] asked for now equals the snapshot at `index`.
-    Restored { index: Index },
+    /// Compares the digests of all replicas, at an entry that this appends. Waits for them until shortly before the deadline.
+    CheckDigests,
 }
 
 /// What an operator asks, and only the I/O layer knows.
@@ -176,11 +154,14 @@ pub enum Event {
     /// `deadline`, they are tried again until then if that is safe, and end then at the latest, unless the state machine has
     /// them. No entry is applied for the first time after one that this process proposed later, however either of them ends.
     Propose { group: GroupId, entries: Vec<(RequestId, NewEntry)>, deadline: Option<Time> },
-    /// The same for a session object, which limits the bytes of its commands itself. They also wait while too much else waits,
-    /// and for a disk that is full or stalled.
-    ProposePersistently { group: GroupId, entries: Vec<(RequestId, NewEntry)>, deadline: Time },
-    /// The host asks for something else.
-    Request { group: GroupId, request_id: RequestId, request: Request },
+    /// The same through a session object, which applies each command exactly once. The commands have
+    /// [placeholders](crate::types::SessionKey::PLACEHOLDER) for keys, and those of one entry fit the window of a session.
+    /// They also wait for a disk that is full or stalled, and while too much else waits: the I/O layer limits their bytes.
+    ProposeInSession { group: GroupId, session: SessionHandle, entries: Vec<(RequestId, NewEntry)>, deadline: Time },
+    /// The host proposes nothing more through this session object.
+    ReleaseSession { group: GroupId, session: SessionHandle },
+    /// The host asks for something else. `deadline` is as in [`Event::Propose`]; only reads are tried again.
+    Request { group: GroupId, request_id: RequestId, request: Request, deadline: Option<Time> },
     /// The state machine did something.
     Report { group: GroupId, report: Report },
     /// The answer to [`Effect::Ask`].
@@ -201,34 +182,10 @@ pub enum Effect {
     Send { connection: ConnectionId, frame: Frame },
     /// Close a connection once everything given to it is sent.
     Close { connection: ConnectionId },
-    /// Apply committed entries ([`crate::apply`]), in log order. `request_ids` names the entries that were proposed here, by
-    /// position in `entries`, ascending. The applier ends them.
-    ///
-    /// If the host said at the start that its state is ahead, the entries may begin before that: the sessions need
-    /// them, and the state machine does not. A digest request or a verdict is always the last of its batch. After it,
-    /// the I/O layer says [`Report::Digested`], or [`Report::Stopped`] if the replica differs.
-    Apply { group: GroupId, entries: Vec<Entry>, request_ids: Vec<(u32, RequestId)> },
+    /// Give this to the group's [`Executor`](crate::apply::Executor), which ends the requests in it.
+    Execute { group: GroupId, work: Work },
     /// These requests ended.
     Complete { group: GroupId, request_ids: Vec<RequestId>, outcome: Outcome },
-    /// These entries of [`Event::ProposePersistently`] are tried again, although an attempt may have been applied. If their
-    /// session turns out to have expired, they must not be proposed in another one.
-    Repeating { request_ids: Vec<RequestId> },
-    /// Answer the read from the state machine once this is applied.
-    ReadReady { group: GroupId, request_id: RequestId, after: ReadPoint },
-    /// End the reads that wait until something is applied, after everything handed to the state machine is: nothing more
-    /// comes for now.
-    EndReads { group: GroupId, reason: NotApplied },
-    /// Begin a snapshot of the state machine between two batches, once everything handed to it is applied: through
-    /// exactly `index`. Then say [`Report::SnapshotChunk`] once for each [`Effect::SnapshotMore`].
-    BeginSnapshot { group: GroupId, index: Index },
-    /// Write the next part of the snapshot.
-    SnapshotMore { group: GroupId },
-    /// Drop the source of the snapshot.
-    ReleaseSnapshot { group: GroupId },
-    /// Replace the sessions and the state machine by a local, complete and verified snapshot file.
-    Restore { group: GroupId, file: FileName, meta: SnapshotMeta },
-    /// Replace only the sessions: the state machine already has everything in that snapshot.
-    RestoreSessions { group: GroupId, file: FileName, meta: SnapshotMeta },
     /// The answer to [`Event::StartGroup`]. `Err` says why the group was not started, and what to do.
     Started { group: GroupId, result: Result<(), String> },
     /// The operator at this connection has a question about the server and a group. Say [`Event::Answered`] once.
@@ -264,7 +221,7 @@ pub enum Notice {
     Refused { group: Option<GroupId>, peer: Option<ServerId>, identity: Option<Identity>, reason: String },
     /// Something is unusual in a group or in the server, and does no harm yet.
     Warning { group: Option<GroupId>, message: String },
-    /// Requests were refused as [overloaded](NotApplied::Overloaded), and now there is room again.
+    /// Requests were refused as [overloaded](super::NotApplied::Overloaded), and now there is room again.
     Room,
 }
 

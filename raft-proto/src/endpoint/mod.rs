@@ -9,7 +9,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `event` | the whole interface with the I/O layer |
-//! | `requests/` | which requests are tried again, until when, and how each ends |
+//! | `requests/` | the table of open requests: deadlines, retries, session objects |
 //! | `group/` | the parts of one group, and what passes between them |
 //! | `context` | what a part of a group may touch |
 //! | `bootstrap/` | how a group comes to be at this server, and how a named server replaces a lost one |
@@ -24,7 +24,7 @@
 //!
 //! Below the endpoint lie `raft` (Raft for one group), `storage` (which bytes go where on disk) and `transport` (which
 //! bytes go to which peer). Only the endpoint knows all three; they do not know each other. Beside them lies `apply`: the
-//! I/O layer keeps an applier for each group, which decides what becomes of committed entries.
+//! I/O layer keeps an executor for each group, which decides what becomes of committed entries.
 //!
 //! Architecture invariant: a message of Raft leaves only by Raft's own effect, which it gives once everything
 //! that the message relies on is durable. The endpoint never delays such a message, nor sends one early.
@@ -57,9 +57,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::context::Me;
 pub use self::counts::{ForwardCounts, RareCounts};
-pub use self::event::{
-    ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Question, Report, Request, StartHow,
-};
+pub use self::event::{ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Question, Request, StartHow};
 pub use self::notices::{About, NoticeLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
 pub use self::offline::{
@@ -67,7 +65,9 @@ pub use self::offline::{
     inspect,
 };
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
+pub use self::requests::session::SessionHandle;
 pub use self::settings::{Founder, Settings};
+pub use crate::apply::Report;
 pub use crate::storage::is_file_of_log;
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
 pub use crate::transport::{
@@ -270,12 +270,18 @@ impl Endpoint {
                 warnings.into_iter().for_each(|message| self.shared.warn(message));
                 self.report_damage(now, group);
             }
-            Event::Propose { group, entries, deadline } => self.propose(now, group, entries, deadline, false),
-            Event::ProposePersistently { group, entries, deadline } => {
-                self.propose(now, group, entries, Some(deadline), true);
+            Event::Propose { group, entries, deadline } => self.propose(now, group, entries, deadline),
+            Event::ProposeInSession { group, session, entries, deadline } => match self.enter(now, group) {
+                Some((_, mut cx)) => group::propose_in_session(&mut cx, session, entries, deadline),
+                None => self.propose(now, group, entries, None),
+            },
+            Event::ReleaseSession { group, session } => {
+                if let Some((_, cx)) = self.enter(now, group) {
+                    cx.common.requests.release_session(session);
+                }
             }
-            Event::Request { group, request_id, request } => match self.enter(now, group) {
-                Some((group, mut cx)) => group.request(&mut cx, request_id, request),
+            Event::Request { group, request_id, request, deadline } => match self.enter(now, group) {
+                Some((group, mut cx)) => group.request(&mut cx, request_id, request, deadline),
                 None => self.refuse(group, vec![request_id]),
             },
             Event::Report { group, report } => {
@@ -351,7 +357,7 @@ impl Endpoint {
         self.for_each(now, ids, Group::flush);
         for &id in ids {
             let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { continue };
-            match group.forwarding.is_idle() && !cx.common.retries.are_refused() {
+            match group.forwarding.is_idle() && !cx.common.requests.are_refused() {
                 true => self.forwarding.remove(&id),
                 false => self.forwarding.insert(id),
             };
@@ -437,16 +443,9 @@ impl Endpoint {
         self.for_each(now, &ids, step);
     }
 
-    fn propose(
-        &mut self,
-        now: Time,
-        id: GroupId,
-        entries: Vec<(RequestId, NewEntry)>,
-        deadline: Option<Time>,
-        is_persistent: bool,
-    ) {
+    fn propose(&mut self, now: Time, id: GroupId, entries: Vec<(RequestId, NewEntry)>, deadline: Option<Time>) {
         match self.enter(now, id) {
-            Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline, is_persistent),
+            Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline),
             None => self.refuse(id, entries.into_iter().map(|(request_id, _)| request_id).collect()),
         }
     }

@@ -62,12 +62,17 @@ pub struct ObservedEntry {
     pub last_revision: Revision,
     /// How many revisions it takes.
     pub count: u32,
+    /// The first bytes of its first command, followed by zeros.
+    pub first_bytes: [u8; 12],
 }
 
 impl From<&Entry> for ObservedEntry {
     fn from(entry: &Entry) -> Self {
         let &Entry { kind, payload_crc, last_revision, count, .. } = entry;
-        Self { kind, payload_crc, last_revision, count }
+        let commands = crate::types::Commands::read(&entry.payload).filter(|_| kind == EntryKind::Commands);
+        let first = commands.and_then(|commands| commands.iter().next()).map_or(&[][..], |it| &entry.payload[it.range]);
+        let first_bytes = std::array::from_fn(|at| first.get(at).copied().unwrap_or(0));
+        Self { kind, payload_crc, last_revision, count, first_bytes }
     }
 }
 

@@ -146,8 +146,8 @@ impl Operators {
     }
 }
 
-/// What an operator may ask of a group. `None`: the server itself answers.
-fn request_to_group(request: OperatorRequest) -> Option<Request> {
+/// What an operator may ask of a group, and its timeout if it has one. `None`: the server itself answers.
+fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duration>)> {
     Some(match request {
         OperatorRequest::ServerStatus { .. }
         | OperatorRequest::GroupStatus
@@ -155,12 +155,12 @@ fn request_to_group(request: OperatorRequest) -> Option<Request> {
         | OperatorRequest::Events { .. }
         | OperatorRequest::Metrics
         | OperatorRequest::Settings => return None,
-        OperatorRequest::ChangeMembers { changes, give_up_after } => Request::ChangeMembers { changes, give_up_after },
-        OperatorRequest::CancelChange => Request::CancelChange,
-        OperatorRequest::TransferLeadership { to, give_up_after } => Request::TransferLeadership { to, give_up_after },
-        OperatorRequest::CancelTransfer => Request::CancelTransfer,
-        OperatorRequest::CheckDigests { give_up_after } => Request::CheckDigests { give_up_after },
-        OperatorRequest::Snapshot => Request::Snapshot,
+        OperatorRequest::ChangeMembers { changes, timeout } => (Request::ChangeMembers { changes }, Some(timeout)),
+        OperatorRequest::CancelChange => (Request::CancelChange, None),
+        OperatorRequest::TransferLeadership { to, timeout } => (Request::TransferLeadership { to }, Some(timeout)),
+        OperatorRequest::CancelTransfer => (Request::CancelTransfer, None),
+        OperatorRequest::CheckDigests { timeout } => (Request::CheckDigests, Some(timeout)),
+        OperatorRequest::Snapshot => (Request::Snapshot, None),
     })
 }
 
@@ -245,10 +245,10 @@ impl Endpoint {
         } else if let Some(status) = self.group_status(group) {
             match request_to_group(request) {
                 None => OperatorAnswer::GroupStatus(Box::new(status)),
-                Some(request) => match self.operators.begin(id) {
+                Some((request, timeout)) => match self.operators.begin(id) {
                     Some(request_id) => {
                         if let Some((group, mut cx)) = self.enter(now, group) {
-                            group.request(&mut cx, request_id, request);
+                            group.request(&mut cx, request_id, request, timeout.map(|timeout| now + timeout));
                         }
                         return;
                     }

@@ -94,13 +94,13 @@ impl ChangeState {
 
 impl Raft {
     /// Begins a membership change. `identities` are those of the servers to add, from their handshakes. The change is
-    /// given up if the new voters have not caught up after `give_up_after`. [`Effect::ChangeEnded`] reports the result.
+    /// given up if the new voters have not caught up after `abort_after`. [`Effect::ChangeEnded`] reports the result.
     pub fn change_members(
         &mut self,
         now: Time,
         changes: &[MemberChange],
         identities: &Identities,
-        give_up_after: Duration,
+        abort_after: Duration,
     ) -> Result<(), ChangeRefusal> {
         let (leader, replica) = self.leading().ok_or(ChangeRefusal::NotLeader)?;
         let (target, settings) = leader.plan_change(replica, now, changes, identities)?;
@@ -112,7 +112,7 @@ impl Raft {
             leader.end_change(replica, now, configuration.reached(target, settings), ChangeEnd::Done);
             return Ok(());
         }
-        let deadline = leader.log_time(replica, now) + give_up_after;
+        let deadline = leader.log_time(replica, now) + abort_after;
         leader.append_configuration(replica, now, configuration.learning(target, deadline, settings));
         Ok(())
     }

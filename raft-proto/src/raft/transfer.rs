@@ -67,12 +67,12 @@ pub(super) struct Transfer {
 
 impl Raft {
     /// Begins to transfer leadership to `to`, or to the best voter: the one of the highest priority, and of these the
-    /// one with the longest log. Proposals are refused until the transfer ends. It is given up after `give_up_after`.
+    /// one with the longest log. Proposals are refused until the transfer ends. It is given up after `abort_after`.
     pub fn transfer(
         &mut self,
         now: Time,
         to: Option<ServerId>,
-        give_up_after: Duration,
+        abort_after: Duration,
     ) -> Result<ServerId, TransferRefusal> {
         let (leader, replica) = self.leading().ok_or(TransferRefusal::NotLeader)?;
         if leader.transfer.is_some() {
@@ -90,7 +90,7 @@ impl Raft {
             Some(to) => to,
             None => leader.best_successor(replica, now).ok_or(TransferRefusal::NoTarget)?,
         };
-        leader.begin_transfer(replica, now, to, give_up_after);
+        leader.begin_transfer(replica, now, to, abort_after);
         Ok(to)
     }
 
@@ -163,8 +163,8 @@ impl Leader {
         able.iter().find(|&&id| self.reluctant != Some(id)).or(able.first()).copied()
     }
 
-    fn begin_transfer(&mut self, replica: &mut Replica, now: Time, to: ServerId, give_up_after: Duration) {
-        self.transfer = Some(Transfer { to, deadline: now + give_up_after, is_told: false, told_at: None });
+    fn begin_transfer(&mut self, replica: &mut Replica, now: Time, to: ServerId, abort_after: Duration) {
+        self.transfer = Some(Transfer { to, deadline: now + abort_after, is_told: false, told_at: None });
         self.advance_transfer(replica, now);
     }
 

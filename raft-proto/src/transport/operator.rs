@@ -62,26 +62,26 @@ pub enum OperatorRequest {
     ServerStatus { from: GroupId },
     /// The status of the group, with its members.
     GroupStatus,
-    /// Changes the members. Given up after `give_up_after`, as for a host.
+    /// Changes the members. The request ends within `timeout`, as that of a host.
     ChangeMembers {
         changes: Vec<MemberChange>,
         #[serde(with = "nanoseconds")]
-        give_up_after: Duration,
+        timeout: Duration,
     },
     /// Cancels the membership change in progress.
     CancelChange,
-    /// Makes `to`, or else the best voter, the leader. Given up after `give_up_after`.
+    /// Makes `to`, or else the best voter, the leader. The request ends within `timeout`.
     TransferLeadership {
         to: Option<ServerId>,
         #[serde(with = "nanoseconds")]
-        give_up_after: Duration,
+        timeout: Duration,
     },
     /// Cancels the leadership transfer in progress.
     CancelTransfer,
-    /// Compares the digests of all replicas. Waits for no replica longer than `give_up_after`.
+    /// Compares the digests of all replicas. The request ends within `timeout`.
     CheckDigests {
         #[serde(with = "nanoseconds")]
-        give_up_after: Duration,
+        timeout: Duration,
     },
     /// Takes a snapshot at this server now.
     Snapshot,

@@ -36,7 +36,7 @@ pub use log::snapshot::{SnapshotMeta, SnapshotSection};
 pub use message::{AppendOutcome, Message};
 pub use name::{Ballot, ServerName, Subject};
 pub use observed::{Election, ElectionReason, EventKind, EventReport, LogLevel, PeerLink, ServerHealth};
-pub use outcome::{NotApplied, Outcome, Unknown};
+pub use outcome::{NotApplied, Outcome, RequestId, Unknown};
 pub use session::{PortableSession, SessionId, SessionKey, SessionKeyError};
 pub use status::{GroupStatus, GroupSummary, Role, ServerStatus};
 pub use text::is_plain;

@@ -7,6 +7,29 @@ use serde::{Deserialize, Serialize};
 
 use super::{DigestCheck, Index, Revision, ServerId};
 
+/// Names one request. For a request of the host, the I/O layer chooses a number below 2⁶², and gets it back exactly once,
+/// with the outcome. The endpoint gives it no meaning. The other numbers are those of the endpoint's own requests, whose
+/// outcomes never leave it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct RequestId(pub u64);
+
+impl RequestId {
+    /// Names the request of an operator with this number.
+    pub(crate) fn of_operator(number: u64) -> Self {
+        Self(2 << 62 | number)
+    }
+
+    /// Names the request with this number that opens, renews or closes the session of a session object.
+    pub(crate) fn of_session_object(number: u64) -> Self {
+        Self(1 << 62 | number)
+    }
+
+    /// Whether a session object made the request by itself, so that no caller waits for it.
+    pub(crate) fn has_no_caller(self) -> bool {
+        self.0 >> 62 == 1
+    }
+}
+
 /// How a request ended, if it was not a proposal that was applied or a read that may be answered.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -94,4 +117,9 @@ pub enum Unknown {
     DiskStalled,
     /// The request's time is over. The group may still apply it.
     TimedOut,
+    /// The session has ended, or never existed. The command was not applied now, but may have been applied before.
+    SessionExpired,
+    /// The client abandoned this command of its session too long ago. It was not applied now, but may have been applied
+    /// before.
+    Abandoned,
 }

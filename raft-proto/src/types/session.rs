@@ -71,6 +71,9 @@ impl SessionKey {
     /// one.
     pub const WINDOW: u64 = 1024;
 
+    /// Keeps the place of a key in a command of a session object, until the endpoint gives the real one.
+    pub const PLACEHOLDER: Self = Self { session: SessionId(0), sequence: 0, lowest_outstanding: 0 };
+
     /// Whether a client may propose a command with this key.
     ///
     /// # Errors

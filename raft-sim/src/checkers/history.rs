@@ -27,7 +27,9 @@ pub enum Request {
         /// CRC32C of the payload.
         payload_crc: u32,
     },
-    /// A further command in the entry of the last [`Request::Propose`].
+    /// The same, through a session object (`exactly_once.rs`).
+    InSessionObject,
+    /// A further command in the entry of the last of these two.
     Joins,
     /// A linearizable read; it must cover everything acknowledged when it began.
     ReadLinearizable {
@@ -181,7 +183,7 @@ impl History {
         let Ended::Applied(revision) = ended else { return Ok(()) };
         let acknowledged = self.acknowledged.entry(group).or_default();
         match record.request {
-            Request::Propose { .. } | Request::Joins | Request::Session => {
+            Request::Propose { .. } | Request::InSessionObject | Request::Joins | Request::Session => {
                 *acknowledged = (*acknowledged).max(revision);
             }
             Request::ReadLinearizable { floor } | Request::ReadByLease { floor } | Request::ReadAtLeast { floor }
@@ -249,16 +251,13 @@ impl History {
         Ok(())
     }
 
-    /// A server applies a command of a session: the one at `position` in the entry with this payload, which has this
-    /// revision.
-    pub fn applied(&mut self, payload_crc: u32, position: u64, revision: Revision) {
-        if let Some(&first) = self.commands.get(&payload_crc) {
-            self.records[(first + position) as usize].applied = Some(revision);
-        }
+    /// A server applies the command of a session with this tag.
+    pub fn applied(&mut self, tag: u64, revision: Revision) {
+        self.records[tag as usize].applied = Some(revision);
     }
 
-    /// A server applies a command, as in [`History::applied`]. No later one of the same process was applied before it, even if
-    /// this one has ended as unknown.
+    /// A server applies the command at `position` in the entry with this payload. No later one of the same process was applied
+    /// before it, even if this one has ended as unknown.
     pub fn check_order(&mut self, payload_crc: u32, position: u64, revision: Revision) -> Result<(), Violation> {
         let Some(tag) = self.tag(payload_crc).map(|first| first + position) else { return Ok(()) };
         let Record { group, server, epoch, .. } = self.records[tag as usize];

@@ -3,6 +3,7 @@
 //!
 //! A checker excuses the engine only by an exemption of `crate::exemptions`.
 
+pub(crate) mod exactly_once;
 pub(crate) mod history;
 pub(crate) mod invariants;
 pub(crate) mod linearizability;

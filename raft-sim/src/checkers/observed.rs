@@ -339,9 +339,15 @@ impl World {
         coverage.forwards_applied +=
             u64::from(origin_of(request_id) == crate::cluster::clients::FORWARDED && is_applied);
         let count = match (request, ended) {
-            (Request::Propose { .. } | Request::Joins, Ended::Applied(_)) => &mut coverage.proposals_applied,
-            (Request::Propose { .. } | Request::Joins, Ended::NotApplied) => &mut coverage.proposals_not_applied,
-            (Request::Propose { .. } | Request::Joins, Ended::Unknown) => &mut coverage.proposals_unknown,
+            (Request::Propose { .. } | Request::InSessionObject | Request::Joins, Ended::Applied(_)) => {
+                &mut coverage.proposals_applied
+            }
+            (Request::Propose { .. } | Request::InSessionObject | Request::Joins, Ended::NotApplied) => {
+                &mut coverage.proposals_not_applied
+            }
+            (Request::Propose { .. } | Request::InSessionObject | Request::Joins, Ended::Unknown) => {
+                &mut coverage.proposals_unknown
+            }
             (Request::ReadLinearizable { .. }, Ended::Applied(_)) => &mut coverage.reads_linearizable,
             (Request::ReadAtLeast { .. }, Ended::Applied(_)) => &mut coverage.reads_at_least,
             (Request::ReadByLease { .. }, Ended::Applied(_)) => &mut coverage.reads_by_lease,

@@ -93,8 +93,12 @@ impl World {
 
     /// Until when a server tries a request again that it gets now, by its own clock.
     pub(crate) fn deadline(&self, server: usize) -> Option<Time> {
-        let process = self.servers[server].process.as_ref()?;
-        self.profile.attacks.deadline.map(|after| process.clock(self.queue.now()) + after)
+        self.deadline_after(server, self.profile.attacks.deadline?)
+    }
+
+    /// The deadline of a request with this timeout that a server gets now.
+    pub(crate) fn deadline_after(&self, server: usize, timeout: Duration) -> Option<Time> {
+        Some(self.servers[server].process.as_ref()?.clock(self.queue.now()) + timeout)
     }
 
     /// Proposes one command of this length.
@@ -180,7 +184,7 @@ impl World {
     }
 
     /// Draws the bytes of a command.
-    fn command(&mut self, group: usize, said: Option<Said>, length: usize) -> (Vec<u8>, Command, Said) {
+    pub(crate) fn command(&mut self, group: usize, said: Option<Said>, length: usize) -> (Vec<u8>, Command, Said) {
         let generation = self.operations[group].generation();
         self.coverage.large_entries += u64::from(length > 128 << 10);
         let mut data = vec![self.rng.u8(..); length];
@@ -220,7 +224,8 @@ impl World {
             Event::Request {
                 group: group_id(group),
                 request_id,
-                request: Wish::Read { consistency, deadline: self.deadline(server) },
+                request: Wish::Read { consistency },
+                deadline: self.deadline(server),
             },
         )
     }
@@ -234,7 +239,12 @@ impl World {
         self.note(server, Kind::AskSnapshot, [tag, group as u64 + 1]);
         self.feed(
             server,
-            Event::Request { group: group_id(group), request_id: request_id(2, tag), request: Wish::Snapshot },
+            Event::Request {
+                group: group_id(group),
+                request_id: request_id(2, tag),
+                request: Wish::Snapshot,
+                deadline: self.deadline(server),
+            },
         )
     }
 }

@@ -1,14 +1,13 @@
 //! Carries out the effects of endpoints: on the disk, the network and the host.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
+use raft_proto::apply::Work;
 use raft_proto::endpoint::{ConnectionId, Effect, Event, Frame, NotApplied, Notice, Outcome, RequestId, Role};
 use raft_proto::memory_disk::IoQueue;
 use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint};
 
-use super::host::{Quick, Task};
-use super::{Checked, Scheduled, World, group_at, group_id, server_at};
+use super::{Checked, Scheduled, World, group_at, server_at};
 use crate::checkers::history::{Ended, Request};
 use crate::checkers::invariants::Invariants;
 use crate::checkers::violation::Violation;
@@ -55,60 +54,51 @@ impl World {
                 }
                 self.network.close(server, connection, &mut self.queue, &mut self.rng);
             }
-            Effect::Apply { group, entries, request_ids } => {
-                let (first, last) = match (entries.first(), entries.last()) {
-                    (Some(first), Some(last)) => (first.index, last.index),
-                    _ => return Err(Violation::new("a batch of entries is never empty", "an empty batch".into())),
-                };
-                self.note(server, Kind::Apply, [group.0, first, last, request_ids.len() as u64]);
-                let process = self.servers[server].process.as_ref();
-                let held = process.map_or(0, |process| process.hosts[group_at(group)].held.index);
-                let known = entries.partition_point(|entry| entry.index <= held);
-                self.invariants[group_at(group)].handed(server, &entries[known..])?;
-                let (entries, request_ids) = (VecDeque::from(entries), VecDeque::from(request_ids));
-                return self.host_task(server, group, Task::Apply { entries, request_ids, done: 0 });
-            }
+            Effect::Execute { group, work } => return self.give_work(server, group, work),
             Effect::Complete { group, request_ids, outcome } => {
                 for request_id in request_ids {
                     self.complete(server, group, request_id, &outcome)?;
                 }
             }
-            // Only session objects need to know.
-            Effect::Repeating { .. } => {}
-            Effect::ReadReady { group, request_id, after } => {
-                let (ReadPoint::Index(numbered) | ReadPoint::Revision(numbered)) = after;
-                self.note(server, Kind::ReadReady, [group.0, tag_of(request_id), numbered]);
-                return self.host_task(server, group, Task::Quick(Quick::Read { after, request_id }));
-            }
-            Effect::EndReads { group, reason } => {
-                return self.host_task(server, group, Task::Quick(Quick::EndReads { reason }));
-            }
-            Effect::BeginSnapshot { group, index } => {
-                self.note(server, Kind::BeginSnapshot, [group.0, index]);
-                self.host_task(server, group, Task::BeginSnapshot { index })?;
-                self.moment(server, group_at(group), Moment::SnapshotBegun);
-            }
-            Effect::SnapshotMore { group } => {
-                self.note(server, Kind::SnapshotMore, [group.0]);
-                return self.host_task(server, group, Task::SnapshotMore);
-            }
-            Effect::ReleaseSnapshot { group } => {
-                self.note(server, Kind::ReleaseSnapshot, [group.0]);
-                return self.host_task(server, group, Task::ReleaseSnapshot);
-            }
-            Effect::Restore { group, file, meta } => {
-                self.note(server, Kind::Restore, [group.0, meta.position.index]);
-                self.invariants[group_at(group)].restoring(server, meta.position.index)?;
-                return self.host_task(server, group, Task::Restore { file, meta, with_host: true });
-            }
-            Effect::RestoreSessions { group, file, meta } => {
-                self.note(server, Kind::RestoreSessions, [group.0, meta.position.index]);
-                self.invariants[group_at(group)].has_state(server, meta.position.index);
-                return self.host_task(server, group, Task::Restore { file, meta, with_host: false });
-            }
             Effect::Started { group, result } => return self.started(server, group, result),
             Effect::Ask { .. } => unreachable!("no operator connects to a simulated server"),
             Effect::Notice(notice) => return self.notice(server, notice),
+        }
+        Ok(())
+    }
+
+    /// Checks and records work for a state machine, and queues it.
+    fn give_work(&mut self, server: usize, id: GroupId, work: Work) -> Checked {
+        let (group, begins_snapshot) = (group_at(id), matches!(work, Work::BeginSnapshot { .. }));
+        match &work {
+            Work::Apply { entries, proposed, .. } => {
+                let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+                    return Err(Violation::new("a batch of entries is never empty", "an empty batch".into()));
+                };
+                self.note(server, Kind::Apply, [id.0, first.index, last.index, proposed.len() as u64]);
+                self.check_digest_entry(server, entries)?;
+                let held = self.servers[server].process.as_ref().map_or(0, |process| process.hosts[group].held.index);
+                let known = entries.partition_point(|entry| entry.index <= held);
+                self.invariants[group].handed(server, &entries[known..])?;
+            }
+            Work::Read { request_id, after: ReadPoint::Index(after) | ReadPoint::Revision(after) } => {
+                self.note(server, Kind::ReadReady, [id.0, tag_of(*request_id), *after]);
+            }
+            Work::BeginSnapshot { index } => self.note(server, Kind::BeginSnapshot, [id.0, *index]),
+            Work::WriteSnapshot => self.note(server, Kind::SnapshotMore, [id.0]),
+            Work::ReleaseSnapshot => self.note(server, Kind::ReleaseSnapshot, [id.0]),
+            Work::Restore { meta, with_host: true, .. } => {
+                self.note(server, Kind::Restore, [id.0, meta.position.index]);
+                self.invariants[group].restoring(server, meta.position.index)?;
+            }
+            Work::Restore { meta, with_host: false, .. } => {
+                self.note(server, Kind::RestoreSessions, [id.0, meta.position.index]);
+                self.invariants[group].has_state(server, meta.position.index);
+            }
+        }
+        self.queue_work(server, group, work)?;
+        if begins_snapshot {
+            self.moment(server, group, Moment::SnapshotBegun);
         }
         Ok(())
     }
@@ -383,6 +373,7 @@ impl World {
         self.count_outcome(request_id, ended);
         if ended == Ended::NotApplied {
             self.operations[group_at(group)].not_applied(tag_of(request_id));
+            self.exactly_once[group_at(group)].refused(tag_of(request_id))?;
         }
         let epoch = self.servers[server].epoch;
         self.history.end(group_at(group), server, epoch, tag_of(request_id), ended)
@@ -420,13 +411,6 @@ impl World {
         }
         if self.trace.is_read() {
             self.trace.comment(now, server, format!("notice: {notice:?}"));
-        }
-        match &notice {
-            Notice::Removed { group, .. } => self.host_task(server, *group, Task::Quick(Quick::Removed))?,
-            Notice::GroupStopped { group, .. } => self.host_task(server, *group, Task::Quick(Quick::Stopped))?,
-            Notice::ServerStopped { .. } => (0..self.profile.groups)
-                .try_for_each(|group| self.host_task(server, group_id(group), Task::Quick(Quick::Stopped)))?,
-            _ => {}
         }
         match notice {
             Notice::ServerStopped { reason } => self.stopped(server, None, &reason)?,

@@ -4,14 +4,12 @@
 //! The state is a digest of all payloads applied, and a small map. So equal states mean equal histories. What the
 //! engine hands to the host waits in order, as for a real apply thread, and is done one piece at a time.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use raft_proto::apply::{Applier, CommandEnd, Completion, FrozenSessions, Outcome, Results};
-use raft_proto::endpoint::{Extent, ListedFile, Listing, NotApplied, Packer, RequestId};
-use raft_proto::types::{
-    Entry, FileName, Index, Reached, ReadPoint, Revision, ServerId, SnapshotMeta, SnapshotSection,
-};
+use raft_proto::apply::{CommandEnd, Completion, Executor, FrozenSessions, Outcome, Work};
+use raft_proto::endpoint::{Extent, ListedFile, Listing, Packer, SessionHandle};
+use raft_proto::types::{Index, Reached, Revision, SnapshotSection};
 
 use crate::checkers::operations::Command;
 use crate::random::Rng;
@@ -31,41 +29,6 @@ pub(crate) struct State {
     values: BTreeMap<u16, u64>,
     /// The sum of the digests of all values.
     sum: u64,
-}
-
-/// One thing that the engine asks of the host. The host does them in order.
-#[derive(Debug)]
-pub(crate) enum Task {
-    Apply {
-        entries: VecDeque<Entry>,
-        request_ids: VecDeque<(u32, RequestId)>,
-        done: u32,
-    },
-    Restore {
-        file: FileName,
-        meta: SnapshotMeta,
-        with_host: bool,
-    },
-    BeginSnapshot {
-        index: Index,
-    },
-    SnapshotMore,
-    ReleaseSnapshot,
-    /// These take no time.
-    Quick(Quick),
-}
-
-/// A task that takes a host no time.
-#[derive(Debug)]
-pub(crate) enum Quick {
-    /// Answer a read once this is applied.
-    Read { after: ReadPoint, request_id: RequestId },
-    /// End the reads that wait.
-    EndReads { reason: NotApplied },
-    /// The server was removed from the group.
-    Removed,
-    /// The group or the server has stopped.
-    Stopped,
 }
 
 /// A snapshot while it is written.
@@ -96,22 +59,21 @@ pub(crate) fn files_at(index: Index) -> (Listing, [Bytes; 3]) {
     (Listing::new(files.collect(), BLOCK_BYTES as u32).expect("these names are allowed"), contents)
 }
 
-/// One group's state machine in one process, with the applier that decides for it.
+/// One group's state machine in one process, with its executor.
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) state: State,
-    pub(crate) applier: Applier<RequestId>,
-    /// Of the present batch.
-    pub(crate) results: Results,
+    pub(crate) executor: Executor,
     /// What the host's own durable state held at the start.
     pub(crate) held: Reached,
-    pub(crate) tasks: VecDeque<Task>,
+    /// What waits for the apply thread.
+    pub(crate) work: VecDeque<Work>,
     pub(crate) source: Option<Source>,
-    /// The reads that it was given and that have not ended.
-    pub(crate) reads: BTreeSet<RequestId>,
+    /// The session object that the program uses at present.
+    pub(crate) session_object: Option<SessionHandle>,
     /// Whether a turn of the apply thread is scheduled.
     pub(crate) is_scheduled: bool,
-    /// The state machine failed or differs from the majority, or the engine said that the group has stopped.
+    /// The state machine failed or differs from the majority.
     pub(crate) has_stopped: bool,
     /// The server is being closed.
     pub(crate) is_closing: bool,
@@ -122,16 +84,15 @@ const MOST_RESULT_BYTES: usize = 1 << 20;
 
 impl Host {
     /// A host whose own durable state is `state`.
-    pub(crate) fn new(me: ServerId, state: State) -> Self {
+    pub(crate) fn new(state: State) -> Self {
         let held = state.reached();
         Self {
             state,
-            applier: Applier::new(me, held.revision),
-            results: Results::new(MOST_RESULT_BYTES),
+            executor: Executor::new(held.revision, MOST_RESULT_BYTES),
             held,
-            tasks: VecDeque::new(),
+            work: VecDeque::new(),
             source: None,
-            reads: BTreeSet::new(),
+            session_object: None,
             is_scheduled: false,
             has_stopped: false,
             is_closing: false,
@@ -140,7 +101,7 @@ impl Host {
 
     /// Whether a snapshot waits to replace the state, or is replacing it.
     pub(crate) fn is_restoring(&self) -> bool {
-        self.tasks.iter().any(|task| matches!(task, Task::Restore { .. }))
+        self.work.iter().any(|work| matches!(work, Work::Restore { .. }))
     }
 }
 

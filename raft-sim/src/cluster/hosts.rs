@@ -1,18 +1,23 @@
-//! The apply threads of the hosts. Each does its tasks in order, with a delay before each.
+//! The apply threads of the hosts. Each gives its executor one piece of work after the other, with a delay before each, and does
+//! the tasks.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_proto::apply::{Applier, Batch, Completion, DigestRequest, Failure, Outcome, SessionsReader, Stop, Unknown};
+use raft_proto::apply::{
+    Batch, Completion, Ends, Executor, Failure, FrozenSessions, Outcome, Proposed, Recipient, Results, Sessions,
+    SessionsReader, Stop, Task, TaskResult, Unknown, Work,
+};
 use raft_proto::endpoint::{Event, Listing, NotApplied, Report, RequestId, SnapshotReader};
 use raft_proto::types::{
-    Commands, Entry, EntryKind, FIRST_INDEX, FileName, GroupId, Reached, ReadFiles, ReadPoint, Revision, SessionKey,
-    SnapshotMeta, SnapshotSection,
+    Commands, Entry, EntryKind, FIRST_INDEX, FileName, Index, Reached, ReadFiles, Revision, SessionKey, SnapshotMeta,
+    SnapshotSection,
 };
 
-use super::host::{Quick, Source, State, Task, end_with, files_at, is_right_end};
-use super::{Checked, Phase, Scheduled, World, group_at, group_id};
+use super::host::{Host, Source, State, end_with, files_at, is_right_end};
+use super::{Checked, Phase, Scheduled, World, group_id};
 use crate::calls::Call;
+use crate::checkers::exactly_once::Label;
 use crate::checkers::history::{Ended, Request};
 use crate::checkers::violation::Violation;
 use crate::cluster::request_ids::{origin_of, request_id, tag_of};
@@ -20,13 +25,40 @@ use crate::exemptions::Exemption;
 use crate::run::trace::Kind;
 use crate::scenarios::laggard::STATE_BYTES;
 
+/// What an executor has decided, and the world has not looked at yet.
+#[derive(Default)]
+struct Decided {
+    reports: Vec<Report>,
+    entries: Vec<(RequestId, Entry, Vec<Completion>)>,
+    reads: Vec<(RequestId, Completion)>,
+}
+
+impl Recipient for Decided {
+    fn report(&mut self, report: Report) {
+        self.reports.push(report);
+    }
+
+    fn entry_ended(&mut self, request_id: RequestId, ends: Ends<'_>) {
+        let completions = (0..ends.entry().count as usize).map(|position| ends.of(position, 0));
+        self.entries.push((request_id, ends.entry().clone(), completions.collect()));
+    }
+
+    fn read_ended(&mut self, request_id: RequestId, completion: Completion) {
+        self.reads.push((request_id, completion));
+    }
+}
+
 impl World {
-    /// Queues a task of a group's host.
-    pub(crate) fn host_task(&mut self, server: usize, group: GroupId, task: Task) -> Checked {
-        let group = group_at(group);
+    /// The host of a group in a process that runs.
+    fn host(&mut self, server: usize, group: usize) -> &mut Host {
+        &mut self.servers[server].process.as_mut().expect("the process runs").hosts[group]
+    }
+
+    /// Queues work for a group's host.
+    pub(crate) fn queue_work(&mut self, server: usize, group: usize, work: Work) -> Checked {
         let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        process.hosts[group].tasks.push_back(task);
-        self.quick_tasks(server, group)?;
+        process.hosts[group].work.push_back(work);
+        self.answer_reads(server, group)?;
         self.schedule_host(server, group);
         Ok(())
     }
@@ -44,162 +76,185 @@ impl World {
             delay += Duration::from_millis(self.attack_rng.u64(..600));
         }
         delay = delay.max(this.hosts_stand_until.since(self.queue.now()));
-        if !host.tasks.is_empty() && !std::mem::replace(&mut host.is_scheduled, true) {
+        if !host.work.is_empty() && !std::mem::replace(&mut host.is_scheduled, true) {
             self.queue.after(delay, Scheduled::Host { server, epoch, group });
         }
     }
 
-    /// The apply thread does a task, or a part of one.
+    /// The apply thread does a piece of work, or the first part of a batch.
     pub(crate) fn host_turn(&mut self, server: usize, epoch: u32, group: usize) -> Checked {
         let Some(process) = self.process(server, epoch) else { return Ok(()) };
-        let host = &mut process.hosts[group];
-        host.is_scheduled = false;
-        let Some(task) = host.tasks.pop_front() else { return Ok(()) };
-        match task {
-            Task::Apply { .. } => self.apply(server, group, task)?,
-            Task::Restore { file, meta, with_host } => self.restore(server, group, &file, &meta, with_host)?,
-            Task::Quick(task) => self.quick_task(server, group, task)?,
-            Task::BeginSnapshot { .. } if host.applier.is_over() => {
-                let report = Report::SnapshotFailed { message: "the group stopped".into() };
-                self.feed(server, Event::Report { group: group_id(group), report })?;
-            }
-            Task::BeginSnapshot { index } => {
-                // The host's own state may be ahead of the log, by entries without commands.
-                let Reached { index: applied, revision } = host.state.reached();
-                // A server that a recovery from quorum loss left behind has revisions of its own. So has an entry 1 without a majority.
-                let invariants = &self.invariants[group];
-                let is_own_entry = index == FIRST_INDEX && !(invariants.is_formed() && invariants.takes_part(server));
-                let is_right =
-                    invariants.was_left_behind(server) || is_own_entry || invariants.revision_at(index) == revision;
-                if applied < index || !is_right {
-                    return Err(Violation::new(
-                        "a snapshot begins at what the host has applied",
-                        format!("server {server} begins at {index}, and its host is at {applied} with {revision}"),
-                    ));
-                }
-                let is_long = matches!(self.phase, Phase::Lagging(_));
-                let least_bytes = if is_long { STATE_BYTES } else { 0 };
-                let this = &mut self.servers[server];
-                let host = &mut this.process.as_mut().expect("it runs").hosts[group];
-                let Some(sessions) = host.applier.snapshot() else { return Ok(()) };
-                let mut source = Source::new(&host.state.at(index), sessions, least_bytes, &mut self.rng);
-                if self.profile.has_files {
-                    source.add_files(index);
-                }
-                if let Some(calls) = &mut self.calls {
-                    source.set_name(calls.begin_snapshot(self.steps, server, revision));
-                }
-                self.process(server, epoch).expect("it runs").hosts[group].source = Some(source);
-            }
-            // It failed to begin, which was reported.
-            Task::SnapshotMore if host.applier.is_over() && host.source.is_none() => {}
-            Task::SnapshotMore => {
-                let Some(mut source) = host.source.take() else {
-                    return Err(Violation::new(
-                        "a snapshot is written between its beginning and its release",
-                        format!("server {server}"),
-                    ));
-                };
-                let (section, bytes, is_last) = source.next(&mut self.rng);
-                if let (SnapshotSection::Host, Some(snapshot)) = (section, source.name()) {
-                    self.called(server, Call::WriteSnapshot { snapshot });
-                }
-                self.process(server, epoch).expect("it runs").hosts[group].source = Some(source);
-                self.note(server, Kind::SnapshotChunk, [group as u64 + 1, bytes.len() as u64, u64::from(is_last)]);
-                self.feed(
-                    server,
-                    Event::Report { group: group_id(group), report: Report::SnapshotChunk { section, bytes, is_last } },
-                )?;
-            }
-            Task::ReleaseSnapshot => host.source = None,
+        process.hosts[group].is_scheduled = false;
+        let Some(mut work) = process.hosts[group].work.pop_front() else { return Ok(()) };
+        if let Work::Apply { me, entries, proposed } = &mut work
+            && self.rng.u8(..4) == 0
+            && let count = self.rng.usize(1..=entries.len())
+            && count < entries.len()
+        {
+            let later = proposed.extract_if(.., |it| it.entry >= count as u32);
+            let proposed = later.map(|it| Proposed { entry: it.entry - count as u32, ..it }).collect();
+            let rest = Work::Apply { me: *me, entries: entries.split_off(count), proposed };
+            self.host(server, group).work.push_front(rest);
         }
-        self.quick_tasks(server, group)?;
+        self.execute(server, group, Some(work))?;
+        self.answer_reads(server, group)?;
         self.schedule_host(server, group);
         Ok(())
     }
 
-    fn apply(&mut self, server: usize, group: usize, task: Task) -> Checked {
-        let Task::Apply { mut entries, mut request_ids, mut done } = task else { return Ok(()) };
-        let count = if self.rng.u8(..4) == 0 { self.rng.usize(1..=entries.len()) } else { entries.len() };
-        let now_done: Vec<_> = entries.drain(..count).collect();
-        self.check_digest_entry(server, &now_done, entries.is_empty())?;
-        let mut proposed = Vec::new();
-        while let Some((at, request_id)) = request_ids.pop_front_if(|(at, _)| (*at - done) < count as u32) {
-            proposed.push((at - done, request_id));
+    /// Does the reads whose turn it is. They take no time.
+    fn answer_reads(&mut self, server: usize, group: usize) -> Checked {
+        while let Some(process) = &mut self.servers[server].process
+            && let Some(read) = process.hosts[group].work.pop_front_if(|work| matches!(work, Work::Read { .. }))
+        {
+            self.execute(server, group, Some(read))?;
         }
-        done += count as u32;
-        if let Some((at, request_id)) = request_ids.front().filter(|_| entries.is_empty()) {
-            let what = format!("server {server}: request id {} at {at} of {done}", tag_of(*request_id));
-            return Err(Violation::new("a request id belongs to an entry of its batch", what));
-        }
-        let last = now_done.last().map_or(0, |last| last.index);
-        let (stop, digest_request) = self.apply_batch(server, group, now_done, proposed)?;
-        if self.profile.durable_host && self.rng.u8(..4) == 0 {
-            self.save_state(server, group);
-        }
-        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        let host = &mut process.hosts[group];
-        if !entries.is_empty() {
-            host.tasks.push_front(Task::Apply { entries, request_ids, done });
-        }
-        let report = Report::Applied(host.applier.reached(), host.applier.clock());
-        self.note(server, Kind::HostApplied, [group as u64 + 1, last]);
-        self.answer_reads(server, group)?;
-        self.feed(server, Event::Report { group: group_id(group), report })?;
-        match (stop, digest_request) {
-            (Some(stop), _) => self.stop(server, group, stop),
-            (None, Some(request)) => self.digest(server, group, request),
-            (None, None) => Ok(()),
-        }
+        Ok(())
     }
 
-    /// Applies committed entries, and ends the requests in them. `proposed` has the request ids of those that were proposed here.
-    /// Returns why the group stops, and the request for a digest.
-    pub(crate) fn apply_batch(
-        &mut self,
-        server: usize,
-        group: usize,
-        entries: Vec<Entry>,
-        proposed: Vec<(u32, RequestId)>,
-    ) -> Checked<(Option<Stop>, Option<DigestRequest>)> {
-        let Some(process) = &mut self.servers[server].process else { return Ok((None, None)) };
+    /// The server is closed: its host applies nothing more, and every request ends.
+    pub(crate) fn close_host(&mut self, server: usize, group: usize) -> Checked {
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         let host = &mut process.hosts[group];
-        let (before, was_over) = (host.applier.reached().index, host.applier.is_over());
-        if !was_over && entries.first().map(|first| first.index) != Some(before + 1) {
-            let what = format!("server {server}: {:?} after {before}", entries.first());
+        host.is_closing = true;
+        // It has no task now, so this decides nothing.
+        host.executor.close(&mut Decided::default());
+        host.work.drain(..).for_each(|work| host.executor.push(work));
+        self.execute(server, group, None)
+    }
+
+    /// Gives the executor work, and does all its tasks. Then the endpoint gets the reports.
+    fn execute(&mut self, server: usize, group: usize, work: Option<Work>) -> Checked {
+        let mut executor = std::mem::replace(&mut self.host(server, group).executor, Executor::new(0, 0));
+        work.into_iter().for_each(|work| executor.push(work));
+        let mut decided = Decided::default();
+        let (ended, wall_time) = (executor.sessions().ended(), executor.sessions().wall_time());
+        while let Some(task) = executor.next(&mut decided) {
+            let mut applied = None;
+            let result = match task {
+                Task::Apply => {
+                    let before = executor.applier().reached().index;
+                    let (batch, results) = executor.batch();
+                    self.check_batch(server, group, before, batch)?;
+                    self.check_wall_times((server, group), wall_time, (batch.entries(), batch))?;
+                    applied = batch.entries().last().cloned();
+                    TaskResult::Apply(self.apply_commands(server, group, batch, results)?)
+                }
+                Task::Read { request_id, at, .. } => {
+                    if let Some(key) = self.operations[group].key_of(tag_of(request_id)) {
+                        let value = self.host(server, group).state.value(key);
+                        self.operations[group].saw(tag_of(request_id), value, at.revision);
+                    }
+                    TaskResult::Read(Ok(Bytes::new()))
+                }
+                Task::BeginSnapshot { index, sessions } => {
+                    TaskResult::BeginSnapshot(Ok(self.begin_snapshot(server, group, index, *sessions)?))
+                }
+                Task::WriteSnapshot => {
+                    decided.reports.push(self.write_snapshot(server, group)?);
+                    continue;
+                }
+                Task::ReleaseSnapshot => {
+                    self.host(server, group).source = None;
+                    continue;
+                }
+                Task::Restore { file, meta, with_host } => {
+                    TaskResult::Restore(self.restore(server, group, &file, &meta, with_host)?)
+                }
+                Task::Digest { index } => {
+                    TaskResult::Digest(Ok(Some(self.host(server, group).state.at(index).digest().into())))
+                }
+            };
+            executor.complete(result, &mut decided);
+            if let Some(last) = applied {
+                self.has_applied(server, group, &last, ended, &mut executor, &decided)?;
+            }
+        }
+        self.host(server, group).executor = executor;
+        self.carry_on(server, group, decided)
+    }
+
+    /// Checks what an executor has decided. The clients get their answers, and then the endpoint gets its reports.
+    fn carry_on(&mut self, server: usize, group: usize, decided: Decided) -> Checked {
+        for report in &decided.reports {
+            match report {
+                Report::Stopped(stop) => {
+                    self.host(server, group).has_stopped = true;
+                    self.expect_stop(server, Some(group), &stop.to_string());
+                    if let Stop::Diverged { index, .. } = stop {
+                        self.count_divergence(server, group, *index);
+                    }
+                }
+                Report::Digested { index, digest: Ok(Some(digest)) } => {
+                    self.has_digested(server, group, *index, *digest)
+                }
+                Report::SessionOpened { session, .. } => self.check_opening(server, group, *session)?,
+                Report::SessionExpired { .. } => self.coverage.session_objects_expired += 1,
+                _ => {}
+            }
+        }
+        for (request_id, entry, completions) in decided.entries {
+            self.answer_entry(server, group, request_id, &entry, completions)?;
+        }
+        for (request_id, completion) in decided.reads {
+            self.end_read(server, group, request_id, &completion)?;
+        }
+        decided
+            .reports
+            .into_iter()
+            .try_for_each(|report| self.feed(server, Event::Report { group: group_id(group), report }))
+    }
+
+    fn begin_snapshot(&mut self, server: usize, group: usize, index: Index, sessions: FrozenSessions) -> Checked {
+        // The host's own state may be ahead of the log, by entries without commands.
+        let Reached { index: applied, revision } = self.host(server, group).state.reached();
+        // A server that a recovery from quorum loss left behind has revisions of its own. So has an entry 1 without a majority.
+        let invariants = &self.invariants[group];
+        let is_own_entry = index == FIRST_INDEX && !(invariants.is_formed() && invariants.takes_part(server));
+        let is_right = invariants.was_left_behind(server) || is_own_entry || invariants.revision_at(index) == revision;
+        if applied < index || !is_right {
+            return Err(Violation::new(
+                "a snapshot begins at what the host has applied",
+                format!("server {server} begins at {index}, and its host is at {applied} with {revision}"),
+            ));
+        }
+        let least_bytes = if matches!(self.phase, Phase::Lagging(_)) { STATE_BYTES } else { 0 };
+        let state = self.host(server, group).state.at(index);
+        let mut source = Source::new(&state, sessions, least_bytes, &mut self.rng);
+        if self.profile.has_files {
+            source.add_files(index);
+        }
+        if let Some(calls) = &mut self.calls {
+            source.set_name(calls.begin_snapshot(self.steps, server, revision));
+        }
+        self.host(server, group).source = Some(source);
+        Ok(())
+    }
+
+    fn write_snapshot(&mut self, server: usize, group: usize) -> Checked<Report> {
+        let Some(mut source) = self.host(server, group).source.take() else {
+            let rule = "a snapshot is written between its beginning and its release";
+            return Err(Violation::new(rule, format!("server {server}")));
+        };
+        let (section, bytes, is_last) = source.next(&mut self.rng);
+        if let (SnapshotSection::Host, Some(snapshot)) = (section, source.name()) {
+            self.called(server, Call::WriteSnapshot { snapshot });
+        }
+        self.host(server, group).source = Some(source);
+        self.note(server, Kind::SnapshotChunk, [group as u64 + 1, bytes.len() as u64, u64::from(is_last)]);
+        Ok(Report::SnapshotChunk { section, bytes, is_last })
+    }
+
+    /// A host gets a batch, behind the entry `before`.
+    fn check_batch(&mut self, server: usize, group: usize, before: Index, batch: &Batch) -> Checked {
+        if batch.entries()[0].index != before + 1 {
+            let what = format!("server {server}: {:?} after {before}", batch.entries()[0]);
             return Err(Violation::new("sessions process every entry, in order", what));
         }
-        let (ended, wall_time) = (host.applier.sessions().ended(), host.applier.sessions().wall_time());
-        let batch = host.applier.committed(entries.clone(), proposed);
-        self.check_wall_times((server, group), wall_time, (&entries, &batch))?;
         if let Some(calls) = self.calls.as_mut().filter(|_| !self.invariants[group].was_left_behind(server)) {
             calls.apply(self.steps, server, (0..batch.len()).map(|at| batch.command(at)));
         }
-        let failure = if was_over { None } else { self.apply_commands(server, group, &entries, &batch)? };
-        let Some(process) = &mut self.servers[server].process else { return Ok((None, None)) };
-        let host = &mut process.hosts[group];
-        let mut applied = host.applier.applied(batch, &host.results, failure);
-        let (stop, digest_request) = (applied.stop.take(), applied.digest_request);
-        host.has_stopped |= stop.is_some();
-        let mut ends = Vec::new();
-        applied.end_requests(&mut host.results, |request_id, requests| {
-            let entry = requests.entry().clone();
-            let completions: Vec<_> = (0..entry.count as usize).map(|position| requests.of(position, 0)).collect();
-            ends.push((request_id, entry, completions));
-        });
-        if !was_over && stop.is_none() {
-            let now_ended = host.applier.sessions().ended();
-            self.coverage.sessions_expired += now_ended.0 - ended.0;
-            self.coverage.sessions_evicted += now_ended.1 - ended.1;
-            self.has_applied(server, group, &entries)?;
-        }
-        if let Some(Stop::Diverged { divergence, .. }) = &stop {
-            self.check_stop(server, group, entries.last().map_or(0, |verdict| verdict.last_revision), divergence)?;
-        }
-        for (request_id, entry, completions) in ends {
-            self.answer_entry(server, group, request_id, &entry, completions)?;
-        }
-        Ok((stop, digest_request))
+        Ok(())
     }
 
     /// The state machine applies the commands of a batch. It may fail at one.
@@ -207,11 +262,11 @@ impl World {
         &mut self,
         server: usize,
         group: usize,
-        entries: &[Entry],
-        batch: &Batch<RequestId>,
+        batch: &Batch,
+        results: &mut Results,
     ) -> Checked<Option<Failure>> {
         let mut requests = 0;
-        for entry in entries {
+        for entry in batch.entries() {
             let keys = keys_of(entry);
             for (position, revision) in (entry.revision_before() + 1..=entry.last_revision).enumerate() {
                 let at = batch.command_of(requests);
@@ -223,22 +278,21 @@ impl World {
                     return Err(Violation::new("every command has a revision of its own", what));
                 }
                 if self.fails_at(server, revision) {
-                    let message = "as the simulator wants".to_owned();
-                    return Ok(Some(Failure { applied: at, message, is_closing: false }));
+                    return Ok(Some(Failure { applied: at, message: "as the simulator wants".to_owned() }));
                 }
-                let Some(process) = &mut self.servers[server].process else { return Ok(None) };
-                let host = &mut process.hosts[group];
-                if at == 0 {
-                    batch.begin(&mut host.results);
-                }
-                let answer = host.state.apply(revision, command.data);
-                host.results.set(at, end_with(&answer), &answer);
-                if self.invariants[group].takes_part(server) {
-                    self.history.check_order(entry.payload_crc, position as u64, revision)?;
+                let answer = self.host(server, group).state.apply(revision, command.data);
+                results.set(at, end_with(&answer), &answer);
+                let label = Label::of(command.data);
+                match label {
+                    _ if !self.invariants[group].takes_part(server) => {}
+                    Some(label) => self.exactly_once[group].applies(label, revision, &self.history)?,
+                    None => self.history.check_order(entry.payload_crc, position as u64, revision)?,
                 }
                 if let Some(key) = keys[position] {
                     self.coverage.session_commands_applied += 1;
-                    self.history.applied(entry.payload_crc, position as u64, revision);
+                    let tag =
+                        label.map(|it| it.tag).or_else(|| Some(self.history.tag(entry.payload_crc)? + position as u64));
+                    tag.into_iter().for_each(|tag| self.history.applied(tag, revision));
                     self.invariants[group].effect(server, key, revision, &answer)?;
                 }
                 // The host may stop after any command, and continue with the next one.
@@ -277,30 +331,35 @@ impl World {
         self.comparing[group].check_state(&mut self.invariants[group], server, entry.index, digest, false)
     }
 
-    /// A host has applied these entries, and its replica does not differ.
-    fn has_applied(&mut self, server: usize, group: usize, entries: &[Entry]) -> Checked {
-        if let Some(verdict) = entries.last().filter(|last| last.kind == EntryKind::DigestVerdict) {
-            self.has_reached(server, group, verdict)?;
+    /// The executor has taken the result of a batch that ends with the entry `last`. So many sessions had `ended` before.
+    fn has_applied(
+        &mut self,
+        server: usize,
+        group: usize,
+        last: &Entry,
+        ended: (u64, u64),
+        executor: &mut Executor,
+        decided: &Decided,
+    ) -> Checked {
+        self.note(server, Kind::HostApplied, [group as u64 + 1, last.index]);
+        if let Some(Report::Stopped(Stop::Diverged { divergence, .. })) = decided.reports.last() {
+            self.check_stop(server, group, last.last_revision, divergence)?;
         }
-        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        let applier = &mut process.hosts[group].applier;
-        let (reached, (decisions, replies)) = (applier.reached().index, applier.sessions().digests());
-        // A host with durable state does not know its earlier answers.
-        let replies = Some(replies).filter(|_| !self.profile.durable_host);
-        self.invariants[group].sessions(server, reached, decisions, replies, false)
-    }
-
-    /// The state machine failed, or differs from the majority: the group stops at this server.
-    fn stop(&mut self, server: usize, group: usize, stop: Stop) -> Checked {
-        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        process.hosts[group].has_stopped = true;
-        self.expect_stop(server, Some(group), &stop.to_string());
-        if let Stop::Diverged { index, .. } = &stop {
-            self.count_divergence(server, group, *index);
+        if !executor.applier().is_over() {
+            self.coverage.sessions_expired += executor.sessions().ended().0 - ended.0;
+            self.coverage.sessions_evicted += executor.sessions().ended().1 - ended.1;
+            if last.kind == EntryKind::DigestVerdict {
+                self.has_reached(server, group, last)?;
+            }
+            let (decisions, replies) = executor.sessions().digests();
+            // A host with durable state does not know its earlier answers.
+            let replies = Some(replies).filter(|_| !self.profile.durable_host);
+            self.invariants[group].sessions(server, last.index, decisions, replies, false)?;
         }
-        self.answer_reads(server, group)?;
-        self.check_reads_ended(server, group)?;
-        self.feed(server, Event::Report { group: group_id(group), report: Report::Stopped(stop) })
+        if self.profile.durable_host && self.rng.u8(..4) == 0 {
+            self.save_state(server, group);
+        }
+        Ok(())
     }
 
     /// An entry that was proposed here is applied, or will not be at this server: every request in it ends.
@@ -313,7 +372,10 @@ impl World {
         completions: Vec<Completion>,
     ) -> Checked {
         let first = tag_of(proposed);
+        let commands = Commands::read(&entry.payload).filter(|_| entry.kind == EntryKind::Commands);
+        let label = commands.and_then(|commands| Label::of(&entry.payload[commands.iter().next()?.range]));
         let expected = match entry.kind {
+            _ if label.is_some_and(|label| label.tag == first) => Request::InSessionObject,
             EntryKind::Commands => Request::Propose { payload_crc: entry.payload_crc },
             _ => Request::Session,
         };
@@ -327,6 +389,10 @@ impl World {
             let key = keys.get(position).copied().flatten();
             self.check_reason(server, group, &completion)?;
             self.answer_session(server, group, tag, (entry, revision, key), &completion)?;
+            if label.is_some() && self.invariants[group].takes_part(server) {
+                self.coverage.session_objects_repeated += u64::from((1..revision).contains(&completion.revision));
+                self.exactly_once[group].answered(tag, &completion)?;
+            }
             let ended = match completion.outcome {
                 Outcome::Applied | Outcome::Rejected { .. } => Ended::Applied(completion.revision),
                 // The entry is in the log, and there is no reply to check.
@@ -362,11 +428,9 @@ impl World {
         file: &FileName,
         meta: &SnapshotMeta,
         with_host: bool,
-    ) -> Checked {
+    ) -> Checked<Result<Box<Sessions>, String>> {
         if self.exemptions.grant(Exemption::DamageBeforeRestore, self.has_rotted(server, file, meta.file_crc)) {
-            let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-            let stop = process.hosts[group].applier.failed(format!("restore failed: {} is damaged", file.0), false);
-            return stop.map_or(Ok(()), |stop| self.stop(server, group, stop));
+            return Ok(Err(format!("{} is damaged", file.0)));
         }
         let index = meta.position.index;
         let failed =
@@ -428,9 +492,7 @@ impl World {
         self.invariants[group].sessions(server, index, decisions, replies, true)?;
         self.coverage.sessions_restored += sessions.len() as u64;
         let this = &mut self.servers[server];
-        let Some(process) = &mut this.process else { return Ok(()) };
-        let host = &mut process.hosts[group];
-        host.applier.restored(sessions, meta);
+        let host = &mut this.process.as_mut().expect("the process runs").hosts[group];
         if !with_host && index > host.held.index {
             // No command lies between the host's own state and the end of the snapshot.
             (host.state.applied, host.held.index) = (index, index);
@@ -451,124 +513,19 @@ impl World {
             }
         }
         self.note(server, Kind::Restored, [group as u64 + 1, index]);
-        self.answer_reads(server, group)?;
-        self.feed(server, Event::Report { group: group_id(group), report: Report::Restored { index } })
-    }
-
-    // ---- reads, and the end ----
-
-    /// Does the tasks that take no time and whose turn it is.
-    pub(crate) fn quick_tasks(&mut self, server: usize, group: usize) -> Checked {
-        while let Some(process) = &mut self.servers[server].process
-            && let host = &mut process.hosts[group]
-            && let Some(Task::Quick(task)) = host.tasks.pop_front_if(|task| matches!(task, Task::Quick(_)))
-        {
-            self.quick_task(server, group, task)?;
-        }
-        Ok(())
-    }
-
-    pub(crate) fn quick_task(&mut self, server: usize, group: usize, task: Quick) -> Checked {
-        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        let host = &mut process.hosts[group];
-        match task {
-            Quick::Read { after, request_id } => {
-                host.reads.insert(request_id);
-                match host.applier.read(after, request_id) {
-                    Some(request_id) => self.answer_read(server, group, (after, request_id)),
-                    None => Ok(()),
-                }
-            }
-            Quick::EndReads { reason } => self.end_reads(server, group, |applier, end| applier.end_reads(reason, end)),
-            Quick::Removed => {
-                self.end_reads(server, group, |applier, end| applier.removed(end))?;
-                self.check_reads_ended(server, group)
-            }
-            Quick::Stopped => {
-                host.has_stopped = true;
-                self.end_reads(server, group, |applier, end| applier.stopped(end))?;
-                self.check_reads_ended(server, group)
-            }
-        }
-    }
-
-    /// The server is closed: its host applies nothing more, and every request ends.
-    pub(crate) fn close_host(&mut self, server: usize, group: usize) -> Checked {
-        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        let host = &mut process.hosts[group];
-        host.is_closing = true;
-        let tasks = std::mem::take(&mut host.tasks);
-        self.end_reads(server, group, |applier, end| applier.closed(end))?;
-        for task in tasks {
-            match task {
-                Task::Apply { entries, request_ids, done } => {
-                    let proposed = request_ids.into_iter().map(|(at, request_id)| (at - done, request_id)).collect();
-                    self.apply_batch(server, group, entries.into(), proposed)?;
-                }
-                Task::Quick(task) => self.quick_task(server, group, task)?,
-                _ => {}
-            }
-        }
-        self.check_reads_ended(server, group)
-    }
-
-    /// Answers the reads whose state is applied.
-    pub(crate) fn answer_reads(&mut self, server: usize, group: usize) -> Checked {
-        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        let due = process.hosts[group].applier.take_due_reads();
-        due.into_iter().try_for_each(|read| self.answer_read(server, group, read))
-    }
-
-    fn answer_read(&mut self, server: usize, group: usize, (after, request_id): (ReadPoint, RequestId)) -> Checked {
-        let Some(process) = &self.servers[server].process else { return Ok(()) };
-        let (host, operations) = (&process.hosts[group], &mut self.operations[group]);
-        let key = operations.key_of(tag_of(request_id));
-        let completion = host.applier.answer(after, |revision, _, _| {
-            if let Some(key) = key {
-                operations.saw(tag_of(request_id), host.state.value(key), revision);
-            }
-            Ok(Bytes::new())
-        });
-        if let ReadPoint::Revision(revision) = after {
-            self.check_revision((server, group), revision, &completion)?;
-        }
-        self.end_read(server, group, request_id, &completion)
-    }
-
-    fn end_reads(
-        &mut self,
-        server: usize,
-        group: usize,
-        end: impl FnOnce(&mut Applier<RequestId>, &mut dyn FnMut(RequestId, Completion)),
-    ) -> Checked {
-        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        let mut ended = Vec::new();
-        end(&mut process.hosts[group].applier, &mut |request_id, completion| ended.push((request_id, completion)));
-        ended.into_iter().try_for_each(|(request_id, completion)| self.end_read(server, group, request_id, &completion))
+        Ok(Ok(Box::new(sessions)))
     }
 
     fn end_read(&mut self, server: usize, group: usize, request_id: RequestId, completion: &Completion) -> Checked {
         self.check_reason(server, group, completion)?;
-        if let Some(process) = &mut self.servers[server].process {
-            process.hosts[group].reads.remove(&request_id);
+        if let Some(Request::ReadAtLeast { floor }) = self.history.request(tag_of(request_id)) {
+            self.check_revision((server, group), floor, completion)?;
         }
         let ended = match completion.outcome {
             Outcome::Answered => Ended::Applied(completion.revision),
             _ => Ended::NotApplied,
         };
         self.end_request(server, group_id(group), request_id, ended)
-    }
-
-    /// No more entries will come for this host, so no read may wait for one.
-    fn check_reads_ended(&mut self, server: usize, group: usize) -> Checked {
-        let Some(process) = &self.servers[server].process else { return Ok(()) };
-        match process.hosts[group].reads.first() {
-            Some(request_id) => Err(Violation::new(
-                "every read ends when its group does",
-                format!("server {server}: read {} is open", tag_of(*request_id)),
-            )),
-            None => Ok(()),
-        }
     }
 
     /// A request that ends because the group stopped or the server is closed must say which of both.

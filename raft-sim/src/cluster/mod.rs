@@ -11,6 +11,7 @@ mod hosts;
 mod process;
 pub(crate) mod request_ids;
 pub(crate) mod scheduled;
+mod session_objects;
 mod sessions;
 mod workload;
 
@@ -33,6 +34,7 @@ use std::time::Duration;
 
 use self::host::{Host, State};
 use crate::calls::{Call, Calls};
+use crate::checkers::exactly_once::ExactlyOnce;
 use crate::checkers::history::History;
 use crate::checkers::invariants::{Invariants, at as server_at};
 use crate::checkers::operations::Operations;
@@ -167,6 +169,8 @@ pub(crate) struct World {
     pub(crate) history: History,
     /// The operations of clients on keys, by group.
     pub(crate) operations: Vec<Operations>,
+    /// The commands of session objects, by group.
+    pub(crate) exactly_once: Vec<ExactlyOnce>,
     /// Clients with sessions.
     pub(crate) clients: Vec<Client>,
     pub(crate) lineages: Lineages,
@@ -299,6 +303,7 @@ impl World {
                 .collect(),
             history: History::default(),
             operations: (0..profile.groups).map(|_| Operations::default()).collect(),
+            exactly_once: (0..profile.groups).map(|_| ExactlyOnce::default()).collect(),
             clients: (0..profile.session_clients).map(|client| Client::new(client % profile.groups)).collect(),
             lineages: Lineages::default(),
             asked: BTreeMap::new(),
@@ -513,7 +518,7 @@ impl World {
             }
             Scheduled::FaultsEnd => {
                 self.faults_end();
-                Ok(())
+                self.release_session_objects()
             }
             Scheduled::CheckConvergence => self.check_convergence(),
         }

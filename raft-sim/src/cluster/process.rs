@@ -59,7 +59,7 @@ impl World {
             endpoint,
             clock_offset,
             clock_rate,
-            hosts: (0..groups).map(|_| Host::new(server_id(server), State::default())).collect(),
+            hosts: (0..groups).map(|_| Host::new(State::default())).collect(),
             started: vec![false; groups],
             is_ready: false,
             wake_at: Time::NEVER,
@@ -126,7 +126,7 @@ impl World {
         self.note(server, Kind::StartGroup, [group as u64, how_number, applied]);
         self.invariants[group].started(server, held.index);
         let process = self.process(server, epoch).expect("it was there");
-        process.hosts[group] = Host::new(server_id(server), state);
+        process.hosts[group] = Host::new(state);
         self.comparing[group].started(server, held.index > 0);
         self.process(server, epoch).expect("it was there").started[group] = true;
         if let Some(calls) = &mut self.calls {

@@ -98,6 +98,9 @@ impl World {
         if !self.is_up(server, group) {
             return Ok(());
         }
+        if self.phase == Phase::Faults && self.rng.u8(..3) == 0 {
+            return self.use_session_object(server, group);
+        }
         let draw = self.rng.u8(..32);
         let client = &mut self.clients[at];
         let Some(session) = &mut client.session else {
@@ -215,19 +218,13 @@ impl World {
     fn propose_in_session(&mut self, server: usize, group: usize, tag: u64, proposed: NewEntry) -> Checked {
         self.note(server, Kind::Propose, [1, tag, group as u64 + 1, proposed.payload.len() as u64]);
         let deadline = self.deadline(server);
-        let may_repeat = deadline.is_some() && Commands::are_in_sessions(&proposed.payload);
-        if may_repeat {
+        if deadline.is_some() && Commands::are_in_sessions(&proposed.payload) {
             self.history.may_repeat(tag);
         }
-        let (group, entries) = (group_id(group), vec![(request_id(3, tag), proposed)]);
-        let event = match deadline {
-            // As a session object does.
-            Some(deadline) if may_repeat && tag.is_multiple_of(2) => {
-                Event::ProposePersistently { group, entries, deadline }
-            }
-            _ => Event::Propose { group, entries, deadline },
-        };
-        self.feed(server, event)
+        self.feed(
+            server,
+            Event::Propose { group: group_id(group), entries: vec![(request_id(3, tag), proposed)], deadline },
+        )
     }
 
     /// A client with a session gets the answer to its request: its entry, its revision, and its key if it is a command.

@@ -160,7 +160,8 @@ impl World {
             Event::Request {
                 group: group_id(group),
                 request_id,
-                request: Wish::Read { consistency: Consistency::Lease, deadline: None },
+                request: Wish::Read { consistency: Consistency::Lease },
+                deadline: None,
             },
         )
     }

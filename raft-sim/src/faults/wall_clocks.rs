@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_proto::apply::Batch;
-use raft_proto::endpoint::RequestId;
 use raft_proto::types::{Entry, Revision, Term, Time, WallTime};
 
 use super::moments::Clocks;
@@ -126,7 +125,7 @@ impl World {
         &mut self,
         (server, group): (usize, usize),
         mut before: WallTime,
-        (entries, batch): (&[Entry], &Batch<RequestId>),
+        (entries, batch): (&[Entry], &Batch),
     ) -> Checked {
         let clocks = &mut self.wall_clocks;
         if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {

@@ -17,7 +17,7 @@ use crate::network::MAX_SERVERS;
 const PAUSE: Duration = Duration::from_millis(400);
 
 /// A membership change is given up if its new server has not caught up by then.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(3);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One act. Servers are named by their ids.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
@@ -144,7 +144,15 @@ impl InteractiveRun {
 
     fn change_members(&mut self, leader: usize, change: MemberChange) -> Checked {
         let Some((_, request_id)) = self.world.begin_operation(leader, 0, Request::Change) else { return Ok(()) };
-        let request = Wish::ChangeMembers { changes: vec![change], give_up_after: GIVE_UP_AFTER };
-        self.world.feed(leader, Event::Request { group: group_id(0), request_id, request })
+        let request = Wish::ChangeMembers { changes: vec![change] };
+        self.world.feed(
+            leader,
+            Event::Request {
+                group: group_id(0),
+                request_id,
+                request,
+                deadline: self.world.deadline_after(leader, CHANGE_TIMEOUT),
+            },
+        )
     }
 }

@@ -159,6 +159,8 @@ counters! {
     session_commands_applied = "commands of sessions applied, at a server",
     session_retries = "commands of sessions retried",
     session_repeats = "retries answered with the first reply",
+    session_objects_repeated = "commands of session objects answered with the reply to an earlier attempt",
+    session_objects_expired = "requests of session objects that found their session ended",
     session_forgotten = "retries answered as reply forgotten",
     session_gone = "commands of expired sessions",
     session_abandoned = "commands of sessions answered as abandoned",

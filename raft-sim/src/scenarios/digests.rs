@@ -8,8 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::apply::DigestRequest;
-use raft_proto::endpoint::{Event, Report, Request as Wish};
+use raft_proto::endpoint::{Event, Request as Wish};
 use raft_proto::types::{
     DigestAnswer, DigestCheck, DigestVerdict, Divergence, Entry, HostDigest, Index, Revision, StateDigest,
 };
@@ -126,11 +125,11 @@ impl World {
         let group = self.rng.usize(..self.profile.groups);
         let likely = self.leaders[group].filter(|_| self.rng.u8(..8) != 0);
         let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
-        let give_up_after = Duration::from_millis(self.rng.u64(1..2_000));
-        self.compare(server, group, give_up_after).map(drop)
+        let timeout = Duration::from_millis(self.rng.u64(1..2_000));
+        self.compare(server, group, timeout).map(drop)
     }
 
-    fn compare(&mut self, server: usize, group: usize, give_up_after: Duration) -> Checked<Option<u64>> {
+    fn compare(&mut self, server: usize, group: usize, timeout: Duration) -> Checked<Option<u64>> {
         let is_there = self.servers[server].process.as_ref().is_some_and(|process| process.started[group]);
         if !is_there {
             return Ok(None);
@@ -141,7 +140,12 @@ impl World {
         let request_id = request_id(4, tag);
         self.feed(
             server,
-            Event::Request { group: group_id(group), request_id, request: Wish::CheckDigests { give_up_after } },
+            Event::Request {
+                group: group_id(group),
+                request_id,
+                request: Wish::CheckDigests,
+                deadline: self.deadline_after(server, timeout),
+            },
         )?;
         Ok(Some(tag))
     }
@@ -153,7 +157,7 @@ impl World {
         }
         let (server, group) = (self.rng.usize(..self.profile.servers), self.rng.usize(..self.profile.groups));
         let process = self.servers[server].process.as_mut();
-        let host = process.map(|process| &mut process.hosts[group]).filter(|host| !host.applier.is_over());
+        let host = process.map(|process| &mut process.hosts[group]).filter(|host| !host.executor.applier().is_over());
         let Some(host) = host.filter(|_| self.invariants[group].takes_part(server)) else {
             return self.queue.after(Duration::from_millis(100), Scheduled::Corrupt);
         };
@@ -168,29 +172,19 @@ impl World {
     // ---- at a host ----
 
     /// An entry about digests must be the last of its batch.
-    pub(crate) fn check_digest_entry(&self, server: usize, entries: &[Entry], is_end: bool) -> Checked {
+    pub(crate) fn check_digest_entry(&self, server: usize, entries: &[Entry]) -> Checked {
         let Some(at) = entries.iter().position(|entry| entry.kind.ends_batch()) else { return Ok(()) };
-        if at + 1 != entries.len() || !is_end {
+        if at + 1 != entries.len() {
             let what = format!("server {server}: entry {} is followed by others", entries[at].index);
             return Err(Violation::new("a request for digests and a verdict are the last of their batch", what));
         }
         Ok(())
     }
 
-    /// A host gives the digest of its state.
-    pub(crate) fn digest(&mut self, server: usize, group: usize, request: DigestRequest) -> Checked {
-        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
-        let (host, index) = (&mut process.hosts[group], request.index);
-        let state = host.state.at(index).digest();
-        let digest = request.has_state.then(|| host.applier.digested(index, state.into()));
-        if let Some(digest) = digest {
-            self.comparing[group].said.entry((index, server)).or_default().insert(digest);
-            self.note(server, Kind::Digested, [group as u64 + 1, index, state]);
-        }
-        self.feed(
-            server,
-            Event::Report { group: group_id(group), report: Report::Digested { index, digest: Ok(digest) } },
-        )
+    /// A host has given this digest of its state and its sessions.
+    pub(crate) fn has_digested(&mut self, server: usize, group: usize, index: Index, digest: StateDigest) {
+        self.comparing[group].said.entry((index, server)).or_default().insert(digest);
+        self.note(server, Kind::Digested, [group as u64 + 1, index, digest.sessions.into()]);
     }
 
     /// The verdict at `index` says that this host's state differs.

@@ -58,13 +58,14 @@ impl World {
         };
         let Some((tag, request_id)) = self.begin_operation(leader, GROUP, Request::Change) else { return Ok(()) };
         self.note(leader, Kind::ChangeMembers, [tag, GROUP as u64 + 1, 1]);
-        let give_up_after = Duration::from_secs(3);
+        let timeout = Duration::from_secs(3);
         self.feed(
             leader,
             Event::Request {
                 group: group_id(GROUP),
                 request_id,
-                request: Wish::ChangeMembers { changes: vec![change], give_up_after },
+                request: Wish::ChangeMembers { changes: vec![change] },
+                deadline: self.deadline_after(leader, timeout),
             },
         )
     }

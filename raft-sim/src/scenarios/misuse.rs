@@ -49,8 +49,16 @@ impl World {
             self.coverage.outsiders += 1;
             let (id, role, address, context) = (self.id_of(new), MemberRole::Voter, address(place), Vec::new());
             let changes = vec![MemberChange::Add { id, role, priority: 1, address, context }];
-            let request = Wish::ChangeMembers { changes, give_up_after: Duration::from_secs(5) };
-            self.feed(leader, Event::Request { group: group_id(0), request_id, request })?;
+            let request = Wish::ChangeMembers { changes };
+            self.feed(
+                leader,
+                Event::Request {
+                    group: group_id(0),
+                    request_id,
+                    request,
+                    deadline: self.deadline_after(leader, Duration::from_secs(6)),
+                },
+            )?;
         }
         self.expect_convergence();
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);

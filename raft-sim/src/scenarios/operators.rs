@@ -25,25 +25,19 @@ impl World {
         let group = self.rng.usize(..self.profile.groups);
         let likely = self.leaders[group].filter(|_| self.rng.u8(..8) != 0);
         let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
-        let give_up_after = Duration::from_millis(self.rng.u64(20..4_000));
+        let timeout = Duration::from_millis(self.rng.u64(20..4_000));
         match self.rng.u8(..16) {
             0..3 => {
                 let to = self.rng.usize(..=self.profile.servers);
                 let to = (to < self.profile.servers).then(|| server_id(to));
-                self.transfer(server, group, to, give_up_after)
+                self.transfer(server, group, to, timeout)
             }
             3 => self.cancel(server, group),
-            _ => self.change(server, group, give_up_after),
+            _ => self.change(server, group, timeout),
         }
     }
 
-    pub(crate) fn transfer(
-        &mut self,
-        server: usize,
-        group: usize,
-        to: Option<ServerId>,
-        give_up_after: Duration,
-    ) -> Checked {
+    pub(crate) fn transfer(&mut self, server: usize, group: usize, to: Option<ServerId>, timeout: Duration) -> Checked {
         let Some((tag, request_id)) = self.begin_operation(server, group, Request::Transfer) else { return Ok(()) };
         self.note(server, Kind::TransferLeadership, [tag, group as u64 + 1, to.map_or(0, |to| to.0)]);
         self.feed(
@@ -51,7 +45,8 @@ impl World {
             Event::Request {
                 group: group_id(group),
                 request_id,
-                request: Wish::TransferLeadership { to, give_up_after },
+                request: Wish::TransferLeadership { to },
+                deadline: self.deadline_after(server, timeout),
             },
         )
     }
@@ -59,10 +54,18 @@ impl World {
     fn cancel(&mut self, server: usize, group: usize) -> Checked {
         let Some((tag, request_id)) = self.begin_operation(server, group, Request::Change) else { return Ok(()) };
         self.note(server, Kind::CancelChange, [tag, group as u64 + 1]);
-        self.feed(server, Event::Request { group: group_id(group), request_id, request: Wish::CancelChange })
+        self.feed(
+            server,
+            Event::Request {
+                group: group_id(group),
+                request_id,
+                request: Wish::CancelChange,
+                deadline: self.deadline(server),
+            },
+        )
     }
 
-    fn change(&mut self, server: usize, group: usize, give_up_after: Duration) -> Checked {
+    fn change(&mut self, server: usize, group: usize, timeout: Duration) -> Checked {
         let Some(process) = &self.servers[server].process else { return Ok(()) };
         let status = process.endpoint.group_status(group_id(group));
         let Some(configuration) = status.and_then(|status| status.configuration) else { return Ok(()) };
@@ -70,14 +73,15 @@ impl World {
         let Some((tag, request_id)) = self.begin_operation(server, group, Request::Change) else { return Ok(()) };
         self.note(server, Kind::ChangeMembers, [tag, group as u64 + 1, changes.len() as u64]);
         if self.trace.is_read() {
-            self.trace.comment(self.queue.now(), server, format!("    {changes:?} within {give_up_after:?}"));
+            self.trace.comment(self.queue.now(), server, format!("    {changes:?} within {timeout:?}"));
         }
         self.feed(
             server,
             Event::Request {
                 group: group_id(group),
                 request_id,
-                request: Wish::ChangeMembers { changes, give_up_after },
+                request: Wish::ChangeMembers { changes },
+                deadline: self.deadline_after(server, timeout),
             },
         )
     }

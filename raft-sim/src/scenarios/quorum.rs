@@ -229,6 +229,7 @@ impl World {
         self.skip_revisions(group, before.last_revision + 1..after.last_revision);
         self.calls.iter_mut().for_each(|calls| calls.go_back(lost.revision));
         self.history.goes_back(group, lost.revision);
+        self.exactly_once[group].goes_back(lost.revision);
         self.leaders[group] = Some(server);
         Ok(())
     }

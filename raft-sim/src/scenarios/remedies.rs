@@ -72,10 +72,12 @@ impl World {
         let Some((tag, request_id)) = self.begin_operation(leader, group, Request::Change) else { return Ok(true) };
         let (id, address) = (server_id(new), format!("s{new}:1"));
         let add = MemberChange::Add { id, role: old.role, priority: old.priority, address, context: Vec::new() };
-        let request =
-            Wish::ChangeMembers { changes: vec![add, MemberChange::Remove { id: old.id }], give_up_after: WAIT };
+        let request = Wish::ChangeMembers { changes: vec![add, MemberChange::Remove { id: old.id }] };
         self.note(leader, Kind::ChangeMembers, [tag, group as u64 + 1, 2]);
-        self.feed(leader, Event::Request { group: group_id(group), request_id, request })?;
+        self.feed(
+            leader,
+            Event::Request { group: group_id(group), request_id, request, deadline: self.deadline_after(leader, WAIT) },
+        )?;
         Ok(true)
     }
 

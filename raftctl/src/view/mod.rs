@@ -31,7 +31,7 @@ use crate::changes;
 use crate::output::{Exit, Failure, Output};
 
 /// How long a change may take that the page asks for.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
@@ -104,8 +104,8 @@ impl Site {
     fn change(&self, path: &str) -> Response {
         let target = self.observer.lock().unwrap_or_else(PoisonError::into_inner).target();
         let done = match path.strip_prefix("transfer/").map(str::parse) {
-            Some(Ok(to)) => changes::transfer(&target, Some(to), GIVE_UP_AFTER),
-            None if path == "cancel" => changes::cancel(&target, GIVE_UP_AFTER),
+            Some(Ok(to)) => changes::transfer(&target, Some(to), CHANGE_TIMEOUT),
+            None if path == "cancel" => changes::cancel(&target, CHANGE_TIMEOUT),
             _ => return Response::text(Status::NotFound, "there is no such change"),
         };
         done.map_or_else(

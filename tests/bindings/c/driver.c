@@ -166,7 +166,7 @@ static void completed(void *user, const raft_completion *completions, size_t cou
     load.completed += count;
     if (now_ns() < load.end_ns) {
         for (size_t i = 0; i < count; i++) proposals[i] = (raft_proposal){.data = load.data, .length = load.size};
-        raft_group_propose_submit(load.group, proposals, count, 0, NULL);
+        raft_group_propose_submit(load.group, proposals, count, -1, NULL);
     } else if ((load.in_flight -= count) == 0) {
         pthread_cond_signal(&load.ended);
     }
@@ -181,7 +181,7 @@ static int32_t run_load(raft_group *group, size_t outstanding, size_t size, uint
     load.end_ns = now_ns() + ms * 1000000;
     for (size_t i = 0; i < outstanding; i++) {
         raft_proposal proposal = {.data = load.data, .length = size};
-        raft_group_propose_submit(group, &proposal, 1, 0, NULL);
+        raft_group_propose_submit(group, &proposal, 1, -1, NULL);
     }
     while (load.in_flight > 0) pthread_cond_wait(&load.ended, &load.lock);
     sprintf(text, "%" PRIu64, load.completed * 1000 / ms);
@@ -213,7 +213,7 @@ static int32_t change(uint32_t kind, uint32_t role, char *rest, raft_error **err
     const char *id = strsep(&rest, " ");
     raft_member_change change = {.kind = kind, .role = role, .id = strtoull(id, NULL, 10), .address = rest};
     if (kind == RAFT_CHANGE_ADD) change.priority = RAFT_PRIORITY_DEFAULT;
-    return raft_group_change_members(group, &change, 1, 60000, -1, NULL, error);
+    return raft_group_change_members(group, &change, 1, 60000, NULL, error);
 }
 
 static int32_t obey(const char *verb, char *rest, char *text, raft_error **error) {
@@ -234,7 +234,7 @@ static int32_t obey(const char *verb, char *rest, char *text, raft_error **error
         status = raft_group_snapshot(group, -1, &number, error);
     } else if (strcmp(verb, "digest") == 0) {
         raft_digest_check *check = NULL;
-        status = raft_group_check_digests(group, 10000, -1, &check, error);
+        status = raft_group_check_digests(group, 10000, &check, error);
         strcpy(text, raft_verdict_name(raft_digest_check_verdict(check)));
         raft_digest_check_free(check);
     } else if (strcmp(verb, "add") == 0) {
@@ -242,7 +242,7 @@ static int32_t obey(const char *verb, char *rest, char *text, raft_error **error
     } else if (strcmp(verb, "remove") == 0) {
         status = change(RAFT_CHANGE_REMOVE, 0, rest, error);
     } else if (strcmp(verb, "transfer") == 0) {
-        status = raft_group_transfer_leadership(group, strtoull(rest, NULL, 10), 10000, -1, error);
+        status = raft_group_transfer_leadership(group, strtoull(rest, NULL, 10), 10000, error);
     } else if (strcmp(verb, "cancel-change") == 0) {
         status = raft_group_cancel_change(group, -1, NULL, error);
     } else if (strcmp(verb, "cancel-transfer") == 0) {

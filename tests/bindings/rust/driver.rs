@@ -106,7 +106,7 @@ fn obey(group: &Group, session: &Session, machine: &Texts, verb: &str, rest: &st
         "read" => drop(group.read(Consistency::Linearizable, LIMIT)?),
         "snapshot" => drop(group.snapshot(LIMIT)?),
         "digest" => {
-            let verdict = match group.check_digests(LIMIT, LIMIT)?.verdict() {
+            let verdict = match group.check_digests(LIMIT)?.verdict() {
                 DigestVerdict::Agreed => "agreed",
                 DigestVerdict::Diverged => "diverged",
                 DigestVerdict::Split => "split",
@@ -117,10 +117,10 @@ fn obey(group: &Group, session: &Session, machine: &Texts, verb: &str, rest: &st
         "add" => {
             let (address, context) = (address.to_owned(), Vec::new());
             let change = MemberChange::Add { id, role: MemberRole::Voter, priority: 1, address, context };
-            group.change_members(vec![change], LIMIT, LIMIT)?;
+            group.change_members(vec![change], LIMIT)?;
         }
-        "remove" => drop(group.change_members(vec![MemberChange::Remove { id }], LIMIT, LIMIT)?),
-        "transfer" => drop(group.transfer_leadership(Some(id), LIMIT, LIMIT)?),
+        "remove" => drop(group.change_members(vec![MemberChange::Remove { id }], LIMIT)?),
+        "transfer" => drop(group.transfer_leadership(Some(id), LIMIT)?),
         "cancel-change" => drop(group.cancel_change(LIMIT)?),
         "cancel-transfer" => group.cancel_transfer(LIMIT)?,
         "state" => return Ok(format!("{:016x}", machine.hash())),

@@ -51,7 +51,7 @@ fn a_standby_is_active_at_once_when_the_active_one_is_killed() {
         poll("the wanted leader", || {
             let mut operator =
                 Operator::connect(trio.address(active).to_string(), &Credentials::new("example"), BOUND).ok()?;
-            let _ = operator.transfer_leadership(GroupId(1), Some(ServerId(leader)), BOUND, BOUND);
+            let _ = operator.transfer_leadership(GroupId(1), Some(ServerId(leader)), BOUND);
             (1..=3).all(|id| leader_at(&trio, id) == leader).then_some(())
         });
         // On a busy machine, the office may have moved meanwhile.

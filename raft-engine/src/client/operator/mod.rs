@@ -211,10 +211,9 @@ impl Operator {
         &mut self,
         group: GroupId,
         changes: Vec<MemberChange>,
-        give_up_after: Duration,
         timeout: Duration,
     ) -> Result<Index, OperatorError> {
-        match self.ask_leader(group, &OperatorRequest::ChangeMembers { changes, give_up_after }, timeout)? {
+        match self.ask_leader(group, &OperatorRequest::ChangeMembers { changes, timeout }, timeout)? {
             OperatorAnswer::Ended(Outcome::MembersChanged { index }) => Ok(index),
             other => Err(self.other_end(other)),
         }
@@ -240,10 +239,9 @@ impl Operator {
         &mut self,
         group: GroupId,
         to: Option<ServerId>,
-        give_up_after: Duration,
         timeout: Duration,
     ) -> Result<ServerId, OperatorError> {
-        match self.ask_leader(group, &OperatorRequest::TransferLeadership { to, give_up_after }, timeout)? {
+        match self.ask_leader(group, &OperatorRequest::TransferLeadership { to, timeout }, timeout)? {
             OperatorAnswer::Ended(Outcome::LeadershipTransferred { to }) => Ok(to),
             other => Err(self.other_end(other)),
         }
@@ -265,13 +263,8 @@ impl Operator {
     ///
     /// # Errors
     /// As there.
-    pub fn check_digests(
-        &mut self,
-        group: GroupId,
-        give_up_after: Duration,
-        timeout: Duration,
-    ) -> Result<Arc<DigestCheck>, OperatorError> {
-        match self.ask_leader(group, &OperatorRequest::CheckDigests { give_up_after }, timeout)? {
+    pub fn check_digests(&mut self, group: GroupId, timeout: Duration) -> Result<Arc<DigestCheck>, OperatorError> {
+        match self.ask_leader(group, &OperatorRequest::CheckDigests { timeout }, timeout)? {
             OperatorAnswer::Ended(Outcome::DigestsChecked(check)) => Ok(check),
             other => Err(self.other_end(other)),
         }
@@ -325,7 +318,7 @@ impl Operator {
     fn other_end(&self, answer: OperatorAnswer) -> OperatorError {
         match answer {
             OperatorAnswer::Ended(Outcome::NotApplied(reason)) => OperatorError::NotApplied(reason),
-            OperatorAnswer::Ended(Outcome::Unknown(reason)) => OperatorError::Unknown(reason.into()),
+            OperatorAnswer::Ended(Outcome::Unknown(reason)) => OperatorError::Unknown(reason),
             OperatorAnswer::AskLeader { leader, .. } => {
                 OperatorError::NotApplied(NotApplied::NotLeader { leader: Some(leader) })
             }

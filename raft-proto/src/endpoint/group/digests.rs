@@ -115,18 +115,13 @@ impl Digests {
     }
 
     /// An operator asks for a comparison.
-    pub(crate) fn check(&mut self, cx: &mut Context<'_>, request_id: RequestId, give_up_after: Duration) {
-        if let Err(refusal) = cx.check_open().and_then(|()| self.begin(cx, request_id, give_up_after)) {
+    pub(crate) fn check(&mut self, cx: &mut Context<'_>, request_id: RequestId, abort_after: Duration) {
+        if let Err(refusal) = cx.check_open().and_then(|()| self.begin(cx, request_id, abort_after)) {
             cx.refuse([request_id], refusal);
         }
     }
 
-    fn begin(
-        &mut self,
-        cx: &mut Context<'_>,
-        request_id: RequestId,
-        give_up_after: Duration,
-    ) -> Result<(), NotApplied> {
+    fn begin(&mut self, cx: &mut Context<'_>, request_id: RequestId, abort_after: Duration) -> Result<(), NotApplied> {
         let raft = cx.common.raft().ok_or(NotApplied::Stopped)?;
         if !raft.is_leader() {
             return Err(NotApplied::NotLeader { leader: raft.leader() });
@@ -145,7 +140,7 @@ impl Digests {
             index,
             term,
             request_id: Some(request_id),
-            deadline: cx.now + give_up_after,
+            deadline: cx.now + abort_after,
             ask_at: Time::NEVER,
             replicas,
             has_news: false,

@@ -1,12 +1,34 @@
 //! What the host asks of a group and reports to it, and the part that takes each.
 
+use std::time::Duration;
+
 use super::{Group, forwarding, prospect};
-use crate::apply::Stop;
+use crate::apply::{Report, Stop};
 use crate::endpoint::context::Context;
-use crate::endpoint::event::{Consistency, Report, Request};
-use crate::endpoint::requests::outcome::{NotApplied, RequestId};
-use crate::endpoint::requests::retries::{Asked, Queue};
-use crate::types::{NewEntry, Time};
+use crate::endpoint::event::{Consistency, Request};
+use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId};
+use crate::endpoint::requests::session::SessionHandle;
+use crate::endpoint::requests::table::{Asked, Queue};
+use crate::types::{GroupSettings, NewEntry, Time};
+
+/// An operation that can be aborted is aborted a quarter of its time before its deadline, and at most this long before. So the
+/// group can commit the abort, and the caller learns in time that nothing was done.
+const ABORT_TIME: Duration = Duration::from_secs(1);
+
+/// The host proposes entries through a session object. They get their keys at the end of the iteration.
+pub(crate) fn propose_in_session(
+    cx: &mut Context<'_>,
+    session: SessionHandle,
+    entries: Vec<(RequestId, NewEntry)>,
+    deadline: Time,
+) {
+    if let Err(refusal @ (NotApplied::Closed | NotApplied::Stopped)) = cx.check_open() {
+        return cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), refusal);
+    }
+    for (request_id, entry) in entries {
+        cx.common.requests.begin_in_session(session, request_id, entry, deadline);
+    }
+}
 
 impl Group {
     /// The host proposes entries. With a deadline, there may be several attempts.
@@ -15,15 +37,19 @@ impl Group {
         cx: &mut Context<'_>,
         entries: Vec<(RequestId, NewEntry)>,
         deadline: Option<Time>,
-        is_persistent: bool,
     ) {
-        self.end_lost_attempts(cx);
         if let Some(deadline) = deadline {
             for (request_id, entry) in &entries {
-                cx.common.retries.begin(*request_id, Asked::Entry(entry.clone()), deadline, is_persistent);
+                cx.common.requests.begin(*request_id, Asked::Entry(entry.clone()), deadline);
             }
         }
-        let Some(refusal) = cx.common.retries.refusal() else { return self.propose(cx, entries) };
+        self.propose_in_order(cx, entries);
+    }
+
+    /// Begins the first attempt of entries, unless earlier ones wait for their next.
+    fn propose_in_order(&mut self, cx: &mut Context<'_>, entries: Vec<(RequestId, NewEntry)>) {
+        self.end_lost_attempts(cx);
+        let Some(refusal) = cx.common.requests.refusal() else { return self.propose(cx, entries) };
         // They wait behind the earlier ones, or end if they have one attempt.
         let refusal = if refusal.passes_by_itself(cx.settings.forwarding) { refusal } else { NotApplied::Overloaded };
         cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), cx.stall_reason().unwrap_or(refusal));
@@ -35,14 +61,27 @@ impl Group {
         self.forwarding.end_lost(cx);
     }
 
-    /// Tries again what was refused, and ends what is late.
-    pub(crate) fn try_again(&mut self, cx: &mut Context<'_>) {
+    /// Ends the requests that are late, tries again those that were refused, and lets the session objects go on.
+    pub(crate) fn advance_requests(&mut self, cx: &mut Context<'_>) {
         cx.end_late_requests();
-        if !cx.common.retries.are_refused() {
+        self.try_again(cx);
+        let settings = cx.common.raft().map(|raft| raft.configuration().settings.session_expiry);
+        let expiry = settings.unwrap_or(GroupSettings::default().session_expiry);
+        let advanced = cx.common.requests.advance_sessions(cx.now, expiry);
+        for (request_id, refusal) in advanced.refused {
+            cx.end(vec![request_id], Outcome::NotApplied(refusal));
+        }
+        if !advanced.entries.is_empty() {
+            self.propose_in_order(cx, advanced.entries);
+        }
+    }
+
+    fn try_again(&mut self, cx: &mut Context<'_>) {
+        if !cx.common.requests.are_refused() {
             return;
         }
         let prospect = prospect(cx);
-        if !cx.common.retries.are_due(cx.now, prospect) {
+        if !cx.common.requests.are_due(cx.now, prospect) {
             return;
         }
         self.end_lost_attempts(cx);
@@ -51,13 +90,13 @@ impl Group {
     }
 
     fn try_queue(&mut self, cx: &mut Context<'_>, queue: Queue) {
-        while let Some((request_id, asked)) = cx.common.retries.next(queue) {
+        while let Some((request_id, asked)) = cx.common.requests.next(queue) {
             match asked {
                 Asked::Entry(entry) => self.propose(cx, vec![(request_id, entry)]),
                 Asked::Read(consistency) => self.read(cx, request_id, consistency),
                 Asked::Nothing => unreachable!("its entry is in a log"),
             }
-            if cx.common.retries.is_refused(request_id) {
+            if cx.common.requests.is_refused(request_id) {
                 // The others wait behind it.
                 return;
             }
@@ -83,28 +122,29 @@ impl Group {
     }
 
     /// The host asks for something.
-    pub(crate) fn request(&mut self, cx: &mut Context<'_>, request_id: RequestId, request: Request) {
-        if let Request::Read { consistency, deadline } = request {
-            if let Some(deadline) = deadline {
-                cx.common.retries.begin(request_id, Asked::Read(consistency), deadline, false);
-            }
-            return self.read(cx, request_id, consistency);
+    pub(crate) fn request(
+        &mut self,
+        cx: &mut Context<'_>,
+        request_id: RequestId,
+        request: Request,
+        deadline: Option<Time>,
+    ) {
+        if let Some(deadline) = deadline {
+            let asked =
+                if let Request::Read { consistency } = request { Asked::Read(consistency) } else { Asked::Nothing };
+            cx.common.requests.begin(request_id, asked, deadline);
         }
-        if let Some(reason) = cx.stall_reason() {
-            return cx.refuse([request_id], reason);
-        }
+        let time = deadline.map_or(Duration::MAX, |deadline| deadline.since(cx.now));
+        let abort_after = time - (time / 4).min(ABORT_TIME);
         match request {
-            Request::Read { .. } => unreachable!("it was taken above"),
+            Request::Read { consistency } => self.read(cx, request_id, consistency),
+            _ if let Some(reason) = cx.stall_reason() => cx.refuse([request_id], reason),
             Request::Snapshot => self.snapshots.take_for(cx, request_id),
-            Request::ChangeMembers { changes, give_up_after } => {
-                self.membership.change(cx, request_id, changes, give_up_after);
-            }
+            Request::ChangeMembers { changes } => self.membership.change(cx, request_id, changes, abort_after),
             Request::CancelChange => self.membership.cancel_change(cx, request_id),
-            Request::TransferLeadership { to, give_up_after } => {
-                self.membership.transfer(cx, request_id, to, give_up_after);
-            }
+            Request::TransferLeadership { to } => self.membership.transfer(cx, request_id, to, abort_after),
             Request::CancelTransfer => self.membership.cancel_transfer(cx, request_id),
-            Request::CheckDigests { give_up_after } => self.digests.check(cx, request_id, give_up_after),
+            Request::CheckDigests => self.digests.check(cx, request_id, abort_after),
         }
     }
 
@@ -129,6 +169,13 @@ impl Group {
             Report::Applied(reached, clock) => {
                 self.apply.applied(cx, reached);
                 self.wall_time.applied(cx, reached.index, clock);
+                cx.common.requests.applied(reached.index);
+            }
+            Report::SessionOpened { request_id, session } => cx.common.requests.session_opened(request_id, session),
+            Report::SessionExpired { request_id } => {
+                if let Some(outcome) = cx.common.requests.session_expired(request_id) {
+                    cx.end(vec![request_id], outcome);
+                }
             }
             Report::Digested { index, digest } => self.digests.digested(cx, index, digest),
             Report::Stopped(stop) => {
@@ -146,6 +193,7 @@ impl Group {
             Report::Restored { index } => {
                 self.digests.restored(index);
                 self.apply.restored(cx, index);
+                cx.release_reads();
             }
         }
     }

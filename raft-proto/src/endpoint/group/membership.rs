@@ -121,7 +121,7 @@ impl Membership {
         cx: &mut Context<'_>,
         request_id: RequestId,
         changes: Vec<MemberChange>,
-        give_up_after: Duration,
+        abort_after: Duration,
     ) {
         let now = cx.now;
         // A change that Raft would refuse in any case is refused before a server is dialled for it.
@@ -137,7 +137,7 @@ impl Membership {
             cx.know_peer(id, address);
             cx.peers.dial_soon(id);
         }
-        self.waiting = Some(Waiting { request_id, changes, deadline: now + give_up_after });
+        self.waiting = Some(Waiting { request_id, changes, deadline: now + abort_after });
         self.begin_if_ready(cx);
     }
 
@@ -152,12 +152,12 @@ impl Membership {
         let identity = |id| cx.peers.peer(id).map(|peer| (id, (peer.identity, peer.name)));
         let identities: Option<Identities> = added(&change.changes).map(|(id, _)| identity(id)).collect();
         let Some(identities) = identities else { return };
-        let (now, give_up_after) = (cx.now, change.deadline.since(cx.now));
+        let (now, abort_after) = (cx.now, change.deadline.since(cx.now));
         let settings = cx.settings;
         let begun = cx.ask(|raft| {
             let voters = new_voters(raft.configuration(), &change.changes, &identities);
             check_voters(settings, voters).map_err(ChangeRefusal::Invalid)?;
-            let begun = unless_not_ready(raft.change_members(now, &change.changes, &identities, give_up_after))?;
+            let begun = unless_not_ready(raft.change_members(now, &change.changes, &identities, abort_after))?;
             Ok::<_, ChangeRefusal>(begun.map(|()| (raft.hard_state().term, raft.configuration_at(Index::MAX).0)))
         });
         if matches!(begun, Ok(None)) {
@@ -224,14 +224,14 @@ impl Membership {
         cx: &mut Context<'_>,
         request_id: RequestId,
         to: Option<ServerId>,
-        give_up_after: Duration,
+        abort_after: Duration,
     ) {
         let now = cx.now;
         let begun = match cx.check_open() {
             // Raft may have ended the last transfer, and its end is not reported yet.
             Ok(()) if self.transfer.is_some() => Err(NotApplied::Busy),
             Ok(()) => cx.ask(|raft| {
-                let to = raft.transfer(now, to, give_up_after)?;
+                let to = raft.transfer(now, to, abort_after)?;
                 Ok::<_, crate::raft::TransferRefusal>((to, raft.hard_state().term))
             }),
             Err(refusal) => Err(refusal),
@@ -239,7 +239,7 @@ impl Membership {
         match begun {
             Ok((to, term)) => {
                 // While this server leads, Raft gives up first.
-                let deadline = now + give_up_after + cx.settings.election_timeout;
+                let deadline = now + abort_after + cx.settings.election_timeout;
                 self.transfer = Some(Transfer { request_id, term, to, deadline });
             }
             Err(refusal) => cx.refuse([request_id], refusal),

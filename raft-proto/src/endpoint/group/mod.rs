@@ -44,6 +44,7 @@ use self::apply::Apply;
 use self::digests::Digests;
 use self::elections::Elections;
 use self::forwarding::Forwarding;
+pub(super) use self::from_host::propose_in_session;
 use self::membership::Membership;
 use self::proposals::Proposals;
 use self::reads::{PeerRead, Reads};
@@ -60,7 +61,8 @@ use super::notices::Topic;
 use super::peers::Served;
 use super::peers::validation::Claims;
 use super::requests::outcome::{NotApplied, Outcome, Unknown};
-use super::requests::retries::Prospect;
+use super::requests::table::Prospect;
+use crate::apply::Work;
 use crate::raft::{self, Persist, Raft, Room};
 use crate::storage::{ReadError, Record, SnapshotOrigin, StorageError};
 use crate::transport::PeerMessage;
@@ -169,7 +171,7 @@ impl Group {
 
     /// Step 1: lets Raft act on its timeouts, and send entries.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
-        self.try_again(cx);
+        self.advance_requests(cx);
         self.digests.advance(cx);
         self.membership.begin_if_ready(cx);
         let (now, has_room) = (cx.now, cx.lacks_room().is_none());
@@ -273,10 +275,11 @@ impl Group {
         while let Some(entries) = self.apply.next_batch(cx) {
             self.deliver(cx, entries);
         }
+        cx.release_reads();
         self.notify(cx);
-        if cx.common.retries.are_refused() {
+        if cx.common.requests.are_refused() {
             let prospect = prospect(cx);
-            cx.common.retries.plan(cx.now, prospect);
+            cx.common.requests.plan(cx.now, prospect);
         }
         if cx.peers.has_heartbeats() {
             self.rest.decide(cx, self.wall_time.is_behind());
@@ -284,9 +287,9 @@ impl Group {
     }
 
     fn deliver(&mut self, cx: &mut Context<'_>, entries: Vec<Entry>) {
-        let request_ids = self.proposals.take_delivered(cx, &entries);
+        let proposed = self.proposals.take_delivered(cx, &entries);
         let about_digests = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
-        cx.effects.push(super::Effect::Apply { group: cx.common.id, entries, request_ids });
+        cx.execute(Work::Apply { me: cx.me(), entries, proposed });
         if let Some(entry) = about_digests {
             self.digests.delivered(cx, &entry);
         }
@@ -438,7 +441,7 @@ impl Group {
         self.forwarding.end(cx, Unknown::DiskStalled, &reason);
         let reads = self.reads.end();
         cx.refuse(reads, reason.clone());
-        cx.effects.push(super::Effect::EndReads { group: cx.common.id, reason });
+        cx.end_waiting_reads(reason);
     }
 
     /// Entries were read from the log.
@@ -507,11 +510,12 @@ impl Group {
         self.proposals.end(cx, unknown);
         self.forwarding.end(cx, unknown, not_applied);
         let mut rest = self.reads.end();
+        rest.extend(cx.common.requests.take_waiting_reads());
         rest.extend(self.snapshots.take_waiting());
         self.membership.end(cx, unknown, not_applied);
         self.digests.end(cx, unknown);
         cx.refuse(rest, not_applied.clone());
-        let (maybe_applied, refused) = cx.common.retries.end();
+        let (maybe_applied, refused) = cx.common.requests.end();
         cx.end(maybe_applied, Outcome::Unknown(unknown));
         cx.end(refused, Outcome::NotApplied(not_applied.clone()));
     }

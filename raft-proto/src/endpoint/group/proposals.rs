@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use crate::apply::Proposed;
 use crate::endpoint::context::Context;
 use crate::endpoint::requests::outcome::{Outcome, RequestId, Unknown};
 use crate::raft::Raft;
@@ -45,7 +46,7 @@ impl Proposals {
     /// The leader of a term appended these proposals from `first` on, in order.
     pub(crate) fn wait_for(&mut self, cx: &mut Context<'_>, first: Position, request_ids: Vec<RequestId>) {
         let Position { term, index } = first;
-        request_ids.iter().for_each(|request_id| cx.common.retries.appended(*request_id));
+        request_ids.iter().for_each(|request_id| cx.common.requests.appended(*request_id));
         self.waiting.extend((index..).zip(request_ids).map(|(index, request_id)| Appended { index, term, request_id }));
     }
 
@@ -54,22 +55,20 @@ impl Proposals {
         self.waiting.back().map_or(0, |appended| appended.index)
     }
 
-    /// These entries go to the state machine. Returns the request ids of those that were proposed here, by position.
-    pub(crate) fn take_delivered(&mut self, cx: &mut Context<'_>, entries: &[Entry]) -> Vec<(u32, RequestId)> {
+    /// These entries go to the state machine. Returns those that were proposed here.
+    pub(crate) fn take_delivered(&mut self, cx: &mut Context<'_>, entries: &[Entry]) -> Vec<Proposed> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Vec::new() };
-        let mut request_ids = Vec::new();
+        let mut proposed = Vec::new();
         while let Some(appended) = self.waiting.pop_front_if(|appended| appended.index <= last.index) {
             let at = appended.index.wrapping_sub(first.index) as usize;
             if entries.get(at).is_some_and(|entry| entry.term == appended.term) {
-                if cx.common.retries.succeeded(appended.request_id) {
-                    request_ids.push((at as u32, appended.request_id));
-                }
+                proposed.extend(cx.common.requests.delivered(appended.request_id, (appended.index, at as u32), cx.now));
             } else {
                 // Another leader's entry took its place, or it was applied before.
                 cx.complete([appended.request_id], Outcome::Unknown(Unknown::LeadershipLost));
             }
         }
-        request_ids
+        proposed
     }
 
     /// A snapshot replaces the log through `index`: the answers of the state machine to these entries are lost.

@@ -83,7 +83,7 @@ impl Slot {
     /// When the group must be looked at, although nothing happens to it.
     fn deadline(&self) -> Time {
         let of_raft = self.common.raft().map_or(Time::NEVER, |raft| self.group.deadline(raft));
-        of_raft.min(self.group.warn_at).min(self.group.ask_at).min(self.common.retries.deadline())
+        of_raft.min(self.group.warn_at).min(self.group.ask_at).min(self.common.requests.deadline())
     }
 }
 
@@ -108,7 +108,7 @@ pub(crate) struct Groups {
 impl Groups {
     /// The first deadline of a request, in any group.
     pub(crate) fn deadline_of_requests(&self) -> Time {
-        self.slots.values().map(|slot| slot.common.retries.first_deadline()).min().unwrap_or(Time::NEVER)
+        self.slots.values().map(|slot| slot.common.requests.first_deadline()).min().unwrap_or(Time::NEVER)
     }
 
     pub(crate) fn get(&self, id: GroupId) -> Option<&Slot> {

@@ -1,25 +1,9 @@
-//! The ids of requests, their outcomes, and what a refusal of Raft means to a host. `retries.rs` decides how a request ends.
+//! What a refusal of Raft means to a host. `table.rs` decides how a request ends.
 
 use crate::raft::{ChangeRefusal, Refusal, TransferRefusal};
 use crate::transport::ForwardRefusal;
 use crate::types::ServerId;
-pub use crate::types::{NotApplied, Outcome, Unknown};
-
-/// Names one request. For a request of the host, the I/O layer chooses a number below 2⁶³, and gets it back exactly once,
-/// with the outcome. The endpoint gives it no meaning. The other numbers are those of operators' requests, which never
-/// leave the endpoint.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct RequestId(pub u64);
-
-impl RequestId {
-    /// The first number of operators' requests.
-    const OF_OPERATORS: u64 = 1 << 63;
-
-    /// Names the operators' request with this revision.
-    pub(crate) fn of_operator(number: u64) -> Self {
-        Self(Self::OF_OPERATORS | number)
-    }
-}
+pub use crate::types::{NotApplied, Outcome, RequestId, Unknown};
 
 /// A refusal of Raft. `leader` is the leader that Raft knows of.
 pub(crate) trait RaftRefusal {

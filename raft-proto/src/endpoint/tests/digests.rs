@@ -14,11 +14,19 @@ fn digest(check: &DigestCheck, number: u64) -> StateDigest {
 
 impl Cluster {
     /// Asks a server to compare the replicas. Returns the request id.
-    fn compare(&mut self, id: u64, give_up_after: u64) -> u64 {
+    fn compare(&mut self, id: u64, timeout: u64) -> u64 {
         self.last_tag += 1;
         let request_id = RequestId(self.last_tag);
-        let give_up_after = Duration::from_millis(give_up_after);
-        self.handle(id, Event::Request { group: GROUP, request_id, request: Request::CheckDigests { give_up_after } });
+        let timeout = Duration::from_millis(timeout);
+        self.handle(
+            id,
+            Event::Request {
+                group: GROUP,
+                request_id,
+                request: Request::CheckDigests,
+                deadline: Some(self.now + timeout),
+            },
+        );
         self.settle();
         self.last_tag
     }
@@ -257,8 +265,8 @@ fn digest_requests_and_verdicts_end_their_batch() {
     cluster.propose_one(leader, b"before");
     cluster.last_tag += 1;
     let request_id = RequestId(cluster.last_tag);
-    let request = Request::CheckDigests { give_up_after: Duration::from_secs(1) };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id, request });
+    let request = Request::CheckDigests;
+    cluster.handle(leader, Event::Request { group: GROUP, request_id, request, deadline: None });
     cluster.propose_one(leader, b"after");
     cluster.settle();
     for id in 1..=3 {

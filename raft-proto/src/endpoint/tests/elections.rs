@@ -1,7 +1,5 @@
 //! Elections while connections come and go, and their reasons.
 
-use std::time::Duration;
-
 use super::{Cluster, Event, GROUP, Notice, Request, RequestId, Role};
 use crate::types::{ElectionReason, ServerId};
 
@@ -48,8 +46,8 @@ fn a_leader_says_why_it_was_elected() {
     let (first, reason) = next_leader(&mut cluster);
     assert_eq!(reason, Some(ElectionReason::Start));
 
-    let request = Request::TransferLeadership { to: None, give_up_after: Duration::from_secs(1) };
-    cluster.handle(first, Event::Request { group: GROUP, request_id: RequestId(901), request });
+    let request = Request::TransferLeadership { to: None };
+    cluster.handle(first, Event::Request { group: GROUP, request_id: RequestId(901), request, deadline: None });
     let (second, reason) = next_leader(&mut cluster);
     assert_eq!(reason, Some(ElectionReason::Transfer));
 

@@ -230,11 +230,11 @@ fn an_answer_counts_once_and_only_on_its_route() {
     assert_eq!((cluster.end_of(follower, tag), cluster.end_of(follower, read)), (None, None));
     for _ in 0..2 {
         cluster.take(follower, leader, route, PeerMessage::ForwardReply { request: asked(1), answer: busy });
-        cluster.take(follower, leader, route, PeerMessage::ReadIndexReply { request: asked(2), index: Some(5) });
+        cluster.take(follower, leader, route, PeerMessage::ReadIndexReply { request: asked(2), index: Some(2) });
     }
     cluster.end_iteration(follower);
     assert_eq!(cluster.end_of(follower, tag), Some(&refused(NotApplied::Overloaded)));
-    assert_eq!(cluster.end_of(follower, read), Some(&End::Read(ReadPoint::Index(5))));
+    assert_eq!(cluster.end_of(follower, read), Some(&End::Read(ReadPoint::Index(2))));
 }
 
 #[test]

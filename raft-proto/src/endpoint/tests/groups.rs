@@ -311,8 +311,8 @@ fn no_heartbeat_is_answered_before_its_term_is_durable() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, next) = cluster.roles();
     cluster.slow_log = Some((follower, Vec::new()));
-    let request = Request::TransferLeadership { to: Some(ServerId(next)), give_up_after: Duration::MAX };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(1_000), request });
+    let request = Request::TransferLeadership { to: Some(ServerId(next)) };
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(1_000), request, deadline: None });
     cluster.pass(100);
     assert_eq!(cluster.leader(), Some(next));
     let answers = |cluster: &mut Cluster| {

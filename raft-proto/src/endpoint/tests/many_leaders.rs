@@ -64,9 +64,9 @@ fn no_group_is_given_to_a_voter_of_lower_priority() {
     let mut cluster = Cluster::of_groups(3, 30, |_, _| {});
     for group in cluster.group_ids() {
         let changes = [2, 3].map(|id| MemberChange::SetPriority { id: ServerId(id), priority: 9 }).into();
-        let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(1) };
+        let request = Request::ChangeMembers { changes };
         let leader = cluster.leader_of(group).expect("a leader");
-        cluster.handle(leader, Event::Request { group, request_id: RequestId(group.0), request });
+        cluster.handle(leader, Event::Request { group, request_id: RequestId(group.0), request, deadline: None });
     }
     cluster.pass(200);
     assert_eq!(restart_first(&mut cluster)[0], 0);

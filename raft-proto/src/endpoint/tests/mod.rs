@@ -10,8 +10,8 @@ mod many_leaders;
 mod membership;
 mod payloads;
 mod peers;
+mod requests;
 mod rest;
-mod retries;
 mod wall_time;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,7 +23,7 @@ use super::{
     ConnectionId, Consistency, Effect, Endpoint, Event, Frame, Me, MemberArgument, Notice, Outcome, Report, Request,
     RequestId, Role, Settings, StartHow, raft_messages,
 };
-use crate::apply::{Applier, Outcome as RequestOutcome, Results, Sessions, Stop};
+use crate::apply::{self, Completion, Ends, Executor, Recipient, Stop, Task, TaskResult, Work};
 use crate::memory_disk::Disk;
 use crate::types::{
     ClusterId, Commands, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, Index, Message,
@@ -57,8 +57,10 @@ struct Server {
     /// How its requests ended, by request id.
     ends: BTreeMap<u64, End>,
     next_accepted: u64,
-    /// What decides about the committed entries of each group.
-    appliers: BTreeMap<GroupId, Applier<RequestId>>,
+    /// What gives the state machine of each group its tasks.
+    executors: BTreeMap<GroupId, Executor>,
+    /// What they have reported, and the endpoint has not got yet.
+    reports: Vec<Report>,
 }
 
 /// One connection: first the server that dialled, then the one that accepted, each with its own id for the connection.
@@ -200,8 +202,12 @@ impl Cluster {
         others.into_iter().for_each(|other| self.break_streams(id, other));
     }
 
+    fn server(&mut self, id: u64) -> &mut Server {
+        self.servers.get_mut(&id).expect("a server")
+    }
+
     fn endpoint(&mut self, id: u64) -> &mut Endpoint {
-        &mut self.servers.get_mut(&id).expect("a server").endpoint
+        &mut self.server(id).endpoint
     }
 
     fn handle(&mut self, id: u64, event: Event) {
@@ -259,67 +265,65 @@ impl Cluster {
             }
             Effect::Send { connection, frame } => self.send(id, connection, &frame),
             Effect::Close { connection } => self.end_stream(id, connection),
-            Effect::Apply { group, entries, request_ids } => self.apply(id, group, entries, request_ids),
+            Effect::Execute { group, work } => self.execute(id, group, work),
             Effect::Complete { request_ids, outcome, .. } => {
                 request_ids.into_iter().for_each(|request_id| server.end(request_id, End::Ended(outcome.clone())));
             }
-            Effect::ReadReady { request_id, after, .. } => server.end(request_id, End::Read(after)),
             Effect::Started { result, .. } => result.expect("the group starts"),
-            Effect::BeginSnapshot { group, .. } => *self.snapshots.entry(group).or_default() += 1,
-            Effect::SnapshotMore { group } if self.state_file.is_some() => self.give_file(id, group),
-            Effect::SnapshotMore { group } => {
-                self.not_yet = self.not_yet.map(|count| count + 1);
-                assert!(self.not_yet < Some(10_000), "server {id} asks for a snapshot without end");
-                let (section, is_last) = (SnapshotSection::Host, self.not_yet.is_none());
-                let bytes = Bytes::from(vec![b's'; if is_last { self.state_bytes } else { 0 }]);
-                self.handle(id, Event::Report { group, report: Report::SnapshotChunk { section, bytes, is_last } });
-            }
-            Effect::Restore { group, meta, .. } => {
-                let applier = server.appliers.entry(group).or_insert_with(|| Applier::new(ServerId(id), 0));
-                applier.restored(Sessions::default(), &meta);
-                let restored = Event::Report { group, report: Report::Restored { index: meta.position.index } };
-                match self.still_machine.as_mut().filter(|(of, _)| *of == id) {
-                    Some((_, reports)) => reports.push(restored),
-                    None => self.handle(id, restored),
-                }
-            }
             Effect::Notice(notice) => server.notices.push(notice),
-            Effect::ReleaseSnapshot { .. } | Effect::EndReads { .. } | Effect::Repeating { .. } => {}
             other => panic!("unexpected effect: {other:?}"),
         }
     }
 
-    /// Plays the host: applies a batch, whose commands have no results, and reports that. Answers a digest request.
-    fn apply(&mut self, id: u64, group: GroupId, entries: Vec<Entry>, request_ids: Vec<(u32, RequestId)>) {
+    /// Plays the host. Its commands have no results, and its snapshots no sessions.
+    fn execute(&mut self, id: u64, group: GroupId, work: Work) {
         let server = self.servers.get_mut(&id).expect("a server");
-        server.batches.push(entries.iter().map(|entry| entry.kind).collect());
-        server.applied.extend(entries.iter().filter(|entry| entry.kind == EntryKind::Commands).cloned());
-        let applier = server.appliers.entry(group).or_insert_with(|| Applier::new(ServerId(id), 0));
-        let mut results = Results::new(0);
-        let batch = applier.committed(entries, request_ids);
-        batch.begin(&mut results);
-        let mut applied = applier.applied(batch, &results, None);
-        let mut reports = vec![Report::Applied(applier.reached(), applier.clock())];
-        reports.extend(applied.stop.take().map(Report::Stopped));
-        if let Some(request) = applied.digest_request {
-            let digest = self.digests.get(&id).copied().flatten();
-            let digest = digest.map(|digest| applier.digested(request.index, digest.into()));
-            reports.push(Report::Digested { index: request.index, digest: Ok(digest) });
+        if let Work::Apply { entries, .. } = &work {
+            server.batches.push(entries.iter().map(|entry| entry.kind).collect());
+            server.applied.extend(entries.iter().filter(|entry| entry.kind == EntryKind::Commands).cloned());
         }
-        let mut ends = Vec::new();
-        applied.end_requests(&mut results, |request_id, requests| {
-            assert_eq!(requests.of(0, 0).outcome, RequestOutcome::Applied);
-            let entry = requests.entry();
-            ends.push((request_id, End::Applied(entry.index, Bytes::copy_from_slice(command_in(entry)))));
-        });
-        ends.into_iter().for_each(|(request_id, end)| server.end(request_id, end));
-        for report in reports {
+        let mut executor = server.executors.remove(&group).unwrap_or_else(|| Executor::new(0, 0));
+        executor.push(work);
+        while let Some(task) = executor.next(self.server(id)) {
+            let result = match task {
+                Task::Apply => TaskResult::Apply(None),
+                Task::Read { request_id, after, .. } => {
+                    self.server(id).end(request_id, End::Read(after));
+                    TaskResult::Read(Ok(Bytes::new()))
+                }
+                Task::BeginSnapshot { .. } => {
+                    *self.snapshots.entry(group).or_default() += 1;
+                    TaskResult::BeginSnapshot(Ok(()))
+                }
+                Task::WriteSnapshot => {
+                    self.write_snapshot(id, group);
+                    continue;
+                }
+                Task::ReleaseSnapshot => continue,
+                Task::Restore { .. } => TaskResult::Restore(Ok(Box::default())),
+                Task::Digest { .. } => TaskResult::Digest(Ok(self.digests.get(&id).copied().flatten().map(Into::into))),
+            };
+            executor.complete(result, self.server(id));
+        }
+        self.server(id).executors.insert(group, executor);
+        for report in std::mem::take(&mut self.server(id).reports) {
             let report = Event::Report { group, report };
             match self.still_machine.as_mut().filter(|(of, _)| *of == id) {
                 Some((_, reports)) => reports.push(report),
                 None => self.handle(id, report),
             }
         }
+    }
+
+    fn write_snapshot(&mut self, id: u64, group: GroupId) {
+        if self.state_file.is_some() {
+            return self.give_file(id, group);
+        }
+        self.not_yet = self.not_yet.map(|count| count + 1);
+        assert!(self.not_yet < Some(10_000), "server {id} asks for a snapshot without end");
+        let (section, is_last) = (SnapshotSection::Host, self.not_yet.is_none());
+        let bytes = Bytes::from(vec![b's'; if is_last { self.state_bytes } else { 0 }]);
+        self.handle(id, Event::Report { group, report: Report::SnapshotChunk { section, bytes, is_last } });
     }
 
     /// The reads end that began before.
@@ -507,7 +511,8 @@ impl Cluster {
             Event::Request {
                 group: GROUP,
                 request_id,
-                request: Request::Read { consistency: Consistency::Linearizable, deadline: None },
+                request: Request::Read { consistency: Consistency::Linearizable },
+                deadline: None,
             },
         );
         self.last_tag
@@ -539,13 +544,31 @@ impl Server {
             dialled: Vec::new(),
             ends: BTreeMap::new(),
             next_accepted: 1,
-            appliers: BTreeMap::new(),
+            executors: BTreeMap::new(),
+            reports: Vec::new(),
         }
     }
 
     fn end(&mut self, request_id: RequestId, end: End) {
         let before = self.ends.insert(request_id.0, end);
         assert_eq!(before, None, "request {} ends once", request_id.0);
+    }
+}
+
+impl Recipient for Server {
+    fn report(&mut self, report: Report) {
+        self.reports.push(report);
+    }
+
+    fn entry_ended(&mut self, request_id: RequestId, ends: Ends<'_>) {
+        assert_eq!(ends.of(0, 0).outcome, apply::Outcome::Applied);
+        self.end(request_id, End::Applied(ends.entry().index, Bytes::copy_from_slice(command_in(ends.entry()))));
+    }
+
+    fn read_ended(&mut self, request_id: RequestId, completion: Completion) {
+        if let apply::Outcome::NotApplied(reason) = completion.outcome {
+            self.end(request_id, End::Ended(Outcome::NotApplied(reason)));
+        }
     }
 }
 

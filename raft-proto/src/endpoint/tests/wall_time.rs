@@ -42,8 +42,8 @@ fn a_wrong_wall_time_is_reported_until_it_is_reset() {
     cluster.command_on_day(0);
     assert!(matches!(cluster.said_of_time(follower), (warnings, Some(_)) if warnings.is_empty()), "one is enough");
 
-    let request = Request::ChangeMembers { changes: vec![MemberChange::ResetWallTime], give_up_after: Duration::MAX };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(1_000), request });
+    let request = Request::ChangeMembers { changes: vec![MemberChange::ResetWallTime] };
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(1_000), request, deadline: None });
     cluster.pass(500);
     assert!(matches!(cluster.end_of(leader, 1_000), Some(End::Ended(Outcome::MembersChanged { .. }))));
     assert_eq!(cluster.said_of_time(follower), (vec![], None));

@@ -17,9 +17,9 @@ fn with_leases() -> Cluster {
 
 fn set_lease(cluster: &mut Cluster, lease: Duration) {
     let settings = GroupSettings { lease, ..cluster.raft(1).configuration().settings.clone() };
-    let (now, give_up_after) = (cluster.now, Duration::from_secs(1));
+    let (now, abort_after) = (cluster.now, Duration::from_secs(1));
     let changes = [MemberChange::SetSettings(settings)];
-    cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), give_up_after).expect("a valid change");
+    cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), abort_after).expect("a valid change");
     cluster.settle();
 }
 
@@ -191,11 +191,11 @@ fn a_restarted_server_waits_for_its_longest_lease() {
 #[test]
 fn a_lease_longer_than_the_election_timeout_is_refused() {
     let mut cluster = with_leases();
-    let (now, give_up_after) = (cluster.now, Duration::from_secs(1));
+    let (now, abort_after) = (cluster.now, Duration::from_secs(1));
     let mut set = |lease| {
         let settings = GroupSettings { lease, ..GroupSettings::default() };
         let changes = [MemberChange::SetSettings(settings)];
-        cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), give_up_after)
+        cluster.raft(1).change_members(now, &changes, &BTreeMap::new(), abort_after)
     };
     let timeout = Options::default().election_timeout;
     let refused = set(timeout + Duration::from_nanos(1));

@@ -33,9 +33,9 @@ impl Cluster {
 
     /// Begins a change, and delivers no message yet.
     fn begin_change(&mut self, id: u64, changes: &[MemberChange], milliseconds: u64) -> Result<(), ChangeRefusal> {
-        let (now, give_up_after) = (self.now, Duration::from_millis(milliseconds));
+        let (now, abort_after) = (self.now, Duration::from_millis(milliseconds));
         let identities = (1..=20).map(|id| (ServerId(id), (Identity([id as u8; 16]), None))).collect();
-        self.raft(id).change_members(now, changes, &identities, give_up_after)
+        self.raft(id).change_members(now, changes, &identities, abort_after)
     }
 
     /// Begins a change, and stops as soon as server `id` has appended the joint configuration. Returns its index.

@@ -158,7 +158,7 @@ fn pinned(name: &str) -> String {
 }
 
 fn requests() -> Vec<(&'static str, OperatorRequest)> {
-    let (id, role, give_up_after) = (ServerId(2), MemberRole::Voter, Duration::from_secs(5));
+    let (id, role, timeout) = (ServerId(2), MemberRole::Voter, Duration::from_secs(5));
     let changes = vec![
         MemberChange::Add { id: ServerId(4), role, priority: 1, address: "d:4".into(), context: b"c".to_vec() },
         MemberChange::Remove { id: ServerId(3) },
@@ -171,11 +171,11 @@ fn requests() -> Vec<(&'static str, OperatorRequest)> {
     vec![
         ("request: server status", OperatorRequest::ServerStatus { from: GROUP }),
         ("request: group status", OperatorRequest::GroupStatus),
-        ("request: change members", OperatorRequest::ChangeMembers { changes, give_up_after }),
+        ("request: change members", OperatorRequest::ChangeMembers { changes, timeout }),
         ("request: cancel change", OperatorRequest::CancelChange),
-        ("request: transfer leadership", OperatorRequest::TransferLeadership { to: Some(id), give_up_after }),
+        ("request: transfer leadership", OperatorRequest::TransferLeadership { to: Some(id), timeout }),
         ("request: cancel transfer", OperatorRequest::CancelTransfer),
-        ("request: check digests", OperatorRequest::CheckDigests { give_up_after }),
+        ("request: check digests", OperatorRequest::CheckDigests { timeout }),
         ("request: snapshot", OperatorRequest::Snapshot),
         ("request: health", OperatorRequest::Health),
         ("request: events", OperatorRequest::Events { least: LogLevel::Warning }),
@@ -415,7 +415,7 @@ fn a_malformed_request_is_a_violation() {
     let refused = met().1.receive(Bytes::from(long).slice(..28));
     assert!(matches!(refused, Err(Violation::FrameTooLong { limit: OperatorRequest::MAX_BYTES, .. })), "{refused:?}");
     let changes = vec![MemberChange::SetContext { id: ServerId(1), context: vec![0; 64 << 10] }];
-    let long = OperatorRequest::ChangeMembers { changes, give_up_after: Duration::ZERO };
+    let long = OperatorRequest::ChangeMembers { changes, timeout: Duration::ZERO };
     assert_eq!(OperatorClient::request(GROUP, &long), None);
 }
 

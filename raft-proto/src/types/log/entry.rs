@@ -137,6 +137,17 @@ impl NewEntry {
         Self::commands(commands)
     }
 
+    /// The same commands with consecutive keys, from `first` on.
+    pub(crate) fn with_keys(&self, first: SessionKey) -> Self {
+        let mut keyed = CommandsBuilder::default();
+        keyed.reserve(self.count as usize, self.payload.len());
+        let commands = Commands::read(&self.payload).into_iter().flat_map(|commands| commands.iter());
+        for (sequence, command) in (first.sequence..).zip(commands) {
+            keyed.push(Some(&SessionKey { sequence, ..first }), &self.payload[command.range]);
+        }
+        Self::commands(keyed)
+    }
+
     /// Opens a session.
     pub fn session_open() -> Self {
         Self { kind: EntryKind::SessionOpen, count: 1, payload: Bytes::new() }

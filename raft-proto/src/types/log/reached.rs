@@ -12,7 +12,7 @@ pub struct Reached {
 }
 
 /// What a state machine must have applied before a read is answered.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ReadPoint {
     /// The entry at this index.
     Index(Index),

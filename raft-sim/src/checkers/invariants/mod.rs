@@ -14,6 +14,7 @@ pub use record::Limits;
 
 use self::copy::Copy;
 use self::record::Record;
+use super::exactly_once::Label;
 use super::history::History;
 use super::violation::{LEADER_COMPLETENESS, STATE_MACHINE_SAFETY, Violation};
 use raft_proto::endpoint::{ObservedEntry, Role};
@@ -297,7 +298,7 @@ impl Invariants {
         for index in appended {
             let (previous, id) = (copy.term_at(index - 1), copy.entry(index).expect("it was just appended"));
             self.record.saw(server, index, previous, id)?;
-            if id.entry.kind == EntryKind::Commands {
+            if id.entry.kind == EntryKind::Commands && !Label::is_in(&id.entry.first_bytes) {
                 history.appended(id.entry.payload_crc)?;
             }
         }
@@ -388,7 +389,7 @@ impl Invariants {
             };
             if self.record.commit(server, index, id, view.term)? {
                 news += 1;
-                if id.entry.kind == EntryKind::Commands {
+                if id.entry.kind == EntryKind::Commands && !Label::is_in(&id.entry.first_bytes) {
                     history.committed(id.entry.payload_crc, id.entry.last_revision)?;
                 }
                 // Any configuration that the server knows will do: it may have passed several in one step.

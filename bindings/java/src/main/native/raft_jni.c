@@ -263,12 +263,12 @@ NATIVE(void, freeSession)(JNIEnv *env, jclass class, jlong session) {
 
 NATIVE(void, propose)
 (JNIEnv *env, jclass class, jlong group, jlong session, jlong tag, jbyteArray data, jlongArray ends,
- jlong give_up_after_ms) {
+ jlong timeout_ms) {
     bytes commands = borrow(env, data);
     jsize count = (*env)->GetArrayLength(env, ends);
     jlong *places = (*env)->GetLongArrayElements(env, ends, NULL);
     TRY(raft_group_propose_packed((raft_group *)(intptr_t)group, (raft_session *)(intptr_t)session, (uint64_t)tag,
-                                  (const uint8_t *)commands.data, (const uint64_t *)places, (size_t)count, give_up_after_ms,
+                                  (const uint8_t *)commands.data, (const uint64_t *)places, (size_t)count, timeout_ms,
                                   &error));
     (*env)->ReleaseLongArrayElements(env, ends, places, JNI_ABORT);
     give_back(env, commands);
@@ -276,32 +276,32 @@ NATIVE(void, propose)
 
 NATIVE(void, read)
 (JNIEnv *env, jclass class, jlong group, jlong tag, jint consistency, jlong revision, jbyteArray request,
- jlong give_up_after_ms) {
+ jlong timeout_ms) {
     bytes query = borrow(env, request);
     raft_read read = {.tag = (uint64_t)tag, .consistency = (uint32_t)consistency, .revision = (uint64_t)revision};
     if (request == NULL) {
-        TRY(raft_group_read_submit((raft_group *)(intptr_t)group, &read, 1, give_up_after_ms, &error));
+        TRY(raft_group_read_submit((raft_group *)(intptr_t)group, &read, 1, timeout_ms, &error));
     } else {
         if (query.length > 0) read.data = (const uint8_t *)query.data, read.length = (size_t)query.length;
-        TRY(raft_group_query_submit((raft_group *)(intptr_t)group, &read, 1, give_up_after_ms, &error));
+        TRY(raft_group_query_submit((raft_group *)(intptr_t)group, &read, 1, timeout_ms, &error));
     }
     give_back(env, query);
 }
 
-NATIVE(void, operate)(JNIEnv *env, jclass class, jlong handle, jlong tag, jint what, jlong to, jlong give_up_after_ms) {
+NATIVE(void, operate)(JNIEnv *env, jclass class, jlong handle, jlong tag, jint what, jlong to, jlong timeout_ms) {
     raft_group *group = (raft_group *)(intptr_t)handle;
     switch (what) {
-    case 0: TRY(raft_group_snapshot_submit(group, (uint64_t)tag, &error)); break;
-    case 1: TRY(raft_group_cancel_change_submit(group, (uint64_t)tag, &error)); break;
-    case 2: TRY(raft_group_transfer_leadership_submit(group, (uint64_t)tag, (uint64_t)to, give_up_after_ms, &error)); break;
-    case 3: TRY(raft_group_cancel_transfer_submit(group, (uint64_t)tag, &error)); break;
-    default: TRY(raft_group_check_digests_submit(group, (uint64_t)tag, give_up_after_ms, &error)); break;
+    case 0: TRY(raft_group_snapshot_submit(group, (uint64_t)tag, -1, &error)); break;
+    case 1: TRY(raft_group_cancel_change_submit(group, (uint64_t)tag, -1, &error)); break;
+    case 2: TRY(raft_group_transfer_leadership_submit(group, (uint64_t)tag, (uint64_t)to, timeout_ms, &error)); break;
+    case 3: TRY(raft_group_cancel_transfer_submit(group, (uint64_t)tag, -1, &error)); break;
+    default: TRY(raft_group_check_digests_submit(group, (uint64_t)tag, timeout_ms, &error)); break;
     }
 }
 
 NATIVE(void, change)
 (JNIEnv *env, jclass class, jlong group, jlong tag, jlongArray numbers, jobjectArray addresses, jobjectArray contexts,
- jlong give_up_after_ms) {
+ jlong timeout_ms) {
     /* Four numbers for each change: kind, id, role, priority. */
     size_t count = (size_t)(*env)->GetArrayLength(env, addresses);
     jlong *given = (*env)->GetLongArrayElements(env, numbers, NULL);
@@ -320,7 +320,7 @@ NATIVE(void, change)
             .context_length = (size_t)texts[2 * i + 1].length,
         };
     }
-    TRY(raft_group_change_members_submit((raft_group *)(intptr_t)group, (uint64_t)tag, changes, count, give_up_after_ms, &error));
+    TRY(raft_group_change_members_submit((raft_group *)(intptr_t)group, (uint64_t)tag, changes, count, timeout_ms, &error));
     for (size_t i = 0; i < 2 * count; i++) give_back(env, texts[i]);
     (*env)->ReleaseLongArrayElements(env, numbers, given, JNI_ABORT);
     free(changes);

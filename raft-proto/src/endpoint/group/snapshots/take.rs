@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Snapshots, is_damaged};
+use crate::apply::Work;
 use crate::endpoint::context::Context;
-use crate::endpoint::event::Effect;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId};
 use crate::storage::{Record, SnapshotHead, SnapshotOrigin};
 use crate::types::{Entry, Index, Lineage, Position, Revision, SnapshotMeta, SnapshotSection, Time};
@@ -145,7 +145,7 @@ impl Snapshots {
         });
         cx.log.storage.begin_snapshot(id, head);
         // The host is asked for the first piece when the file exists.
-        cx.effects.push(Effect::BeginSnapshot { group: id, index });
+        cx.execute(Work::BeginSnapshot { index });
         true
     }
 
@@ -189,7 +189,7 @@ impl Snapshots {
             writing.postpone(cx);
         }
         if is_last {
-            cx.effects.push(Effect::ReleaseSnapshot { group: id });
+            cx.execute(Work::ReleaseSnapshot);
             cx.log.storage.finish_snapshot(id);
         }
     }
@@ -223,7 +223,7 @@ impl Taking {
         self.retry_at.take_if(|at| *at <= cx.now);
         let wants_piece = self.writing.as_mut().is_some_and(|writing| writing.wants_piece(cx));
         if wants_piece && !std::mem::replace(&mut self.is_asked, true) {
-            cx.effects.push(Effect::SnapshotMore { group: cx.common.id });
+            cx.execute(Work::WriteSnapshot);
         }
     }
 
@@ -241,7 +241,7 @@ impl Taking {
 
     pub(super) fn failed(&mut self, cx: &mut Context<'_>, message: String) {
         if self.writing.take().is_some() {
-            cx.effects.push(Effect::ReleaseSnapshot { group: cx.common.id });
+            cx.execute(Work::ReleaseSnapshot);
         }
         self.retry_at = Some(cx.now + RETRY_AFTER);
         cx.refuse(self.take_waiting(), NotApplied::Failed(message.clone()));

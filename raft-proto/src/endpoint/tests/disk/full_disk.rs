@@ -47,8 +47,8 @@ fn a_group_that_has_no_leader_names_the_full_disk() {
     (1..=3).filter(|id| *id != leader).for_each(|id| cluster.kill(id));
     cluster.pass(2_000);
     assert_eq!(cluster.leader(), None);
-    let request = Request::Read { consistency: Consistency::Linearizable, deadline: None };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(900), request });
+    let request = Request::Read { consistency: Consistency::Linearizable };
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(900), request, deadline: None });
     let proposed = cluster.propose_one(leader, b"late");
     cluster.settle();
     let full = Some(&End::Ended(Outcome::NotApplied(NotApplied::DiskFull)));

@@ -45,7 +45,12 @@ impl Cluster {
         self.last_tag += 1;
         self.handle(
             id,
-            Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request: Request::Snapshot },
+            Event::Request {
+                group: GROUP,
+                request_id: RequestId(self.last_tag),
+                request: Request::Snapshot,
+                deadline: None,
+            },
         );
         self.pass(10);
         assert!(matches!(self.end_of(id, self.last_tag), Some(End::Ended(Outcome::SnapshotTaken { .. }))));

@@ -315,13 +315,16 @@ fn a_former_leader_finishes_sending_its_snapshot() {
     // Two hosts seldom write the same bytes.
     for (id, state_bytes) in [(leader, 4 << 20), (next, 5 << 20)] {
         cluster.state_bytes = state_bytes;
-        cluster.handle(id, Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot });
+        cluster.handle(
+            id,
+            Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot, deadline: None },
+        );
         cluster.settle();
     }
     cluster.start(slow);
     cluster.pass(3_000);
-    let request = Request::TransferLeadership { to: Some(ServerId(next)), give_up_after: Duration::from_secs(1) };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(101), request });
+    let request = Request::TransferLeadership { to: Some(ServerId(next)) };
+    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(101), request, deadline: None });
     cluster.pass(2_500);
     assert_eq!(cluster.leader(), Some(next));
     assert_eq!(Busy { cluster, leader: next, slow }.lag(), 0);
@@ -331,7 +334,10 @@ fn a_former_leader_finishes_sending_its_snapshot() {
 fn a_host_that_has_nothing_yet_is_asked_again_later() {
     let mut cluster = Cluster::new(1);
     cluster.not_yet = Some(0);
-    cluster.handle(1, Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot });
+    cluster.handle(
+        1,
+        Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot, deadline: None },
+    );
     cluster.pass(1_000);
     cluster.propose_one(1, b"meanwhile");
     cluster.pass(1_000);

@@ -15,7 +15,7 @@ fn read(cluster: &mut Cluster, id: u64, consistency: Consistency) -> u64 {
     let request_id = RequestId(cluster.last_tag);
     cluster.handle(
         id,
-        Event::Request { group: GROUP, request_id, request: Request::Read { consistency, deadline: None } },
+        Event::Request { group: GROUP, request_id, request: Request::Read { consistency }, deadline: None },
     );
     cluster.last_tag
 }

@@ -38,13 +38,14 @@ impl Cluster {
             context: Vec::new(),
         };
         let request_id = RequestId(1_000_000);
-        let give_up_after = Duration::from_secs(20);
+        let timeout = Duration::from_secs(20);
         self.handle(
             leader,
             Event::Request {
                 group: GROUP,
                 request_id,
-                request: Request::ChangeMembers { changes: vec![add], give_up_after },
+                request: Request::ChangeMembers { changes: vec![add] },
+                deadline: Some(self.now + timeout),
             },
         );
         self.pass(2_000);

@@ -10,8 +10,8 @@ impl Cluster {
     /// An operator asks the leader of a group for a change.
     fn ask_to_change(&mut self, group: GroupId, request_id: u64, change: MemberChange) {
         let leader = self.leader_of(group).expect("a leader");
-        let request = Request::ChangeMembers { changes: vec![change], give_up_after: Duration::from_secs(20) };
-        self.handle(leader, Event::Request { group, request_id: RequestId(request_id), request });
+        let request = Request::ChangeMembers { changes: vec![change] };
+        self.handle(leader, Event::Request { group, request_id: RequestId(request_id), request, deadline: None });
     }
 
     fn address(&mut self, at: u64, of: u64) -> Option<String> {

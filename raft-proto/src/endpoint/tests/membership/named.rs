@@ -38,7 +38,7 @@ impl Cluster {
     }
 
     pub(in crate::endpoint::tests) fn make_leader(&mut self, id: u64) {
-        let request = Request::TransferLeadership { to: Some(ServerId(id)), give_up_after: Duration::from_secs(1) };
+        let request = Request::TransferLeadership { to: Some(ServerId(id)) };
         self.ask_leader(request);
         assert_eq!(self.leader(), Some(id));
     }
@@ -46,7 +46,7 @@ impl Cluster {
     fn ask_leader(&mut self, request: Request) -> End {
         self.last_tag += 1;
         let (leader, request_id) = (self.leader().unwrap(), RequestId(self.last_tag));
-        self.handle(leader, Event::Request { group: GROUP, request_id, request });
+        self.handle(leader, Event::Request { group: GROUP, request_id, request, deadline: None });
         self.pass(200);
         self.end_of(leader, request_id.0).expect("an end").clone()
     }
@@ -107,13 +107,16 @@ impl Cluster {
     }
 
     fn change(&mut self, changes: Vec<MemberChange>) -> String {
-        format!("{:?}", self.ask_leader(Request::ChangeMembers { changes, give_up_after: Duration::from_secs(9) }))
+        format!("{:?}", self.ask_leader(Request::ChangeMembers { changes }))
     }
 
     fn read_at(&mut self, server: u64) -> End {
         self.last_tag += 1;
-        let request = Request::Read { consistency: Consistency::Linearizable, deadline: None };
-        self.handle(server, Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request });
+        let request = Request::Read { consistency: Consistency::Linearizable };
+        self.handle(
+            server,
+            Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request, deadline: None },
+        );
         self.pass(50);
         self.end_of(server, self.last_tag).expect("an end").clone()
     }
@@ -241,8 +244,8 @@ fn without_the_setting_no_member_is_replaced() {
     let add = add(3, 13, MemberRole::Voter);
     assert!(cluster.change(vec![add.clone()]).contains("two voters would have the name shop-3"));
     let changes = vec![add, MemberChange::Remove { id: ServerId(3) }];
-    let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(9) };
-    cluster.handle(1, Event::Request { group: GROUP, request_id: RequestId(1_000), request });
+    let request = Request::ChangeMembers { changes };
+    cluster.handle(1, Event::Request { group: GROUP, request_id: RequestId(1_000), request, deadline: None });
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
     cluster.lose_volume(3, 3);

@@ -9,13 +9,14 @@ fn a_cancelled_transfer_ends_both_requests() {
     let mut cluster = Cluster::new(3);
     let (leader, other, dead) = cluster.roles();
     cluster.kill(dead);
-    let (to, give_up_after) = (Some(ServerId(dead)), Duration::MAX);
+    let to = Some(ServerId(dead));
     cluster.handle(
         leader,
         Event::Request {
             group: GROUP,
             request_id: RequestId(901),
-            request: Request::TransferLeadership { to, give_up_after },
+            request: Request::TransferLeadership { to },
+            deadline: None,
         },
     );
     cluster.settle();
@@ -23,7 +24,12 @@ fn a_cancelled_transfer_ends_both_requests() {
     for (server, tag) in [(other, 902), (leader, 903), (leader, 904)] {
         cluster.handle(
             server,
-            Event::Request { group: GROUP, request_id: RequestId(tag), request: Request::CancelTransfer },
+            Event::Request {
+                group: GROUP,
+                request_id: RequestId(tag),
+                request: Request::CancelTransfer,
+                deadline: None,
+            },
         );
         cluster.settle();
     }
@@ -43,13 +49,21 @@ fn a_transfer_begins_only_when_the_last_one_has_ended() {
     let mut cluster = Cluster::new(3);
     let (leader, dead, other) = cluster.roles();
     cluster.kill(dead);
-    let transfer = |to| Request::TransferLeadership { to: Some(ServerId(to)), give_up_after: Duration::MAX };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(901), request: transfer(dead) });
+    let transfer = |to| Request::TransferLeadership { to: Some(ServerId(to)) };
+    cluster.handle(
+        leader,
+        Event::Request { group: GROUP, request_id: RequestId(901), request: transfer(dead), deadline: None },
+    );
     cluster.settle();
     // Both in one iteration: the end of the first transfer is not reported yet.
-    cluster
-        .handle(leader, Event::Request { group: GROUP, request_id: RequestId(902), request: Request::CancelTransfer });
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(903), request: transfer(other) });
+    cluster.handle(
+        leader,
+        Event::Request { group: GROUP, request_id: RequestId(902), request: Request::CancelTransfer, deadline: None },
+    );
+    cluster.handle(
+        leader,
+        Event::Request { group: GROUP, request_id: RequestId(903), request: transfer(other), deadline: None },
+    );
     cluster.pass(2_000);
     assert_eq!(cluster.end_of(leader, 903), Some(&End::Ended(Outcome::NotApplied(NotApplied::Busy))));
     assert_eq!(cluster.leader(), Some(leader), "a transfer that was refused does not happen");
@@ -59,19 +73,22 @@ fn a_transfer_begins_only_when_the_last_one_has_ended() {
 fn a_new_leader_keeps_a_membership_change_until_its_first_commit() {
     let mut cluster = Cluster::new(3);
     let (old, target, removed) = cluster.roles();
-    let request = Request::TransferLeadership { to: Some(ServerId(target)), give_up_after: Duration::MAX };
-    cluster.handle(old, Event::Request { group: GROUP, request_id: RequestId(901), request });
+    let request = Request::TransferLeadership { to: Some(ServerId(target)) };
+    cluster.handle(old, Event::Request { group: GROUP, request_id: RequestId(901), request, deadline: None });
     while cluster.leader() != Some(target) {
         assert!(cluster.deliver_one(), "the transfer completes");
     }
     // The leader sends its first entry, and has no answer yet.
     cluster.held.extend([(old, target), (removed, target)]);
     let changes = vec![MemberChange::Remove { id: ServerId(removed) }];
-    let request = Request::ChangeMembers { changes, give_up_after: Duration::MAX };
-    cluster.handle(target, Event::Request { group: GROUP, request_id: RequestId(902), request: request.clone() });
+    let request = Request::ChangeMembers { changes };
+    cluster.handle(
+        target,
+        Event::Request { group: GROUP, request_id: RequestId(902), request: request.clone(), deadline: None },
+    );
     cluster.settle();
     assert_eq!(cluster.end_of(target, 902), None);
-    cluster.handle(target, Event::Request { group: GROUP, request_id: RequestId(903), request });
+    cluster.handle(target, Event::Request { group: GROUP, request_id: RequestId(903), request, deadline: None });
     cluster.settle();
     assert_eq!(cluster.end_of(target, 903), Some(&End::Ended(Outcome::NotApplied(NotApplied::Busy))));
     cluster.held.clear();

@@ -65,7 +65,7 @@ impl Cluster {
 fn endless_change() -> OperatorRequest {
     let (role, address) = (MemberRole::Voter, "host:99".to_owned());
     let add = MemberChange::Add { id: ServerId(99), role, priority: 1, address, context: Vec::new() };
-    OperatorRequest::ChangeMembers { changes: vec![add], give_up_after: Duration::from_secs(600) }
+    OperatorRequest::ChangeMembers { changes: vec![add], timeout: Duration::from_secs(600) }
 }
 
 fn not_applied(reason: NotApplied) -> OperatorAnswer {
@@ -86,8 +86,8 @@ fn operators_get_what_hosts_get() {
     let own = cluster.endpoint(leader).group_status(GROUP).unwrap();
     assert_eq!(*status, crate::types::GroupStatus { may_have_old_holders: None, ..own });
     let changes = vec![MemberChange::SetPriority { id: ServerId(follower), priority: 9 }];
-    let give_up_after = Duration::from_secs(5);
-    let request = OperatorRequest::ChangeMembers { changes, give_up_after };
+    let timeout = Duration::from_secs(5);
+    let request = OperatorRequest::ChangeMembers { changes, timeout };
     let answer = cluster.answer(&mut operator, GROUP, &request);
     assert!(matches!(answer, OperatorAnswer::Ended(Outcome::MembersChanged { .. })), "{answer:?}");
     let answer = cluster.answer(&mut operator, GROUP, &OperatorRequest::CancelChange);
@@ -95,7 +95,7 @@ fn operators_get_what_hosts_get() {
     let answer = cluster.answer(&mut operator, GROUP, &OperatorRequest::Snapshot);
     assert!(matches!(answer, OperatorAnswer::Ended(Outcome::SnapshotTaken { revision: 1, .. })), "{answer:?}");
     let to = ServerId(follower);
-    let request = OperatorRequest::TransferLeadership { to: Some(to), give_up_after };
+    let request = OperatorRequest::TransferLeadership { to: Some(to), timeout };
     let answer = cluster.answer(&mut operator, GROUP, &request);
     assert_eq!(answer, OperatorAnswer::Ended(Outcome::LeadershipTransferred { to }));
     // The old leader now says where the new one is.
@@ -187,7 +187,7 @@ fn a_server_that_closes_answers_its_operators() {
     let mut cluster = Cluster::new(1);
     let mut operator = cluster.welcomed(1, 0);
     let changes = vec![MemberChange::SetPriority { id: ServerId(1), priority: 9 }];
-    let request = OperatorRequest::ChangeMembers { changes, give_up_after: Duration::from_secs(5) };
+    let request = OperatorRequest::ChangeMembers { changes, timeout: Duration::from_secs(5) };
     let bytes = OperatorClient::request(GROUP, &request).unwrap().to_bytes();
     cluster.handle(1, Event::Received { connection: operator.connection, bytes });
     cluster.handle(1, Event::Close);

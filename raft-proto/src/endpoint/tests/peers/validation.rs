@@ -241,8 +241,11 @@ fn what_a_former_quorum_claimed_counts_no_more() {
     let (leader, one, other) = cluster.roles();
     let change = |cluster: &mut Cluster, request_id, changes: &[(u64, MemberRole)]| {
         let changes = changes.iter().map(|&(id, role)| MemberChange::SetRole { id: ServerId(id), role }).collect();
-        let request = Request::ChangeMembers { changes, give_up_after: Duration::from_secs(20) };
-        cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(request_id), request });
+        let request = Request::ChangeMembers { changes };
+        cluster.handle(
+            leader,
+            Event::Request { group: GROUP, request_id: RequestId(request_id), request, deadline: None },
+        );
         cluster.pass(1_000);
         let end = cluster.end_of(leader, request_id);
         assert!(matches!(end, Some(End::Ended(Outcome::MembersChanged { .. }))), "{end:?}");

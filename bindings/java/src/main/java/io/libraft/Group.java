@@ -19,7 +19,7 @@ import java.util.function.LongConsumer;
  * One group of an open server. All threads may use it.
  *
  * <p>Every request returns a {@link CompletableFuture}. It fails with a {@link RaftException}, which says what became of the
- * request. While the group is being formed or has no leader, the library keeps a request, until its {@code giveUpAfter} is over.
+ * request. While the group is being formed or has no leader, the library keeps a request, until its {@code timeout} is over.
  * Without one, only the end of the server ends it: {@code get(5, SECONDS)} ends the wait, and the command may still be applied.
  * {@link Status#OVERLOADED} says that too much is in progress: wait for the end of other requests.
  *
@@ -30,7 +30,7 @@ import java.util.function.LongConsumer;
  */
 public class Group {
     private static final Cleaner CLEANER = Cleaner.create();
-    private static final long GIVE_UP_AFTER_MS = 60_000;
+    private static final long TIMEOUT_MS = 60_000;
     private static final long NEVER_MS = -1;
 
     /** The end of one request. */
@@ -63,18 +63,18 @@ public class Group {
     private static final class Run {
         private final long session;
         private final long first;
-        private final long giveUpAfterMs;
+        private final long timeoutMs;
         private byte[] data;
         private long[] ends;
         private int count = 1;
 
         /** Takes the array of the first command, and does not copy it. */
-        private Run(long session, long first, long giveUpAfterMs, byte[] command) {
+        private Run(long session, long first, long timeoutMs, byte[] command) {
             data = command;
             ends = new long[] {command.length};
             this.session = session;
             this.first = first;
-            this.giveUpAfterMs = giveUpAfterMs;
+            this.timeoutMs = timeoutMs;
         }
 
         private void add(byte[] command) {
@@ -119,7 +119,7 @@ public class Group {
         try {
             use(group -> {
                 Native.propose(group, run.session, run.first, run.data, Arrays.copyOf(run.ends, run.count),
-                        run.giveUpAfterMs);
+                        run.timeoutMs);
                 return null;
             });
         } catch (RaftException failure) {
@@ -128,7 +128,7 @@ public class Group {
                 if (isLongOne) {
                     // It was refused with all others: each is on its own then.
                     byte[] command = Arrays.copyOfRange(run.data, i == 0 ? 0 : (int) run.ends[i - 1], (int) run.ends[i]);
-                    send(new Run(run.session, run.first + i, run.giveUpAfterMs, command), refused);
+                    send(new Run(run.session, run.first + i, run.timeoutMs, command), refused);
                 } else {
                     refused.put(run.first + i, failure);
                 }
@@ -136,14 +136,14 @@ public class Group {
         }
     }
 
-    private void propose(long session, long tag, byte[] command, long giveUpAfterMs) {
+    private void propose(long session, long tag, byte[] command, long timeoutMs) {
         synchronized (gathered) {
             Run last = gathered.isEmpty() ? null : gathered.get(gathered.size() - 1);
-            boolean isAlike = last != null && last.session == session && last.giveUpAfterMs == giveUpAfterMs;
+            boolean isAlike = last != null && last.session == session && last.timeoutMs == timeoutMs;
             if (isAlike && last.first + last.count == tag) {
                 last.add(command);
             } else {
-                gathered.add(new Run(session, tag, giveUpAfterMs, command));
+                gathered.add(new Run(session, tag, timeoutMs, command));
             }
         }
         if (!isCompleting.get()) {
@@ -194,8 +194,8 @@ public class Group {
     }
 
     /** At least one: without any, the library would try once, and set no limit. */
-    private static long milliseconds(Duration giveUpAfter) {
-        return Math.max(1, giveUpAfter.toMillis());
+    private static long milliseconds(Duration timeout) {
+        return Math.max(1, timeout.toMillis());
     }
 
     private static Applied applied(End end) {
@@ -211,13 +211,13 @@ public class Group {
     }
 
     /** As {@link #propose(byte[])}, but ends after this time, unless the state machine has the command then. */
-    public CompletableFuture<Applied> propose(byte[] data, Duration giveUpAfter) {
-        return proposeWithin(milliseconds(giveUpAfter), data);
+    public CompletableFuture<Applied> propose(byte[] data, Duration timeout) {
+        return proposeWithin(milliseconds(timeout), data);
     }
 
-    private CompletableFuture<Applied> proposeWithin(long giveUpAfterMs, byte[] data) {
+    private CompletableFuture<Applied> proposeWithin(long timeoutMs, byte[] data) {
         byte[] copied = data.clone();
-        return ask(Group::applied, tag -> propose(0, tag, copied, giveUpAfterMs));
+        return ask(Group::applied, tag -> propose(0, tag, copied, timeoutMs));
     }
 
     /** Returns a session, which applies each command exactly once, also if the leader dies meanwhile. */
@@ -253,13 +253,13 @@ public class Group {
     }
 
     /** As {@link #query(byte[], Consistency)}, but ends after this time. */
-    public CompletableFuture<byte[]> query(byte[] request, Consistency consistency, Duration giveUpAfter) {
-        return read(request.clone(), consistency, milliseconds(giveUpAfter), End::result);
+    public CompletableFuture<byte[]> query(byte[] request, Consistency consistency, Duration timeout) {
+        return read(request.clone(), consistency, milliseconds(timeout), End::result);
     }
 
-    private <T> CompletableFuture<T> read(byte[] request, Consistency consistency, long giveUpAfterMs, Function<End, T> convert) {
+    private <T> CompletableFuture<T> read(byte[] request, Consistency consistency, long timeoutMs, Function<End, T> convert) {
         return ask(convert, tag -> use(group -> {
-            Native.read(group, tag, consistency.kind, consistency.revision, request, giveUpAfterMs);
+            Native.read(group, tag, consistency.kind, consistency.revision, request, timeoutMs);
             return null;
         }));
     }
@@ -273,13 +273,13 @@ public class Group {
     }
 
     /** As {@link #read(Consistency)}, but ends after this time. */
-    public CompletableFuture<Long> read(Consistency consistency, Duration giveUpAfter) {
-        return read(null, consistency, milliseconds(giveUpAfter), End::revision);
+    public CompletableFuture<Long> read(Consistency consistency, Duration timeout) {
+        return read(null, consistency, milliseconds(timeout), End::revision);
     }
 
     private CompletableFuture<End> operate(int what, long to) {
         return ask(end -> end, tag -> use(group -> {
-            Native.operate(group, tag, what, to, GIVE_UP_AFTER_MS);
+            Native.operate(group, tag, what, to, TIMEOUT_MS);
             return null;
         }));
     }
@@ -300,7 +300,7 @@ public class Group {
             contexts[i] = changes[i].context;
         }
         return ask(end -> null, tag -> use(group -> {
-            Native.change(group, tag, numbers, addresses, contexts, GIVE_UP_AFTER_MS);
+            Native.change(group, tag, numbers, addresses, contexts, TIMEOUT_MS);
             return null;
         }));
     }

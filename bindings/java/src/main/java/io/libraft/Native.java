@@ -108,13 +108,13 @@ final class Native {
 
     static native void freeSession(long session);
 
-    static native void propose(long group, long session, long tag, byte[] data, long[] ends, long giveUpAfterMs);
+    static native void propose(long group, long session, long tag, byte[] data, long[] ends, long timeoutMs);
 
-    static native void read(long group, long tag, int consistency, long revision, byte[] request, long giveUpAfterMs);
+    static native void read(long group, long tag, int consistency, long revision, byte[] request, long timeoutMs);
 
-    static native void operate(long group, long tag, int what, long to, long giveUpAfterMs);
+    static native void operate(long group, long tag, int what, long to, long timeoutMs);
 
-    static native void change(long group, long tag, long[] numbers, byte[][] addresses, byte[][] contexts, long giveUpAfterMs);
+    static native void change(long group, long tag, long[] numbers, byte[][] addresses, byte[][] contexts, long timeoutMs);
 
     static native byte[] status(long group);
 

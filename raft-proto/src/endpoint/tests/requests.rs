@@ -1,8 +1,8 @@
-//! Requests with a deadline: they are tried again where that is safe, and end once.
+//! Requests with a deadline: they are tried again where that is safe, and end once. Session objects, and reads that wait.
 
-use super::super::{NotApplied, Unknown};
+use super::super::{NotApplied, SessionHandle, Unknown};
 use super::*;
-use crate::types::{PortableSession, SessionKey};
+use crate::types::{CommandsBuilder, MemberChange, MemberRole, PortableSession, SessionKey};
 
 const LOST: End = End::Ended(Outcome::Unknown(Unknown::LeadershipLost));
 const TIMED_OUT: End = End::Ended(Outcome::Unknown(Unknown::TimedOut));
@@ -23,17 +23,58 @@ impl Cluster {
         let entries = vec![(RequestId(self.last_tag), NewEntry::session_open())];
         self.handle(id, Event::Propose { group: GROUP, entries, deadline: None });
         self.pass(50);
-        let applier = self.servers.get_mut(&id).unwrap().appliers.get_mut(&GROUP).unwrap();
-        let revision = applier.reached().revision;
-        PortableSession::new(applier.sessions().id_of(revision)).next_key()
+        let executor = self.server(id).executors.get_mut(&GROUP).unwrap();
+        let revision = executor.applier().reached().revision;
+        PortableSession::new(executor.sessions().id_of(revision)).next_key()
+    }
+
+    /// Asks for something that ends within so many milliseconds.
+    fn ask_for(&mut self, id: u64, request: Request, milliseconds: u64) -> u64 {
+        self.last_tag += 1;
+        let deadline = Some(self.now + Duration::from_millis(milliseconds));
+        self.handle(id, Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request, deadline });
+        self.last_tag
     }
 
     fn read_for(&mut self, id: u64, milliseconds: u64) -> u64 {
+        self.ask_for(id, Request::Read { consistency: Consistency::Linearizable }, milliseconds)
+    }
+
+    /// Reads a command that is not proposed yet.
+    fn read_ahead(&mut self, id: u64, milliseconds: u64) -> u64 {
+        let revision = self.servers[&id].executors[&GROUP].applier().reached().revision + 1;
+        self.ask_for(id, Request::Read { consistency: Consistency::AtLeast(revision) }, milliseconds)
+    }
+
+    /// Proposes one entry through a session object, which has the command so many times.
+    fn propose_in_object(&mut self, id: u64, object: u64, command: &[u8], count: u64) -> u64 {
         self.last_tag += 1;
-        let deadline = Some(self.now + Duration::from_millis(milliseconds));
-        let request = Request::Read { consistency: Consistency::Linearizable, deadline };
-        self.handle(id, Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request });
+        let mut commands = CommandsBuilder::default();
+        (0..count).for_each(|_| commands.push(Some(&SessionKey::PLACEHOLDER), command));
+        let entries = vec![(RequestId(self.last_tag), NewEntry::commands(commands))];
+        let (session, deadline) = (SessionHandle(object), self.now + Duration::from_secs(20));
+        self.handle(id, Event::ProposeInSession { group: GROUP, session, entries, deadline });
         self.last_tag
+    }
+
+    fn set_sessions(&mut self, max_sessions: u32, expiry_ms: u64) {
+        let session_expiry = Duration::from_millis(expiry_ms);
+        let settings = GroupSettings { max_sessions, session_expiry, ..GroupSettings::default() };
+        self.ask_for(
+            self.roles().0,
+            Request::ChangeMembers { changes: vec![MemberChange::SetSettings(settings)] },
+            1_000,
+        );
+        self.pass(200);
+    }
+
+    /// How many entries of this kind a server has applied.
+    fn count_of(&self, id: u64, kind: EntryKind) -> usize {
+        self.servers[&id].batches.iter().flatten().filter(|it| **it == kind).count()
+    }
+
+    fn has_no_request(&mut self, id: u64) -> bool {
+        self.endpoint(id).groups.get(GROUP).expect("a group").common.requests.is_idle()
     }
 
     fn times_applied(&self, id: u64, command: &[u8]) -> usize {
@@ -48,7 +89,7 @@ fn refused_requests_go_to_the_next_leader() {
     cluster.kill(leader);
     let (proposal, read) = (cluster.propose_for(follower, None, b"x", 5_000), cluster.read_for(follower, 5_000));
     cluster.end_iteration(follower);
-    assert!(cluster.endpoint(follower).groups.get(GROUP).expect("a group").common.retries.are_refused());
+    assert!(cluster.endpoint(follower).groups.get(GROUP).expect("a group").common.requests.are_refused());
     assert_eq!((cluster.end_of(follower, proposal), cluster.end_of(follower, read)), (None, None));
     cluster.until_led();
     // The leader is there: the pauses between two attempts do not count any more.
@@ -216,7 +257,7 @@ fn an_attempt_that_outlives_the_deadline_ends_nothing_again() {
     // The test's host would panic if a request ended twice.
     cluster.pass(200);
     assert_eq!(cluster.times_applied(leader, b"x"), 1);
-    assert!(cluster.endpoint(leader).groups.get(GROUP).expect("a group").common.retries.is_idle());
+    assert!(cluster.has_no_request(leader));
 }
 
 #[test]
@@ -246,4 +287,136 @@ fn refused_requests_have_a_limit_in_bytes() {
     assert_eq!(waiting, 2);
     let overloaded = End::Ended(Outcome::NotApplied(NotApplied::Overloaded));
     assert_eq!(cluster.end_of(follower, proposals[3]), Some(&overloaded), "there is no room for it");
+}
+
+#[test]
+fn a_change_is_aborted_in_time_to_say_so_by_its_deadline() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    let set_role = |role| Request::ChangeMembers { changes: vec![MemberChange::SetRole { id: ServerId(other), role }] };
+    cluster.ask_for(leader, set_role(MemberRole::Learner), 1_000);
+    cluster.pass(200);
+    cluster.kill(other);
+    let change = cluster.ask_for(leader, set_role(MemberRole::Voter), 2_000);
+    cluster.pass(1_995);
+    let end = cluster.end_of(leader, change);
+    assert!(matches!(end, Some(End::Ended(Outcome::NotApplied(NotApplied::GivenUp(_))))), "{end:?}");
+
+    // If not even the abort can be committed, the request ends all the same.
+    cluster.held.insert((follower, leader));
+    let change = cluster.ask_for(leader, set_role(MemberRole::Voter), 100);
+    cluster.pass(100);
+    assert_eq!(cluster.end_of(leader, change), Some(&TIMED_OUT));
+    cluster.held.clear();
+    cluster.pass(1_000);
+    assert!(cluster.has_no_request(leader));
+}
+
+#[test]
+fn a_read_waits_for_its_state() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, _) = cluster.roles();
+    let (read, late) = (cluster.read_ahead(follower, 1_000), cluster.read_ahead(follower, 100));
+    cluster.pass(100);
+    assert_eq!((cluster.end_of(follower, read), cluster.end_of(follower, late)), (None, Some(&TIMED_OUT)));
+    cluster.propose_one(leader, b"x");
+    cluster.pass(200);
+    assert!(matches!(cluster.end_of(follower, read), Some(End::Read(_))));
+    assert!(cluster.has_no_request(follower));
+}
+
+/// Whatever ends a group at a server, no read waits any more, and each learns the reason.
+#[test]
+fn no_read_outlives_its_group() {
+    for reason in [NotApplied::Removed, NotApplied::Stopped, NotApplied::Closed] {
+        let mut cluster = Cluster::new(3);
+        let (leader, follower, _) = cluster.roles();
+        let read = cluster.read_ahead(follower, 60_000);
+        let (removal, stop) = (MemberChange::Remove { id: ServerId(follower) }, Stop::Failed { reason: "x".into() });
+        match reason {
+            NotApplied::Removed => {
+                _ = cluster.ask_for(leader, Request::ChangeMembers { changes: vec![removal] }, 1_000)
+            }
+            NotApplied::Stopped => {
+                cluster.handle(follower, Event::Report { group: GROUP, report: Report::Stopped(stop) })
+            }
+            _ => cluster.handle(follower, Event::Close),
+        }
+        cluster.pass(1_000);
+        assert_eq!(cluster.end_of(follower, read), Some(&End::Ended(Outcome::NotApplied(reason))));
+    }
+}
+
+#[test]
+fn commands_wait_for_a_place_in_the_window_of_their_session() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    cluster.propose_in_object(leader, 1, b"opens it", 1);
+    cluster.pass(50);
+    let last = cluster.endpoint(leader).observe(GROUP).expect("a group").last.index;
+    cluster.held.extend([(follower, leader), (other, leader)]);
+    let tags = [SessionKey::WINDOW - 1, 1, 1].map(|count| cluster.propose_in_object(leader, 1, b"x", count));
+    cluster.pass(50);
+    assert_eq!(cluster.endpoint(leader).observe(GROUP).expect("a group").last.index, last + 2);
+    cluster.held.clear();
+    cluster.pass(50);
+    assert!(tags.iter().all(|tag| matches!(cluster.end_of(leader, *tag), Some(End::Applied(..)))));
+}
+
+#[test]
+fn commands_move_to_the_next_session_in_their_order() {
+    let mut cluster = Cluster::new(3);
+    let (_, follower, _) = cluster.roles();
+    cluster.set_sessions(1, 60_000);
+    for object in [1, 2] {
+        cluster.propose_in_object(follower, object, b"takes the only session", 1);
+        cluster.pass(50);
+    }
+    let mut tags = Vec::new();
+    for command in [b"a", b"b", b"c", b"d"] {
+        tags.push(cluster.propose_in_object(follower, 1, command, 1));
+        // Some are proposed before the first comes back, and some after.
+        (0..3).for_each(|_| _ = cluster.deliver_one());
+    }
+    cluster.pass(100);
+    let index = |tag: &u64| match cluster.end_of(follower, *tag) {
+        Some(End::Applied(index, _)) => *index,
+        other => panic!("{other:?}"),
+    };
+    assert!(tags.iter().map(index).is_sorted());
+    assert_eq!(cluster.count_of(follower, EntryKind::SessionOpen), 3);
+}
+
+#[test]
+fn a_repeated_command_does_not_move_to_the_next_session() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    cluster.set_sessions(1, 60_000);
+    cluster.propose_in_object(follower, 1, b"opens it", 1);
+    cluster.pass(50);
+    // The first attempt is applied, and its answer is lost. Then another session takes the only place.
+    cluster.held.insert((leader, follower));
+    let command = cluster.propose_in_object(follower, 1, b"once", 1);
+    cluster.settle();
+    cluster.propose_in_object(other, 2, b"another", 1);
+    cluster.pass(50);
+    cluster.break_streams(leader, follower);
+    cluster.held.clear();
+    cluster.pass(1_000);
+    assert_eq!(cluster.end_of(follower, command), Some(&End::Ended(Outcome::Unknown(Unknown::SessionExpired))));
+}
+
+#[test]
+fn a_session_is_renewed_while_it_is_idle_and_closed_at_the_end() {
+    let mut cluster = Cluster::new(3);
+    let (_, follower, _) = cluster.roles();
+    cluster.set_sessions(4, 600);
+    cluster.propose_in_object(follower, 1, b"first", 1);
+    cluster.pass(3_000);
+    let last = cluster.propose_in_object(follower, 1, b"last", 1);
+    cluster.handle(follower, Event::ReleaseSession { group: GROUP, session: SessionHandle(1) });
+    cluster.pass(100);
+    assert!(matches!(cluster.end_of(follower, last), Some(End::Applied(..))));
+    assert_eq!([EntryKind::SessionOpen, EntryKind::SessionClose].map(|kind| cluster.count_of(follower, kind)), [1, 1]);
+    assert!(cluster.has_no_request(follower));
 }

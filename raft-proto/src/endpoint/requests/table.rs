@@ -1,4 +1,5 @@
-//! Requests with a deadline: proposals and reads that are tried again until they succeed or their time is over.
+//! The table of open requests: every request with a deadline, from the host's call until it ends or the state machine has it.
+//! Proposals and reads are tried again until they succeed or their time is over.
 //!
 //! An attempt fails for a reason that passes by itself: the group is being formed, has no leader at the moment, or has too
 //! much to do. The next attempt comes when a leader appears or the group has room again, and otherwise after a pause.
@@ -14,9 +15,11 @@ use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::time::Duration;
 
 use super::outcome::{NotApplied, Outcome, RequestId, Unknown};
+use super::session::{InSession, Sessions};
+use crate::apply::Proposed;
 use crate::endpoint::event::Consistency;
 use crate::endpoint::settings::Settings;
-use crate::types::{Commands, EntryKind, NewEntry, ServerId, Term, Time};
+use crate::types::{Commands, EntryKind, Index, NewEntry, Reached, ReadPoint, ServerId, Term, Time};
 
 /// The first pause between two attempts. Each further one is twice as long, up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
@@ -32,7 +35,7 @@ pub(crate) enum Asked {
     Entry(NewEntry),
     /// To say when a read may be answered.
     Read(Consistency),
-    /// Nothing any more: a leader has appended an entry with commands that could be applied twice.
+    /// Nothing: it is an operation, or a leader has appended its entry, whose commands could be applied twice.
     Nothing,
 }
 
@@ -69,18 +72,42 @@ pub(crate) enum Queue {
 /// The queue of a request, and a number that grows with each request.
 type Place = (Queue, u64);
 
+/// Where a request is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Stage {
+    /// Its commands wait in their session object.
+    WaitsForKeys,
+    /// An attempt is under way: another part of the group has the request.
+    Attempt,
+    /// It waits for its next attempt.
+    Refused,
+    /// A read waits until the state machine gets this.
+    WaitsForState(ReadPoint),
+    /// The executor has it, and returns it if its session has ended.
+    Applying,
+}
+
 /// A request that has not ended.
 #[derive(Debug)]
-struct Request {
-    asked: Asked,
-    place: Place,
-    deadline: Time,
-    /// See [`Event::ProposePersistently`](crate::endpoint::Event::ProposePersistently).
-    is_persistent: bool,
+pub(super) struct Request {
+    pub(super) asked: Asked,
+    pub(super) stage: Stage,
+    pub(super) place: Place,
+    pub(super) deadline: Time,
+    pub(super) session: Option<InSession>,
     /// An earlier attempt may still take effect.
-    may_be_applied: bool,
+    pub(super) may_be_applied: bool,
     /// Why the last attempt failed.
     refusal: Option<NotApplied>,
+}
+
+impl Request {
+    /// The commands of a session object, and their opening, also wait while too much else does, and for a disk that is full or
+    /// stalled. The I/O layer limits their bytes.
+    fn is_persistent(&self) -> bool {
+        let is_renewal = matches!(&self.asked, Asked::Entry(entry) if entry.kind == EntryKind::SessionRenewal);
+        self.session.is_some() && !is_renewal
+    }
 }
 
 /// What must change before a refused request can succeed. Then the pause ends early.
@@ -93,13 +120,13 @@ pub(crate) struct Prospect {
     pub(crate) has_room: bool,
 }
 
-/// The requests of a group that have a deadline.
+/// The open requests of a group.
 #[derive(Debug, Default)]
-pub(crate) struct Retries {
-    /// All that have not ended.
-    open: BTreeMap<RequestId, Request>,
+pub(crate) struct Requests {
+    /// All that have a deadline.
+    pub(super) open: BTreeMap<RequestId, Request>,
     /// When they end at the latest.
-    deadlines: BTreeSet<(Time, RequestId)>,
+    pub(super) deadlines: BTreeSet<(Time, RequestId)>,
     /// Those of which no attempt is under way, oldest first.
     refused: BTreeMap<Place, RequestId>,
     /// What the refused ones hold.
@@ -110,26 +137,25 @@ pub(crate) struct Retries {
     next: Option<(Time, Prospect)>,
     pause: Duration,
     /// How many requests have begun.
-    begun: u64,
-    /// Persistent requests that are tried again after an unknown end. The I/O layer was not told yet.
-    repeated: Vec<RequestId>,
+    pub(super) begun: u64,
+    /// Reads that wait until the state machine gets what they must cover, with a deadline or without.
+    reads: BTreeSet<(ReadPoint, RequestId)>,
+    pub(super) sessions: Sessions,
 }
 
-impl Retries {
+impl Requests {
     /// A first attempt begins.
-    pub(crate) fn begin(&mut self, request_id: RequestId, asked: Asked, deadline: Time, is_persistent: bool) {
+    pub(crate) fn begin(&mut self, request_id: RequestId, asked: Asked, deadline: Time) {
         self.begun += 1;
-        let place = (asked.queue(), self.begun);
+        let (stage, place) = (Stage::Attempt, (asked.queue(), self.begun));
         self.deadlines.insert((deadline, request_id));
-        self.open.insert(
-            request_id,
-            Request { asked, place, deadline, is_persistent, may_be_applied: false, refusal: None },
-        );
+        let request = Request { asked, stage, place, deadline, session: None, may_be_applied: false, refusal: None };
+        self.open.insert(request_id, request);
     }
 
     /// When the group must be looked at for a request here.
     pub(crate) fn deadline(&self) -> Time {
-        let first = self.first_deadline();
+        let first = self.first_deadline().min(self.sessions.deadline());
         self.next.map_or(first, |(at, _)| first.min(at))
     }
 
@@ -145,7 +171,7 @@ impl Retries {
 
     /// Whether this one does.
     pub(crate) fn is_refused(&self, request_id: RequestId) -> bool {
-        self.open.get(&request_id).is_some_and(|request| self.refused.contains_key(&request.place))
+        self.open.get(&request_id).is_some_and(|request| request.stage == Stage::Refused)
     }
 
     /// The requests that wait in a queue, oldest first.
@@ -162,7 +188,7 @@ impl Retries {
     #[cfg(test)]
     pub(crate) fn is_idle(&self) -> bool {
         let is_empty = self.open.is_empty() && self.deadlines.is_empty() && self.given_up.is_empty();
-        is_empty && self.refused_bytes == 0 && self.next.is_none()
+        is_empty && self.refused_bytes == 0 && self.next.is_none() && self.reads.is_empty() && self.sessions.is_empty()
     }
 
     /// A request does not wait for its next attempt any more.
@@ -175,10 +201,18 @@ impl Retries {
         }
     }
 
-    fn remove(&mut self, request_id: RequestId) -> Option<Request> {
+    /// Takes a request out. `refusal`: it was refused, and another attempt would be, too.
+    pub(super) fn remove(&mut self, request_id: RequestId, refusal: Option<&NotApplied>) -> Option<Request> {
         let request = self.open.remove(&request_id)?;
         self.deadlines.remove(&(request.deadline, request_id));
-        self.leave(request.place, request.asked.cost_bytes());
+        match request.stage {
+            Stage::Refused => self.leave(request.place, request.asked.cost_bytes()),
+            Stage::WaitsForState(after) => _ = self.reads.remove(&(after, request_id)),
+            Stage::WaitsForKeys | Stage::Attempt | Stage::Applying => {}
+        }
+        if let Some(of) = request.session {
+            self.sessions.ended(request_id, of, refusal);
+        }
         Some(request)
     }
 
@@ -189,15 +223,65 @@ impl Retries {
         }
     }
 
-    /// The state machine gets a request next, so there is no further attempt. Returns false if the request has ended.
-    pub(crate) fn succeeded(&mut self, request_id: RequestId) -> bool {
-        if !self.given_up.is_empty() && self.given_up.remove(&request_id) {
-            return false;
-        }
-        if self.remove(request_id).is_some() && self.refused.is_empty() {
+    /// An attempt has succeeded. Returns false if the request has ended before.
+    fn succeeded(&mut self, request_id: RequestId) -> bool {
+        if self.refused.is_empty() {
             self.pause = Duration::ZERO;
         }
-        true
+        self.given_up.is_empty() || !self.given_up.remove(&request_id)
+    }
+
+    /// The executor gets the entry of a request: the one at this index, and at this position of its batch. `None` if the
+    /// request has ended.
+    pub(crate) fn delivered(&mut self, request_id: RequestId, entry: (Index, u32), now: Time) -> Option<Proposed> {
+        self.succeeded(request_id).then(|| {
+            let is_of_session_object = self.keep_while_applied(request_id, entry.0, now);
+            if !is_of_session_object {
+                self.remove(request_id, None);
+            }
+            Proposed { entry: entry.1, request_id, is_of_session_object }
+        })
+    }
+
+    /// A read must cover `after`, and the state machine was `given` so much. Returns whether it gets the read now.
+    pub(crate) fn read_ready(&mut self, request_id: RequestId, after: ReadPoint, given: Option<Reached>) -> bool {
+        if !self.succeeded(request_id) {
+            return false;
+        }
+        if given.is_some_and(|given| given.covers(after)) {
+            self.remove(request_id, None);
+            return true;
+        }
+        self.reads.insert((after, request_id));
+        self.open.entry(request_id).and_modify(|request| request.stage = Stage::WaitsForState(after));
+        false
+    }
+
+    /// Whether reads wait for their state.
+    pub(crate) fn has_reads(&self) -> bool {
+        !self.reads.is_empty()
+    }
+
+    /// Takes the reads that wait for no more than this.
+    pub(crate) fn take_due_reads(&mut self, given: Reached) -> Vec<(ReadPoint, RequestId)> {
+        let through = |first, last| (first, RequestId(0))..=(last, RequestId(u64::MAX));
+        let by_index = self.reads.range(through(ReadPoint::Index(0), ReadPoint::Index(given.index)));
+        let by_revision = self.reads.range(through(ReadPoint::Revision(0), ReadPoint::Revision(given.revision)));
+        let due: Vec<_> = by_index.chain(by_revision).copied().collect();
+        for read in &due {
+            self.reads.remove(read);
+            self.remove(read.1, None);
+        }
+        due
+    }
+
+    /// No more entries come for now. Takes the reads that wait for some, as attempts that must end.
+    pub(crate) fn take_waiting_reads(&mut self) -> Vec<RequestId> {
+        let waiting: Vec<_> = std::mem::take(&mut self.reads).into_iter().map(|(_, request_id)| request_id).collect();
+        for request_id in &waiting {
+            self.open.entry(*request_id).and_modify(|request| request.stage = Stage::Attempt);
+        }
+        waiting
     }
 
     /// Attempts failed, or other requests ended. Returns those that end now, and how.
@@ -220,7 +304,10 @@ impl Retries {
             if can_be_repeated && self.keep(settings, request_id) {
                 continue;
             }
-            let may_be_applied = self.remove(request_id).is_some_and(|request| request.may_be_applied);
+            let refusal = if let Outcome::NotApplied(refusal) = &outcome { Some(refusal) } else { None };
+            let is_in_time = |_: &&NotApplied| self.open.get(&request_id).is_some_and(|it| now < it.deadline);
+            let removed = self.remove(request_id, refusal.filter(is_in_time));
+            let may_be_applied = removed.is_some_and(|request| request.may_be_applied);
             match outcome {
                 Outcome::NotApplied(_) if may_be_applied => unknown.push(request_id),
                 Outcome::NotApplied(_) if can_be_repeated => without_room.push(request_id),
@@ -240,15 +327,17 @@ impl Retries {
             return false;
         };
         let refusal = match outcome {
+            _ if matches!(request.asked, Asked::Nothing) => return false,
             Outcome::Unknown(Unknown::LeadershipLost | Unknown::DiskStalled) if request.asked.is_idempotent() => {
                 request.may_be_applied |= matches!(request.asked, Asked::Entry(_));
-                self.repeated.extend(request.is_persistent.then_some(request_id));
                 NotApplied::NotLeader { leader: None }
             }
             Outcome::NotApplied(reason) if reason.passes_by_itself(settings.forwarding) => reason.clone(),
             // Another server could say how the attempts before ended. This one can only continue.
             Outcome::NotApplied(NotApplied::DiskStalled) if request.may_be_applied => NotApplied::DiskStalled,
-            Outcome::NotApplied(reason @ (NotApplied::DiskFull | NotApplied::DiskStalled)) if request.is_persistent => {
+            Outcome::NotApplied(reason @ (NotApplied::DiskFull | NotApplied::DiskStalled))
+                if request.is_persistent() =>
+            {
                 reason.clone()
             }
             _ => return false,
@@ -259,37 +348,36 @@ impl Retries {
 
     /// Keeps a request for its next attempt, if there is room.
     fn keep(&mut self, settings: &Settings, request_id: RequestId) -> bool {
-        let Some(Request { asked, place, is_persistent, .. }) = self.open.get(&request_id) else { return false };
-        let bytes = asked.cost_bytes();
+        let Some(request) = self.open.get(&request_id) else { return false };
+        let (place, bytes, is_persistent) = (request.place, request.asked.cost_bytes(), request.is_persistent());
         let is_full = self.refused_bytes + bytes > settings.forward_bytes && !self.refused.is_empty();
         // Later requests do not take the room of one that was under way. The limits of the attempts count that one.
-        let is_latest = self.queued(place.0).next_back().is_none_or(|(last, _)| last < place);
+        let is_latest = self.queued(place.0).next_back().is_none_or(|(last, _)| *last < place);
         if is_full && is_latest && !is_persistent {
             return false;
         }
         self.refused_bytes += bytes;
-        self.refused.insert(*place, request_id);
+        self.refused.insert(place, request_id);
+        self.open.entry(request_id).and_modify(|request| request.stage = Stage::Refused);
         true
-    }
-
-    /// Takes the persistent requests that are tried again although an attempt may have been applied.
-    pub(crate) fn take_repeated(&mut self) -> Vec<RequestId> {
-        std::mem::take(&mut self.repeated)
     }
 
     /// Takes the requests whose deadline has come, and how they end.
     pub(crate) fn take_late(&mut self, now: Time) -> Vec<(RequestId, Outcome)> {
         let mut late = Vec::new();
         while let Some(&(_, request_id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
-            let is_refused = self.is_refused(request_id);
-            let Some(request) = self.remove(request_id) else { break };
-            if !is_refused {
-                self.given_up.insert(request_id);
-            }
-            let outcome = match request.refusal {
-                Some(refusal) if is_refused && !request.may_be_applied => Outcome::NotApplied(refusal),
+            let ahead = self.refusal();
+            let Some(request) = self.remove(request_id, None) else { break };
+            let outcome = match (request.stage, request.refusal) {
+                (Stage::Refused, Some(refusal)) if !request.may_be_applied => Outcome::NotApplied(refusal),
+                (Stage::WaitsForKeys, _) => Outcome::NotApplied(
+                    ahead.unwrap_or_else(|| NotApplied::GivenUp("the session had no place for it in time".into())),
+                ),
                 _ => Outcome::Unknown(Unknown::TimedOut),
             };
+            if request.stage == Stage::Attempt {
+                self.given_up.insert(request_id);
+            }
             late.push((request_id, outcome));
         }
         late
@@ -303,7 +391,9 @@ impl Retries {
     /// Begins the next attempt of the oldest request in a queue.
     pub(crate) fn next(&mut self, queue: Queue) -> Option<(RequestId, Asked)> {
         let (&place, &request_id) = self.queued(queue).next()?;
-        let asked = self.open.get(&request_id)?.asked.clone();
+        let request = self.open.get_mut(&request_id)?;
+        request.stage = Stage::Attempt;
+        let asked = request.asked.clone();
         self.leave(place, asked.cost_bytes());
         Some((request_id, asked))
     }
@@ -316,12 +406,13 @@ impl Retries {
         }
     }
 
-    /// No further attempt can succeed. Takes the refused requests: those that an earlier attempt may have applied, and the
-    /// others.
+    /// No further attempt can succeed. Takes the requests that wait for one: those that an earlier attempt may have applied,
+    /// and the others. The executor ends the requests that it has.
     pub(crate) fn end(&mut self) -> (Vec<RequestId>, Vec<RequestId>) {
-        let refused: Vec<_> = self.refused.values().copied().collect();
-        refused
-            .into_iter()
-            .partition(|&request_id| self.remove(request_id).is_some_and(|request| request.may_be_applied))
+        self.sessions = Sessions::default();
+        self.open.retain(|_, request| request.stage != Stage::Applying);
+        let without_keys = self.open.iter().filter(|(_, request)| request.stage == Stage::WaitsForKeys);
+        let waiting: Vec<_> = self.refused.values().chain(without_keys.map(|(id, _)| id)).copied().collect();
+        waiting.into_iter().partition(|&id| self.remove(id, None).is_some_and(|request| request.may_be_applied))
     }
 }

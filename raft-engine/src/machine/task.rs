@@ -1,0 +1,70 @@
+//! One call of a state machine as a value, and its result. The engine makes the same tasks for a state machine that it calls,
+//! and for a program that polls ([`Server::poll`](crate::Server::poll)).
+
+use raft_proto::types::HostDigest;
+
+use super::state_machine::{ApplyBatch, ApplyFailure, Query, SnapshotReader, SnapshotSource, StateMachine};
+
+/// What a state machine must do. Each kind is the method of [`StateMachine`] with the same name.
+#[non_exhaustive]
+pub enum Task<'a> {
+    /// Apply these commands, and set their results. It ends with [`TaskResult::Done`].
+    Apply(ApplyBatch<'a>),
+    /// Answer this query. It ends with [`TaskResult::Answer`].
+    Query(Query<'a>),
+    /// Begin a snapshot. It ends with [`TaskResult::Snapshot`].
+    Snapshot,
+    /// Replace the state by this snapshot. It ends with [`TaskResult::Done`].
+    Restore(&'a mut SnapshotReader),
+    /// Compute a digest of the state. It ends with [`TaskResult::Digest`].
+    Digest,
+}
+
+/// How a [`Task`] ended. The result of another kind of task counts as a failure.
+#[non_exhaustive]
+pub enum TaskResult {
+    /// The commands are applied, or the state is restored.
+    Done,
+    /// The answer to a query.
+    Answer(Vec<u8>),
+    /// The snapshot that has begun.
+    Snapshot(Box<dyn SnapshotSource>),
+    /// The digest, if the state machine gives any.
+    Digest(Option<HostDigest>),
+    /// The task failed, as the method of [`StateMachine`] can. Only a batch uses [`ApplyFailure::applied`].
+    Failed(ApplyFailure),
+}
+
+impl TaskResult {
+    /// A failure before anything was done.
+    pub fn failed(message: impl Into<String>) -> Self {
+        Self::Failed(ApplyFailure { applied: 0, message: message.into() })
+    }
+}
+
+impl Task<'_> {
+    /// Calls the method of a state machine.
+    pub(crate) fn run(self, machine: &mut dyn StateMachine) -> TaskResult {
+        match self {
+            Self::Apply(mut batch) => machine.apply(&mut batch).map_or_else(TaskResult::Failed, |()| TaskResult::Done),
+            Self::Query(query) => {
+                let mut reply = Vec::new();
+                machine.query(query, &mut reply).map_or_else(TaskResult::failed, |()| TaskResult::Answer(reply))
+            }
+            Self::Snapshot => machine.snapshot().map_or_else(TaskResult::failed, TaskResult::Snapshot),
+            Self::Restore(reader) => machine.restore(reader).map_or_else(TaskResult::failed, |()| TaskResult::Done),
+            Self::Digest => machine.digest().map_or_else(TaskResult::failed, TaskResult::Digest),
+        }
+    }
+
+    /// The name of that method.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Apply(_) => "apply",
+            Self::Query(_) => "query",
+            Self::Snapshot => "snapshot",
+            Self::Restore(_) => "restore",
+            Self::Digest => "digest",
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! A program that polls for the tasks of its state machine.
+
+use std::path::Path;
+use std::time::Duration;
+
+use raft_engine::{
+    Bytes, Config, Consistency, DispatchError, Group, GroupId, GroupSettings, MemberArgument, Outcome, PendingTask,
+    Polled, Proposal, QueryRequest, Server, ServerId, StartHow, Task, TaskResult, Unknown,
+};
+
+const BOUND: Duration = Duration::from_secs(30);
+
+/// A group of one server.
+fn start(directory: &Path) -> (Server, Group) {
+    let server = Server::open(Config::new("test", 1, directory, "127.0.0.1:0")).unwrap();
+    let members = vec![MemberArgument::new(ServerId(1), server.status().listen.to_string())];
+    let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
+    let group = server.start_polled_group(GroupId(1), 0, how).unwrap();
+    group.wait_leader(BOUND).unwrap();
+    (server, group)
+}
+
+fn submit(group: &Group, tags: std::ops::Range<u64>) {
+    group.propose_submit(tags.map(|tag| Proposal { tag, data: b"x", session: None }), Duration::MAX).unwrap();
+}
+
+/// The next thing that is no notice; `None` if nothing comes in time.
+fn poll(server: &Server, timeout: Duration) -> Result<Option<Polled>, DispatchError> {
+    loop {
+        match server.poll(timeout)? {
+            Some(Polled::Notice(..)) => {}
+            other => return Ok(other),
+        }
+    }
+}
+
+fn next_task(server: &Server) -> PendingTask {
+    let Ok(Some(Polled::Task(task))) = poll(server, BOUND) else { panic!("no task") };
+    task
+}
+
+fn next_completion(server: &Server) -> (u64, Outcome, Bytes) {
+    let Ok(Some(Polled::Completions(_, ended))) = poll(server, BOUND) else { panic!("no completions") };
+    let [one] = &ended[..] else { panic!("{ended:?}") };
+    (one.tag, one.outcome.clone(), one.result.clone())
+}
+
+/// How many commands a task has.
+fn commands(task: &PendingTask) -> usize {
+    task.with(|task| if let Task::Apply(batch) = task { batch.len() } else { 0 }).unwrap()
+}
+
+#[test]
+fn the_server_goes_on_while_the_program_has_a_task() {
+    let root = tempfile::tempdir().unwrap();
+    let (server, group) = start(root.path());
+    submit(&group, 1..2);
+    let first = next_task(&server);
+    assert_eq!(commands(&first), 1);
+    // More is committed meanwhile. The program gets it when it is done with the first batch.
+    let before = group.status().unwrap().commit;
+    submit(&group, 2..5);
+    while group.status().unwrap().commit == before {
+        std::thread::yield_now();
+    }
+    assert!(matches!(poll(&server, Duration::ZERO), Ok(None)));
+    // A query waits for what was committed before it.
+    let query = QueryRequest { tag: 5, consistency: Consistency::Linearizable, request: Bytes::new() };
+    group.query_submit([query], BOUND).unwrap();
+    first.complete(TaskResult::Done);
+    let second = next_task(&server);
+    assert_eq!(commands(&second), 3);
+    second.complete(TaskResult::Done);
+    next_task(&server).complete(TaskResult::Answer(b"four".to_vec()));
+    assert_eq!(next_completion(&server), (5, Outcome::Answered, Bytes::from_static(b"four")));
+    server.close().unwrap();
+}
+
+#[test]
+fn a_task_that_is_dropped_stops_its_group() {
+    let root = tempfile::tempdir().unwrap();
+    let (server, group) = start(root.path());
+    submit(&group, 1..2);
+    drop(next_task(&server));
+    assert_eq!(next_completion(&server).1, Outcome::Unknown(Unknown::Stopped));
+    server.close().unwrap();
+}
+
+#[test]
+fn a_close_ends_the_requests_of_a_task_that_the_program_keeps() {
+    let root = tempfile::tempdir().unwrap();
+    let (server, group) = start(root.path());
+    submit(&group, 1..2);
+    let kept = next_task(&server);
+    server.close().unwrap();
+    assert!(kept.with(|_| ()).is_none());
+    kept.complete(TaskResult::Done);
+    assert_eq!(next_completion(&server).1, Outcome::Unknown(Unknown::Closed));
+    assert!(matches!(poll(&server, BOUND), Ok(Some(Polled::End(GroupId(1))))));
+    assert!(matches!(poll(&server, BOUND), Err(DispatchError::Closed)));
+}

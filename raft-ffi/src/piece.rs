@@ -1,0 +1,246 @@
+//! A piece of work that a host has polled: a copy of the engine's task in the words of C, and the way back for its answer.
+
+use std::collections::BTreeSet;
+use std::ffi::CString;
+use std::ptr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use raft_engine::{ApplyBatch, ApplyFailure, Completion, HostDigest, PendingTask, Polled, Task, TaskResult};
+
+use crate::call::{argument, array, given_failure, reason_of};
+use crate::completion;
+use crate::error::{Failure, RAFT_ERR_HANDLE, RAFT_OUTCOME_APPLIED};
+use crate::handle;
+use crate::host::c_text;
+use crate::live::refuse_forked;
+use crate::pipe::PipeSource;
+use crate::state_machine::raft_notice;
+use crate::work::raft_work_answer;
+use crate::work_types::*;
+
+/// What the host points to: the struct of the header, and behind it all that the struct points to.
+#[repr(C)]
+pub(crate) struct Piece {
+    shown: raft_work,
+    items: Vec<raft_work_item>,
+    data: Vec<u8>,
+    /// The notice, and its message.
+    notice: Option<(raft_notice, CString)>,
+    source: Option<PipeSource>,
+    /// `None` if the piece needs no answer.
+    pub(crate) task: Option<PendingTask>,
+}
+
+/// The answer of a host, after a check.
+pub(crate) struct Answer<'a> {
+    results: &'a [raft_work_result],
+    applied: usize,
+    data: &'a [u8],
+    failure: Option<String>,
+}
+
+/// The addresses of the pieces that hosts have. So a piece that was given back is recognised.
+static GIVEN_OUT: Mutex<BTreeSet<usize>> = Mutex::new(BTreeSet::new());
+
+fn given_out() -> MutexGuard<'static, BTreeSet<usize>> {
+    GIVEN_OUT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn not_work() -> Failure {
+    Failure::new(RAFT_ERR_HANDLE, "this is not a raft_work, or it was given back")
+}
+
+impl Piece {
+    /// Copies what the engine has for the host. `None` if that is a task, and the server was closed meanwhile.
+    pub(crate) fn new(polled: Polled) -> Option<Box<Self>> {
+        // SAFETY: whole numbers, and pointers that may be NULL.
+        let shown = raft_work { size: size_of::<raft_work>(), ..unsafe { std::mem::zeroed() } };
+        let mut piece =
+            Box::new(Self { shown, items: Vec::new(), data: Vec::new(), notice: None, source: None, task: None });
+        let (group, kind) = match polled {
+            Polled::Task(task) => {
+                let kind = task.with(|task| piece.copy_task(task))?;
+                (piece.task.insert(task).group(), kind)
+            }
+            Polled::Completions(group, completions) => {
+                piece.copy_completions(&completions);
+                (group, RAFT_WORK_COMPLETIONS)
+            }
+            Polled::Notice(group, notice) => {
+                let message = c_text(notice.to_string());
+                piece.notice = Some((raft_notice::new(&notice, &message), message));
+                (group, RAFT_WORK_NOTICE)
+            }
+            Polled::End(group) => (group, RAFT_WORK_END),
+            _ => unreachable!("the engine has a kind of work that its C interface lacks"),
+        };
+        (piece.shown.group, piece.shown.kind) = (group.0, kind);
+        Some(piece)
+    }
+
+    /// Returns the kind of the work.
+    fn copy_task(&mut self, task: Task<'_>) -> u32 {
+        match task {
+            Task::Apply(batch) => {
+                self.copy_commands(&batch);
+                RAFT_WORK_APPLY
+            }
+            Task::Query(query) => {
+                self.data.extend_from_slice(query.request);
+                let raft_work { revision, log_time, wall_time, .. } = &mut self.shown;
+                (*revision, *log_time, *wall_time) = (query.revision, query.log_time.0, query.wall_time.0);
+                RAFT_WORK_QUERY
+            }
+            Task::Snapshot => {
+                let pipe = self.source.insert(PipeSource(Arc::default())).0.clone();
+                self.shown.writer = handle::own(raft_snapshot_writer { pipe });
+                RAFT_WORK_SNAPSHOT
+            }
+            Task::Restore(reader) => {
+                self.shown.revision = reader.revision();
+                RAFT_WORK_RESTORE
+            }
+            Task::Digest => RAFT_WORK_DIGEST,
+            _ => unreachable!("the engine has a kind of task that its C interface lacks"),
+        }
+    }
+
+    fn copy_commands(&mut self, batch: &ApplyBatch<'_>) {
+        self.data.reserve(batch.commands().map(|command| command.data.len()).sum());
+        self.items.extend(batch.commands().map(|command| {
+            let offset = self.data.len() as u64;
+            self.data.extend_from_slice(command.data);
+            raft_work_item {
+                revision: command.revision,
+                term: command.term,
+                log_time: command.log_time.0,
+                wall_time: command.wall_time.0,
+                offset,
+                length: command.data.len() as u64,
+                ..raft_work_item::default()
+            }
+        }));
+        for (position, tag) in batch.tags() {
+            let item = &mut self.items[position];
+            (item.tag, item.outcome) = (tag, RAFT_OUTCOME_APPLIED);
+        }
+    }
+
+    fn copy_completions(&mut self, completions: &[Completion]) {
+        let (mut messages, mut translated) = (Vec::new(), Vec::new());
+        completion::translate(completions, &mut messages, &mut translated);
+        for each in translated {
+            let offset = self.data.len() as u64;
+            if each.result_length > 0 {
+                // SAFETY: it points into the completions or into their messages, which live here.
+                self.data.extend_from_slice(unsafe { std::slice::from_raw_parts(each.result, each.result_length) });
+            }
+            self.items.push(raft_work_item {
+                revision: each.revision,
+                term: each.term,
+                tag: each.tag,
+                index: each.index,
+                leader: each.leader,
+                offset,
+                length: each.result_length as u64,
+                status: each.status,
+                outcome: each.outcome,
+                rejection_code: each.rejection_code,
+                ..raft_work_item::default()
+            });
+        }
+    }
+
+    /// Gives the piece to the host.
+    pub(crate) fn give_out(self: Box<Self>) -> *const raft_work {
+        let piece = Box::leak(self);
+        if !piece.items.is_empty() {
+            (piece.shown.items, piece.shown.item_count) = (piece.items.as_ptr(), piece.items.len());
+        }
+        if !piece.data.is_empty() {
+            (piece.shown.data, piece.shown.length) = (piece.data.as_ptr(), piece.data.len());
+        }
+        piece.shown.notice = piece.notice.as_ref().map_or(ptr::null(), |(notice, _)| notice);
+        let work = ptr::from_mut(piece).cast_const().cast::<raft_work>();
+        given_out().insert(work.addr());
+        work
+    }
+
+    /// The piece behind a pointer of the host.
+    ///
+    /// # Safety
+    /// The piece is not given back while it is used.
+    pub(crate) unsafe fn of<'a>(work: *const raft_work) -> Result<&'a Self, Failure> {
+        refuse_forked()?;
+        // SAFETY: `give_out` made it, and `take_back` did not release it.
+        given_out().contains(&work.addr()).then(|| unsafe { &*work.cast() }).ok_or_else(not_work)
+    }
+
+    /// Takes a piece back from the host.
+    ///
+    /// # Safety
+    /// The host does not use the pointer again.
+    pub(crate) unsafe fn take_back(work: *const raft_work) -> Result<Box<Self>, Failure> {
+        // SAFETY: `give_out` made it, and only one caller finds it in the set.
+        given_out().remove(&work.addr()).then(|| unsafe { Box::from_raw(work.cast_mut().cast()) }).ok_or_else(not_work)
+    }
+
+    /// Whether the host may read a snapshot from it.
+    pub(crate) fn has_snapshot(&self) -> bool {
+        self.shown.kind == RAFT_WORK_RESTORE
+    }
+
+    /// Checks an answer to this piece.
+    ///
+    /// # Safety
+    /// The pointers in `given` are as the header asks.
+    pub(crate) unsafe fn check<'a>(&self, given: &raft_work_answer) -> Result<Answer<'a>, Failure> {
+        // SAFETY: the caller vouches for it.
+        let (results, data, failure) = unsafe {
+            let results = match given.results.is_null() {
+                true => &[],
+                false => array(given.results, given.result_count, "results")?,
+            };
+            (results, array(given.data, given.length, "data")?, given_failure(given.failure))
+        };
+        let (kind, items, applied) = (self.shown.kind, self.items.len(), given.result_count);
+        if kind == RAFT_WORK_APPLY && (applied > items || applied < items && failure.is_none()) {
+            return Err(argument(format!("there are {items} commands and {applied} results")));
+        }
+        let is_inside = |result: &raft_work_result| {
+            result.offset.checked_add(result.length).is_some_and(|end| end <= data.len() as u64)
+        };
+        if let Some(position) = results.iter().position(|result| !is_inside(result)) {
+            return Err(argument(format!("result {position} is not inside `data`")));
+        }
+        if kind == RAFT_WORK_DIGEST && data.len() > HostDigest::BYTES {
+            return Err(argument(format!("a digest has at most {} bytes", HostDigest::BYTES)));
+        }
+        Ok(Answer { results, applied, data, failure })
+    }
+
+    /// Gives the engine the answer.
+    pub(crate) fn complete(self, answer: Answer<'_>) {
+        let Some(task) = self.task else { return };
+        task.with(|task| {
+            let Task::Apply(mut batch) = task else { return };
+            for (position, result) in answer.results.iter().enumerate() {
+                let bytes = &answer.data[result.offset as usize..(result.offset + result.length) as usize];
+                let stored = match result.is_rejected {
+                    0 => batch.set_result(position, bytes),
+                    _ => batch.reject(position, result.rejection_code, &reason_of(bytes)),
+                };
+                stored.expect("there are no more results than commands");
+            }
+        });
+        task.complete(match (answer.failure, self.source, self.shown.kind) {
+            (Some(message), ..) => TaskResult::Failed(ApplyFailure { applied: answer.applied, message }),
+            (_, Some(source), _) => TaskResult::Snapshot(Box::new(source)),
+            (_, _, RAFT_WORK_QUERY) => TaskResult::Answer(answer.data.to_vec()),
+            (_, _, RAFT_WORK_DIGEST) => {
+                TaskResult::Digest(HostDigest::new(answer.data).filter(|_| !answer.data.is_empty()))
+            }
+            _ => TaskResult::Done,
+        });
+    }
+}

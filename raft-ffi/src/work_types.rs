@@ -1,0 +1,124 @@
+//! Section "Work for other languages" of the header: what a piece of work consists of.
+
+use std::sync::Arc;
+
+use crate::handle::{Boxed, Kind};
+use crate::pipe::Pipe;
+use crate::state_machine::raft_notice;
+
+/// Apply the commands in `items`. Answer with a result for each.
+pub const RAFT_WORK_APPLY: u32 = 1;
+/// Answer the query in `data`. `revision`, `log_time` and `wall_time` are as in raft_query.
+pub const RAFT_WORK_QUERY: u32 = 2;
+/// Begin a snapshot: copy what later commands may change, and answer. Then write the snapshot with
+/// raft_snapshot_writer_write.
+pub const RAFT_WORK_SNAPSHOT: u32 = 3;
+/// Replace the state by a snapshot, which raft_work_read reads, and answer. `revision` is that of the last command in
+/// it.
+pub const RAFT_WORK_RESTORE: u32 = 4;
+/// Answer with a digest of the state, at most 32 bytes; without bytes if the state machine has no digests.
+pub const RAFT_WORK_DIGEST: u32 = 5;
+/// Submitted requests have completed: they are in `items`. Needs no answer.
+pub const RAFT_WORK_COMPLETIONS: u32 = 6;
+/// A notice, in `notice`. Needs no answer.
+pub const RAFT_WORK_NOTICE: u32 = 7;
+/// The state machine of the group is not used any more. This comes once for each group that was started. Needs no
+/// answer.
+pub const RAFT_WORK_END: u32 = 8;
+
+/// A command or a completion in a piece of work: numbers only, so that other languages can read many of them at
+/// once.
+#[repr(C)]
+#[allow(non_camel_case_types)]
+#[derive(Clone, Copy, Default)]
+pub struct raft_work_item {
+    /// As raft_command.revision or raft_completion.revision.
+    pub revision: u64,
+    /// As raft_command.term or raft_completion.term.
+    pub term: u64,
+    /// As raft_command.log_time; 0 for a completion.
+    pub log_time: u64,
+    /// As raft_completion.tag. For a command, see `outcome`.
+    pub tag: u64,
+    /// As raft_completion.index; 0 for a command.
+    pub index: u64,
+    /// As raft_completion.leader; 0 for a command.
+    pub leader: u64,
+    /// Where the bytes of the command or of the result begin in the `data` of the piece of work.
+    pub offset: u64,
+    /// Their length.
+    pub length: u64,
+    /// As raft_completion.status; 0 for a command.
+    pub status: i32,
+    /// As raft_completion.outcome. For a command: RAFT_OUTCOME_APPLIED if it was proposed here, with this `tag`, and
+    /// your answer is its completion. None follows, unless the answer has a `failure` or comes after raft_server_close.
+    /// Else 0.
+    pub outcome: u32,
+    /// As raft_completion.rejection_code; 0 for a command.
+    pub rejection_code: i32,
+    /// Zero.
+    pub reserved: u32,
+    /// As raft_command.wall_time; 0 for a completion.
+    pub wall_time: u64,
+}
+
+/// A piece of work. Everything that it points to lives until raft_work_done.
+#[repr(C)]
+#[allow(non_camel_case_types)]
+#[derive(Clone, Copy)]
+pub struct raft_work {
+    /// The size of the struct that the library passes.
+    pub size: usize,
+    /// RAFT_WORK_...
+    pub kind: u32,
+    /// Zero.
+    pub reserved0: u32,
+    /// The group's id.
+    pub group: u64,
+    /// Commands or completions; else NULL.
+    pub items: *const raft_work_item,
+    /// How many items there are.
+    pub item_count: usize,
+    /// The bytes of all items, or of a query; NULL if there are none.
+    pub data: *const u8,
+    /// The length of `data` in bytes.
+    pub length: usize,
+    /// See RAFT_WORK_...
+    pub revision: u64,
+    /// See RAFT_WORK_...
+    pub log_time: u64,
+    /// With RAFT_WORK_NOTICE, the notice; else NULL.
+    pub notice: *const raft_notice,
+    /// With RAFT_WORK_SNAPSHOT, where the snapshot goes; else NULL.
+    pub writer: *mut raft_snapshot_writer,
+    /// See RAFT_WORK_...
+    pub wall_time: u64,
+    /// Zero.
+    pub reserved: [u64; 3],
+}
+
+/// What became of one command.
+#[repr(C)]
+#[allow(non_camel_case_types)]
+#[derive(Clone, Copy)]
+pub struct raft_work_result {
+    /// Where the result begins in the `data` of the answer.
+    pub offset: u64,
+    /// Its length. The limit is that of raft_results_set, for the proposers that the host does not answer by itself.
+    pub length: u64,
+    /// If the command is rejected, the code for its proposer. The reason is the result, in UTF-8. No reason is refused,
+    /// as in raft_results_reject.
+    pub rejection_code: i32,
+    /// 1 if the command is rejected; else 0.
+    pub is_rejected: u32,
+}
+
+/// Where a snapshot goes. Release it with raft_snapshot_writer_end.
+#[allow(non_camel_case_types)]
+pub struct raft_snapshot_writer {
+    pub(crate) pipe: Arc<Pipe>,
+}
+
+impl Boxed for raft_snapshot_writer {
+    const KIND: Kind = Kind::SnapshotWriter;
+}
