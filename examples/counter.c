@@ -27,9 +27,9 @@ int main(int argc, char **argv) {
     char directory[16];
     snprintf(directory, sizeof directory, "counter-%d", (int)id);
 
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP,
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP,
                         .members = members, .member_count = 3};
-    raft_state_machine machine = {.size = sizeof machine, .user = &counter, .apply = apply};
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &counter, .apply = apply};
     raft_config *config;
     raft_server *server;
     raft_group *group;

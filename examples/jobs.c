@@ -156,8 +156,8 @@ static void ask(struct client *client, const char *line, size_t length) {
     raft_read read = {.tag = tag, .consistency = RAFT_READ_LINEARIZABLE};
     bool is_list = length == 4 && memcmp(line, "list", 4) == 0;
     raft_error *refusal;
-    int32_t status = is_list ? raft_group_query_submit(group, &read, 1, -1, &refusal)
-                             : raft_session_propose_submit(session, &proposal, 1, GIVE_UP_MS, &refusal);
+    int32_t status = is_list ? raft_group_query_submit(group, &read, 1, sizeof(raft_read), -1, &refusal)
+                             : raft_session_propose_submit(session, &proposal, 1, sizeof(raft_proposal), GIVE_UP_MS, &refusal);
     client->is_asking = status == RAFT_OK;
     const char *why = raft_error_message(refusal);
     if (status != RAFT_OK) answer(client, "error not applied:", why, strlen(why));
@@ -271,9 +271,9 @@ int main(int argc, char **argv) {
     }
 
     static struct queue queue;
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP,
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP,
                         .members = members, .member_count = member_count};
-    raft_state_machine machine = {.size = sizeof machine, .user = &queue, .apply = apply, .query = query, .save = save,
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &queue, .apply = apply, .query = query, .save = save,
                                   .restore = restore, .completed = completed, .notice = notice};
     raft_server *server;
     int32_t library;

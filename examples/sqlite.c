@@ -72,7 +72,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
     snprintf(remember, sizeof remember, "UPDATE applied SET number = %" PRIu64, commands[count - 1].revision);
     if (succeeds && run(words->database, remember) && run(words->database, "COMMIT")) return count;
     // The group stops on this server, and the whole batch comes again after the next start.
-    raft_results_set_failure(results, sqlite3_errmsg(words->database));
+    raft_fail(sqlite3_errmsg(words->database));
     run(words->database, "ROLLBACK");
     return 0;
 }
@@ -200,9 +200,9 @@ int main(int argc, char **argv) {
     }
 
     // With `applied`, the library continues with the first command that the database does not have.
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members,
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members,
                         .member_count = member_count, .applied = (uint64_t)applied};
-    raft_state_machine machine = {.size = sizeof machine, .user = &words, .apply = apply, .restore = restore,
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &words, .apply = apply, .restore = restore,
                                   .snapshot_begin = snapshot_begin, .snapshot_files = snapshot_files,
                                   .snapshot_release = snapshot_release};
     raft_server *server;

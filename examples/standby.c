@@ -18,7 +18,7 @@ int main(int argc, char **argv) {
     snprintf(name, sizeof name, "standby-%d", (int)id);
     setvbuf(stdout, NULL, _IOLBF, 0);
 
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP,
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP,
                         .members = members, .member_count = 3};
     raft_config *config;
     raft_server *server;

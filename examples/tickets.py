@@ -53,10 +53,10 @@ class Requests(BaseHTTPRequestHandler):
         self.answer(read)
 
     def do_PUT(self):
-        self.answer(lambda: self.theatre.buy.wait(*self.seat_and_name(), timeout=SECONDS))
+        self.answer(lambda: self.theatre.buy(*self.seat_and_name(), timeout=SECONDS))
 
     def do_DELETE(self):
-        self.answer(lambda: self.theatre.give_back.wait(*self.seat_and_name(), timeout=SECONDS))
+        self.answer(lambda: self.theatre.give_back(*self.seat_and_name(), timeout=SECONDS))
 
     def seat_and_name(self):
         name = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()

@@ -22,7 +22,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
 
 static void completed(void *user, const raft_completion *completions, size_t count) {
     for (size_t i = 0; i < count; i++) {
-        printf("%s, and the total is %" PRIu64 "\n", raft_status_name(completions[i].status), total);
+        printf("%s, and the total is %" PRIu64 "\n", raft_name(RAFT_ENUM_STATUS, completions[i].status), total);
     }
 }
 
@@ -35,7 +35,7 @@ static void check(int32_t status, raft_error *error) {
 static void add_one(uv_timer_t *timer) {
     raft_proposal proposal = {.data = (const uint8_t *)"+", .length = 1};
     raft_error *error = NULL;
-    check(raft_group_propose_submit(group, &proposal, 1, 5000, &error), error);
+    check(raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), 5000, &error), error);
 }
 
 /* What connects the library with the event loop: at most 100 commands or 5 ms, and then it is the turn of other clients. */
@@ -53,8 +53,8 @@ int main(int argc, char **argv) {
     char directory[16];
     snprintf(directory, sizeof directory, "uv-%d", (int)id);
 
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members, .member_count = 3};
-    raft_state_machine machine = {.size = sizeof machine, .apply = apply, .completed = completed};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members, .member_count = 3};
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .completed = completed};
     raft_config *config = NULL;
     raft_error *error = NULL;
     int32_t descriptor = -1;

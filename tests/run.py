@@ -71,7 +71,7 @@ STEPS = [
     Step(
         "unit",
         "unit tests, recovery, real servers in one process, raftctl",
-        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-proto/tests"), *tests_in("raft-sim/tests"), *tests_in("raft-engine/tests"), *tests_in("raft-coordination/tests"), *tests_in("raftctl/tests"), *tests_in("tests/tests")),
+        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-sim/tests"), *tests_in("raft-engine/tests"), *tests_in("raft-coordination/tests"), *tests_in("raftctl/tests"), *tests_in("tests/tests")),
         ("build",),
     ),
     Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",)),

@@ -80,7 +80,7 @@ static double percentile_us(const struct histogram *histogram, double share) {
 /* Ends the program with the library's error message. */
 static void must(int32_t status, struct raft_error **error, const char *what) {
     if (status == RAFT_OK) return;
-    fprintf(stderr, "bench-node: %s: %s: %s\n", what, raft_status_name(status),
+    fprintf(stderr, "bench-node: %s: %s: %s\n", what, raft_name(RAFT_ENUM_STATUS, status),
             *error == NULL ? "" : raft_error_message(*error));
     exit(1);
 }
@@ -106,11 +106,11 @@ struct host {
     struct raft_server *server;
     struct raft_member members[MAX_MEMBERS];
     size_t member_count, groups;
-    struct raft_group_settings settings;
+    struct raft_setting lease;
 };
 
 static void open_host(struct host *host, int argc, char **argv) {
-    *host = (struct host){.groups = 1, .settings = {.size = sizeof host->settings}};
+    *host = (struct host){.groups = 1, .lease = {"lease_ms", "0"}};
     const char *cluster = NULL, *data = NULL, *listen = NULL;
     uint64_t id = 0;
     char *settings[MAX_SETTINGS][2];
@@ -139,7 +139,7 @@ static void open_host(struct host *host, int argc, char **argv) {
             settings[setting_count][1] = after(optarg, '=', "KEY=VALUE");
             settings[setting_count++][0] = optarg;
             break;
-        case 'e': host->settings.lease_ms = strtoull(optarg, NULL, 10); break;
+        case 'e': host->lease.value = optarg; break;
         case 'g': host->groups = strtoull(optarg, NULL, 10); break;
         case 's': exit(print_secret());
         default: exit(2);
@@ -165,12 +165,13 @@ static void open_host(struct host *host, int argc, char **argv) {
 }
 
 static struct raft_group *start_group(struct host *host, uint64_t id, const struct raft_state_machine *machine) {
-    struct raft_start start = {.size = sizeof start,
+    struct raft_start start = {RAFT_START_INIT,
                                .group = id,
                                .how = RAFT_START_BOOTSTRAP,
                                .members = host->members,
                                .member_count = host->member_count,
-                               .settings = &host->settings};
+                               .settings = &host->lease,
+                               .setting_count = 1};
     struct raft_group *group = NULL;
     struct raft_error *error = NULL;
     must(raft_server_start_group(host->server, &start, machine, &group, &error), &error, "starting a group");

@@ -139,7 +139,7 @@ static bool is_timed(const struct load *load) { return load->kind != COUNTED; }
 
 static int32_t submit_read(uint64_t tag, uint32_t consistency) {
     raft_read read = {.tag = tag, .consistency = consistency};
-    return raft_group_read_submit(node.group, &read, 1, -1, NULL);
+    return raft_group_read_submit(node.group, &read, 1, sizeof(raft_read), -1, NULL);
 }
 
 /* Submits `count` requests, with one call or with several. Returns how many were accepted. */
@@ -148,11 +148,11 @@ static size_t submit(const struct load *load, size_t count, int32_t *status) {
     for (; done < count; done++) {
         const struct raft_proposal *proposal = &load->proposals[done];
         switch (load->kind) {
-        case SINGLES: *status = raft_group_propose_submit(node.group, proposal, 1, -1, NULL); break;
+        case SINGLES: *status = raft_group_propose_submit(node.group, proposal, 1, sizeof(raft_proposal), -1, NULL); break;
         case READS: *status = submit_read(proposal->tag, RAFT_READ_LINEARIZABLE); break;
         case LEASE_READS: *status = submit_read(proposal->tag, RAFT_READ_LEASE); break;
         default:
-            *status = raft_group_propose_submit(node.group, load->proposals, count, -1, NULL);
+            *status = raft_group_propose_submit(node.group, load->proposals, count, sizeof(raft_proposal), -1, NULL);
             return *status == RAFT_OK ? count : 0;
         }
         if (*status != RAFT_OK) break;
@@ -262,7 +262,7 @@ static void say_status(void) {
     int32_t status = raft_group_status(node.group, &group, NULL);
     if (status == RAFT_OK) status = raft_server_status(node.server, &server, NULL);
     if (status != RAFT_OK) {
-        answer("{\"reply\": \"status\", \"error\": \"%s\"}", raft_status_name(status));
+        answer("{\"reply\": \"status\", \"error\": \"%s\"}", raft_name(RAFT_ENUM_STATUS, status));
         return;
     }
     if (group.stopped || server.stopped) {
@@ -287,7 +287,7 @@ static void end_load(void) {
     const char *reply = LOAD_NAMES[load->kind];
     double seconds = (double)(load->last_ns - load->first_ns) / 1e9;
     if (load->failed != RAFT_OK) {
-        answer("{\"reply\": \"%s\", \"error\": \"%s\"}", reply, raft_status_name(load->failed));
+        answer("{\"reply\": \"%s\", \"error\": \"%s\"}", reply, raft_name(RAFT_ENUM_STATUS, load->failed));
     } else if (load->measured == 0) {
         answer("{\"reply\": \"%s\", \"error\": \"nothing was completed in the time\"}", reply);
     } else {
@@ -333,14 +333,14 @@ static void propose_probe(void) {
     struct probe *probe = &node.probe;
     probe->tag++;
     struct raft_proposal proposal = {.tag = PROBE_TAG | probe->tag, .data = data, .length = sizeof data};
-    int32_t status = raft_group_propose_submit(node.group, &proposal, 1, -1, NULL);
+    int32_t status = raft_group_propose_submit(node.group, &proposal, 1, sizeof(raft_proposal), -1, NULL);
     if (status == RAFT_OK) {
         probe->waiting = true;
     } else if (is_passing(status)) {
         probe->again_at_ns = now_ns() + PROBE_AGAIN_MS * 1000000u;
     } else {
         probe->active = false;
-        answer("{\"reply\": \"probe\", \"error\": \"%s\"}", raft_status_name(status));
+        answer("{\"reply\": \"probe\", \"error\": \"%s\"}", raft_name(RAFT_ENUM_STATUS, status));
     }
 }
 
@@ -465,7 +465,7 @@ int main(int argc, char **argv) {
     struct host host;
     open_host(&host, argc, argv);
     node.server = host.server;
-    struct raft_state_machine machine = {.size = sizeof machine,
+    struct raft_state_machine machine = {RAFT_STATE_MACHINE_INIT,
                                          .apply = apply,
                                          .snapshot_begin = snapshot_begin,
                                          .snapshot_write = snapshot_write,

@@ -38,7 +38,7 @@ static void sleep_until(uint64_t at_ns) {
 
 static void submit(struct raft_group *group, const struct raft_proposal *proposals, size_t count) {
     struct raft_error *error = NULL;
-    must(raft_group_propose_submit(group, proposals, count, -1, &error), &error, "proposing");
+    must(raft_group_propose_submit(group, proposals, count, sizeof(raft_proposal), -1, &error), &error, "proposing");
 }
 
 static size_t apply(void *user, const struct raft_command *commands, size_t count, struct raft_results *results) {
@@ -193,7 +193,7 @@ int main(int argc, char **argv) {
     open_host(&host, argc, argv);
     groups = allocate(host.groups, sizeof *groups);
     for (size_t group = 0; group < host.groups; group++) {
-        struct raft_state_machine machine = {.size = sizeof machine,
+        struct raft_state_machine machine = {RAFT_STATE_MACHINE_INIT,
                                              .user = &groups[group],
                                              .apply = apply,
                                              .snapshot_begin = snapshot_begin,

@@ -34,9 +34,8 @@ type Client struct {
 // "client_listen"
 // opens an address for programs that are no members. The Logger is not used: `raftctl status` shows what is wrong.
 func OpenClient(config Config) (*Client, error) {
-	own := maps.Clone(config.Settings)
+	own := config.Settings
 	config.Settings = maps.Clone(config.Settings)
-	maps.DeleteFunc(own, func(key, _ string) bool { return !isOfClient(key) })
 	maps.DeleteFunc(config.Settings, func(key, _ string) bool { return isOfClient(key) })
 	server, err := config.open()
 	if err != nil {
@@ -45,17 +44,13 @@ func OpenClient(config Config) (*Client, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
 	var handle *C.raft_client
-	start, err := config.start(&frees)
-	if err == nil {
-		var failure *C.raft_error
-		settings, count := words(&frees, own)
-		if C.raft_server_start_coordination(server, start, settings, count, &handle, &failure) == C.RAFT_OK {
-			return &Client{handle: handle, server: server}, nil
-		}
-		err = take(failure)
+	var failure *C.raft_error
+	settings, count := chosen(&frees, own, isOfClient)
+	if C.raft_server_start_coordination(server, config.start(&frees), settings, count, &handle, &failure) == C.RAFT_OK {
+		return &Client{handle: handle, server: server}, nil
 	}
 	C.raft_server_free(server, nil)
-	return nil, err
+	return nil, take(failure)
 }
 
 // Connect returns a client that is no member. The addresses are the "client_listen" of one or more members, and the
@@ -66,7 +61,7 @@ func Connect(cluster string, addresses []string, settings map[string]string) (*C
 	defer func() { free(frees) }()
 	var handle *C.raft_client
 	var failure *C.raft_error
-	given, count := words(&frees, settings)
+	given, count := chosen(&frees, settings, func(string) bool { return true })
 	if C.raft_client_connect(text(&frees, cluster), text(&frees, strings.Join(addresses, ",")), given, count,
 		&handle, &failure) != C.RAFT_OK {
 		return nil, take(failure)
@@ -76,15 +71,6 @@ func Connect(cluster string, addresses []string, settings map[string]string) (*C
 
 func isOfClient(key string) bool {
 	return strings.HasPrefix(key, "client_") || key == "state_bytes" || key == "max_ttl_ms"
-}
-
-// words returns settings as "name=value", in memory of C.
-func words(frees *[]unsafe.Pointer, settings map[string]string) (**C.char, C.size_t) {
-	var all []string
-	for key, value := range settings {
-		all = append(all, key+"="+value)
-	}
-	return texts(frees, all), C.size_t(len(all))
 }
 
 // Close closes the client, and its server if it is a member. Calls that wait fail with [ErrClosed]. It releases no lease:
@@ -100,21 +86,15 @@ func (c *Client) Close() (err error) {
 	return err
 }
 
-// Members returns the members, and whether the group sees them alive.
-func (c *Client) Members(ctx context.Context) ([]MemberState, error) {
-	return await(ctx, nil, func() (members []MemberState, err error) {
-		var answer *C.raft_answer
+// Members returns the members, with ID, Address, Role and IsAlive.
+func (c *Client) Members(ctx context.Context) ([]Member, error) {
+	return await(ctx, nil, func() ([]Member, error) {
+		var members *C.raft_members
 		var failure *C.raft_error
-		if C.raft_client_members(c.handle, limit(ctx), &answer, &failure) != C.RAFT_OK {
+		if C.raft_client_members(c.handle, limit(ctx), &members, &failure) != C.RAFT_OK {
 			return nil, takeOfClient(failure)
 		}
-		defer C.raft_answer_free(answer)
-		var count C.size_t
-		first := C.raft_answer_members(answer, &count)
-		for _, one := range unsafe.Slice(first, count) {
-			members = append(members, newMemberState(&one))
-		}
-		return members, nil
+		return takeMembers(members), nil
 	})
 }
 

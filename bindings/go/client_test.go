@@ -60,7 +60,7 @@ func TestATransactionHasAllEffectsOrNone(t *testing.T) {
 	if len(answer.Items) != 2 || len(must(client.List(ctx, "")).Items) != 0 || must(client.Get(ctx, "b")) != nil {
 		t.Fatal(answer)
 	}
-	if members := must(client.Members(ctx)); len(members) != 1 || !members[0].IsAlive || !members[0].IsVoter {
+	if members := must(client.Members(ctx)); len(members) != 1 || !members[0].IsAlive || members[0].Role != raft.Voter {
 		t.Fatal(members)
 	}
 	if metrics := must(member.Metrics(ctx)); !strings.Contains(metrics, "raft_") {

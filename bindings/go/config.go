@@ -11,10 +11,8 @@ static raft_member *raft_go_members(size_t count) { return calloc(count ? count 
 import "C"
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"unsafe"
 )
 
@@ -113,34 +111,21 @@ func isOfGroup(key string) bool {
 	return key == "lease_ms" || key == "session_expiry_ms" || key == "max_sessions" || key == "session_reply_bytes"
 }
 
-// number returns a setting of the group; 0, its default, if it is not given.
-func (c *Config) number(key string, bits int) (uint64, error) {
-	value, ok := c.Settings[key]
-	if !ok {
-		return 0, nil
+// chosen returns some of the settings in memory of C, and notes what to free.
+func chosen(frees *[]unsafe.Pointer, settings map[string]string, isChosen func(string) bool) (*C.raft_setting, C.size_t) {
+	array := (*C.raft_setting)(C.calloc(C.size_t(len(settings)+1), C.sizeof_raft_setting))
+	*frees = append(*frees, unsafe.Pointer(array))
+	all := unsafe.Slice(array, len(settings))[:0]
+	for key, value := range settings {
+		if isChosen(key) {
+			all = append(all, C.raft_setting{key: text(frees, key), value: text(frees, value)})
+		}
 	}
-	number, err := strconv.ParseUint(value, 10, bits)
-	if err != nil {
-		return 0, &Error{Status: ErrSetting, Message: fmt.Sprintf("the setting %s must be a whole number", key)}
-	}
-	return number, nil
-}
-
-// groupSettings returns the settings of the group.
-func (c *Config) groupSettings() (*C.raft_group_settings, error) {
-	settings := (*C.raft_group_settings)(C.calloc(1, C.sizeof_raft_group_settings))
-	lease, err1 := c.number("lease_ms", 64)
-	expiry, err2 := c.number("session_expiry_ms", 64)
-	sessions, err3 := c.number("max_sessions", 32)
-	replies, err4 := c.number("session_reply_bytes", 32)
-	settings.size = C.sizeof_raft_group_settings
-	settings.lease_ms, settings.session_expiry_ms = C.uint64_t(lease), C.uint64_t(expiry)
-	settings.max_sessions, settings.session_reply_bytes = C.uint32_t(sessions), C.uint32_t(replies)
-	return settings, errors.Join(err1, err2, err3, err4)
+	return array, C.size_t(len(all))
 }
 
 // start returns how the group starts, and notes what to free.
-func (c *Config) start(frees *[]unsafe.Pointer) (*C.raft_start, error) {
+func (c *Config) start(frees *[]unsafe.Pointer) *C.raft_start {
 	start := &C.raft_start{size: C.sizeof_raft_start, group: C.uint64_t(max(c.Group, 1)), how: C.RAFT_START_RESTART}
 	switch {
 	case len(c.Join) > 0:
@@ -154,28 +139,20 @@ func (c *Config) start(frees *[]unsafe.Pointer) (*C.raft_start, error) {
 			member.id, member.address, member.priority = C.uint64_t(id), text(frees, address), C.RAFT_PRIORITY_DEFAULT
 			i++
 		}
-		settings, err := c.groupSettings()
-		*frees = append(*frees, unsafe.Pointer(settings))
-		if err != nil {
-			return nil, err
-		}
 		start.how, start.members, start.member_count = C.RAFT_START_BOOTSTRAP, members, C.size_t(len(c.Members))
-		start.settings = settings
+		start.member_stride = C.sizeof_raft_member
+		start.settings, start.setting_count = chosen(frees, c.Settings, isOfGroup)
 	}
-	return start, nil
+	return start
 }
 
 // startGroup starts the group, with a state machine in Go.
 func (c *Config) startGroup(server *C.raft_server) (*C.raft_group, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
-	start, err := c.start(&frees)
-	if err != nil {
-		return nil, err
-	}
 	var group *C.raft_group
 	var failure *C.raft_error
-	if C.raft_server_start_pulled_group(server, start, &group, &failure) != C.RAFT_OK {
+	if C.raft_server_start_pulled_group(server, c.start(&frees), &group, &failure) != C.RAFT_OK {
 		return nil, take(failure)
 	}
 	return group, nil

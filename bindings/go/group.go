@@ -499,13 +499,13 @@ func (g *Group) read(ctx context.Context, consistency Consistency, request []byt
 		defer pinner.Unpin()
 		read := C.raft_read{tag: tag, consistency: consistency.kind, revision: C.uint64_t(consistency.revision)}
 		if !isQuery {
-			return C.raft_group_read_submit(g.handle, &read, 1, limit(ctx), failure)
+			return C.raft_group_read_submit(g.handle, &read, 1, C.sizeof_raft_read, limit(ctx), failure)
 		}
 		if len(request) > 0 {
 			pinner.Pin(unsafe.SliceData(request))
 			read.data, read.length = pointer(request), C.size_t(len(request))
 		}
-		return C.raft_group_query_submit(g.handle, &read, 1, limit(ctx), failure)
+		return C.raft_group_query_submit(g.handle, &read, 1, C.sizeof_raft_read, limit(ctx), failure)
 	}
 	return one(g.try(ctx, send))
 }

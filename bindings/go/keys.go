@@ -69,10 +69,8 @@ type Answer struct {
 func takeAnswer(from *C.raft_answer) Answer {
 	defer C.raft_answer_free(from)
 	answer := Answer{Revision: uint64(C.raft_answer_revision(from))}
-	var count C.size_t
-	first := C.raft_answer_items(from, &count)
-	for _, item := range unsafe.Slice(first, count) {
-		answer.Items = append(answer.Items, newItem(&item))
+	for i := C.size_t(0); i < C.raft_answer_count(from); i++ {
+		answer.Items = append(answer.Items, newItem(C.raft_answer_at(from, i)))
 	}
 	return answer
 }
@@ -103,7 +101,7 @@ func (c *Client) Transact(ctx context.Context, steps ...Step) (Answer, error) {
 		}
 		var answer *C.raft_answer
 		var failure *C.raft_error
-		if C.raft_client_transact(c.handle, unsafe.SliceData(given), C.size_t(len(given)), limit(ctx), &answer, &failure) != C.RAFT_OK {
+		if C.raft_client_transact(c.handle, unsafe.SliceData(given), C.size_t(len(given)), C.sizeof_raft_step, limit(ctx), &answer, &failure) != C.RAFT_OK {
 			return Answer{}, takeOfClient(failure)
 		}
 		return takeAnswer(answer), nil

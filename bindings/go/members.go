@@ -92,7 +92,7 @@ func (g *Group) ChangeMembers(ctx context.Context, changes ...Change) (uint64, e
 		}
 	}
 	end, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_change_members_submit(g.handle, tag, made, C.size_t(len(changes)), limitOr(ctx, time.Minute), failure)
+		return C.raft_group_change_members_submit(g.handle, tag, made, C.size_t(len(changes)), C.sizeof_raft_member_change, limitOr(ctx, time.Minute), failure)
 	}))
 	return end.Revision, err
 }
@@ -142,12 +142,17 @@ func (g *Group) Members() ([]Member, error) {
 		if C.raft_group_members(g.handle, &members, &failure) != C.RAFT_OK {
 			return take(failure)
 		}
-		defer C.raft_members_free(members)
-		array := unsafe.Slice(C.raft_members_array(members), int(C.raft_members_count(members)))
-		for i := range array {
-			all = append(all, newMember(&array[i]))
-		}
+		all = takeMembers(members)
 		return nil
 	})
 	return all, err
+}
+
+// takeMembers copies members of the library, and releases them.
+func takeMembers(members *C.raft_members) (all []Member) {
+	defer C.raft_members_free(members)
+	for i := C.size_t(0); i < C.raft_members_count(members); i++ {
+		all = append(all, newMember(C.raft_members_at(members, i)))
+	}
+	return all
 }

@@ -131,7 +131,7 @@ const (
 )
 
 // Error returns the name.
-func (v Status) Error() string { return "raft: " + C.GoString(C.raft_status_name(C.int32_t(v))) }
+func (v Status) Error() string { return "raft: " + C.GoString(C.raft_name(C.RAFT_ENUM_STATUS, C.int64_t(v))) }
 
 // What became of a request.
 type Outcome uint32
@@ -149,7 +149,7 @@ const (
 )
 
 // Error returns the name.
-func (v Outcome) Error() string { return "raft: " + C.GoString(C.raft_outcome_name(C.uint32_t(v))) }
+func (v Outcome) Error() string { return "raft: " + C.GoString(C.raft_name(C.RAFT_ENUM_OUTCOME, C.int64_t(v))) }
 
 // What a server does in a group.
 type Role uint32
@@ -169,7 +169,7 @@ const (
 	Leader Role = C.RAFT_ROLE_LEADER
 )
 
-func (v Role) String() string { return C.GoString(C.raft_role_name(C.uint32_t(v))) }
+func (v Role) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_ROLE, C.int64_t(v))) }
 
 // The part that a member has in its group.
 type MemberRole uint32
@@ -181,7 +181,7 @@ const (
 	Learner MemberRole = C.RAFT_MEMBER_LEARNER
 )
 
-func (v MemberRole) String() string { return C.GoString(C.raft_member_role_name(C.uint32_t(v))) }
+func (v MemberRole) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_MEMBER, C.int64_t(v))) }
 
 // How far a membership change is.
 type Phase uint32
@@ -196,7 +196,7 @@ const (
 	PhaseJoint Phase = C.RAFT_PHASE_JOINT
 )
 
-func (v Phase) String() string { return C.GoString(C.raft_phase_name(C.uint32_t(v))) }
+func (v Phase) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_PHASE, C.int64_t(v))) }
 
 // What a notice is about.
 type NoticeKind uint32
@@ -231,7 +231,7 @@ const (
 	NoticeRoom NoticeKind = C.RAFT_NOTICE_ROOM
 )
 
-func (v NoticeKind) String() string { return C.GoString(C.raft_notice_name(C.uint32_t(v))) }
+func (v NoticeKind) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_NOTICE, C.int64_t(v))) }
 
 // The result of comparing the replicas of a group.
 type DigestVerdict uint32
@@ -247,7 +247,7 @@ const (
 	Undecided DigestVerdict = C.RAFT_VERDICT_UNDECIDED
 )
 
-func (v DigestVerdict) String() string { return C.GoString(C.raft_verdict_name(C.uint32_t(v))) }
+func (v DigestVerdict) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_VERDICT, C.int64_t(v))) }
 
 // One member of a group.
 type Member struct {
@@ -274,6 +274,8 @@ type Member struct {
 	// Set by Members at the leader: how old the first entry is that the member lacks, in milliseconds, to a tenth of a
 	// second; at most a minute. 0 if it lacks none.
 	Lag time.Duration
+	// Set by ClientMembers: whether the leader hears the member.
+	IsAlive bool
 }
 
 func newMember(from *C.raft_member) (to Member) {
@@ -286,6 +288,7 @@ func newMember(from *C.raft_member) (to Member) {
 	to.Votes = from.votes != 0
 	to.DurableIndex = uint64(from.durable_index)
 	to.Lag = time.Duration(from.lag_ms) * time.Millisecond
+	to.IsAlive = from.is_alive != 0
 	return to
 }
 
@@ -428,25 +431,5 @@ func newItem(from *C.raft_item) (to Item) {
 	to.Lease = uint64(from.lease)
 	to.IsOffice = from.is_office != 0
 	to.IsDeleted = from.is_deleted != 0
-	return to
-}
-
-// A member of a group for coordination, and whether it is alive.
-type MemberState struct {
-	// Its server id.
-	ID uint64
-	// The address at which other servers reach it.
-	Address string
-	// Whether it votes.
-	IsVoter bool
-	// Whether the leader hears it.
-	IsAlive bool
-}
-
-func newMemberState(from *C.raft_member_state) (to MemberState) {
-	to.ID = uint64(from.id)
-	to.Address = C.GoString(from.address)
-	to.IsVoter = from.is_voter != 0
-	to.IsAlive = from.is_alive != 0
 	return to
 }

@@ -7,7 +7,7 @@ package raft
 // Go may not pass memory that points to other memory of Go. So the parts of an answer are arguments.
 static int32_t raft_go_done(const raft_work *work, const raft_work_result *results, size_t count, const uint8_t *data,
                             size_t length, const char *failure, raft_error **error) {
-    raft_work_answer answer = {sizeof answer, results, count, data, length, failure};
+    raft_work_answer answer = {sizeof answer, results, count, sizeof *results, data, length, failure};
     return raft_work_done(work, &answer, error);
 }
 */
@@ -52,7 +52,7 @@ func (w *worker) run(server *C.raft_server, ended chan<- struct{}) {
 	}()
 	for {
 		var work *C.raft_work
-		if status := C.raft_server_next(server, -1, &work, nil); status != C.RAFT_OK {
+		if status := C.raft_server_next(server, C.sizeof_raft_work_item, -1, &work, nil); status != C.RAFT_OK {
 			isClosed = true
 			return
 		}

@@ -1,7 +1,7 @@
 /** A referee for programs that copy their own data: who leads, who is alive, and a small configuration. */
 
 import type { Bytes, Config } from './index';
-import type { Item, MemberState } from './types';
+import type { Item, Member } from './types';
 
 /**
  * A condition, a read or a write of `Client.transact`. Conditions and reads see the state before the writes of the same transaction.
@@ -132,7 +132,7 @@ export class Client {
   acquire(name: string, value?: Bytes, options?: Partial<Terms> & { timeoutMs?: number; signal?: AbortSignal }): Promise<Lease>;
 
   /** Returns the members, and whether the group sees them alive. */
-  members(options?: Timeout): Promise<MemberState[]>;
+  members(options?: Timeout): Promise<Member[]>;
   /** Returns the numbers of the keys, leases and clients, in the text format that Prometheus reads. */
   metrics(options?: Timeout): Promise<string>;
   /** Closes the client, and its server if it is a member. Calls that wait fail with `closed`. It releases no lease. */

@@ -1,8 +1,8 @@
 // Keys, watches, leases and offices. client.d.ts documents every class and method.
 'use strict';
 
-const { RaftError, call, copyOf, openServer, startGroup, translated } = require('./native');
-const { ERR, LEASE, OUTCOME, STEP, readItem, readMemberState } = require('./types');
+const { RaftError, call, copyOf, openServer, startGroup, translated, wordsOf } = require('./native');
+const { ERR, LEASE, OUTCOME, STEP, readItem, readMember } = require('./types');
 
 // src/client.c has the same numbers.
 const [TRANSACT, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE] = Array(10).keys();
@@ -37,16 +37,15 @@ function rowOf(step) {
   throw new TypeError('a step has get, list, put, delete, deletePrefix, ifExists, ifLease, or `if` with a revision or a value');
 }
 
-function answerOf(parts, read = readItem) {
+function answerOf(parts) {
   const items = [];
-  for (let i = 1; i < parts.length; i += 3) items.push(read(parts[i], parts[i + 1], parts[i + 2]));
+  for (let i = 1; i < parts.length; i += 3) items.push(readItem(parts[i], parts[i + 1], parts[i + 2]));
   return { revision: parts[0], items };
 }
 
 const flagsOf = ({ manual, mayEndEarly }) => (manual ? LEASE.MANUAL : 0) | (mayEndEarly ? LEASE.MAY_END_EARLY : 0);
 const conditionOf = (key, revision) => (revision === undefined ? [] : [{ if: key, revision }]);
 const isOwn = ([key]) => key.startsWith('client_') || key === 'state_bytes' || key === 'max_ttl_ms';
-const wordOf = ([key, value]) => `${key}=${value}`;
 const msUntil = (end) => Math.min(Math.max(Math.ceil(end - performance.now()), 0), Number.MAX_SAFE_INTEGER);
 
 function endOf(timeoutMs) {
@@ -105,7 +104,7 @@ class Client {
   static async open(config) {
     const server = await openServer(config, (setting) => !isOwn(setting));
     try {
-      return new Client(startGroup(server, config, Object.entries(config.settings ?? {}).filter(isOwn).map(wordOf)), server);
+      return new Client(startGroup(server, config, wordsOf(config.settings, isOwn)), server);
     } catch (error) {
       await freeServer(server);
       throw error;
@@ -113,7 +112,7 @@ class Client {
   }
 
   static connect(cluster, addresses, settings = {}) {
-    return new Client(call('connect', cluster, addresses.join(','), Object.entries(settings).map(wordOf)));
+    return new Client(call('connect', cluster, addresses.join(','), wordsOf(settings)));
   }
 
   constructor(handle, server) {
@@ -211,7 +210,7 @@ class Client {
   // ---- The group ----
 
   async members(options) {
-    return answerOf(await this._request(options, MEMBERS), readMemberState).items;
+    return (await this._request(options, MEMBERS)).map((parts) => readMember(...parts));
   }
 
   async metrics(options) {

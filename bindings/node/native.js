@@ -60,14 +60,12 @@ function copyOf(value) {
   return ArrayBuffer.isView(value) ? Buffer.from(given) : given;
 }
 
-// Settings of a group, which its members agree on when they form it, in the order in which the library takes them.
+// Settings of a group, which its members agree on when they form it.
 const GROUP_SETTINGS = ['lease_ms', 'session_expiry_ms', 'max_sessions', 'session_reply_bytes'];
 
-function wholeNumber(key, value) {
-  const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value;
-  if (Number.isSafeInteger(number) && number >= 0) return number;
-  throw new TypeError(`the setting \`${key}\` must be a whole number`);
-}
+/** Returns the chosen settings: each key, and then its value. */
+const wordsOf = (settings = {}, isChosen = () => true) => Object.entries(settings).filter(isChosen).flat().map(String);
+const isOfGroup = ([key]) => GROUP_SETTINGS.includes(key);
 
 /** Returns the handle of a new server. It gets the chosen settings, except those of the group. */
 async function openServer(config, isChosen = () => true) {
@@ -76,9 +74,9 @@ async function openServer(config, isChosen = () => true) {
   }
   const listen = config.listen ?? config.members?.[config.id];
   if (listen === undefined) throw new TypeError(`give \`listen\`, or an address for server ${config.id} in \`members\``);
-  const settings = Object.entries(config.settings ?? {}).filter(isChosen).filter(([key]) => !GROUP_SETTINGS.includes(key));
+  const settings = wordsOf(config.settings, (setting) => isChosen(setting) && !isOfGroup(setting));
   try {
-    return await call('open', config.cluster, config.id, config.directory, listen, settings.flat().map(String));
+    return await call('open', config.cluster, config.id, config.directory, listen, settings);
   } catch (error) {
     throw translated(error);
   }
@@ -90,8 +88,8 @@ function startGroup(server, config, coordination = undefined) {
   const forms = members.length > 0 || config.settings?.founders !== undefined;
   const how = config.join ? START.JOIN : forms ? START.BOOTSTRAP : START.RESTART;
   const addresses = config.join ?? members.map(([, address]) => address);
-  const shared = GROUP_SETTINGS.map((key) => wholeNumber(key, config.settings?.[key] ?? 0));
+  const shared = wordsOf(config.settings, isOfGroup);
   return call('start', server, 1, how, members.map(([id]) => Number(id)), addresses, shared, coordination);
 }
 
-module.exports = { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated };
+module.exports = { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated, wordsOf };

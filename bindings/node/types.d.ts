@@ -285,6 +285,8 @@ export interface Member {
    * second; at most a minute. 0 if it lacks none.
    */
   lagMs: number;
+  /** Set by `clientMembers`: whether the leader hears the member. */
+  isAlive: boolean;
 }
 
 /**
@@ -387,16 +389,4 @@ export interface Item {
   isOffice: boolean;
   /** Whether this change deleted it. */
   isDeleted: boolean;
-}
-
-/** A member of a group for coordination, and whether it is alive. */
-export interface MemberState {
-  /** Its server id. */
-  id: number;
-  /** The address at which other servers reach it. */
-  address: string;
-  /** Whether it votes. */
-  isVoter: boolean;
-  /** Whether the leader hears it. */
-  isAlive: boolean;
 }

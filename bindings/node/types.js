@@ -191,7 +191,7 @@ exports.WORK_ITEM = Object.freeze({
   STATUS: 16,
   OUTCOME: 17,
   REJECTION_CODE: 18,
-  RESERVED: 19,
+  RESERVED0: 19,
   WALL_TIME: 20,
   WORDS: 22,
 });
@@ -214,6 +214,7 @@ exports.readMember = (from, address, context) => ({
   votes: from.readUInt32LE(44) !== 0,
   durableIndex: read64(from, 48),
   lagMs: read64(from, 56),
+  isAlive: from.readUInt32LE(64) !== 0,
 });
 
 exports.readNotice = (from, message) => ({
@@ -261,11 +262,4 @@ exports.readItem = (from, key, value) => ({
   lease: read64(from, 40),
   isOffice: from.readUInt32LE(48) !== 0,
   isDeleted: from.readUInt32LE(52) !== 0,
-});
-
-exports.readMemberState = (from, address) => ({
-  id: read64(from, 0),
-  address,
-  isVoter: from.readUInt32LE(16) !== 0,
-  isAlive: from.readUInt32LE(20) !== 0,
 });

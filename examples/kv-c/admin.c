@@ -149,7 +149,7 @@ static void cluster(const struct call *call) {
     /* First the leader, and then the others, if there is a leader. */
     for (size_t others = 0; others < 2 && node_count >= others; others++) {
         for (size_t at = 0; at < raft_members_count(members); at++) {
-            const raft_member *member = &raft_members_array(members)[at];
+            const raft_member *member = raft_members_at(members, at);
             struct bytes host;
             int64_t port;
             if ((member->id != leader) != others ||
@@ -209,7 +209,7 @@ static void status(const struct call *call) {
     resp_text(call->reply, "digest");
     resp_text(call->reply, "%016" PRIx64, machine->store.digest);
     resp_text(call->reply, "role");
-    resp_text(call->reply, "%s", raft_role_name(info.role));
+    resp_text(call->reply, "%s", raft_name(RAFT_ENUM_ROLE, info.role));
 }
 
 static void members(const struct call *call) {
@@ -217,7 +217,7 @@ static void members(const struct call *call) {
     raft_group_members(server_of(call)->group, &members, NULL);
     resp_array(call->reply, raft_members_count(members));
     for (size_t at = 0; at < raft_members_count(members); at++) {
-        const raft_member *member = &raft_members_array(members)[at];
+        const raft_member *member = raft_members_at(members, at);
         resp_map(call->reply, call->version, 5);
         resp_text(call->reply, "id");
         resp_integer(call->reply, (int64_t)member->id);
@@ -226,9 +226,9 @@ static void members(const struct call *call) {
         resp_text(call->reply, "resp");
         resp_string(call->reply, (struct bytes){member->context, member->context_length});
         resp_text(call->reply, "role");
-        resp_text(call->reply, "%s", raft_member_role_name(member->role));
+        resp_text(call->reply, "%s", raft_name(RAFT_ENUM_MEMBER, member->role));
         resp_text(call->reply, "becomes");
-        resp_text(call->reply, "%s", member->becomes == 0 ? "none" : raft_member_role_name(member->becomes));
+        resp_text(call->reply, "%s", member->becomes == 0 ? "none" : raft_name(RAFT_ENUM_MEMBER, member->becomes));
     }
     raft_members_free(members);
 }
@@ -260,9 +260,9 @@ static void reply_digests(struct request *request, const raft_completion *comple
     raft_group_last_digest_check(request->client->server->group, &check, NULL);
     resp_array(&request->bytes, 2 + raft_digest_check_count(check));
     resp_integer(&request->bytes, (int64_t)completion->index);
-    resp_text(&request->bytes, "%s", raft_verdict_name(raft_digest_check_verdict(check)));
+    resp_text(&request->bytes, "%s", raft_name(RAFT_ENUM_VERDICT, raft_digest_check_verdict(check)));
     for (size_t at = 0; at < raft_digest_check_count(check); at++) {
-        const raft_replica_digest *replica = &raft_digest_check_replicas(check)[at];
+        const raft_replica_digest *replica = raft_digest_check_at(check, at);
         const char *answer = replica->differs != 0                   ? "differs"
                              : replica->answer == RAFT_ANSWER_GIVEN  ? "given"
                              : replica->answer == RAFT_ANSWER_UNABLE ? "unable"
@@ -299,7 +299,7 @@ static uint64_t to_id(struct bytes word) {
 static void change_members(const struct call *call, const raft_member_change *change) {
     raft_error *error;
     submitted(call,
-              raft_group_change_members_submit(server_of(call)->group, call->tag, change, 1, CHANGE_MS, &error),
+              raft_group_change_members_submit(server_of(call)->group, call->tag, change, 1, sizeof(raft_member_change), CHANGE_MS, &error),
               &error, reply_index);
 }
 
@@ -351,7 +351,7 @@ static void transfer(const struct call *call) {
 static void ping_engine(const struct call *call) {
     raft_error *error;
     raft_read read = {.tag = call->tag, .consistency = RAFT_READ_STALE};
-    submitted(call, raft_group_read_submit(server_of(call)->group, &read, 1, -1, &error), &error, reply_ok);
+    submitted(call, raft_group_read_submit(server_of(call)->group, &read, 1, sizeof(raft_read), -1, &error), &error, reply_ok);
 }
 
 static void snapshot(const struct call *call) {

@@ -150,7 +150,7 @@ static void notice(void *user, const raft_notice *notice) {
     struct server *server = user;
     switch (notice->kind) {
     case RAFT_NOTICE_ROLE:
-        printf("role %s term=%" PRIu64 " leader=%" PRIu64 "\n", raft_role_name(notice->role), notice->term,
+        printf("role %s term=%" PRIu64 " leader=%" PRIu64 "\n", raft_name(RAFT_ENUM_ROLE, notice->role), notice->term,
                notice->leader);
         fflush(stdout);
         return;
@@ -174,7 +174,7 @@ static void notice(void *user, const raft_notice *notice) {
 /* ---- The start ---- */
 
 static void start_group(struct server *server, const struct options *options) {
-    raft_start start = {.size = sizeof start,
+    raft_start start = {RAFT_START_INIT,
                         .group = GROUP,
                         .how = options->contact_count > 0  ? RAFT_START_JOIN
                                : options->member_count > 0 ? RAFT_START_BOOTSTRAP
@@ -184,7 +184,7 @@ static void start_group(struct server *server, const struct options *options) {
                         .contacts = options->contact_count > 0 ? options->contacts : NULL,
                         .contact_count = options->contact_count};
     raft_state_machine callbacks = {
-        .size = sizeof callbacks, .user = server, .completed = requests_completed, .notice = notice};
+        RAFT_STATE_MACHINE_INIT, .user = server, .completed = requests_completed, .notice = notice};
     machine_callbacks(&callbacks);
     raft_error *error;
     check(raft_server_start_group(server->raft, &start, &callbacks, &server->group, &error), &error, "the group");

@@ -6,6 +6,7 @@
 static int32_t create(void *user, raft_state_machine *machine) {
     machine->user = calloc(1, sizeof(struct queue));
     machine->destroy = free;
+    machine->command_stride = sizeof(raft_command);
     machine->apply = apply;
     machine->query = query;
     machine->save = save;

@@ -82,7 +82,7 @@ static size_t apply_sql(void *user, const raft_command *commands, size_t count, 
     char remember[64];
     snprintf(remember, sizeof remember, "UPDATE applied SET number = %" PRIu64, commands[count - 1].revision);
     if (succeeds && run(database, remember) && run(database, "COMMIT")) return count;
-    raft_results_set_failure(results, sqlite3_errmsg(database));
+    raft_fail(sqlite3_errmsg(database));
     return 0;
 }
 
@@ -117,7 +117,7 @@ static void serve(raft_group *group, const struct words *words, const char *line
         must(raft_group_snapshot(group, LONG_MS, NULL, &error));
     } else if (strncmp(line, "add ", 4) == 0) {
         raft_member_change change = {.kind = RAFT_CHANGE_ADD, .id = 2, .role = RAFT_MEMBER_LEARNER, .address = line + 4};
-        must(raft_group_change_members(group, &change, 1, LONG_MS, NULL, &error));
+        must(raft_group_change_members(group, &change, 1, sizeof(raft_member_change), LONG_MS, NULL, &error));
     } else {
         raft_result *result;
         must(raft_group_propose(group, (const uint8_t *)line, strlen(line) + 1, LONG_MS, &result, &error));
@@ -143,10 +143,10 @@ int main(int argc, char **argv) {
     raft_server *server;
     raft_group *group;
     const raft_member voter = {.id = 1, .address = argv[3]};
-    raft_start start = {.size = sizeof start, .group = 1, .applied = (uint64_t)applied};
+    raft_start start = {RAFT_START_INIT, .group = 1, .applied = (uint64_t)applied};
     if (id == 1) start.how = RAFT_START_BOOTSTRAP, start.members = &voter, start.member_count = 1;
     else start.how = RAFT_START_JOIN, start.contacts = &voter.address, start.contact_count = 1;
-    raft_state_machine machine = {.size = sizeof machine, .user = &words, .apply = apply_sql, .restore = restore_or_die,
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &words, .apply = apply_sql, .restore = restore_or_die,
                                   .snapshot_begin = snapshot_begin, .snapshot_files = snapshot_files,
                                   .snapshot_release = snapshot_release, .notice = print_notice};
     must(raft_config_new("words", (uint64_t)id, directory, argv[2], &config, &error));

@@ -234,8 +234,8 @@ static void end(request *asker, uint32_t outcome, int32_t status) {
         raft_digest_check *check = NULL;
         const char *code = outcome == RAFT_OUTCOME_NOT_APPLIED ? "TRYAGAIN" : "UNKNOWN";
         if (status == RAFT_OK) status = raft_group_last_digest_check(group, &check, NULL);
-        if (status == RAFT_OK) vk.ReplyWithSimpleString(client, raft_verdict_name(raft_digest_check_verdict(check)));
-        else vk.ReplyWithErrorFormat(client, "%s %s", code, raft_status_name(status));
+        if (status == RAFT_OK) vk.ReplyWithSimpleString(client, raft_name(RAFT_ENUM_VERDICT, raft_digest_check_verdict(check)));
+        else vk.ReplyWithErrorFormat(client, "%s %s", code, raft_name(RAFT_ENUM_STATUS, status));
         raft_digest_check_free(check);
         end_answer(asker, client);
     }
@@ -328,10 +328,10 @@ static size_t write_count;
 static request *readers;
 
 static void submit(void) {
-    int32_t status = write_count ? raft_group_propose_submit(group, writes, write_count, TIMEOUT_MS, NULL) : RAFT_OK;
+    int32_t status = write_count ? raft_group_propose_submit(group, writes, write_count, sizeof(raft_proposal), TIMEOUT_MS, NULL) : RAFT_OK;
     for (size_t i = 0; status != RAFT_OK && i < write_count; i++) end((request *)writes[i].tag, RAFT_OUTCOME_NOT_APPLIED, status);
     raft_read shared = {.tag = (uintptr_t)readers, .consistency = RAFT_READ_LINEARIZABLE};
-    status = readers ? raft_group_read_submit(group, &shared, 1, TIMEOUT_MS, NULL) : RAFT_OK;
+    status = readers ? raft_group_read_submit(group, &shared, 1, sizeof(raft_read), TIMEOUT_MS, NULL) : RAFT_OK;
     if (status != RAFT_OK) end(readers, RAFT_OUTCOME_NOT_APPLIED, status);
     write_count = 0;
     readers = NULL;
@@ -401,7 +401,7 @@ static void dispatch(int descriptor, void *user, int mask) { raft_server_dispatc
 /* Keys must also expire while no client writes. */
 static void tick(Context *context, void *user) {
     if (is_leader && !has_time_passed && nothing_due_before != INT64_MAX) {
-        raft_group_propose_submit(group, &(raft_proposal){0}, 1, -1, NULL);
+        raft_group_propose_submit(group, &(raft_proposal){0}, 1, sizeof(raft_proposal), -1, NULL);
     }
     has_time_passed = false;
     vk.CreateTimer(context, TICK_MS, tick, NULL);
@@ -426,10 +426,10 @@ static int32_t open_group(uint64_t id, String **words, int count, raft_error **e
         addresses[size] = strsep(&rest, ",");
         members[size] = (raft_member){.id = size + 1, .address = addresses[size]};
     }
-    raft_start start = {.how = RAFT_START_BOOTSTRAP, .members = members, .member_count = size};
-    if (is(words[2], " join ")) start = (raft_start){.how = RAFT_START_JOIN, .contacts = addresses, .contact_count = size};
-    start.size = sizeof start, start.group = 1;
-    raft_state_machine machine = {.size = sizeof machine, .apply = apply, .completed = completed, .notice = notice,
+    raft_start start = {RAFT_START_INIT, .how = RAFT_START_BOOTSTRAP, .members = members, .member_count = size};
+    if (is(words[2], " join ")) start = (raft_start){RAFT_START_INIT, .how = RAFT_START_JOIN, .contacts = addresses, .contact_count = size};
+    start.group = 1;
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .completed = completed, .notice = notice,
                                   .digest = digest, .snapshot_begin = snapshot_begin, .snapshot_write = snapshot_write,
                                   .snapshot_release = snapshot_release, .restore = restore};
     raft_config *config = NULL;

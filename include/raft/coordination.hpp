@@ -42,14 +42,6 @@ struct listing {
     std::vector<item> items;
 };
 
-/// A member, and whether the leader hears it.
-struct member_state {
-    std::uint64_t id = 0;
-    std::string address;
-    bool is_voter = false;
-    bool is_alive = false;
-};
-
 /// One step of a transaction: a read, a write or a condition.
 class step {
 public:
@@ -93,14 +85,11 @@ struct terms {
 /// lease: they last until their time is over.
 class client {
 public:
-    /// Names and values of raft_server_start_coordination, such as {{"client_listen", "10.0.0.1:7200"}}.
-    using settings = std::vector<std::pair<std::string, std::string>>;
-
     client() = default;
 
     /// Makes this server a member of a new group; or continues the group, if the directory holds it.
     static returned<client> bootstrap(server &on, std::uint64_t id, const std::vector<member> &members,
-                                      const settings &given = {}) {
+                                      const setting_list &given = {}) {
         const std::vector<raft_member> native = detail::native(members);
         raft_start how = start_of(id, RAFT_START_BOOTSTRAP);
         how.members = native.data();
@@ -109,14 +98,14 @@ public:
     }
 
     /// Continues a group that the directory holds.
-    static returned<client> restart(server &on, std::uint64_t id, const settings &given = {}) {
+    static returned<client> restart(server &on, std::uint64_t id, const setting_list &given = {}) {
         const raft_start how = start_of(id, RAFT_START_RESTART);
         return open(given, raft_server_start_coordination, on.get(), &how);
     }
 
     /// Joins a group that runs elsewhere, when its leader adds this server.
     static returned<client> join(server &on, std::uint64_t id, const std::vector<std::string> &contacts,
-                                 const settings &given = {}) {
+                                 const setting_list &given = {}) {
         const std::vector<const char *> native = pointers(contacts);
         raft_start how = start_of(id, RAFT_START_JOIN);
         how.contacts = native.data();
@@ -126,7 +115,7 @@ public:
 
     /// Makes a client that is no member. `addresses` are the `client_listen` of some members.
     static returned<client> connect(const std::string &cluster, const std::vector<std::string> &addresses,
-                                    const settings &given = {}) {
+                                    const setting_list &given = {}) {
         std::string all;
         for (const std::string &address : addresses) all += (all.empty() ? "" : ",") + address;
         return open(given, raft_client_connect, cluster.c_str(), all.c_str());
@@ -149,7 +138,7 @@ public:
             native.push_back({each.kind_, 0, whole(each.key_), bytes_view(each.value_).data(), each.value_.size(),
                               each.revision_, each.lease_});
         }
-        return ask(listing_of, raft_client_transact, native.data(), native.size(), detail::limit(timeout));
+        return ask(listing_of, raft_client_transact, native.data(), native.size(), sizeof(raft_step), detail::limit(timeout));
     }
 
     /// Waits for changes after a revision; none if the time is over. Ask next for those after the answer's `revision`.
@@ -191,8 +180,9 @@ public:
         return raft_client_wait_lost(get(), id, detail::limit(timeout));
     }
 
-    returned<std::vector<member_state>> members(milliseconds timeout = forever) const {
-        return ask(members_of, raft_client_members, detail::limit(timeout));
+    /// The members, with `id`, `address`, `role` and `is_alive`.
+    returned<std::vector<member>> members(milliseconds timeout = forever) const {
+        return detail::call<std::vector<member>, raft_members *>(raft_client_members, get(), detail::limit(timeout));
     }
 
     /// Numbers for monitoring, in the format that Prometheus reads.
@@ -218,6 +208,7 @@ private:
     static raft_start start_of(std::uint64_t id, std::uint32_t how) {
         raft_start start{};
         start.size = sizeof start;
+        start.member_stride = sizeof(raft_member);
         start.group = id;
         start.how = how;
         return start;
@@ -230,12 +221,11 @@ private:
     }
 
     template <class Function, class... Arguments>
-    static returned<client> open(const settings &given, Function function, Arguments... arguments) {
-        std::vector<std::string> texts;
-        for (const auto &[name, value] : given) texts.push_back(name + "=" + value);
+    static returned<client> open(const setting_list &given, Function function, Arguments... arguments) {
+        const detail::native_settings native(given);
         raft_client *handle = nullptr;
         raft_error *failed = nullptr;
-        if (function(arguments..., pointers(texts).data(), texts.size(), &handle, &failed) != RAFT_OK) {
+        if (function(arguments..., native.all.data(), native.all.size(), &handle, &failed) != RAFT_OK) {
             return detail::fail<client>(detail::take(failed));
         }
         client opened;
@@ -261,19 +251,9 @@ private:
 
     static listing listing_of(const raft_answer *given) {
         listing all{raft_answer_revision(given), {}};
-        std::size_t count = 0;
-        for (const raft_item *each = raft_answer_items(given, &count); count > 0; count--, each++) {
+        for (std::size_t i = 0; const raft_item *each = raft_answer_at(given, i); i++) {
             all.items.push_back({each->key, bytes(detail::text(each->value, each->value_length)), each->revision,
                                  each->created, each->lease, each->is_office != 0, each->is_deleted != 0});
-        }
-        return all;
-    }
-
-    static std::vector<member_state> members_of(const raft_answer *given) {
-        std::vector<member_state> all;
-        std::size_t count = 0;
-        for (const raft_member_state *each = raft_answer_members(given, &count); count > 0; count--, each++) {
-            all.push_back({each->id, each->address, each->is_voter != 0, each->is_alive != 0});
         }
         return all;
     }

@@ -103,8 +103,10 @@
  *     RAFT_ERR_IN_CALLBACK there. Comments list the errors that come in addition.
  *   - Memory: the library copies its arguments, and does not use their memory after the call. An object that you
  *     receive is yours, and you release it with its own _free. After a failure, `out` is NULL or 0.
- *   - Structs with a `size` may grow at their end in later versions. Structs without one are used in arrays and never
- *     change. Reserved fields are 0.
+ *   - Structs may grow at their end in later versions. So one that you pass begins with its `size`, and an array has a
+ *     `stride`: give sizeof of the struct for both. The library then uses the layout of your header. Read a struct of
+ *     the library only as far as its `size`; if it has none, do not run with a library older than your header.
+ *     Reserved fields are 0.
  *   - Bytes: the pointer may be NULL if the length is 0. Texts are UTF-8 and end with a NUL.
  *
  *   The library does not exit, install signal handlers or write to the terminal. But if the memory runs out, the
@@ -146,9 +148,9 @@
  *       char directory[16];
  *       snprintf(directory, sizeof directory, "counter-%d", (int)id);
  *
- *       raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP,
+ *       raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP,
  *                           .members = members, .member_count = 3};
- *       raft_state_machine machine = {.size = sizeof machine, .user = &counter, .apply = apply};
+ *       raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &counter, .apply = apply};
  *       raft_config *config;
  *       raft_server *server;
  *       raft_group *group;
@@ -181,6 +183,12 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+/* In C, begin these structs so: `raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = f};` */
+#define RAFT_STATE_MACHINE_INIT \
+    .size = sizeof(raft_state_machine), .command_stride = sizeof(raft_command), \
+    .completion_stride = sizeof(raft_completion)
+#define RAFT_START_INIT .size = sizeof(raft_start), .member_stride = sizeof(raft_member)
 
 #ifdef __cplusplus
 extern "C" {
@@ -412,14 +420,41 @@ int32_t raft_error_rejection_code(const raft_error *error);
 /** Releases an error. NULL is allowed. */
 void raft_error_free(raft_error *error);
 
+/* ---- Names ------------------------------------------------------------------------------------------------------- */
+
+enum {
+    /** RAFT_OK and RAFT_ERR_... */
+    RAFT_ENUM_STATUS = 1,
+    /** RAFT_OUTCOME_... */
+    RAFT_ENUM_OUTCOME = 2,
+    /** RAFT_ROLE_... */
+    RAFT_ENUM_ROLE = 3,
+    /** RAFT_MEMBER_... */
+    RAFT_ENUM_MEMBER = 4,
+    /** RAFT_PHASE_... */
+    RAFT_ENUM_PHASE = 5,
+    /** RAFT_NOTICE_... */
+    RAFT_ENUM_NOTICE = 6,
+    /** RAFT_VERDICT_... */
+    RAFT_ENUM_VERDICT = 7,
+    /** RAFT_ANSWER_... */
+    RAFT_ENUM_ANSWER = 8,
+    /** RAFT_DISK_... */
+    RAFT_ENUM_DISK = 9,
+    /** RAFT_DIFFERENCE_... */
+    RAFT_ENUM_DIFFERENCE = 10,
+};
+
 /**
- * The name of a status, such as "RAFT_ERR_NOT_LEADER"; "RAFT_ERR_?" for a number that this version does not know.
+ * The name of a constant, for people: raft_name(RAFT_ENUM_ROLE, RAFT_ROLE_LEADER) is "leader". A status has its name in
+ * C, such as "RAFT_ERR_NOT_LEADER". "?" for a number that this version does not know.
+ *
+ * - `of`: RAFT_ENUM_...
+ *
  * Static: never release it. Safe in a signal handler.
  */
-const char *raft_status_name(int32_t status);
-
-/** The name of an outcome, such as "not applied"; "?" for a number that this version does not know. Static. */
-const char *raft_outcome_name(uint32_t outcome);
+const char *raft_name(uint32_t of,
+                      int64_t value);
 
 /* ---- Configuration ----------------------------------------------------------------------------------------------- */
 
@@ -430,6 +465,14 @@ enum {
 
 /** The settings that a server is opened with. */
 typedef struct raft_config raft_config;
+
+/** One setting: its name and its value, as in raft_config_set. This struct never grows. */
+typedef struct raft_setting {
+    /** The name, such as "lease_ms". */
+    const char *key;
+    /** The value, such as "200". */
+    const char *value;
+} raft_setting;
 
 /**
  * Makes the configuration of a server.
@@ -679,37 +722,11 @@ typedef struct raft_member {
      * a tenth of a second; at most a minute. 0 if it lacks none.
      */
     uint64_t lag_ms;
+    /** Set by raft_client_members: 1 if the leader hears the member; else 0. */
+    uint32_t is_alive;
+    /** Zero. */
+    uint32_t reserved0;
 } raft_member;
-
-/**
- * Settings that all members of a group share. They are part of the group's log. Zero the struct, then set `size`: a
- * field that is 0 has its default.
- */
-typedef struct raft_group_settings {
-    /** sizeof(raft_group_settings). */
-    size_t size;
-    /**
-     * For how long a follower promises not to vote for another leader, so that RAFT_READ_LEASE needs no round trip.
-     * In milliseconds, at most the `election_timeout_ms` of the server: a group is not formed with a longer one.
-     * Default: 0, no leases.
-     */
-    uint64_t lease_ms;
-    /**
-     * A session that is not used for so long expires. In milliseconds of the group's time, at least 100. Default:
-     * one hour.
-     */
-    uint64_t session_expiry_ms;
-    /**
-     * How many sessions the group keeps, at least 1. Opening one more ends the session that was used least recently.
-     * Default: 4,096.
-     */
-    uint32_t max_sessions;
-    /** How many bytes of results one session keeps for retries. Default: 65,536. */
-    uint32_t session_reply_bytes;
-} raft_group_settings;
-
-/** The name of a member's role, such as "voter"; "?" for a number that this version does not know. Static. */
-const char *raft_member_role_name(uint32_t number);
 
 /**
  * Copies the members of the present configuration.
@@ -724,27 +741,17 @@ int32_t raft_group_members(raft_group *group, raft_members **out, raft_error **e
 size_t raft_members_count(const raft_members *members);
 
 /**
- * An array of raft_members_count members, in order of their ids; NULL if there are none. It lives as long as
+ * The member at a position, which counts from 0, in order of the ids; NULL behind the last. It lives as long as
  * `members`.
  */
-const raft_member *raft_members_array(const raft_members *members);
+const raft_member *raft_members_at(const raft_members *members,
+                                   size_t position);
 
 /** The member with this id, or NULL. It lives as long as `members`. */
 const raft_member *raft_members_find(const raft_members *members, uint64_t id);
 
 /** Releases the members. NULL is allowed. */
 void raft_members_free(raft_members *members);
-
-/**
- * Copies the settings that the group has at present.
- *
- * - `settings`: set its `size` before the call. The library stores how many bytes it has filled in.
- *
- * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_FORMING.
- */
-int32_t raft_group_get_settings(raft_group *group,
-                                raft_group_settings *settings,
-                                raft_error **error);
 
 /* ---- State machine ----------------------------------------------------------------------------------------------- */
 
@@ -842,7 +849,7 @@ typedef struct raft_command {
      */
     uint32_t flags;
     /** Zero. */
-    uint32_t reserved;
+    uint32_t reserved0;
     /**
      * The time of day when the command was appended, in nanoseconds since 1970-01-01 00:00 UTC. It is the same on
      * every server, and goes back only by RAFT_CHANGE_RESET_WALL_TIME. It follows the median of the voters' clocks, so
@@ -855,6 +862,8 @@ typedef struct raft_command {
 
 /** What a client asks the state machine. Lives until `query` returns. */
 typedef struct raft_query {
+    /** The size of the struct that the library passes. */
+    size_t size;
     /** The bytes that the client sent; NULL if there are none. */
     const uint8_t *data;
     /** The length of `data` in bytes. */
@@ -871,8 +880,6 @@ typedef struct raft_query {
      * has expired for one read has expired for all later ones, on every server.
      */
     uint64_t wall_time;
-    /** Zero. */
-    uint64_t reserved[1];
 } raft_query;
 
 /** How one request ended. */
@@ -909,8 +916,6 @@ typedef struct raft_completion {
     int32_t rejection_code;
     /** Zero. */
     uint32_t reserved0;
-    /** Zero. */
-    uint64_t reserved[1];
 } raft_completion;
 
 /**
@@ -940,7 +945,7 @@ typedef struct raft_notice {
 } raft_notice;
 
 /**
- * Your state machine: a table of callbacks. Zero it, then set `size`, `apply` and what else you need.
+ * Your state machine: a table of callbacks. Begin with RAFT_STATE_MACHINE_INIT, and set `apply` and what else you need.
  *
  * The library calls the callbacks of a group one at a time and in the order of the log, on a thread of its own.
  * Which thread that is can change from one call to the next. The exceptions are:
@@ -958,6 +963,10 @@ typedef struct raft_notice {
 typedef struct raft_state_machine {
     /** sizeof(raft_state_machine). */
     size_t size;
+    /** sizeof(raft_command): the library lays out the array for `apply` so. */
+    size_t command_stride;
+    /** sizeof(raft_completion): the same for `completed`. Without that callback it may be 0. */
+    size_t completion_stride;
     /** Passed to every callback. The library does not read what it points to. */
     void *user;
     /**
@@ -1091,27 +1100,17 @@ int32_t raft_results_reject(raft_results *results,
                             const char *reason);
 
 /**
- * Stores the reason why a callback is about to return a number other than 0, and returns 1:
- * `return raft_fail("no memory");`. The reason appears in the group's status, in notices and in errors. No text is
- * refused, as in raft_results_reject. NULL: there is no reason.
+ * Stores the reason why a callback is about to report a failure, and returns 1: `return raft_fail("no memory");`, or in
+ * `apply`, `raft_fail("no memory"); return i;`. The reason appears in the group's status, in notices and in errors. No
+ * text is refused, as in raft_results_reject. NULL: there is no reason.
  *
- * In `apply`, use raft_results_set_failure; in `query`, raft_reply_set.
  * Only in a callback, on its thread.
  */
 int32_t raft_fail(const char *reason);
 
 /**
- * Stores the reason why `apply` is about to return less than `count`. The reason appears in the group's status and
- * in the notice RAFT_NOTICE_GROUP_STOPPED. No text is refused, as in raft_results_reject. NULL: there is no reason.
- *
- * Only in `apply`, on its thread.
- */
-int32_t raft_results_set_failure(raft_results *results,
-                                 const char *message);
-
-/**
- * Stores the answer to a query, or a snapshot; or, if the callback then reports a failure, a message that says why.
- * The bytes are copied, and replace those of an earlier call. Only the memory limits their length.
+ * Stores the answer to a query, or a snapshot. The bytes are copied, and replace those of an earlier call. Only the
+ * memory limits their length.
  *
  * Only in `query` and `save`, on their thread.
  * Errors: RAFT_ERR_MEMORY.
@@ -1168,9 +1167,6 @@ uint64_t raft_snapshot_reader_term(const raft_snapshot_reader *reader);
 /** The length of the snapshot in bytes, as the state machine wrote it, without its files. Only in `restore`. */
 uint64_t raft_snapshot_reader_length(const raft_snapshot_reader *reader);
 
-/** The name of a notice, such as "members"; "?" for a number that this version does not know. Static. */
-const char *raft_notice_name(uint32_t kind);
-
 /* ---- Starting a group -------------------------------------------------------------------------------------------- */
 
 enum {
@@ -1200,7 +1196,7 @@ enum {
     RAFT_START_JOIN = 3,
 };
 
-/** Which group to start, and how. Zero it, then set `size`. */
+/** Which group to start, and how. Begin with RAFT_START_INIT. */
 typedef struct raft_start {
     /** sizeof(raft_start). */
     size_t size;
@@ -1216,13 +1212,20 @@ typedef struct raft_start {
     const raft_member *members;
     /** How many members there are. */
     size_t member_count;
+    /** sizeof(raft_member). */
+    size_t member_stride;
     /**
      * If the state machine keeps its state on disk by itself, the revision of the last command in that state; else 0.
      * The start fails if the log ends before that command.
      */
     uint64_t applied;
-    /** With RAFT_START_BOOTSTRAP, the settings of the group; NULL for the defaults. Else NULL. */
-    const raft_group_settings *settings;
+    /**
+     * With RAFT_START_BOOTSTRAP, those settings of the group that are not to have their defaults: see
+     * raft_group_setting. Else NULL.
+     */
+    const raft_setting *settings;
+    /** How many settings there are. */
+    size_t setting_count;
     /**
      * With RAFT_START_JOIN, the addresses of some members, as "host:port". Not all of them need to run, and this
      * server's own address may be among them: so all servers can have one list. Without any, the server waits until a
@@ -1243,8 +1246,8 @@ typedef struct raft_start {
  *
  * Returns before the group is formed or has a leader; `notice` and raft_group_status tell when. Callbacks may run
  * before it returns. Blocks for some milliseconds. Not in a callback.
- * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_STOPPED, RAFT_ERR_OVERLOADED (too
- * many requests of other groups wait: try again, with a new state machine).
+ * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_STOPPED,
+ * RAFT_ERR_OVERLOADED (too many requests of other groups wait: try again, with a new state machine).
  */
 int32_t raft_server_start_group(raft_server *server,
                                 const raft_start *start,
@@ -1295,8 +1298,6 @@ typedef struct raft_proposal {
      * less than `lowest_outstanding` + 1024: a client with more open commands waits for the oldest.
      */
     uint64_t lowest_outstanding;
-    /** Zero. */
-    uint64_t reserved[2];
 } raft_proposal;
 
 /**
@@ -1339,13 +1340,14 @@ void raft_result_free(raft_result *result);
  * Everything that waits for the library becomes one entry of the log, up to 96 KiB. So one write to the disk serves
  * many commands, whether one call proposed them or many: single proposals are nearly as fast as arrays.
  *
- * - `proposals`, `count`: the proposals. A count of 0 does nothing.
+ * - `proposals`, `count`, `stride`: the proposals. A count of 0 does nothing.
  *
  * Errors: RAFT_ERR_TOO_LARGE, RAFT_ERR_SEQUENCE.
  */
 int32_t raft_group_propose_submit(raft_group *group,
                                   const raft_proposal *proposals,
                                   size_t count,
+                                  size_t stride,
                                   int64_t timeout_ms,
                                   raft_error **error);
 
@@ -1391,13 +1393,14 @@ int32_t raft_session_propose(raft_session *session,
  * Submitting. Proposes many commands, in this order: see ORDER at the top of this file. The library accepts all of
  * them or none. Each accepted command has a completion of its own, at the group.
  *
- * - `proposals`, `count`: the commands. Their `session`, `sequence` and `lowest_outstanding` are 0.
+ * - `proposals`, `count`, `stride`: the commands. Their `session`, `sequence` and `lowest_outstanding` are 0.
  *
  * Errors: RAFT_ERR_TOO_LARGE.
  */
 int32_t raft_session_propose_submit(raft_session *session,
                                     const raft_proposal *proposals,
                                     size_t count,
+                                    size_t stride,
                                     int64_t timeout_ms,
                                     raft_error **error);
 
@@ -1450,7 +1453,7 @@ int32_t raft_group_open_session_submit(raft_group *group,
  * applied by that one, also when a later call ends as not applied. So remember that, or use a raft_session, which
  * does.
  *
- * - `proposal`: the command. Its `tag` is ignored.
+ * - `proposal`, `size`: the command, and sizeof(raft_proposal). Its `tag` is ignored.
  * - `out`: as in raft_group_propose.
  *
  * To submit commands of a session, use raft_group_propose_submit.
@@ -1459,6 +1462,7 @@ int32_t raft_group_open_session_submit(raft_group *group,
  */
 int32_t raft_group_propose_in_session(raft_group *group,
                                       const raft_proposal *proposal,
+                                      size_t size,
                                       int64_t timeout_ms,
                                       raft_result **out,
                                       raft_error **error);
@@ -1532,8 +1536,6 @@ typedef struct raft_read {
     const uint8_t *data;
     /** The length of `data` in bytes. */
     size_t length;
-    /** Zero. */
-    uint64_t reserved[2];
 } raft_read;
 
 /**
@@ -1560,11 +1562,12 @@ int32_t raft_group_query(raft_group *group,
  * Submitting. Asks the state machine many queries. The library accepts all of them or none. Each has a completion of
  * its own, whose `result` is the answer, and whose `revision` is that of the last command in the state.
  *
- * - `reads`, `count`: the queries. A count of 0 does nothing.
+ * - `reads`, `count`, `stride`: the queries. A count of 0 does nothing.
  */
 int32_t raft_group_query_submit(raft_group *group,
                                 const raft_read *reads,
                                 size_t count,
+                                size_t stride,
                                 int64_t timeout_ms,
                                 raft_error **error);
 
@@ -1586,11 +1589,12 @@ int32_t raft_group_read(raft_group *group,
  * Submitting. As raft_group_read, for many reads. Their `data` is NULL. The `revision` of each completion is that of
  * the last command that is applied.
  *
- * - `reads`, `count`: the reads. A count of 0 does nothing.
+ * - `reads`, `count`, `stride`: the reads. A count of 0 does nothing.
  */
 int32_t raft_group_read_submit(raft_group *group,
                                const raft_read *reads,
                                size_t count,
+                               size_t stride,
                                int64_t timeout_ms,
                                raft_error **error);
 
@@ -1666,7 +1670,7 @@ enum {
     RAFT_CHANGE_SET_ADDRESS = 5,
     /** Change a member's context. Fields: `id`, `context`, `context_length`. */
     RAFT_CHANGE_SET_CONTEXT = 6,
-    /** Replace the group's settings. Fields: `settings`. */
+    /** Replace the group's settings. Fields: `settings`, `setting_count`. */
     RAFT_CHANGE_SET_SETTINGS = 7,
     /**
      * Set the group's wall time to that of the voters' clocks, however far that is. Only this lets
@@ -1694,11 +1698,32 @@ typedef struct raft_member_change {
     const uint8_t *context;
     /** The length of `context` in bytes; at most 1,024. */
     size_t context_length;
-    /** The new settings, all of them. */
-    const raft_group_settings *settings;
-    /** Zero. */
-    uint64_t reserved[3];
+    /** The new settings: see raft_group_setting. The others get their defaults. */
+    const raft_setting *settings;
+    /** How many settings there are. */
+    size_t setting_count;
 } raft_member_change;
+
+/**
+ * Tells one of the settings that all members of a group share. They are part of its log: give them when it is formed
+ * (raft_start), and change them with RAFT_CHANGE_SET_SETTINGS.
+ *
+ * | key                 | default | meaning                                                                          |
+ * |---------------------|---------|----------------------------------------------------------------------------------|
+ * | lease_ms            | 0       | a follower promises so long not to vote for another leader: see RAFT_READ_LEASE. |
+ * |                     |         | 0: no leases. A group is not formed with more than election_timeout_ms           |
+ * | session_expiry_ms   | 3600000 | a session expires that is not used for so much of the group's time; at least 100 |
+ * | max_sessions        | 4096    | opening one more ends the session that was used least recently; at least 1       |
+ * | session_reply_bytes | 65536   | results that one session keeps for retries                                       |
+ *
+ * - `out`: receives the present value, as text without a NUL. Release it with raft_result_free.
+ *
+ * Errors: RAFT_ERR_SETTING, RAFT_ERR_FORMING.
+ */
+int32_t raft_group_setting(raft_group *group,
+                           const char *key,
+                           raft_result **out,
+                           raft_error **error);
 
 /**
  * Waiting; at the leader. Changes the members of the group. All parts of `changes` are one change: the voters change
@@ -1710,7 +1735,7 @@ typedef struct raft_member_change {
  * The change ends when the new server has the log on its disk. Its state machine may still be applying it: until it
  * has, linearizable reads at that server wait.
  *
- * - `changes`, `count`: the parts of the change.
+ * - `changes`, `count`, `stride`: the parts of the change.
  * - `timeout_ms`: shortly before it is over (a quarter of it, at most a second), the change is aborted if a new voter
  *   cannot be reached or has not caught up. The servers that the change added are then removed again, but new
  *   addresses, priorities, contexts and settings may stay. Once the voters have begun to change, it always completes.
@@ -1724,6 +1749,7 @@ typedef struct raft_member_change {
 int32_t raft_group_change_members(raft_group *group,
                                   const raft_member_change *changes,
                                   size_t count,
+                                  size_t stride,
                                   int64_t timeout_ms,
                                   uint64_t *out,
                                   raft_error **error);
@@ -1735,6 +1761,7 @@ int32_t raft_group_change_members_submit(raft_group *group,
                                          uint64_t tag,
                                          const raft_member_change *changes,
                                          size_t count,
+                                         size_t stride,
                                          int64_t timeout_ms,
                                          raft_error **error);
 
@@ -1846,12 +1873,7 @@ typedef struct raft_replica_digest {
     uint32_t sessions;
     /** Zero. */
     uint32_t reserved0;
-    /** Zero. */
-    uint64_t reserved[1];
 } raft_replica_digest;
-
-/** The name of a verdict, such as "agreed"; "?" for a number that this version does not know. Static. */
-const char *raft_verdict_name(uint32_t number);
 
 /**
  * Waiting; at the leader. Compares the states of all replicas, to find one that differs because of a defect in the
@@ -1905,8 +1927,12 @@ uint32_t raft_digest_check_verdict(const raft_digest_check *check);
 /** How many replicas there are; 0 for NULL. */
 size_t raft_digest_check_count(const raft_digest_check *check);
 
-/** An array of raft_digest_check_count answers, in order of the servers' ids. It lives as long as `check`. */
-const raft_replica_digest *raft_digest_check_replicas(const raft_digest_check *check);
+/**
+ * The answer at a position, which counts from 0, in order of the servers' ids; NULL behind the last. It lives as
+ * long as `check`.
+ */
+const raft_replica_digest *raft_digest_check_at(const raft_digest_check *check,
+                                                size_t position);
 
 /** Releases a comparison. NULL is allowed. */
 void raft_digest_check_free(raft_digest_check *check);
@@ -2063,9 +2089,6 @@ typedef struct raft_group_info {
     char damage[RAFT_STATUS_TEXT_BYTES];
 } raft_group_info;
 
-/** The name of a way to write the log, such as "direct"; "?" for a number that this version does not know. Static. */
-const char *raft_disk_name(uint32_t number);
-
 /**
  * Copies the status of a server. Also after raft_server_close.
  *
@@ -2074,12 +2097,6 @@ const char *raft_disk_name(uint32_t number);
  * Errors: RAFT_ERR_STRUCT_SIZE.
  */
 int32_t raft_server_status(raft_server *server, raft_server_info *info, raft_error **error);
-
-/** The name of a role, such as "leader"; "?" for a number that this version does not know. Static. */
-const char *raft_role_name(uint32_t role);
-
-/** The name of a phase, such as "learning"; "?" for a number that this version does not know. Static. */
-const char *raft_phase_name(uint32_t phase);
 
 /**
  * Copies the status of a group on this server. Also after raft_server_close.
@@ -2192,7 +2209,7 @@ int32_t raft_server_metrics(raft_server *server,
 
 /* ---- Coordination: clients --------------------------------------------------------------------------------------- */
 
-/** What a call of a client returns: a revision, and items or members. Release it with raft_answer_free. */
+/** What a call of a client returns: a revision, and items. Release it with raft_answer_free. */
 typedef struct raft_answer raft_answer;
 
 /**
@@ -2227,24 +2244,12 @@ typedef struct raft_item {
     uint32_t is_deleted;
 } raft_item;
 
-/** A member of a group for coordination, and whether it is alive. */
-typedef struct raft_member_state {
-    /** Its server id. */
-    uint64_t id;
-    /** The address at which other servers reach it. */
-    const char *address;
-    /** 1 if it votes; else 0. */
-    uint32_t is_voter;
-    /** 1 if the leader hears it; else 0. */
-    uint32_t is_alive;
-} raft_member_state;
-
 /**
  * Starts a group for coordination on a server: keys, watches, leases, elections and locks, with the library's own state
  * machine. docs/coordination.md has a guide.
  *
  * - `start`: as for raft_server_start_group, with `applied` 0.
- * - `settings`: texts of the form "name=value", from the table below. NULL if there are none.
+ * - `settings`: from the table below. NULL if there are none.
  * - `out`: receives the member's own client. Release it with raft_client_free.
  *
  * | name               | default  | meaning                                                                     |
@@ -2265,7 +2270,7 @@ typedef struct raft_member_state {
  */
 int32_t raft_server_start_coordination(raft_server *server,
                                        const raft_start *start,
-                                       const char *const *settings,
+                                       const raft_setting *settings,
                                        size_t setting_count,
                                        raft_client **out,
                                        raft_error **error);
@@ -2283,7 +2288,7 @@ int32_t raft_server_start_coordination(raft_server *server,
  */
 int32_t raft_client_connect(const char *cluster,
                             const char *addresses,
-                            const char *const *settings,
+                            const raft_setting *settings,
                             size_t setting_count,
                             raft_client **out,
                             raft_error **error);
@@ -2301,12 +2306,14 @@ int32_t raft_client_group(raft_client *client,
                           raft_error **error);
 
 /**
- * Waiting. Tells the members in order of id, and whether they are alive: raft_answer_members has them. The group
- * notices a death within a second, and silence within three election timeouts and a second.
+ * Waiting. Tells the members in order of id, and whether they are alive. The group notices a death within a second, and
+ * silence within three election timeouts and a second.
+ *
+ * - `out`: receives the members, with `id`, `address`, `role` and `is_alive`. Release them with raft_members_free.
  */
 int32_t raft_client_members(raft_client *client,
                             int64_t timeout_ms,
-                            raft_answer **out,
+                            raft_members **out,
                             raft_error **error);
 
 /**
@@ -2333,20 +2340,12 @@ void raft_client_free(raft_client *client);
  */
 uint64_t raft_answer_revision(const raft_answer *answer);
 
-/**
- * The items of an answer; NULL if there are none. They live as long as the answer.
- *
- * - `count`: receives how many there are. May be NULL.
- */
-const raft_item *raft_answer_items(const raft_answer *answer, size_t *count);
+/** How many items an answer has. */
+size_t raft_answer_count(const raft_answer *answer);
 
-/**
- * The members in an answer of raft_client_members; else NULL. They live as long as the answer.
- *
- * - `count`: receives how many there are. May be NULL.
- */
-const raft_member_state *raft_answer_members(const raft_answer *answer,
-                                             size_t *count);
+/** The item at a position, which counts from 0; NULL behind the last. It lives as long as the answer. */
+const raft_item *raft_answer_at(const raft_answer *answer,
+                                size_t position);
 
 /** Releases an answer. NULL is allowed. */
 void raft_answer_free(raft_answer *answer);
@@ -2396,7 +2395,8 @@ typedef struct raft_step {
  * Waiting. Does all steps as one, or none of them. Conditions and reads see the state before the writes. It is
  * linearizable. If no step writes, nothing is written to the log.
  *
- * - `steps`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read only 1 MiB.
+ * - `steps`, `count`, `stride`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read
+ *   only 1 MiB.
  * - `out`: receives the revision, and what the steps read, in their order. May be NULL.
  *
  * After RAFT_ERR_UNKNOWN, repeat a transaction only if a condition keeps it from being applied twice.
@@ -2405,6 +2405,7 @@ typedef struct raft_step {
 int32_t raft_client_transact(raft_client *client,
                              const raft_step *steps,
                              size_t count,
+                             size_t stride,
                              int64_t timeout_ms,
                              raft_answer **out,
                              raft_error **error);
@@ -2672,9 +2673,6 @@ typedef struct raft_simulation_options {
     uint64_t seeds;
 } raft_simulation_options;
 
-/** The name of a difference, such as "snapshot"; "?" for a number that this version does not know. Static. */
-const char *raft_difference_name(uint32_t number);
-
 /**
  * Runs your state machine in simulated clusters, and reports the first place where replicas would differ. Use it in
  * your tests: it needs no server, no disk and no network.
@@ -2806,7 +2804,7 @@ typedef struct raft_work_item {
     /** As raft_completion.rejection_code; 0 for a command. */
     int32_t rejection_code;
     /** Zero. */
-    uint32_t reserved;
+    uint32_t reserved0;
     /** As raft_command.wall_time; 0 for a completion. */
     uint64_t wall_time;
 } raft_work_item;
@@ -2839,8 +2837,6 @@ typedef struct raft_work {
     raft_snapshot_writer *writer;
     /** See RAFT_WORK_... */
     uint64_t wall_time;
-    /** Zero. */
-    uint64_t reserved[3];
 } raft_work;
 
 /** What became of one command. */
@@ -2871,6 +2867,8 @@ typedef struct raft_work_answer {
     const raft_work_result *results;
     /** How many commands were applied. */
     size_t result_count;
+    /** sizeof(raft_work_result). */
+    size_t result_stride;
     /** The bytes of all results, or the answer to a query, or a digest. */
     const uint8_t *data;
     /** The length of `data` in bytes. */
@@ -2901,6 +2899,7 @@ int32_t raft_server_start_pulled_group(raft_server *server,
 /**
  * Takes the next piece of work for the pulled groups of a server.
  *
+ * - `item_stride`: sizeof(raft_work_item). The library lays out `items` so.
  * - `timeout_ms`: how long to wait for one; 0: do not wait, -1: no limit.
  * - `out`: receives the work, or NULL if there was none in time. Give it back with raft_work_done.
  *
@@ -2912,6 +2911,7 @@ int32_t raft_server_start_pulled_group(raft_server *server,
  * Errors: RAFT_ERR_END (the server is closed, and all work was taken).
  */
 int32_t raft_server_next(raft_server *server,
+                         size_t item_stride,
                          int64_t timeout_ms,
                          const raft_work **out,
                          raft_error **error);

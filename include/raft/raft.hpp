@@ -517,6 +517,24 @@ public:
 /// The priority of a member that should lead only if no other voter can.
 inline constexpr std::int32_t last_priority = RAFT_PRIORITY_LAST;
 
+/// Names and values, such as {{"lease_ms", "200"}}: of a server, of a group, or of coordination.
+using setting_list = std::vector<std::pair<std::string, std::string>>;
+
+namespace detail {
+
+/// A copy of settings for C.
+struct native_settings {
+    explicit native_settings(const raft::setting_list &given) : texts(given) {
+        for (const auto &[key, value] : texts) all.push_back({key.c_str(), value.c_str()});
+    }
+    native_settings(const native_settings &) = delete;
+
+    const raft::setting_list texts;
+    std::vector<raft_setting> all;
+};
+
+} // namespace detail
+
 /// One part of a membership change.
 class change {
 public:
@@ -528,8 +546,8 @@ public:
     static change set_priority(std::uint64_t id, std::int32_t priority);
     static change set_address(std::uint64_t id, std::string address);
     static change set_context(std::uint64_t id, bytes_view context);
-    /// Replaces the group's settings, all of them.
-    static change set_settings(const group_settings &settings);
+    /// Replaces the group's settings. Those that are not named get their defaults.
+    static change set_settings(const raft::setting_list &settings);
     /// Sets the group's wall time to that of the voters' clocks, also backwards.
     static change reset_wall_time() { return change(RAFT_CHANGE_RESET_WALL_TIME, 0); }
 
@@ -544,7 +562,7 @@ private:
     raft_member_change native_;
     std::string address_;
     bytes context_;
-    std::optional<raft_group_settings> settings_;
+    std::shared_ptr<const detail::native_settings> settings_;
 };
 
 // ---- Comparison of replicas -----------------------------------------------------------------------------------------
@@ -675,7 +693,8 @@ public:
 
     returned<group_status> status() const;
     returned<std::vector<member>> members() const;
-    returned<group_settings> settings() const;
+    /// One of the settings that all members share. raft_group_setting in raft.h lists them.
+    returned<std::string> setting(const std::string &key) const;
     /// Numbers for monitoring. raft_metrics in raft.h explains them.
     returned<raft_metrics> metrics() const;
     /// The last 1,000 events of the group and those of its server, oldest first, also after it stopped.
@@ -768,7 +787,7 @@ struct options {
     /// The address that other servers connect to: "host:port".
     std::string listen = {};
     /// Keys and values of raft_config_set, such as {{"secret_file", "/etc/shop/cluster.secret"}}.
-    std::vector<std::pair<std::string, std::string>> settings = {};
+    raft::setting_list settings = {};
     /// Gets the events of the server: their level, their group (0 if they are about the server) and a sentence. Threads
     /// of the library call it, also several at once. It must be quick, must not throw, and must not call the library.
     std::function<void(raft::log_level level, std::uint64_t group, std::string_view message)> log = {};
@@ -790,7 +809,7 @@ public:
     /// Forms a new group of these members; or continues it, if the directory holds it. So use the same arguments at
     /// every start. A server with the settings `name` and `founders` gives no members.
     returned<group> bootstrap_group(std::uint64_t id, const std::vector<member> &members,
-                                    std::unique_ptr<state_machine> machine, const group_settings &settings = {});
+                                    std::unique_ptr<state_machine> machine, const raft::setting_list &settings = {});
     /// Continues a group that the directory holds.
     returned<group> restart_group(std::uint64_t id, std::unique_ptr<state_machine> machine);
     /// Joins a group that runs elsewhere, when its leader adds this server by group::change_members. `contacts` are the
@@ -929,14 +948,13 @@ inline answer take(raft_result *given) {
 inline digest_check take(raft_digest_check *given) {
     const owned<raft_digest_check> end(given, raft_digest_check_free);
     digest_check check{raft_digest_check_index(given), static_cast<digest_verdict>(raft_digest_check_verdict(given)), {}};
-    const raft_replica_digest *replicas = raft_digest_check_replicas(given);
-    for (std::size_t i = 0; i < raft_digest_check_count(given); i++) {
+    for (std::size_t i = 0; const raft_replica_digest *each = raft_digest_check_at(given, i); i++) {
         replica_digest replica;
-        replica.server = replicas[i].server;
-        replica.answer = static_cast<digest_answer>(replicas[i].answer);
-        replica.differs = replicas[i].differs != 0;
-        std::memcpy(replica.digest.bytes.data(), replicas[i].digest, RAFT_DIGEST_BYTES);
-        replica.sessions = replicas[i].sessions;
+        replica.server = each->server;
+        replica.answer = static_cast<digest_answer>(each->answer);
+        replica.differs = each->differs != 0;
+        std::memcpy(replica.digest.bytes.data(), each->digest, RAFT_DIGEST_BYTES);
+        replica.sessions = each->sessions;
         check.replicas.push_back(replica);
     }
     return check;
@@ -945,7 +963,7 @@ inline digest_check take(raft_digest_check *given) {
 inline std::vector<member> take(raft_members *given) {
     const owned<raft_members> end(given, raft_members_free);
     std::vector<member> members;
-    for (std::size_t i = 0; i < raft_members_count(given); i++) members.push_back(from_c(raft_members_array(given)[i]));
+    for (std::size_t i = 0; i < raft_members_count(given); i++) members.push_back(from_c(*raft_members_at(given, i)));
     return members;
 }
 
@@ -1127,16 +1145,6 @@ struct open_server {
 
 inline void end_handle::operator()(open_server *server) const { delete server; }
 
-inline raft_group_settings native(const group_settings &settings) {
-    raft_group_settings native{};
-    native.size = sizeof native;
-    native.lease_ms = static_cast<std::uint64_t>(settings.lease.count());
-    native.session_expiry_ms = static_cast<std::uint64_t>(settings.session_expiry.count());
-    native.max_sessions = settings.max_sessions;
-    native.session_reply_bytes = settings.session_reply_bytes;
-    return native;
-}
-
 inline std::vector<raft_member> native(const std::vector<member> &members) {
     std::vector<raft_member> native(members.size());
     for (std::size_t i = 0; i < members.size(); i++) {
@@ -1182,6 +1190,8 @@ struct callbacks {
     static raft_state_machine table(std::unique_ptr<state_machine> machine) {
         raft_state_machine table{};
         table.size = sizeof table;
+        table.command_stride = sizeof(raft_command);
+        table.completion_stride = sizeof(raft_completion);
         table.destroy = destroy;
         table.apply = apply;
         table.query = query;
@@ -1207,7 +1217,7 @@ struct callbacks {
         batch batch(commands, count, results);
         const result<void> applied = attempt<void>([&] { return machine(user).apply_batch(batch); });
         if (applied) return count;
-        raft_results_set_failure(results, applied.error().what());
+        raft_fail(applied.error().what());
         // All commands may have answers. But the failure must be seen.
         return batch.answered() < count ? batch.answered() : count - 1;
     }
@@ -1221,8 +1231,8 @@ struct callbacks {
 
     /// Stores an answer, or the reason why there is none.
     static std::int32_t answer(raft_reply *reply, const result<bytes> &answer) noexcept {
-        const bytes_view view = answer ? bytes_view(*answer) : bytes_view(answer.error().what());
-        return raft_reply_set(reply, view.data(), view.size()) != RAFT_OK || !answer;
+        if (!answer) return raft_fail(answer.error().what());
+        return raft_reply_set(reply, bytes_view(*answer).data(), answer->size());
     }
 
     static std::int32_t snapshot_begin(void *user, void **out) noexcept {
@@ -1370,9 +1380,9 @@ inline change change::set_context(std::uint64_t id, bytes_view context) {
     return change;
 }
 
-inline change change::set_settings(const group_settings &settings) {
+inline change change::set_settings(const raft::setting_list &settings) {
     change change(RAFT_CHANGE_SET_SETTINGS, 0);
-    change.settings_ = detail::native(settings);
+    change.settings_ = std::make_shared<detail::native_settings>(settings);
     return change;
 }
 
@@ -1381,7 +1391,7 @@ inline raft_member_change change::native() const {
     if (!address_.empty()) native.address = address_.c_str();
     native.context = bytes_view(context_).data();
     native.context_length = context_.size();
-    if (settings_) native.settings = &*settings_;
+    if (settings_) native.settings = settings_->all.data(), native.setting_count = settings_->all.size();
     return native;
 }
 
@@ -1394,7 +1404,7 @@ template <class Callback>
 auto session::async_propose(bytes_view command, milliseconds timeout, Callback callback) {
     return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
         const raft_proposal proposal = detail::native(tag, command, client_sequence());
-        return raft_session_propose_submit(handle_.get(), &proposal, 1, detail::limit(timeout), error);
+        return raft_session_propose_submit(handle_.get(), &proposal, 1, sizeof(raft_proposal), detail::limit(timeout), error);
     });
 }
 
@@ -1423,7 +1433,7 @@ template <class Callback>
 auto group::async_propose(bytes_view command, milliseconds timeout, Callback callback) {
     return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
         const raft_proposal proposal = detail::native(tag, command, client_sequence());
-        return raft_group_propose_submit(get(), &proposal, 1, detail::limit(timeout), error);
+        return raft_group_propose_submit(get(), &proposal, 1, sizeof(raft_proposal), detail::limit(timeout), error);
     });
 }
 
@@ -1440,7 +1450,7 @@ inline returned<answer> group::query(bytes_view request, consistency freshness, 
 template <class Callback> auto group::async_query(bytes_view request, consistency freshness, Callback callback) {
     return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
         const raft_read read = detail::native(tag, freshness, request);
-        return raft_group_query_submit(get(), &read, 1, detail::limit(forever), error);
+        return raft_group_query_submit(get(), &read, 1, sizeof(raft_read), detail::limit(forever), error);
     });
 }
 
@@ -1458,7 +1468,7 @@ template <class Callback> auto group::async_read(consistency freshness, Callback
     return detail::submit<std::uint64_t>(std::move(callback), detail::as_revision,
                                          [&](std::uint64_t tag, raft_error **error) {
                                              const raft_read read = detail::native(tag, freshness, bytes_view());
-                                             return raft_group_read_submit(get(), &read, 1, detail::limit(forever), error);
+                                             return raft_group_read_submit(get(), &read, 1, sizeof(raft_read), detail::limit(forever), error);
                                          });
 }
 
@@ -1491,8 +1501,12 @@ inline returned<std::vector<member>> group::members() const {
     return detail::call<std::vector<member>, raft_members *>(raft_group_members, get());
 }
 
-inline returned<group_settings> group::settings() const {
-    return detail::status<raft_group_settings>(raft_group_get_settings, get());
+inline returned<std::string> group::setting(const std::string &key) const {
+    raft_result *value = nullptr;
+    raft_error *error = nullptr;
+    if (raft_group_setting(get(), key.c_str(), &value, &error) != RAFT_OK) return detail::fail<std::string>(detail::take(error));
+    const detail::owned<raft_result> end(value, raft_result_free);
+    return std::string(detail::text(raft_result_data(value), raft_result_length(value)));
 }
 
 inline returned<std::uint64_t> group::wait_leader(milliseconds timeout) {
@@ -1511,14 +1525,14 @@ template <class Callback> auto group::async_snapshot(Callback callback) {
 inline returned<std::uint64_t> group::change_members(const std::vector<change> &changes, milliseconds timeout) {
     const std::vector<raft_member_change> native = detail::native(changes);
     return detail::call<std::uint64_t>(raft_group_change_members, get(), native.data(), native.size(),
-                                       detail::limit(timeout));
+                                       sizeof(raft_member_change), detail::limit(timeout));
 }
 
 template <class Callback>
 auto group::async_change_members(const std::vector<change> &changes, milliseconds timeout, Callback callback) {
     const std::vector<raft_member_change> native = detail::native(changes);
     return detail::submit<std::uint64_t>(std::move(callback), detail::as_index, raft_group_change_members_submit, get(),
-                                         native.data(), native.size(), detail::limit(timeout));
+                                         native.data(), native.size(), sizeof(raft_member_change), detail::limit(timeout));
 }
 
 template <class Callback, detail::if_callback<Callback, std::uint64_t>>
@@ -1596,14 +1610,15 @@ template <class Callback> auto group::async_open_client_session(Callback callbac
 inline returned<answer> group::propose_in_session(bytes_view command, const client_sequence &place,
                                                   milliseconds timeout) {
     const raft_proposal proposal = detail::native(0, command, place);
-    return detail::call<answer, raft_result *>(raft_group_propose_in_session, get(), &proposal, detail::limit(timeout));
+    return detail::call<answer, raft_result *>(raft_group_propose_in_session, get(), &proposal, sizeof proposal,
+                                               detail::limit(timeout));
 }
 
 template <class Callback>
 auto group::async_propose_in_session(bytes_view command, const client_sequence &place, Callback callback) {
     return detail::submit<answer>(std::move(callback), detail::as_answer, [&](std::uint64_t tag, raft_error **error) {
         const raft_proposal proposal = detail::native(tag, command, place);
-        return raft_group_propose_submit(get(), &proposal, 1, detail::limit(forever), error);
+        return raft_group_propose_submit(get(), &proposal, 1, sizeof(raft_proposal), detail::limit(forever), error);
     });
 }
 
@@ -1653,6 +1668,7 @@ inline returned<server> server::open(const options &options) {
 
 inline returned<group> server::start(raft_start start, std::unique_ptr<state_machine> machine) {
     start.size = sizeof start;
+    start.member_stride = sizeof(raft_member);
     const bool is_given = machine != nullptr;
     if (is_given) start.applied = machine->applied();
     // From here on, the library destroys the state machine, also if it refuses it.
@@ -1668,15 +1684,16 @@ inline returned<group> server::start(raft_start start, std::unique_ptr<state_mac
 }
 
 inline returned<group> server::bootstrap_group(std::uint64_t id, const std::vector<member> &members,
-                                               std::unique_ptr<state_machine> machine, const group_settings &settings) {
+                                               std::unique_ptr<state_machine> machine, const raft::setting_list &settings) {
     const std::vector<raft_member> native = detail::native(members);
-    const raft_group_settings shared = detail::native(settings);
+    const detail::native_settings shared(settings);
     raft_start how{};
     how.group = id;
     how.how = RAFT_START_BOOTSTRAP;
     how.members = native.data();
     how.member_count = native.size();
-    how.settings = &shared;
+    how.settings = shared.all.data();
+    how.setting_count = shared.all.size();
     return start(how, std::move(machine));
 }
 

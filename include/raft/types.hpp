@@ -272,15 +272,16 @@ enum class difference : std::uint32_t {
 };
 
 /// The name of a value, such as "leader".
-inline const char *name(errc value) { return raft_status_name(static_cast<std::int32_t>(value)); }
-inline const char *name(outcome value) { return raft_outcome_name(static_cast<std::uint32_t>(value)); }
-inline const char *name(role value) { return raft_role_name(static_cast<std::uint32_t>(value)); }
-inline const char *name(member_role value) { return raft_member_role_name(static_cast<std::uint32_t>(value)); }
-inline const char *name(phase value) { return raft_phase_name(static_cast<std::uint32_t>(value)); }
-inline const char *name(notice_kind value) { return raft_notice_name(static_cast<std::uint32_t>(value)); }
-inline const char *name(digest_verdict value) { return raft_verdict_name(static_cast<std::uint32_t>(value)); }
-inline const char *name(disk value) { return raft_disk_name(static_cast<std::uint32_t>(value)); }
-inline const char *name(difference value) { return raft_difference_name(static_cast<std::uint32_t>(value)); }
+inline const char *name(errc value) { return raft_name(RAFT_ENUM_STATUS, static_cast<std::int32_t>(value)); }
+inline const char *name(outcome value) { return raft_name(RAFT_ENUM_OUTCOME, static_cast<std::uint32_t>(value)); }
+inline const char *name(role value) { return raft_name(RAFT_ENUM_ROLE, static_cast<std::uint32_t>(value)); }
+inline const char *name(member_role value) { return raft_name(RAFT_ENUM_MEMBER, static_cast<std::uint32_t>(value)); }
+inline const char *name(phase value) { return raft_name(RAFT_ENUM_PHASE, static_cast<std::uint32_t>(value)); }
+inline const char *name(notice_kind value) { return raft_name(RAFT_ENUM_NOTICE, static_cast<std::uint32_t>(value)); }
+inline const char *name(digest_verdict value) { return raft_name(RAFT_ENUM_VERDICT, static_cast<std::uint32_t>(value)); }
+inline const char *name(digest_answer value) { return raft_name(RAFT_ENUM_ANSWER, static_cast<std::uint32_t>(value)); }
+inline const char *name(disk value) { return raft_name(RAFT_ENUM_DISK, static_cast<std::uint32_t>(value)); }
+inline const char *name(difference value) { return raft_name(RAFT_ENUM_DIFFERENCE, static_cast<std::uint32_t>(value)); }
 
 /// One member of a group.
 struct member {
@@ -307,6 +308,8 @@ struct member {
     /// Set by `members` at the leader: how old the first entry is that the member lacks, in milliseconds, to a tenth of
     /// a second; at most a minute. 0 if it lacks none.
     std::chrono::milliseconds lag{};
+    /// Set by `client_members`: whether the leader hears the member.
+    bool is_alive = false;
 };
 
 inline member from_c(const raft_member &from) {
@@ -320,32 +323,7 @@ inline member from_c(const raft_member &from) {
     to.votes = from.votes != 0;
     to.durable_index = from.durable_index;
     to.lag = std::chrono::milliseconds(from.lag_ms);
-    return to;
-}
-
-/// Settings that all members of a group share. They are part of the group's log. Zero the struct, then set `size`: a
-/// field that is 0 has its default.
-struct group_settings {
-    /// For how long a follower promises not to vote for another leader, so that lease needs no round trip. In
-    /// milliseconds, at most the `election_timeout_ms` of the server: a group is not formed with a longer one. Default:
-    /// 0, no leases.
-    std::chrono::milliseconds lease{};
-    /// A session that is not used for so long expires. In milliseconds of the group's time, at least 100. Default: one
-    /// hour.
-    std::chrono::milliseconds session_expiry{};
-    /// How many sessions the group keeps, at least 1. Opening one more ends the session that was used least recently.
-    /// Default: 4,096.
-    std::uint32_t max_sessions = 0;
-    /// How many bytes of results one session keeps for retries. Default: 65,536.
-    std::uint32_t session_reply_bytes = 0;
-};
-
-inline group_settings from_c(const raft_group_settings &from) {
-    group_settings to;
-    to.lease = std::chrono::milliseconds(from.lease_ms);
-    to.session_expiry = std::chrono::milliseconds(from.session_expiry_ms);
-    to.max_sessions = from.max_sessions;
-    to.session_reply_bytes = from.session_reply_bytes;
+    to.is_alive = from.is_alive != 0;
     return to;
 }
 

@@ -13,7 +13,7 @@
 
     config = raft_engine.Config(cluster="shop", id=1, data_dir="shop-data", members={1: "127.0.0.1:7101"})
     with raft_engine.open(Shop, config) as shop:
-        print(shop.deliver.wait("apple", 5, timeout=10))     # in asyncio: await shop.deliver("apple", 5)
+        print(shop.deliver("apple", 5, timeout=10))     # in asyncio: await shop.deliver.aio("apple", 5)
 
 Where to read on, with `help(raft_engine.Replicated)` and so on:
 
@@ -52,7 +52,6 @@ from .replicated import Queue as Queue
 from .replicated import Replicated as Replicated
 from .replicated import Set as Set
 from .replicated import command as command
-from .replicated import open as open
 from .server import Node as Node
 from .server import Server as Server
 from .server import generate_secret as generate_secret
@@ -65,10 +64,13 @@ if _typing.TYPE_CHECKING:
     from . import operator as operator
     from . import recover as recover
     from . import testing as testing
+    from .replicated import open as open
 
 
 def __getattr__(name: str) -> _typing.Any:
     """Import a module when it is first used: few programs need these."""
+    if name == "open":  # It is given out only here, so that `import *` does not replace the `open` of Python.
+        return _importlib.import_module(".replicated", __name__).open
     if name in ("coordination", "operator", "recover", "testing"):
         return _importlib.import_module(f".{name}", __name__)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -54,7 +54,7 @@ def serve(id: int, folder: str, addresses: list[str]) -> None:
             answer: object
             try:
                 if verb == "set":
-                    answer = notes.set.wait(*words, timeout=_SECONDS)
+                    answer = notes.set(*words, timeout=_SECONDS)
                 elif verb == "get":
                     notes.refresh(_SECONDS)
                     answer = notes.notes.get(words[0])

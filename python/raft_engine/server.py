@@ -20,6 +20,7 @@ from ._process import OfOneProcess, refuse_greenlets
 from ._requester import Requester
 from ._requests import running_loop
 from ._rows import start_row
+from .aio import AsyncGroup
 from .config import Config, Settings
 from .errors import ClosedError, ConfigError, InCallbackError
 from .group import Group
@@ -169,13 +170,10 @@ class Server(OfOneProcess):
         self._running.close()
         self._finalizer.detach()
 
-    async def aclose(self) -> None:
-        """As `close`, for asyncio. If you cancel the task, the server is closed nevertheless."""
-        self._running.refuse_own_thread("aclose")
-        self.status()  # Raises `ForkedError` in a child.
-        closing = self._running.begin_close()
-        await asyncio.wrap_future(closing, loop=running_loop())
-        self.close()
+    @property
+    def aio(self) -> AsyncServer:
+        """`close` for asyncio."""
+        return AsyncServer(self)
 
     def __enter__(self) -> Server:
         return self
@@ -197,12 +195,38 @@ class Server(OfOneProcess):
         error: Optional[BaseException],
         trace: Optional[TracebackType],
     ) -> None:
-        await self.aclose()
+        await self.aio.close()
 
     def __del__(self) -> None:
         running = getattr(self, "_running", None)
         if running is not None and running.must_close():
             warnings.warn(f"{self!r} was not closed", ResourceWarning, source=self, stacklevel=2)
+
+
+class AsyncServer:
+    """The method of `Server` that waits, as a coroutine."""
+
+    def __init__(self, server: Server) -> None:
+        self._server = server
+
+    async def close(self) -> None:
+        """As `Server.close`. If you cancel the task, the server is closed nevertheless."""
+        self._server._running.refuse_own_thread("close")
+        self._server.status()  # Raises `ForkedError` in a child.
+        await asyncio.wrap_future(self._server._running.begin_close(), loop=running_loop())
+        self._server.close()
+
+
+class AsyncNode(AsyncGroup):
+    """The methods of `Node` that wait, as coroutines."""
+
+    def __init__(self, node: Node) -> None:
+        super().__init__(node._native, node._requester)
+        self._server = node.server
+
+    async def close(self) -> None:
+        """As `AsyncServer.close`."""
+        await self._server.aio.close()
 
 
 _Opened = TypeVar("_Opened", bound="Closable")
@@ -214,8 +238,9 @@ class Closable(Protocol):
     def close(self) -> None:
         """Close the server."""
 
-    async def aclose(self) -> None:
-        """As `close`, for asyncio."""
+    @property
+    def aio(self) -> Any:
+        """Has `close` for asyncio."""
 
 
 class Opening(Generic[_Opened]):
@@ -265,7 +290,7 @@ class Opening(Generic[_Opened]):
 
     async def __aexit__(self, *error: object) -> None:
         if self._opened is not None:
-            await self._opened.aclose()
+            await self._opened.aio.close()
 
 
 def _close_abandoned(opening: Future[Any]) -> None:
@@ -321,9 +346,10 @@ class Node(Group):
         """Close the server, as `Server.close`."""
         self.server.close()
 
-    async def aclose(self) -> None:
-        """As `close`, for asyncio."""
-        await self.server.aclose()
+    @property
+    def aio(self) -> AsyncNode:
+        """The requests of this node, and `close`, as coroutines, for asyncio."""
+        return AsyncNode(self)
 
     def __enter__(self) -> Node:
         return self
@@ -345,7 +371,7 @@ class Node(Group):
         error: Optional[BaseException],
         trace: Optional[TracebackType],
     ) -> None:
-        await self.aclose()
+        await self.aio.close()
 
 
 class _Running:

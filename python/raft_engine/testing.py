@@ -25,7 +25,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Optional, TypeVar, Union
 
@@ -44,8 +44,8 @@ __all__ = ["NotDeterministicError", "Report", "determinism_check", "replay", "si
 
 _Made = TypeVar("_Made", bound=Union[StateMachine, Replicated])
 
-_Generator = Callable[[Any, random.Random], Union[bytes, Coroutine[Any, Any, Any]]]
-"""Makes a command from random numbers. For a replicated object it calls one of its commands."""
+_Generator = Callable[[Any, random.Random], object]
+"""Makes a command from random numbers. It returns bytes; for a replicated object it calls one of its commands."""
 
 _CREATION = "a class, or a function without arguments that returns a StateMachine or a Replicated"
 
@@ -151,26 +151,18 @@ class _Generated:
     def __init__(self, create: Callable[[], Any], commands: _Generator) -> None:
         self._made = _Subject(create).made
         self._commands = commands
-        self._data = b""
+        self._called: list[bytes] = []
         if isinstance(self._made, Replicated):
-            object.__setattr__(self._made, "_core", _Recorder(self._made, self._record))
-
-    def _record(self, data: bytes) -> None:
-        self._data = data
+            object.__setattr__(self._made, "_core", _Recorder(self._made, self._called.append))
 
     def __call__(self, numbers: random.Random) -> bytes:
+        self._called.clear()
         made = self._commands(self._made, numbers)
-        if isinstance(made, (bytes, bytearray)):
-            return bytes(made)
-        if not isinstance(made, Coroutine):
-            raise TypeError(f"the generator of commands must return bytes, or the call of a command, not {made!r}")
-        try:
-            made.send(None)
-        except StopIteration:
-            return self._data
-        finally:
-            made.close()
-        raise TypeError("the generator of commands must return the call of one command, without awaiting it")
+        if len(self._called) == 1:
+            return self._called[0]
+        if self._called or not isinstance(made, (bytes, bytearray)):
+            raise TypeError(f"the generator of commands must return bytes, or call one command; it returned {made!r}")
+        return bytes(made)
 
 
 class _Recorder(Core):

@@ -16,7 +16,12 @@ pub(crate) type MemberRow = (u64, String, Vec<u8>, u8);
 pub(crate) type ChangeRow = (String, u64, String, u8, String, Vec<u8>, Option<SettingsRow>);
 
 pub(crate) fn settings((lease, expiry, max_sessions, session_reply_bytes): SettingsRow) -> PyResult<GroupSettings> {
-    Ok(GroupSettings { lease: seconds(lease)?, session_expiry: seconds(expiry)?, max_sessions, session_reply_bytes })
+    let mut settings = GroupSettings::default();
+    settings.lease = seconds(lease)?;
+    settings.session_expiry = seconds(expiry)?;
+    settings.max_sessions = max_sessions;
+    settings.session_reply_bytes = session_reply_bytes;
+    Ok(settings)
 }
 
 /// Converts seconds. Negative, infinite and too large numbers are a `ValueError`.

@@ -143,7 +143,7 @@ pub(crate) fn settings(words: &[(String, String)]) -> PyResult<Settings> {
 }
 
 fn terms((ttl, is_manual, may_end_early): TermsRow) -> PyResult<Terms> {
-    Ok(Terms { ttl: seconds(ttl)?, is_manual, may_end_early })
+    Ok(Terms::new(seconds(ttl)?).manual(is_manual).may_end_early(may_end_early))
 }
 
 fn step((kind, key, value, number): StepRow<'_>) -> PyResult<Step> {

@@ -5,18 +5,21 @@ use pyo3::types::{PyBytes, PyList, PyTuple};
 use raft_engine::{DigestAnswer, DigestCheck, DigestVerdict};
 
 /// Index, verdict, and a row for each replica: id, answer, digest, digest of the sessions, whether it differs.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn row<'py>(py: Python<'py>, check: &DigestCheck) -> PyResult<Bound<'py, PyTuple>> {
     let verdict = match check.verdict() {
         DigestVerdict::Agreed => "agreed",
         DigestVerdict::Diverged => "diverged",
         DigestVerdict::Split => "split",
         DigestVerdict::Undecided => "undecided",
+        _ => unreachable!("the lint finds a variant without an arm"),
     };
     let replicas = check.replicas.iter().map(|(id, answer)| {
         let name = match answer {
             DigestAnswer::Given(_) => "given",
             DigestAnswer::Unable => "unable",
             DigestAnswer::Missing => "missing",
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         let given = answer.given();
         let digest = given.map(|digest| PyBytes::new(py, &digest.host.0));

@@ -65,6 +65,7 @@ pub(crate) fn offline(error: &OfflineError) -> PyErr {
 }
 
 /// The exception for an operator's request that failed.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn operator(py: Python<'_>, error: OperatorError) -> PyErr {
     let message = error.to_string();
     let outcome = match error {
@@ -74,6 +75,7 @@ pub(crate) fn operator(py: Python<'_>, error: OperatorError) -> PyErr {
         OperatorError::NoConnection { .. } => return class::UnreachableError::new_err(message),
         OperatorError::ConnectionLost { .. } => return class::ConnectionLostError::new_err(message),
         OperatorError::InCallback => return class::InCallbackError::new_err(message),
+        _ => unreachable!("the lint finds a variant without an arm"),
     };
     let made = py
         .import("raft_engine._requests")
@@ -81,6 +83,7 @@ pub(crate) fn operator(py: Python<'_>, error: OperatorError) -> PyErr {
     made.map_or_else(|error| error, PyErr::from_value)
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn coordination(error: raft_coordination::Error) -> PyErr {
     use raft_coordination::Error;
     let message = error.to_string();
@@ -101,6 +104,7 @@ pub(crate) fn coordination(error: raft_coordination::Error) -> PyErr {
         Error::InCallback => class::InCallbackError::new_err(message),
         Error::Forked => class::ForkedError::new_err(message),
         Error::Closed => class::ClosedError::new_err(message),
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
@@ -108,6 +112,7 @@ pub(crate) fn simulation(error: &SimulationError) -> PyErr {
     pyo3::exceptions::PyValueError::new_err(error.to_string())
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn refused(error: &Refused) -> PyErr {
     let message = error.to_string();
     match error {
@@ -118,13 +123,16 @@ pub(crate) fn refused(error: &Refused) -> PyErr {
         Refused::Stopped => class::StoppedError::new_err(message),
         Refused::InCallback => class::InCallbackError::new_err(message),
         Refused::Forked => class::ForkedError::new_err(message),
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn reload(error: &ReloadError) -> PyErr {
     match error {
         ReloadError::Refused(error) => refused(error),
         ReloadError::Unusable { message } => class::ConfigError::new_err(message.clone()),
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
@@ -135,19 +143,23 @@ pub(crate) fn start(error: &StartError) -> PyErr {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn dispatch(error: &DispatchError) -> PyErr {
     let message = error.to_string();
     match error {
         DispatchError::Closed => class::ClosedError::new_err(message),
         DispatchError::Threaded | DispatchError::InCallback => class::InCallbackError::new_err(message),
         DispatchError::Forked => class::ForkedError::new_err(message),
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn close(error: &CloseError) -> PyErr {
     let message = error.to_string();
     match error {
         CloseError::InCallback => class::InCallbackError::new_err(message),
         CloseError::Forked => class::ForkedError::new_err(message),
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }

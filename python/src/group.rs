@@ -41,7 +41,8 @@ impl Group {
         let commands = proposals.iter().map(bytes_of).collect::<PyResult<Vec<_>>>()?;
         let keys = keys.iter().map(|key| key.map(session_key)).chain(std::iter::repeat(None));
         let proposals = (first_tag..).zip(&commands).zip(keys);
-        let proposals = proposals.map(|((tag, command), session)| Proposal { tag, data: command.as_bytes(), session });
+        let proposals =
+            proposals.map(|((tag, command), session)| Proposal::new(tag, command.as_bytes()).with_session(session));
         self.group.propose_submit(proposals, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
     }
 
@@ -56,14 +57,14 @@ impl Group {
         let request = Bytes::copy_from_slice(bytes_of(request)?.as_bytes());
         let consistency = consistency(freshness, revision)?;
         self.group
-            .query_submit([QueryRequest { tag, consistency, request }], duration(timeout)?)
+            .query_submit([QueryRequest::new(tag, request, consistency)], duration(timeout)?)
             .map_err(|refusal| error::refused(&refusal))
     }
 
     fn read(&self, tag: u64, freshness: &str, revision: u64, timeout: Option<f64>) -> PyResult<()> {
         let consistency = consistency(freshness, revision)?;
         self.group
-            .read_submit([ReadRequest { tag, consistency }], duration(timeout)?)
+            .read_submit([ReadRequest::new(tag, consistency)], duration(timeout)?)
             .map_err(|refusal| error::refused(&refusal))
     }
 

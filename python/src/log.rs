@@ -35,11 +35,13 @@ impl Lines {
     }
 
     /// Adds a line. Never waits.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn add(&self, record: LogRecord<'_>) {
         let level = match record.level {
             LogLevel::Error => 40,
             LogLevel::Warning => 30,
             LogLevel::Info => 20,
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         let mut waiting = self.lock();
         if waiting.lines.len() == MAX_WAITING {

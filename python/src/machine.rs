@@ -75,15 +75,15 @@ impl StateMachine for PythonMachine {
                     }
                 };
                 if let Err(message) = stored {
-                    return Ok(Some(ApplyFailure { applied: position, message }));
+                    return Ok(Some(ApplyFailure::new(position, message)));
                 }
             }
-            Ok(message.map(|message| ApplyFailure { applied: results.len(), message }))
+            Ok(message.map(|message| ApplyFailure::new(results.len(), message)))
         });
         match failure {
             Ok(None) => Ok(()),
             Ok(Some(failure)) => Err(failure),
-            Err(message) => Err(ApplyFailure { applied: 0, message }),
+            Err(message) => Err(ApplyFailure::new(0, message)),
         }
     }
 
@@ -165,7 +165,7 @@ impl SnapshotSource for PythonSnapshot {
             let (step, is_last): (Bound<'_, PyBytes>, bool) = read.extract()?;
             let step = step.as_bytes();
             buffer[..step.len()].copy_from_slice(step);
-            Ok(SnapshotStep { bytes: step.len(), is_last })
+            Ok(SnapshotStep::new(step.len(), is_last))
         })
     }
 }

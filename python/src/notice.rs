@@ -7,11 +7,13 @@ use raft_engine::{Member, MemberRole, Notice, ServerId};
 use crate::digest;
 
 /// A row for each member: id, address, context, role, priority.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Bound<'py, PyList>> {
     let row = |member: &Member| {
         let role = match member.role {
             MemberRole::Voter => "voter",
             MemberRole::Learner => "learner",
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         (member.id.0, member.address.clone(), PyBytes::new(py, &member.context), role, member.priority)
     };
@@ -19,6 +21,7 @@ pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Boun
 }
 
 /// The arguments of `Bridge.notice`.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn row<'py>(py: Python<'py>, notice: &Notice) -> PyResult<Bound<'py, PyTuple>> {
     let (mut role, mut term, mut leader, mut peer, mut configuration) = (None, 0, None, None, None);
     let mut check = None;
@@ -46,6 +49,7 @@ pub(crate) fn row<'py>(py: Python<'py>, notice: &Notice) -> PyResult<Bound<'py, 
         }
         Notice::Warning { .. } => "warning",
         Notice::Room => "room",
+        _ => unreachable!("the lint finds a variant without an arm"),
     };
     let id = |server: Option<ServerId>| server.map(|server| server.0);
     let named = configuration.map_or(&[][..], |configuration| &configuration.members);

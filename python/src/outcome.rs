@@ -8,6 +8,7 @@ use raft_engine::{Completion, NotApplied, Outcome, Unknown};
 use crate::digest;
 
 /// The number of an outcome; 0 is success.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn code(outcome: &Outcome) -> u8 {
     match outcome {
         Outcome::Applied | Outcome::Answered | Outcome::SnapshotTaken | Outcome::Done | Outcome::DigestsChecked(_) => 0,
@@ -38,6 +39,7 @@ pub(crate) fn code(outcome: &Outcome) -> u8 {
         Outcome::NotApplied(NotApplied::DiskStalled) => 25,
         Outcome::Unknown(Unknown::DiskStalled) => 26,
         Outcome::NotApplied(NotApplied::Behind) => 27,
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 

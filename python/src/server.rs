@@ -125,8 +125,9 @@ fn start_how((members, group_settings, contacts): StartRow) -> PyResult<StartHow
         (_, Some(contacts)) => StartHow::Join { contacts },
         (None, None) => StartHow::Restart,
         (Some(members), None) => {
-            let member =
-                |(id, address, context, priority)| MemberArgument { id: ServerId(id), priority, address, context };
+            let member = |(id, address, context, priority)| {
+                MemberArgument::new(ServerId(id), address).with_priority(priority).with_context(context)
+            };
             StartHow::Bootstrap {
                 members: members.into_iter().map(member).collect(),
                 settings: settings(group_settings)?,

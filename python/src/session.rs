@@ -32,7 +32,7 @@ impl Session {
     fn propose(&self, first_tag: u64, proposals: &Bound<'_, PyList>, timeout: Option<f64>) -> PyResult<()> {
         let commands = proposals.iter().map(bytes_of).collect::<PyResult<Vec<_>>>()?;
         let tagged = (first_tag..).zip(&commands);
-        let proposals = tagged.map(|(tag, command)| Proposal { tag, data: command.as_bytes(), session: None });
+        let proposals = tagged.map(|(tag, command)| Proposal::new(tag, command.as_bytes()));
         let submitted = self.session.propose_submit(proposals, duration(timeout)?);
         submitted.map_err(|refusal| error::refused(&refusal))
     }

@@ -16,6 +16,7 @@ type DifferenceRow = (&'static str, u64, String);
 ///
 /// Returns the report, and the difference if there is one. Raises what `command` or `query` raised.
 #[pyfunction]
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn simulate(
     create: Py<PyAny>,
     command: Py<PyAny>,
@@ -67,6 +68,7 @@ pub(crate) fn simulate(
             DifferenceKind::Time => "time",
             DifferenceKind::Model => "model",
             DifferenceKind::Failure => "failure",
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         (kind, difference.seed, difference.what.clone())
     });

@@ -207,7 +207,7 @@ class Aio(NodeTest):
             await node.aio.wait_for_leader(SECONDS)
             never = asyncio.create_task(node.aio.read(NEVER))
             await asyncio.sleep(0)
-            await node.aclose()
+            await node.aio.close()
             with self.assertRaises(raft_engine.ClosedError):
                 await never
             with self.assertRaises(raft_engine.ClosedError):
@@ -221,7 +221,7 @@ class Aio(NodeTest):
         node = self.node()
 
         async def run():
-            closing = asyncio.create_task(node.aclose())
+            closing = asyncio.create_task(node.aio.close())
             await asyncio.sleep(0)
             closing.cancel()
             with self.assertRaises(asyncio.CancelledError):
@@ -265,7 +265,7 @@ class Aio(NodeTest):
             node = self.node()
             never = asyncio.get_running_loop().run_in_executor(None, node.read, NEVER)
             opening = asyncio.create_task(open_and_close())
-            closing = asyncio.create_task(node.aclose())
+            closing = asyncio.create_task(node.aio.close())
             done, _ = await asyncio.wait([opening, closing], timeout=SECONDS)
             node.close()  # If the test has failed, this ends the call in the executor.
             with self.assertRaises(raft_engine.ClosedError):

@@ -87,7 +87,7 @@ class Commands(unittest.TestCase):
     def test_an_interrupted_dry_run_changes_nothing(self):
         bag = Bag()
         for seed in range(20):
-            bag.run.wait(seed, False)
+            bag.run(seed, False)
         before, digest = repr(bag), bag._core.machine.digest()
         for seed in range(12):
             data = bag._core.commands["run", 1].encode((seed, seed % 3 == 0), {})
@@ -99,42 +99,42 @@ class Commands(unittest.TestCase):
 
     def test_what_is_gone_rejects_the_command(self):
         race = Race()
-        race.fill.wait(frozenset({"a"}), ("b",))
-        self.assertEqual(race.take.wait(), "a")
-        race.leave.wait("b")
-        for late in (race.take.wait, lambda: race.leave.wait("b")):
+        race.fill(frozenset({"a"}), ("b",))
+        self.assertEqual(race.take(), "a")
+        race.leave("b")
+        for late in (race.take, lambda: race.leave("b")):
             with self.assertRaises(Rejected):
                 late()
 
     def test_a_long_result_rejects_the_command(self):
         race = Race()
         for _ in range(5):
-            race.write.wait(bytes(250_000))
+            race.write(bytes(250_000))
         with self.assertRaisesRegex(Rejected, "export.*bytes"):
-            race.export.wait()
+            race.export()
 
     def test_a_snapshot_keeps_a_value_that_equals_its_default(self):
         race = Race()
-        race.pay.wait(Decimal("5.00"))
-        race.pay.wait(Decimal("-5.00"))
+        race.pay(Decimal("5.00"))
+        race.pay(Decimal("-5.00"))
         self.assertEqual(str(copy_of(race).balance), "0.00")
 
     def test_a_plain_set_is_added_in_the_same_order_everywhere(self):
         race = Race()
-        race.fill.wait(frozenset(map(str, range(1000, 1100))), ())
+        race.fill(frozenset(map(str, range(1000, 1100))), ())
         self.assertEqual(list(race.free), [str(number) for number in range(1000, 1100)])
 
     def test_a_watch_waits_through_any_number_of_commands_that_change_nothing(self):
         race = Race()
-        race.fill.wait(frozenset({"a"}), ())
+        race.fill(frozenset({"a"}), ())
         watch = race.free.watch()
         waiting = started(lambda: next(watch))
         for _ in range(100):
             until(lambda: watch._wake, "the thread to wait again")
-            race.fill.wait(frozenset({"a"}), ())
+            race.fill(frozenset({"a"}), ())
         depths = [len(traceback.extract_stack(frame)) for frame in sys._current_frames().values()]
         self.assertLess(max(depths), 100, "no call for each command")
-        race.fill.wait(frozenset({"b"}), ())
+        race.fill(frozenset({"b"}), ())
         self.assertEqual(waiting.result(SECONDS).key, "b")
 
     def test_a_frozenset_may_have_anything_with_an_order(self):

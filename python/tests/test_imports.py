@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import builtins
 import unittest
 from collections import defaultdict
 from graphlib import CycleError, TopologicalSorter
@@ -37,6 +38,12 @@ def circles(package: Path) -> list[list[str]]:
 class Imports(unittest.TestCase):
     def test_no_modules_import_each_other_in_a_circle(self):
         self.assertEqual(circles(PACKAGE), [])
+
+    def test_importing_everything_replaces_nothing_of_python(self):
+        names: dict[str, object] = {}
+        exec("from raft_engine import *", names)
+        self.assertIn("Replicated", names)
+        self.assertEqual(set(names) & set(dir(builtins)), set())
 
 
 if __name__ == "__main__":

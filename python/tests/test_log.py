@@ -113,7 +113,7 @@ class Help(NodeTest):
                 await node.aio.propose(b"a", SECONDS)
             node = await raft_engine.Node.open(Journal(), config)
             self.assertEqual((await node.aio.propose(b"b", SECONDS)).result, b"2")
-            await node.aclose()
+            await node.aio.close()
             opening = asyncio.ensure_future(raft_engine.Node.open(Journal(), config)._open_async())
             await asyncio.sleep(0)
             opening.cancel()

@@ -48,7 +48,7 @@ class NestingTest(unittest.TestCase):
         notes = Notes()
 
         def deeper(calls: int, value: Any) -> Any:
-            return deeper(calls - 1, value) if calls else notes.note.wait(value)
+            return deeper(calls - 1, value) if calls else notes.note(value)
 
         for calls in (0, 400):
             self.assertEqual(deeper(calls, nested(MAX_NESTING - 1)), nested(MAX_NESTING - 1))
@@ -67,15 +67,15 @@ class NestingTest(unittest.TestCase):
 
     def test_results_and_state_are_rejected_at_a_depth(self):
         notes = Notes()
-        notes.wrap.wait(MAX_NESTING)
+        notes.wrap(MAX_NESTING)
         with self.assertRaisesRegex(Rejected, "the result of wrap"):
-            notes.wrap.wait(MAX_NESTING + 1)
+            notes.wrap(MAX_NESTING + 1)
         with self.assertRaisesRegex(Rejected, "latest: values are nested"):
             for _ in range(MAX_NESTING + 1):
-                notes.push.wait()
+                notes.push()
         state = notes.latest
         with self.assertRaises(Rejected):
-            notes.push.wait()
+            notes.push()
         self.assertEqual(notes.latest, state)
 
     def test_the_depth_of_every_kind_of_value_is_known(self):

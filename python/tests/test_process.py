@@ -140,7 +140,7 @@ print(node.server.status().closed, type(never.exception(0)).__name__)
                 self.stock.clear()
 
         shop, node = Shop(), self.node()
-        for thing in (shop, shop.stock, shop.clear, shop.clear.wait, node, node.server, node.aio, node.session().propose):
+        for thing in (shop, shop.stock, shop.clear, shop.clear.aio, node, node.server, node.aio, node.session().propose):
             with self.assertRaisesRegex(TypeError, "another process.*Config"):
                 ForkingPickler.dumps(thing)
 
@@ -218,13 +218,13 @@ class Shop(raft_engine.Replicated):
 
 config = raft_engine.Config(cluster="test", id=1, data_dir="data", listen="127.0.0.1:0", members={1: "127.0.0.1:1"})
 with raft_engine.open(Shop, config) as shop:
-    putting = threading.Thread(target=shop.put.wait, args=("a", 1))
+    putting = threading.Thread(target=shop.put, args=("a", 1))
     putting.start()
     is_busy.wait(60)
     child = os.fork()
     if child == 0:
         signal.alarm(60)
-        put, read, leader = lambda: shop.put.wait("a", 2), lambda: shop.stock["a"], shop.node.wait_for_leader
+        put, read, leader = lambda: shop.put("a", 2), lambda: shop.stock["a"], shop.node.wait_for_leader
         for call in (put, read, leader, shop.stock.watch, shop.nightly.hold().__enter__, shop.refresh, shop.close):
             try:
                 call()

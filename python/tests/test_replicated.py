@@ -180,9 +180,9 @@ class Fields(unittest.TestCase):
             fails = seed % 3 == 0
             if fails:
                 with self.assertRaises(Rejected):
-                    bag.run.wait(seed, True)
+                    bag.run(seed, True)
             else:
-                bag.run.wait(seed, False)
+                bag.run(seed, False)
                 mutate(plain, random.Random(seed))
             if seed % 500 == 1:
                 bag = copy_of(bag)
@@ -194,25 +194,25 @@ class Fields(unittest.TestCase):
 
     def test_a_rejected_command_changes_nothing(self):
         shop = Shop()
-        shop.deliver.wait("a", 2)
+        shop.deliver("a", 2)
         before, digest = repr(shop), shop._core.machine.digest()
         with self.assertRaises(Rejected) as caught:
-            shop.reserve.wait("a", 3)
+            shop.reserve("a", 3)
         self.assertEqual((caught.exception.reason, caught.exception.code), ("too few", 7))
         self.assertEqual((repr(shop), shop._core.machine.digest()), (before, digest))
-        self.assertEqual(shop.reserve.wait("a", 2), 0)
+        self.assertEqual(shop.reserve("a", 2), 0)
         self.assertEqual((shop.sold, shop.latest, shop.visits.value), (2, Order("a", 2), 1))
 
     def test_a_value_of_the_wrong_type_changes_nothing(self):
         bag = Loose()
         for value in (5, 7):
             for place in WRITES:
-                bag.write.wait(place, value)
+                bag.write(place, value)
         before = repr(bag)
         for place in WRITES:
             with self.subTest(place=place):
                 with self.assertRaises(TypeError):
-                    bag.write.wait(place, "text")
+                    bag.write(place, "text")
                 self.assertEqual(repr(bag), before)
 
     def test_an_undone_removal_keeps_the_order_of_keys(self):
@@ -232,15 +232,15 @@ class Fields(unittest.TestCase):
                 raise Rejected("on request")
 
         keys = Keys()
-        keys.fill.wait()
+        keys.fill()
         with self.assertRaises(Rejected):
-            keys.shuffle.wait()
+            keys.shuffle()
         self.assertEqual(list(keys.table.items()), [(key, key) for key in range(5)])
 
     def test_a_missing_key_rejects_the_command(self):
         shop = Shop()
         with self.assertRaisesRegex(Rejected, "orders is empty"):
-            shop.next_order.wait()
+            shop.next_order()
         with self.assertRaises(KeyError):
             shop.stock["a"]
         with self.assertRaises(IndexError):
@@ -269,7 +269,7 @@ class Fields(unittest.TestCase):
         shop = Shop()
         for arguments in ((1, 1), ("a", "1"), ("a", 1 << 70), ("a",), ("a", 1, 1)):
             with self.assertRaises(TypeError):
-                shop.deliver.wait(*arguments)
+                shop.deliver(*arguments)
         self.assertEqual(len(shop.stock), 0)
 
     def test_commands_do_not_call_commands(self):
@@ -282,19 +282,19 @@ class Fields(unittest.TestCase):
 
             @command
             def outer(self) -> None:
-                self.inner.wait()
+                self.inner()
 
         nested = Nested()
         with self.assertRaisesRegex(raft_engine.InCallbackError, "method without @command"):
-            nested.outer.wait()
-        nested.inner.wait()
+            nested.outer()
+        nested.inner()
 
     def test_a_frozen_object_refuses_calls_that_wait(self):
         shop = Shop()
-        for call in (lambda: shop.deliver.wait("a", 1), shop.refresh, shop.close):
+        for call in (lambda: shop.deliver("a", 1), shop.refresh, shop.close):
             with shop.frozen(), self.assertRaises(raft_engine.InCallbackError):
                 call()
-        shop.deliver.wait("a", 1)
+        shop.deliver("a", 1)
 
     def test_a_wrong_result_is_found_before_the_command_is_proposed(self):
         class Wrong(Replicated):
@@ -307,7 +307,7 @@ class Fields(unittest.TestCase):
 
         wrong = Wrong()
         with self.assertRaisesRegex(TypeError, r"the result of add\(\): Expected `str`"):
-            wrong.add.wait()
+            wrong.add()
         self.assertEqual(wrong.total, 0)
         with self.assertRaisesRegex(TypeError, "must not be async"):
 
@@ -316,7 +316,7 @@ class Fields(unittest.TestCase):
 
     def test_rejections_are_the_same_in_memory_and_on_servers(self):
         with self.assertRaises(Rejected) as caught:
-            Shop().next_order.wait()
+            Shop().next_order()
         self.assertIs(type(caught.exception), Rejected)
 
     def test_mistakes_in_a_class_are_explained(self):
@@ -350,10 +350,10 @@ class Fields(unittest.TestCase):
     def test_a_watch_sees_the_latest_state(self):
         shop = Shop()
         stock, sold = shop.stock.watch(), shop.visits.watch()
-        shop.deliver.wait("a", 1)
-        shop.deliver.wait("a", 1)
+        shop.deliver("a", 1)
+        shop.deliver("a", 1)
         self.assertEqual(next(stock), raft_engine.Changed("a", None, 2))
-        shop.reserve.wait("a")
+        shop.reserve("a")
         self.assertEqual((next(stock), next(sold)), (raft_engine.Changed("a", 2, 1), 1))
         self.assertFalse(stock.wait(0))
         shop.close()
@@ -361,9 +361,9 @@ class Fields(unittest.TestCase):
 
     def test_snapshots_hold_the_whole_state(self):
         shop = Shop()
-        shop.deliver.wait("a", 10)
+        shop.deliver("a", 10)
         for _ in range(3):
-            shop.reserve.wait("a", 2)
+            shop.reserve("a", 2)
         with shop.nightly.hold(name="me"):
             copy = copy_of(shop)
             self.assertEqual(repr(copy), repr(shop))
@@ -397,15 +397,15 @@ class Clusters(NodeTest):
 
     def test_commands_run_on_all_servers_and_survive_the_leader(self):
         shops = self.shops([Shop] * 3)
-        self.assertEqual(shops[1].deliver.wait("a", 3000, timeout=SECONDS), 3000)
+        self.assertEqual(shops[1].deliver("a", 3000, timeout=SECONDS), 3000)
         leader = shops[1].node.wait_for_leader(SECONDS)
         follower, other = (shop for id, shop in shops.items() if id != leader)
 
         async def buy():
-            tasks = [asyncio.create_task(follower.reserve("a", 1)) for _ in range(200)]
+            tasks = [asyncio.create_task(follower.reserve.aio("a", 1)) for _ in range(200)]
             await tasks[0]
-            closing = asyncio.create_task(shops[leader].aclose())
-            left = await asyncio.gather(*tasks, *(follower.reserve("a", 1) for _ in range(200)))
+            closing = asyncio.create_task(shops[leader].aio.close())
+            left = await asyncio.gather(*tasks, *(follower.reserve.aio("a", 1) for _ in range(200)))
             await closing
             return left
 
@@ -416,53 +416,53 @@ class Clusters(NodeTest):
 
     def test_tasks_keep_their_order_while_one_refreshes(self):
         [shop] = self.shops([Shop]).values()
-        shop.deliver.wait("a", 1, timeout=SECONDS)
+        shop.deliver("a", 1, timeout=SECONDS)
         # As if the first command raised an exception, because the state here is old.
         shop._core.fails = lambda version, data: data == version.encode(("a", 10), {})
 
         async def deliver():
-            return await asyncio.gather(*(asyncio.create_task(shop.deliver("a", count)) for count in (10, 100)))
+            return await asyncio.gather(*(asyncio.create_task(shop.deliver.aio("a", count)) for count in (10, 100)))
 
         self.assertEqual(asyncio.run(deliver()), [11, 111])
 
     def test_a_mistake_in_a_command_does_not_reach_the_log(self):
         [shop] = self.shops([Shop]).values()
-        shop.deliver.wait("a", 1, timeout=SECONDS)
+        shop.deliver("a", 1, timeout=SECONDS)
         with self.assertRaises(ZeroDivisionError):
-            shop.fail.wait("a", timeout=SECONDS)
+            shop.fail("a", timeout=SECONDS)
 
         async def fail():
             with self.assertRaises(ZeroDivisionError):
-                await shop.fail("a")
+                await shop.fail.aio("a")
 
         asyncio.run(fail())
         self.assertIsNone(shop.node.status().stopped)
-        self.assertEqual(shop.reserve.wait("a", timeout=SECONDS), 0)
+        self.assertEqual(shop.reserve("a", timeout=SECONDS), 0)
 
     def test_a_restart_restores_snapshot_and_log(self):
         [shop] = self.shops([Shop]).values()
-        shop.deliver.wait("a", 5, timeout=SECONDS)
+        shop.deliver("a", 5, timeout=SECONDS)
         shop.node.snapshot(SECONDS)
-        first = shop.draw.wait(timeout=SECONDS)
-        self.assertEqual(shop.reserve.wait("a", 2, timeout=SECONDS), 3)
+        first = shop.draw(timeout=SECONDS)
+        self.assertEqual(shop.reserve("a", 2, timeout=SECONDS), 3)
         before = repr(shop)
         shop.close()
         shop = self.open(Shop, self.configs[1])
         shop.refresh(SECONDS)
         self.assertEqual(repr(shop), before)
-        second = shop.draw.wait(timeout=SECONDS)
+        second = shop.draw(timeout=SECONDS)
         self.assertTrue(all(later > earlier for later, earlier in zip(second[:2], first[:2])), (first, second))
 
     def test_a_lock_has_one_holder_and_survives_its_death(self):
         shops = self.shops([Shop] * 2)
-        shops[1].deliver.wait("a", 1, timeout=SECONDS)
+        shops[1].deliver("a", 1, timeout=SECONDS)
         with shops[1].nightly.hold(ttl=1, name="one") as first:
             until(lambda: shops[2].nightly.holder == "one", "the news at the other server")
             with self.assertRaises(raft_engine.LockTimeoutError), shops[2].nightly.hold(timeout=0):
                 self.fail("two holders")
-            shops[2].guarded.wait(first, timeout=SECONDS)
+            shops[2].guarded(first, timeout=SECONDS)
         # A holder that dies: nobody renews its lock.
-        attempt = shops[1].nightly.take.wait(99, 0.3, "dead", timeout=SECONDS)
+        attempt = shops[1].nightly.take(99, 0.3, "dead", timeout=SECONDS)
 
         async def take():
             async with shops[2].nightly.hold(ttl=5, name="two") as token:
@@ -472,7 +472,7 @@ class Clusters(NodeTest):
         self.assertLess(first, attempt.token)
         self.assertLess(attempt.token, second)
         with self.assertRaises(Rejected):
-            shops[2].guarded.wait(first, timeout=SECONDS)
+            shops[2].guarded(first, timeout=SECONDS)
         with shops[2].boss.lead("b", ttl=5):
             until(lambda: shops[1].boss.leader == "b", "the news of the election")
 
@@ -480,7 +480,7 @@ class Clusters(NodeTest):
         [shop] = self.shops([Shop]).values()
         hold = shop.nightly.hold(ttl=SECONDS)
         with self.assertRaises(raft_engine.LockLostError), hold:
-            shop.nightly.release.wait(hold._owner, timeout=SECONDS)
+            shop.nightly.release(hold._owner, timeout=SECONDS)
 
     def test_a_watch_wakes_a_coroutine_and_a_thread(self):
         [shop] = self.shops([Shop]).values()
@@ -491,13 +491,13 @@ class Clusters(NodeTest):
 
         async def run():
             changes = shop.stock.watch()
-            task = asyncio.create_task(shop.deliver("a", 4))
+            task = asyncio.create_task(shop.deliver.aio("a", 4))
             async for change in changes:
                 await task
                 return change
 
         self.assertEqual(asyncio.run(run()), raft_engine.Changed("a", None, 4))
-        shop.reserve.wait("a", timeout=SECONDS)
+        shop.reserve("a", timeout=SECONDS)
         until(lambda: seen, "the change in the thread")
         shop.close()
         thread.join(SECONDS)
@@ -505,7 +505,7 @@ class Clusters(NodeTest):
 
     def test_a_watch_ends_when_the_server_closes(self):
         [shop] = self.shops([Shop]).values()
-        shop.deliver.wait("a", 4, timeout=SECONDS)
+        shop.deliver("a", 4, timeout=SECONDS)
         before = started(lambda: list(shop.stock.watch()))
         until(lambda: shop.stock._watches, "the watch")
         shop.node.close()
@@ -517,11 +517,11 @@ class Clusters(NodeTest):
         for data in (b"", b"no command", b"\x05"):
             with self.assertRaises(raft_engine.Rejected):
                 shop.node.propose(data, timeout=SECONDS)
-        shop.deliver.wait("a", 4, timeout=SECONDS)
+        shop.deliver("a", 4, timeout=SECONDS)
 
     def test_a_watch_ends_when_the_group_stops(self):
         [shop] = self.shops([Shop]).values()
-        shop.deliver.wait("a", 4, timeout=SECONDS)
+        shop.deliver("a", 4, timeout=SECONDS)
         # The program does not know this command.
         with self.assertRaises(raft_engine.RequestError):
             shop.node.propose(command_bytes("gone", 1, b"\x90"), timeout=SECONDS)
@@ -543,7 +543,7 @@ class Clusters(NodeTest):
     def test_close_ends_calls_that_wait_for_the_first_leader(self):
         # The second server is never started.
         shop = self.open(Shop, self.config(1, {1: "127.99.7.1:7101", 2: "127.99.7.1:7102"}))
-        calls = [lambda: shop.deliver.wait("a", 1), lambda: asyncio.run(shop.deliver("a", 1))]
+        calls = [lambda: shop.deliver("a", 1), lambda: asyncio.run(shop.deliver.aio("a", 1))]
         before = [started(call) for call in calls]
         until(lambda: len(shop._core.versions._watches) == 2, "both calls")
         shop.close()
@@ -585,22 +585,22 @@ class New(Replicated):
 class Versions(Clusters):
     def test_new_versions_are_used_once_all_servers_know_them(self):
         shops = self.shops([Old, Old])
-        self.assertEqual(shops[1].add.wait(1, timeout=SECONDS), 1)
+        self.assertEqual(shops[1].add(1, timeout=SECONDS), 1)
         shops[1].close()
         shops[1] = self.open(New, self.configs[1])
         # What the old version can do works, and the rest waits for the other server.
-        self.assertEqual(shops[1].add.wait(1, timeout=SECONDS), 2)
+        self.assertEqual(shops[1].add(1, timeout=SECONDS), 2)
         with self.assertRaisesRegex(raft_engine.GivenUpError, "the program of server 2 does not know it"):
-            shops[1].add.wait(1, "note", timeout=0.1)
+            shops[1].add(1, "note", timeout=0.1)
         with self.assertRaisesRegex(raft_engine.GivenUpError, "version 1 of double"):
-            shops[1].double.wait(timeout=0.1)
-        self.assertEqual(shops[2].add.wait(1, timeout=SECONDS), 3)
-        waiting = threading.Thread(target=lambda: shops[1].add.wait(1, "note"))
+            shops[1].double(timeout=0.1)
+        self.assertEqual(shops[2].add(1, timeout=SECONDS), 3)
+        waiting = threading.Thread(target=lambda: shops[1].add(1, "note"))
         waiting.start()
         shops[2].close()
         shops[2] = self.open(New, self.configs[2])
         waiting.join(SECONDS)
-        self.assertEqual(shops[2].double.wait(timeout=SECONDS), 8)
+        self.assertEqual(shops[2].double(timeout=SECONDS), 8)
         shops[1].refresh(SECONDS)
         self.assertEqual((shops[1].total, dict(shops[1].notes)), (8, {"note": 1}))
 
@@ -614,15 +614,15 @@ class Versions(Clusters):
             return self.open(kind, Config("shop", 0, self.folder / directory, listen=addresses[name], settings=settings))
 
         shops = {name: start(Old, name, name) for name in addresses}
-        self.assertEqual(shops["a"].add.wait(1, timeout=SECONDS), 1)
+        self.assertEqual(shops["a"].add(1, timeout=SECONDS), 1)
         for name, directory in (("a", "a"), ("b", "b"), ("c", "empty")):
             shops[name].close()
             shops[name] = start(New, name, directory)
-        self.assertEqual(shops["c"].double.wait(timeout=SECONDS), 2)
+        self.assertEqual(shops["c"].double(timeout=SECONDS), 2)
 
     def test_an_old_program_stops_at_a_command_that_it_does_not_know(self):
         shops = self.shops([New])
-        self.assertEqual(shops[1].add.wait(1, "a", timeout=SECONDS), 1)
+        self.assertEqual(shops[1].add(1, "a", timeout=SECONDS), 1)
         shops[1].close()
         old = self.open(Old, self.configs[1])
         with self.assertRaises(raft_engine.ClosedError) as caught:

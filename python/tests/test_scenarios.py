@@ -55,18 +55,18 @@ class Scenarios(NodeTest):
 
     def test_two_objects_have_the_same_state(self):
         one, two = self.open(1, 2), self.open(2, 2)
-        one.add.wait(150, timeout=SECONDS)
-        two.add.wait(200, timeout=SECONDS)
+        one.add(150, timeout=SECONDS)
+        two.add(200, timeout=SECONDS)
         one.refresh(SECONDS)
         self.assertEqual((one.total, two.total, list(one.values)), (350, 350, [150, 200]))
 
     def test_a_lost_leader_is_replaced_and_returns(self):
         all = {id: self.open(id) for id in (1, 2, 3)}
-        all[1].add.wait(1, timeout=SECONDS)
+        all[1].add(1, timeout=SECONDS)
         lost = all[1].node.wait_for_leader(SECONDS)
         all.pop(lost).close()
         [one, two] = all.values()
-        self.assertEqual(one.add.wait(2, timeout=SECONDS), 3)
+        self.assertEqual(one.add(2, timeout=SECONDS), 3)
         self.assertNotEqual(two.node.wait_for_leader(SECONDS), lost)
         back = self.open(lost)
         back.refresh(SECONDS)
@@ -75,7 +75,7 @@ class Scenarios(NodeTest):
     def test_a_long_log_is_compacted_and_restored(self):
         all = [self.open(id, snapshot_log_bytes=1 << 20) for id in (1, 2, 3)]
         for number in range(12):
-            all[number % 3].store.wait(str(number), bytes(200_000), timeout=SECONDS)
+            all[number % 3].store(str(number), bytes(200_000), timeout=SECONDS)
         until(lambda: all[0].node.status().snapshot, "a snapshot")
         all[0].close()
         again = self.open(1, snapshot_log_bytes=1 << 20)
@@ -85,45 +85,45 @@ class Scenarios(NodeTest):
     def test_the_journal_is_applied_after_all_servers_restart(self):
         for round in (1, 2):
             all = [self.open(id) for id in (1, 2, 3)]
-            self.assertEqual(all[2].add.wait(10, timeout=SECONDS), 10 * round)
+            self.assertEqual(all[2].add(10, timeout=SECONDS), 10 * round)
             for each in all:
                 each.close()
 
     def test_large_commands_are_replicated(self):
         one, two = self.open(1, 2), self.open(2, 2)
-        self.assertEqual(one.store.wait("big", bytes(5 << 20), timeout=SECONDS), 5 << 20)
+        self.assertEqual(one.store("big", bytes(5 << 20), timeout=SECONDS), 5 << 20)
         two.refresh(SECONDS)
         self.assertEqual(len(two.blobs["big"]), 5 << 20)
 
     def test_members_are_added_and_removed_while_commands_run(self):
         all = {id: self.open(id, 2) for id in (1, 2)}
-        all[1].add.wait(5, timeout=SECONDS)
+        all[1].add(5, timeout=SECONDS)
         all[4] = self.open(4, join=True)
         change = raft_engine.AddMember(4, self.addresses[4], role=MemberRole.LEARNER)
         self.leader_of(all[1], all[2]).node.change_members([change], timeout=SECONDS)
-        self.assertEqual(all[4].add.wait(5, timeout=SECONDS), 10)
+        self.assertEqual(all[4].add(5, timeout=SECONDS), 10)
         self.leader_of(all[1], all[2]).node.change_members([raft_engine.RemoveMember(4)], timeout=SECONDS)
         with self.assertRaises(raft_engine.RequestError) as caught:
-            all[4].add.wait(1, timeout=1)
+            all[4].add(1, timeout=1)
         # The leader may take a last command before the removed server has heard of its removal.
         is_known = isinstance(caught.exception, raft_engine.NotAppliedError)
-        self.assertIn(all[1].add.wait(1, timeout=SECONDS), [11] if is_known else [11, 12])
+        self.assertIn(all[1].add(1, timeout=SECONDS), [11] if is_known else [11, 12])
 
     def test_a_leader_without_a_majority_gives_up(self):
         all = {id: self.open(id) for id in (1, 2, 3)}
-        all[1].add.wait(1, timeout=SECONDS)
+        all[1].add(1, timeout=SECONDS)
         leader = all.pop(all[1].node.wait_for_leader(SECONDS))
         for other in all.values():
             other.close()
         until(lambda: leader.node.status().role is not Role.LEADER, "the leader to give up")
         with self.assertRaisesRegex(raft_engine.RequestError, "no connection to server"):
-            leader.add.wait(1, timeout=0.3)
+            leader.add(1, timeout=0.3)
 
     def test_servers_with_different_secrets_refuse_each_other(self):
         secrets = [raft_engine.generate_secret() for _ in range(2)]
         one, two = (self.open(id, 2, secret=secret) for id, secret in zip((1, 2), secrets))
         with self.assertRaises(raft_engine.NotAppliedError):
-            one.add.wait(1, timeout=1)
+            one.add(1, timeout=1)
         self.assertEqual(two.node.status().members, ())
 
     def test_servers_can_use_ipv6(self):
@@ -134,7 +134,7 @@ class Scenarios(NodeTest):
                 return print("not run: servers on IPv6, because this machine has no ::1")
             port = free.getsockname()[1]
         self.addresses = {1: f"[::1]:{port}"}
-        self.assertEqual(self.open(1, 1).add.wait(1, timeout=SECONDS), 1)
+        self.assertEqual(self.open(1, 1).add(1, timeout=SECONDS), 1)
 
 
 if __name__ == "__main__":

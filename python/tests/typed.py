@@ -51,8 +51,8 @@ config = raft_engine.Config("demo", 1, "data", {1: "127.0.0.1:7110"}, settings={
 async def in_asyncio() -> None:
     async with raft_engine.open(Shop, config) as shop:
         assert_type(shop, Shop)
-        assert_type(await shop.reserve("a", count=2), int)
-        assert_type(await shop.next_order(), Optional[Order])
+        assert_type(await shop.reserve.aio("a", count=2), int)
+        assert_type(await shop.next_order.aio(), Optional[Order])
         async for change in shop.stock.watch():
             assert_type(change, Changed[str, int])
         async with shop.nightly.hold(ttl=10) as token:
@@ -63,10 +63,10 @@ async def in_asyncio() -> None:
 
 def in_a_thread() -> None:
     with raft_engine.open(Shop, config) as shop:
-        assert_type(shop.reserve.wait("a"), int)
-        assert_type(shop.reserve.wait("a", 2, timeout=5), int)
+        assert_type(shop.reserve("a"), int)
+        assert_type(shop.reserve("a", 2, timeout=5), int)
         assert_type(shop.stock["a"], int)
         assert_type(shop.sold, int)
-        shop.reserve.wait(1)  # type: ignore[call-overload]  # pyright: ignore
+        shop.reserve(1)  # type: ignore[call-overload]  # pyright: ignore
     with raft_engine.Node(Counter(), config) as node:
         assert_type(node.session().propose(b"5", timeout=5), raft_engine.Applied)

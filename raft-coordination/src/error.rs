@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// The variants are on the wire in this order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
 pub enum Error {
     /// An argument is invalid.
     #[error("{0}")]

@@ -11,6 +11,7 @@ use crate::error::Error;
 /// a NUL. A prefix may also be empty.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Step {
     /// Reads a key. If it does not exist, the answer has no item for it.
     Get { key: String },
@@ -60,7 +61,8 @@ impl Step {
 }
 
 /// A key with its value, or a change of it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Item {
     /// The key.
     pub key: String,
@@ -94,6 +96,7 @@ impl Item {
 
 /// The answer to a transaction, or some changes.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Answer {
     /// For a transaction that writes, the revision of its changes. For one that only reads, the revision of the state. For
     /// changes, the revision up to which they are complete. In each case, a watch can continue after it.

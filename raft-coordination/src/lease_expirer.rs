@@ -31,8 +31,7 @@ impl LeaseExpirer {
                 let duties = lock(&shared.replica).duties(&view, now());
                 for command in duties.commands {
                     // A duty stays until its command is applied. So a failure needs no handling.
-                    let _ = group
-                        .propose_submit([Proposal { tag: 0, data: &encode(&command), session: None }], Duration::MAX);
+                    let _ = group.propose_submit([Proposal::new(0, &encode(&command))], Duration::MAX);
                 }
                 shared.bell.wait(duties.next.map(|at| at.saturating_sub(now())));
             }

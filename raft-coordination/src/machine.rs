@@ -111,9 +111,7 @@ impl StateMachine for Machine {
                 if batch.keeps_results() {
                     result.clear();
                     encode_into(&outcome, &mut result);
-                    batch
-                        .set_result(position, &result)
-                        .map_err(|message| ApplyFailure { applied: position, message })?;
+                    batch.set_result(position, &result).map_err(|message| ApplyFailure::new(position, message))?;
                 }
             }
             Ok(())

@@ -194,6 +194,7 @@ impl Member {
 }
 
 impl From<CallError> for Error {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: CallError) -> Self {
         let message = error.to_string();
         match error {
@@ -210,6 +211,7 @@ impl From<CallError> for Error {
             | CallError::Rejected { .. }
             | CallError::ResultTooLarge
             | CallError::ReplyForgotten => Self::Unknown(message),
+            _ => unreachable!("the lint finds a variant without an arm"),
         }
     }
 }

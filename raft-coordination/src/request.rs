@@ -76,6 +76,7 @@ impl Reply {
 
 /// A member of the group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct MemberState {
     /// Its server id.
     pub id: u64,

@@ -6,6 +6,7 @@ use crate::error::Error;
 
 /// How long a lease lasts, and who renews it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Terms {
     /// The group ends the lease when it was not renewed for so long: from [`Terms::MIN_TTL`] to the group's `max_ttl_ms`.
     /// The holder relies on nine tenths of it. To survive the loss of the leader's machine, choose ten election timeouts or more.
@@ -28,8 +29,20 @@ impl Terms {
     pub const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
 
     /// A lease that the client renews, and that never ends early.
-    pub fn new(ttl: Duration) -> Self {
+    pub const fn new(ttl: Duration) -> Self {
         Self { ttl, is_manual: false, may_end_early: false }
+    }
+
+    /// Sets [`Terms::is_manual`].
+    #[must_use]
+    pub const fn manual(self, is_manual: bool) -> Self {
+        Self { is_manual, ..self }
+    }
+
+    /// Sets [`Terms::may_end_early`](#structfield.may_end_early).
+    #[must_use]
+    pub const fn may_end_early(self, may_end_early: bool) -> Self {
+        Self { may_end_early, ..self }
     }
 }
 

@@ -74,7 +74,7 @@ impl StateMachine for Machine {
             state.commands += 1;
             state.checksum = mix(mix(mix(state.checksum, first), last), command.revision);
             let stored = batch.set_result(position, &state.commands.to_le_bytes());
-            stored.map_err(|message| ApplyFailure { applied: position, message })?;
+            stored.map_err(|message| ApplyFailure::new(position, message))?;
         }
         *shared = state;
         Ok(())
@@ -152,7 +152,7 @@ impl Load {
         }
         self.in_flight += slots.len();
         let (data, bytes) = (&self.data, self.bytes);
-        let proposal = |tag| Proposal { tag, data: &data[tag as usize * bytes..][..bytes], session: None };
+        let proposal = |tag| Proposal::new(tag, &data[tag as usize * bytes..][..bytes]);
         group.propose_submit(slots.map(proposal), Duration::MAX).expect("the queue has room");
     }
 }

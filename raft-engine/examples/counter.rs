@@ -50,7 +50,7 @@ impl StateMachine for Counter {
                 }
                 Err(reason) => batch.reject(position, 1, &reason),
             };
-            answered.map_err(|message| ApplyFailure { applied: position, message })?;
+            answered.map_err(|message| ApplyFailure::new(position, message))?;
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use crate::config::ConfigError;
 
 /// Why a server was not opened. Nothing runs then. At most an empty data directory and its lock file were made.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum OpenError {
     /// The configuration is invalid.
     #[error(transparent)]
@@ -58,6 +59,7 @@ pub enum OpenError {
 
 /// Why a request was not accepted. It is certainly not applied, and has no completion.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum Refused {
     /// The queue is full (`queue_bytes`), or the host does not take its completions. Try again after some completions.
     #[error("the submission queue is full ({limit_bytes} bytes): wait for completions and try again")]
@@ -99,6 +101,7 @@ pub enum Refused {
 
 /// Why the credentials were not read again. The earlier ones stay in use.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ReloadError {
     /// The request was not accepted.
     #[error(transparent)]
@@ -113,6 +116,7 @@ pub enum ReloadError {
 
 /// Why a group was not started.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum StartError {
     /// The request was not accepted.
     #[error(transparent)]
@@ -133,6 +137,7 @@ pub enum StartError {
 
 /// Why a waiting request failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum CallError {
     /// The request was not accepted, so it is certainly not applied.
     #[error(transparent)]
@@ -158,19 +163,11 @@ pub enum CallError {
     #[error("{}", match .0 {
         // That of a query: nothing could be applied.
         NotApplied::Failed(message) => message.clone(),
-        reason => format!("not applied: {}", describe(reason)),
+        reason => format!("not applied: {reason}"),
     })]
     NotApplied(NotApplied),
     /// The request may be carried out, now or later, or not at all.
-    #[error("unknown: {}", match .0 {
-        Unknown::LeadershipLost => "this server lost leadership, or its connection to the leader",
-        Unknown::Closed => "the server was closed",
-        Unknown::Stopped => "the group stopped on this server: its status says why",
-        Unknown::DiskStalled => "the disk of this server does not answer, and the group may have applied the request",
-        Unknown::TimedOut => "the timeout is over, and the request continues",
-        Unknown::SessionExpired => "the session has ended; the command was not applied now, but may have been before",
-        Unknown::Abandoned => "the client abandoned this command long ago, and it may have been applied before that",
-    })]
+    #[error("unknown: {0}")]
     Unknown(Unknown),
 }
 
@@ -180,25 +177,7 @@ impl CallError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Refused(refused) => matches!(refused, Refused::Full { .. }),
-            Self::NotApplied(reason) => match reason {
-                NotApplied::NotLeader { .. }
-                | NotApplied::Overloaded
-                | NotApplied::DiskFull
-                | NotApplied::DiskStalled
-                | NotApplied::Busy
-                | NotApplied::Transferring
-                | NotApplied::GivenUp(_)
-                | NotApplied::Forming => true,
-                NotApplied::TooLarge
-                | NotApplied::Removed
-                | NotApplied::Closed
-                | NotApplied::Stopped
-                | NotApplied::Invalid(_)
-                | NotApplied::Abandoned
-                | NotApplied::Behind
-                | NotApplied::Cancelled
-                | NotApplied::Failed(_) => false,
-            },
+            Self::NotApplied(reason) => reason.is_retriable(),
             Self::Rejected { .. } | Self::ResultTooLarge | Self::ReplyForgotten | Self::Unknown(_) => false,
         }
     }
@@ -213,6 +192,7 @@ impl CallError {
 }
 
 /// The end of a waiting call.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn result_of(completion: Completion) -> Result<Completion, CallError> {
     match completion.outcome {
         Outcome::Applied | Outcome::Answered | Outcome::SnapshotTaken | Outcome::Done | Outcome::DigestsChecked(_) => {
@@ -226,43 +206,13 @@ pub(crate) fn result_of(completion: Completion) -> Result<Completion, CallError>
         Outcome::ReplyForgotten => Err(CallError::ReplyForgotten),
         Outcome::NotApplied(reason) => Err(CallError::NotApplied(reason)),
         Outcome::Unknown(reason) => Err(CallError::Unknown(reason)),
-    }
-}
-
-fn describe(reason: &NotApplied) -> String {
-    match reason {
-        NotApplied::NotLeader { leader: Some(leader) } => format!("server {leader} leads, not this one"),
-        NotApplied::NotLeader { leader: None } => "this server does not lead, and knows no leader".into(),
-        NotApplied::Removed => "this server was removed from the group".into(),
-        NotApplied::Overloaded => "too many bytes are not committed yet".into(),
-        NotApplied::TooLarge => "longer than the leader allows (max_entry_bytes)".into(),
-        NotApplied::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause".into(),
-        NotApplied::DiskStalled => {
-            "the disk of this server does not answer: ask another server, or try again later".into()
-        }
-        NotApplied::Closed => "the server is closed, or the group is not started on it".into(),
-        NotApplied::Stopped => "the group or the server stopped because of a failure: its status says why".into(),
-        NotApplied::Busy => {
-            "another such request is in progress (wait for it, or cancel it), or there is nothing to do".into()
-        }
-        NotApplied::Forming => "the group is not formed yet".into(),
-        NotApplied::Transferring => "a leadership transfer is in progress".into(),
-        NotApplied::Abandoned => {
-            "the client has abandoned this command by a higher `lowest_outstanding`: propose it with a new sequence"
-                .into()
-        }
-        NotApplied::Behind => {
-            "the revision is from before the group was formed anew or recovered, and its command may be lost: make a \
-             linearizable read"
-                .into()
-        }
-        NotApplied::Cancelled => "it was cancelled".into(),
-        NotApplied::Failed(message) | NotApplied::Invalid(message) | NotApplied::GivenUp(message) => message.clone(),
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
 /// Why [`Server::dispatch`](crate::Server::dispatch) did nothing.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum DispatchError {
     /// The server is closed or closing.
     #[error("the server is closed")]
@@ -280,6 +230,7 @@ pub enum DispatchError {
 
 /// Why a server was not closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum CloseError {
     /// It was called in a callback, and would wait for it.
     #[error("close was called in a callback: call it from outside")]

@@ -111,7 +111,7 @@ impl SnapshotSource for ListSnapshot {
         let bytes = buffer.len().min(self.0.len());
         buffer[..bytes].copy_from_slice(&self.0[..bytes]);
         self.0.drain(..bytes);
-        Ok(SnapshotStep { bytes, is_last: self.0.is_empty() })
+        Ok(SnapshotStep::new(bytes, self.0.is_empty()))
     }
 }
 

@@ -268,7 +268,7 @@ fn a_batch_may_hold_a_command_and_its_retry() {
     let nodes = cluster(root.path(), 1, &GroupSettings::default());
     let mut session = at_leader(&nodes, |group| group.open_session(BOUND)).unwrap();
     let (first, second) = (session.next_key(), session.next_key());
-    let proposal = |tag, key, number: &'static str| Proposal { tag, data: number.as_bytes(), session: key };
+    let proposal = |tag, key, number: &'static str| Proposal::new(tag, number.as_bytes()).with_session(key);
     let proposals = vec![
         proposal(1, Some(first), "3"),
         proposal(2, None, "10"),
@@ -307,7 +307,7 @@ fn an_invalid_session_key_refuses_the_whole_batch() {
         (key(1025, 1), SessionKeyError::TooFarAhead { sequence: 1025, lowest_outstanding: 1 }),
     ] {
         let refused = |position| Refused::SessionKey { position, error };
-        let proposal = |session| Proposal { tag: 1, data: b"1", session };
+        let proposal = |session| Proposal::new(1, b"1").with_session(session);
         assert_eq!(
             group.propose_submit(vec![proposal(Some(key(1, 1))), proposal(None), proposal(Some(wrong))], Duration::MAX),
             Err(refused(2))
@@ -324,7 +324,7 @@ fn a_late_command_is_applied_or_reported_as_abandoned() {
     let session = at_leader(&nodes, |group| group.open_session(BOUND)).unwrap().id;
     let key = |sequence, lowest_outstanding| SessionKey { session, sequence, lowest_outstanding };
     let group = nodes[0].group();
-    let proposals = (3..=1024).map(|sequence| Proposal { tag: sequence, data: b"1", session: Some(key(sequence, 1)) });
+    let proposals = (3..=1024).map(|sequence| Proposal::new(sequence, b"1").with_session(Some(key(sequence, 1))));
     group.propose_submit(proposals, Duration::MAX).unwrap();
     assert_eq!(add(&nodes, key(1, 1), 1), Ok(1023), "it is applied after the commands that overtook it");
     assert_eq!(add(&nodes, key(1025, 3), 1), Ok(1024));
@@ -337,14 +337,19 @@ fn a_late_command_is_applied_or_reported_as_abandoned() {
 fn idle_and_surplus_sessions_end() {
     let root = tempfile::tempdir().unwrap();
     let session_expiry = GroupSettings::SHORTEST_SESSION_EXPIRY;
-    let nodes = cluster(root.path(), 1, &GroupSettings { session_expiry, ..GroupSettings::default() });
+    let nodes = cluster(root.path(), 1, &{
+        let mut settings = GroupSettings::default();
+        settings.session_expiry = session_expiry;
+        settings
+    });
     let mut session = at_leader(&nodes, |group| group.open_session(BOUND)).unwrap();
     // Log time is the leader's clock at each proposal.
     let opened = now();
     until("the session expires", || (opened.elapsed() > session_expiry).then_some(()));
     assert_eq!(add(&nodes, session.next_key(), 1), Err(CallError::Unknown(Unknown::SessionExpired)));
 
-    let few = GroupSettings { max_sessions: 1, ..GroupSettings::default() };
+    let mut few = GroupSettings::default();
+    few.max_sessions = 1;
     let root = tempfile::tempdir().unwrap();
     let nodes = cluster(root.path(), 1, &few);
     let mut first = at_leader(&nodes, |group| group.open_session(BOUND)).unwrap();

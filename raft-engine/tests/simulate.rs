@@ -81,7 +81,7 @@ impl StateMachine for Shelf {
         let writes = self.writes;
         for (position, command) in batch.commands().enumerate() {
             if self.mistake == Mistake::Refusal && command.data[0] == b'-' {
-                return Err(ApplyFailure { applied: position, message: "keys are never removed".into() });
+                return Err(ApplyFailure::new(position, "keys are never removed".into()));
             }
             let result = self.act(command.data);
             batch.set_result(position, &result).unwrap();
@@ -284,7 +284,7 @@ impl StateMachine for Tally {
 
 impl SnapshotSource for TallyFile {
     fn write(&mut self, _: &mut [u8]) -> Result<SnapshotStep, String> {
-        Ok(SnapshotStep { bytes: 0, is_last: true })
+        Ok(SnapshotStep::new(0, true))
     }
 
     fn files(&mut self) -> Result<Vec<SnapshotFile>, String> {

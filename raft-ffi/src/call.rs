@@ -220,26 +220,33 @@ pub(crate) unsafe fn array<'a, T>(data: *const T, length: usize, name: &str) -> 
     Ok(unsafe { slice::from_raw_parts(data, length) })
 }
 
-/// A struct that begins with its size and may grow at its end.
+/// A struct that may grow at its end. It begins with its size, unless it is used in arrays, which have a stride.
 ///
 /// # Safety
-/// `Self` is plain data that begins with a `usize`, without padding, and zeros are a value of it.
-pub(crate) unsafe trait Versioned: Copy {
+/// `Self` is plain data without padding, aligned to 8 bytes, and zeros are a value of it.
+pub(crate) unsafe trait Growing: Copy {
     /// Its name in C.
     const NAME: &str;
     /// Its size in the first version of the header.
     const FIRST_BYTES: usize;
 }
 
-/// Copies a struct that begins with its size. A program with an older header passes a shorter struct: the missing
-/// fields are zero. A program with a newer header passes a longer one: it is refused if a field that this library does
-/// not know is used, because it would be ignored.
+/// Copies a struct that begins with its size.
 ///
 /// # Safety
 /// `from` is NULL or may be read for the size at its head.
-pub(crate) unsafe fn sized<T: Versioned>(from: *const T) -> Result<T, Failure> {
+pub(crate) unsafe fn sized<T: Growing>(from: *const T) -> Result<T, Failure> {
     // SAFETY: the caller vouches for it.
-    let size = unsafe { struct_size(from) }?;
+    unsafe { copy_known(from, struct_size(from)?) }
+}
+
+/// Copies a struct. A program with an older header passes a shorter one: the missing fields are zero. A program with a
+/// newer header passes a longer one: it is refused if a field that this library does not know is used, because it would
+/// be ignored.
+///
+/// # Safety
+/// `size` bytes may be read at `from`.
+pub(crate) unsafe fn copy_known<T: Growing>(from: *const T, size: usize) -> Result<T, Failure> {
     let known = size.min(size_of::<T>());
     // SAFETY: `size` bytes may be read.
     let rest = unsafe { slice::from_raw_parts(from.cast::<u8>().add(known), size - known) };
@@ -259,7 +266,7 @@ pub(crate) unsafe fn sized<T: Versioned>(from: *const T) -> Result<T, Failure> {
 ///
 /// # Safety
 /// `into` is NULL or may be written for the size at its head.
-pub(crate) unsafe fn fill<T: Versioned>(into: *mut T, from: T) -> Result<(), Failure> {
+pub(crate) unsafe fn fill<T: Growing>(into: *mut T, from: T) -> Result<(), Failure> {
     // SAFETY: the caller vouches for it.
     let known = unsafe { struct_size(into) }?.min(size_of::<T>());
     // SAFETY: `known` bytes may be written, and `from` has them; a T begins with its size.
@@ -274,17 +281,22 @@ pub(crate) unsafe fn fill<T: Versioned>(into: *mut T, from: T) -> Result<(), Fai
 ///
 /// # Safety
 /// `from` is NULL or begins with a size that may be read.
-pub(crate) unsafe fn struct_size<T: Versioned>(from: *const T) -> Result<usize, Failure> {
+pub(crate) unsafe fn struct_size<T: Growing>(from: *const T) -> Result<usize, Failure> {
     let name = T::NAME;
     if from.is_null() || !from.is_aligned() {
         return Err(argument(format!("{name} is NULL or not aligned")));
     }
     // SAFETY: the caller vouches for it.
-    let size = unsafe { ptr::read(from.cast::<usize>()) };
-    if (T::FIRST_BYTES..=MAX_STRUCT_BYTES).contains(&size) {
+    check_size::<T>(unsafe { ptr::read(from.cast::<usize>()) }, "`size`")
+}
+
+/// A size or a stride, if a version of the header has such a size.
+pub(crate) fn check_size<T: Growing>(size: usize, what: &str) -> Result<usize, Failure> {
+    const { assert!(T::FIRST_BYTES <= size_of::<T>()) };
+    if (T::FIRST_BYTES..=MAX_STRUCT_BYTES).contains(&size) && size.is_multiple_of(8) {
         return Ok(size);
     }
-    let message = format!("{name} has size {size}; set it to sizeof({name}), which is {}", size_of::<T>());
+    let message = format!("{what} is {size}; set it to sizeof({}), which is {}", T::NAME, size_of::<T>());
     Err(Failure::new(RAFT_ERR_STRUCT_SIZE, message))
 }
 

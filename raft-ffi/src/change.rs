@@ -2,14 +2,17 @@
 
 use std::ffi::c_char;
 
-use raft_engine::{Group, MemberChange, MemberRole, ServerId};
+use raft_engine::{Group, GroupSettings, MemberChange, MemberRole, ServerId};
 
-use crate::call::{argument, array, text, timeout};
-use crate::error::{Failure, raft_error};
-use crate::group::{self, raft_group_settings};
+use crate::call::{Growing, argument, clear, entry, text, timeout};
+use crate::config::{raft_setting, read_settings};
+use crate::error::{Failure, RAFT_ERR_SETTING, raft_error};
+use crate::group;
 use crate::live::raft_group;
+use crate::propose::raft_result;
 use crate::request::{submit, wait, wait_for_number};
 use crate::start::{MAX_MEMBERS, context};
+use crate::stride::elements;
 
 /// Add a server, under an id that the group has never used. Fields: `id`, `address`, `role` (0 is
 /// RAFT_MEMBER_VOTER), `priority`, `context`.
@@ -24,7 +27,7 @@ pub const RAFT_CHANGE_SET_PRIORITY: u32 = 4;
 pub const RAFT_CHANGE_SET_ADDRESS: u32 = 5;
 /// Change a member's context. Fields: `id`, `context`, `context_length`.
 pub const RAFT_CHANGE_SET_CONTEXT: u32 = 6;
-/// Replace the group's settings. Fields: `settings`.
+/// Replace the group's settings. Fields: `settings`, `setting_count`.
 pub const RAFT_CHANGE_SET_SETTINGS: u32 = 7;
 /// Set the group's wall time to that of the voters' clocks, however far that is. Only this lets raft_command.wall_time go
 /// back. It takes effect up to two heartbeat intervals after the change has ended. No fields.
@@ -51,10 +54,50 @@ pub struct raft_member_change {
     pub context: *const u8,
     /// The length of `context` in bytes; at most 1,024.
     pub context_length: usize,
-    /// The new settings, all of them.
-    pub settings: *const raft_group_settings,
-    /// Zero.
-    pub reserved: [u64; 3],
+    /// The new settings: see raft_group_setting. The others get their defaults.
+    pub settings: *const raft_setting,
+    /// How many settings there are.
+    pub setting_count: usize,
+}
+
+// SAFETY: whole numbers and pointers, without padding.
+unsafe impl Growing for raft_member_change {
+    const NAME: &str = "raft_member_change";
+    const FIRST_BYTES: usize = 64;
+}
+
+/// Tells one of the settings that all members of a group share. They are part of its log: give them when it is formed
+/// (raft_start), and change them with RAFT_CHANGE_SET_SETTINGS.
+///
+/// | key                 | default | meaning                                                                          |
+/// |---------------------|---------|----------------------------------------------------------------------------------|
+/// | lease_ms            | 0       | a follower promises so long not to vote for another leader: see RAFT_READ_LEASE. |
+/// |                     |         | 0: no leases. A group is not formed with more than election_timeout_ms           |
+/// | session_expiry_ms   | 3600000 | a session expires that is not used for so much of the group's time; at least 100 |
+/// | max_sessions        | 4096    | opening one more ends the session that was used least recently; at least 1       |
+/// | session_reply_bytes | 65536   | results that one session keeps for retries                                       |
+///
+/// - `out`: receives the present value, as text without a NUL. Release it with raft_result_free.
+///
+/// Errors: RAFT_ERR_SETTING, RAFT_ERR_FORMING.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn raft_group_setting(
+    group: *mut raft_group,
+    key: *const c_char,
+    out: *mut *mut raft_result,
+    error: *mut *mut raft_error,
+) -> i32 {
+    let body = || {
+        // SAFETY: the pointers are as the header asks.
+        let key = unsafe { clear(out, "out").and_then(|()| text(key, "key")) }?;
+        let value = group::formed(group)?.1.settings.by_name().into_iter().find(|(name, _)| *name == key);
+        let (_, value) = value.ok_or_else(|| Failure::new(RAFT_ERR_SETTING, "a group has no setting of this name"))?;
+        // SAFETY: `clear` found that it may be written.
+        unsafe { out.write(raft_result::hand_over(value.to_string().into(), 0, 0)) };
+        Ok(())
+    };
+    // SAFETY: `error` is as the header asks.
+    unsafe { entry(error, body) }
 }
 
 /// Waiting; at the leader. Changes the members of the group. All parts of `changes` are one change: the voters change
@@ -66,7 +109,7 @@ pub struct raft_member_change {
 /// The change ends when the new server has the log on its disk. Its state machine may still be applying it: until it
 /// has, linearizable reads at that server wait.
 ///
-/// - `changes`, `count`: the parts of the change.
+/// - `changes`, `count`, `stride`: the parts of the change.
 /// - `timeout_ms`: shortly before it is over (a quarter of it, at most a second), the change is aborted if a new voter
 ///   cannot be reached or has not caught up. The servers that the change added are then removed again, but new
 ///   addresses, priorities, contexts and settings may stay. Once the voters have begun to change, it always completes.
@@ -81,13 +124,14 @@ pub unsafe extern "C" fn raft_group_change_members(
     group: *mut raft_group,
     changes: *const raft_member_change,
     count: usize,
+    stride: usize,
     timeout_ms: i64,
     out: *mut u64,
     error: *mut *mut raft_error,
 ) -> i32 {
     let ask = |group: &Group| {
         // SAFETY: the changes are as the header asks.
-        let changes = unsafe { parts(changes, count) }?;
+        let changes = unsafe { parts(changes, count, stride) }?;
         Ok(group.change_members(changes, timeout(timeout_ms)?)?)
     };
     // SAFETY: `out` and `error` are as the header asks.
@@ -101,12 +145,13 @@ pub unsafe extern "C" fn raft_group_change_members_submit(
     tag: u64,
     changes: *const raft_member_change,
     count: usize,
+    stride: usize,
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
     let ask = |group: &Group| {
         // SAFETY: the changes are as the header asks.
-        let changes = unsafe { parts(changes, count) }?;
+        let changes = unsafe { parts(changes, count, stride) }?;
         Ok(group.change_members_submit(tag, changes, timeout(timeout_ms)?)?)
     };
     // SAFETY: `error` is as the header asks.
@@ -222,12 +267,12 @@ fn target(to: u64) -> Option<ServerId> {
 ///
 /// # Safety
 /// The array and the pointers in it are as the header asks.
-unsafe fn parts(changes: *const raft_member_change, count: usize) -> Result<Vec<MemberChange>, Failure> {
+unsafe fn parts(changes: *const raft_member_change, count: usize, stride: usize) -> Result<Vec<MemberChange>, Failure> {
     if !(1..=MAX_MEMBERS).contains(&count) {
         return Err(argument(format!("a change has 1 to {MAX_MEMBERS} parts, not {count}")));
     }
     // SAFETY: the caller vouches for it.
-    let changes = unsafe { array(changes, count, "changes") }?;
+    let changes = unsafe { elements(changes, count, stride, "changes") }?;
     // SAFETY: as above.
     changes.iter().enumerate().map(|(position, given)| unsafe { part(position, given) }).collect()
 }
@@ -272,11 +317,13 @@ unsafe fn part(position: usize, given: &raft_member_change) -> Result<MemberChan
         RAFT_CHANGE_SET_CONTEXT => MemberChange::SetContext { id, context: context()? },
         RAFT_CHANGE_RESET_WALL_TIME => MemberChange::ResetWallTime,
         // SAFETY: as above.
-        _ => MemberChange::SetSettings(unsafe { group::settings(given.settings) }?),
+        _ => MemberChange::SetSettings(unsafe {
+            read_settings(given.settings, given.setting_count, GroupSettings::set)
+        }?),
     })
 }
 
-/// Refuses an unknown kind, a missing id or missing settings, and fields that would be ignored.
+/// Refuses an unknown kind, a missing id, and fields that would be ignored.
 fn refuse_unused(position: usize, given: &raft_member_change) -> Result<(), Failure> {
     let member = Fields { id: true, ..Fields::default() };
     let may = match given.kind {
@@ -296,7 +343,7 @@ fn refuse_unused(position: usize, given: &raft_member_change) -> Result<(), Fail
         priority: given.priority != 0,
         address: !given.address.is_null(),
         context: given.context_length != 0,
-        settings: !given.settings.is_null(),
+        settings: given.setting_count != 0,
     };
     let is_unused = |is: bool, may: bool| is && !may;
     let unused = is_unused(is.id, may.id)
@@ -306,12 +353,9 @@ fn refuse_unused(position: usize, given: &raft_member_change) -> Result<(), Fail
         || is_unused(is.context, may.context)
         || is_unused(is.settings, may.settings);
     match () {
-        () if given.reserved0 != 0 || given.reserved != [0; 3] => {
-            Err(argument(format!("change {position}: reserved fields must be 0")))
-        }
+        () if given.reserved0 != 0 => Err(argument(format!("change {position}: reserved fields must be 0"))),
         () if unused => Err(argument(format!("change {position}: a field is set that does not belong to its kind"))),
         () if may.id && !is.id => Err(argument(format!("change {position}: a server's id must not be 0"))),
-        () if may.settings && !is.settings => Err(argument(format!("change {position}: `settings` is NULL"))),
         () => Ok(()),
     }
 }

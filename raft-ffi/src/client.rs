@@ -4,13 +4,13 @@ use std::ffi::{CString, c_char};
 use std::ptr;
 
 use bytes::Bytes;
-use raft_coordination::{Answer, Client, Error, MemberState, Settings};
+use raft_coordination::{Answer, Client, Error, Item, Settings};
 use raft_engine::GroupId;
 
-use crate::call::{
-    accessor, argument, array, clear, entry, refuse_in_callback, silence_panics, sized, store, text, timeout,
-};
+use crate::call::{accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized, store, text, timeout};
+use crate::config::{raft_setting, read_settings};
 use crate::error::{self, Failure, raft_error};
+use crate::group::raft_members;
 use crate::handle::{self, Boxed, Kind};
 use crate::live::{self, LiveClient, LiveGroup, Opening, raft_client, raft_group, raft_server};
 use crate::propose::not_applied;
@@ -38,28 +38,13 @@ pub struct raft_item {
     pub is_deleted: u32,
 }
 
-/// A member of a group for coordination, and whether it is alive.
-#[repr(C)]
-#[allow(non_camel_case_types)]
-pub struct raft_member_state {
-    /// Its server id.
-    pub id: u64,
-    /// The address at which other servers reach it.
-    pub address: *const c_char,
-    /// 1 if it votes; else 0.
-    pub is_voter: u32,
-    /// 1 if the leader hears it; else 0.
-    pub is_alive: u32,
-}
-
-/// What a call of a client returns: a revision, and items or members. Release it with raft_answer_free.
+/// What a call of a client returns: a revision, and items. Release it with raft_answer_free.
 #[allow(non_camel_case_types)]
 #[derive(Default)]
 pub struct raft_answer {
     revision: u64,
     items: Vec<raft_item>,
-    members: Vec<raft_member_state>,
-    /// What the items and the members point to.
+    /// What the items point to.
     texts: Vec<CString>,
     values: Vec<Bytes>,
 }
@@ -74,7 +59,11 @@ impl raft_answer {
         self.texts[self.texts.len() - 1].as_ptr()
     }
 
-    pub(crate) fn of_items(Answer { revision, items }: Answer) -> Self {
+    pub(crate) fn of_items(answer: Answer) -> Self {
+        Self::of(answer.revision, answer.items)
+    }
+
+    fn of(revision: u64, items: Vec<Item>) -> Self {
         let mut answer = Self { revision, ..Self::default() };
         for item in items {
             let key = answer.keep(item.key);
@@ -92,27 +81,13 @@ impl raft_answer {
         }
         answer
     }
-
-    fn of_members(members: Vec<MemberState>) -> Self {
-        let mut answer = Self::default();
-        for MemberState { id, address, is_voter, is_alive } in members {
-            let address = answer.keep(address);
-            answer.members.push(raft_member_state {
-                id,
-                address,
-                is_voter: is_voter.into(),
-                is_alive: is_alive.into(),
-            });
-        }
-        answer
-    }
 }
 
 /// Starts a group for coordination on a server: keys, watches, leases, elections and locks, with the library's own state
 /// machine. docs/coordination.md has a guide.
 ///
 /// - `start`: as for raft_server_start_group, with `applied` 0.
-/// - `settings`: texts of the form "name=value", from the table below. NULL if there are none.
+/// - `settings`: from the table below. NULL if there are none.
 /// - `out`: receives the member's own client. Release it with raft_client_free.
 ///
 /// | name               | default  | meaning                                                                     |
@@ -134,7 +109,7 @@ impl raft_answer {
 pub unsafe extern "C" fn raft_server_start_coordination(
     server: *mut raft_server,
     start: *const raft_start,
-    settings: *const *const c_char,
+    settings: *const raft_setting,
     setting_count: usize,
     out: *mut *mut raft_client,
     error: *mut *mut raft_error,
@@ -145,7 +120,7 @@ pub unsafe extern "C" fn raft_server_start_coordination(
         let live = live::server(server)?;
         refuse_in_callback("raft_server_start_coordination")?;
         // SAFETY: the pointers are as the header asks.
-        let (start, settings) = unsafe { (sized(start)?, read_settings(settings, setting_count)?) };
+        let (start, settings) = unsafe { (sized(start)?, read_settings(settings, setting_count, Settings::set)?) };
         if start.group == 0 || start.reserved0 != 0 || start.applied != 0 {
             return Err(argument("`group` of raft_start must not be 0, and `applied` and `reserved0` must be"));
         }
@@ -175,7 +150,7 @@ pub unsafe extern "C" fn raft_server_start_coordination(
 pub unsafe extern "C" fn raft_client_connect(
     cluster: *const c_char,
     addresses: *const c_char,
-    settings: *const *const c_char,
+    settings: *const raft_setting,
     setting_count: usize,
     out: *mut *mut raft_client,
     error: *mut *mut raft_error,
@@ -185,7 +160,11 @@ pub unsafe extern "C" fn raft_client_connect(
         // SAFETY: the pointers are as the header asks.
         let (cluster, addresses, settings) = unsafe {
             clear(out, "out")?;
-            (text(cluster, "cluster")?, text(addresses, "addresses")?, read_settings(settings, setting_count)?)
+            (
+                text(cluster, "cluster")?,
+                text(addresses, "addresses")?,
+                read_settings(settings, setting_count, Settings::set)?,
+            )
         };
         live::refuse_forked()?;
         let addresses: Vec<_> = addresses.split(',').map(|address| address.trim().to_owned()).collect();
@@ -225,16 +204,18 @@ pub unsafe extern "C" fn raft_client_group(
     unsafe { entry(error, body) }
 }
 
-/// Waiting. Tells the members in order of id, and whether they are alive: raft_answer_members has them. The group
-/// notices a death within a second, and silence within three election timeouts and a second.
+/// Waiting. Tells the members in order of id, and whether they are alive. The group notices a death within a second, and
+/// silence within three election timeouts and a second.
+///
+/// - `out`: receives the members, with `id`, `address`, `role` and `is_alive`. Release them with raft_members_free.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_client_members(
     client: *mut raft_client,
     timeout_ms: i64,
-    out: *mut *mut raft_answer,
+    out: *mut *mut raft_members,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let members = |client: &Client| Ok(raft_answer::of_members(client.members(timeout(timeout_ms)?)?));
+    let members = |client: &Client| Ok(raft_members::of_client(client.members(timeout(timeout_ms)?)?));
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { answer(client, out, error, members) }
 }
@@ -249,17 +230,9 @@ pub unsafe extern "C" fn raft_client_metrics(
     error: *mut *mut raft_error,
 ) -> i32 {
     let metrics = |client: &Client| {
-        let (key, value) = ("metrics".into(), client.metrics(timeout(timeout_ms)?)?.into());
-        let item = raft_coordination::Item {
-            key,
-            value,
-            revision: 0,
-            created: 0,
-            lease: 0,
-            is_office: false,
-            is_deleted: false,
-        };
-        Ok(raft_answer::of_items(Answer { revision: 0, items: vec![item] }))
+        let mut item = Item::default();
+        (item.key, item.value) = ("metrics".into(), client.metrics(timeout(timeout_ms)?)?.into());
+        Ok(raft_answer::of(0, vec![item]))
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { answer(client, out, error, metrics) }
@@ -283,25 +256,18 @@ pub unsafe extern "C" fn raft_answer_revision(answer: *const raft_answer) -> u64
     unsafe { handle::peek(answer) }.map_or(0, |answer| answer.revision)
 }
 
-/// The items of an answer; NULL if there are none. They live as long as the answer.
-///
-/// - `count`: receives how many there are. May be NULL.
+/// How many items an answer has.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_answer_items(answer: *const raft_answer, count: *mut usize) -> *const raft_item {
+pub unsafe extern "C" fn raft_answer_count(answer: *const raft_answer) -> usize {
     // SAFETY: as above.
-    unsafe { first(handle::peek(answer).map_or(&[], |answer| &answer.items), count) }
+    unsafe { handle::peek(answer) }.map_or(0, |answer| answer.items.len())
 }
 
-/// The members in an answer of raft_client_members; else NULL. They live as long as the answer.
-///
-/// - `count`: receives how many there are. May be NULL.
+/// The item at a position, which counts from 0; NULL behind the last. It lives as long as the answer.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_answer_members(
-    answer: *const raft_answer,
-    count: *mut usize,
-) -> *const raft_member_state {
+pub unsafe extern "C" fn raft_answer_at(answer: *const raft_answer, position: usize) -> *const raft_item {
     // SAFETY: as above.
-    unsafe { first(handle::peek(answer).map_or(&[], |answer| &answer.members), count) }
+    unsafe { handle::peek(answer) }.and_then(|answer| answer.items.get(position)).map_or(ptr::null(), ptr::from_ref)
 }
 
 /// Releases an answer. NULL is allowed.
@@ -309,14 +275,6 @@ pub unsafe extern "C" fn raft_answer_members(
 pub unsafe extern "C" fn raft_answer_free(answer: *mut raft_answer) {
     // SAFETY: as above; the caller gives the answer up.
     accessor((), || drop(unsafe { handle::release(answer) }));
-}
-
-/// # Safety
-/// `count` is NULL or may be written.
-unsafe fn first<T>(all: &[T], count: *mut usize) -> *const T {
-    // SAFETY: the caller vouches for it.
-    unsafe { store(count, all.len()) };
-    all.first().map_or(ptr::null(), ptr::from_ref)
 }
 
 /// A waiting function of a client. Its result goes to `out`, which is `neutral` after a failure.
@@ -343,37 +301,23 @@ pub(crate) unsafe fn ask<T>(
     unsafe { entry(error, || body().map_err(not_applied)) }
 }
 
-/// As [`ask`], for a function that returns an answer.
+/// As [`ask`], for a function that returns an object.
 ///
 /// # Safety
 /// As for [`ask`].
-pub(crate) unsafe fn answer(
+pub(crate) unsafe fn answer<T: Boxed>(
     client: *mut raft_client,
-    out: *mut *mut raft_answer,
+    out: *mut *mut T,
     error: *mut *mut raft_error,
-    call: impl FnOnce(&Client) -> Result<raft_answer, Failure>,
+    call: impl FnOnce(&Client) -> Result<T, Failure>,
 ) -> i32 {
     let own = |answer| if out.is_null() { ptr::null_mut() } else { handle::own(answer) };
     // SAFETY: the caller vouches for both.
     unsafe { ask(client, (out, ptr::null_mut()), error, |client| call(client).map(own)) }
 }
 
-/// # Safety
-/// `settings` has `count` texts, as the header asks.
-unsafe fn read_settings(settings: *const *const c_char, count: usize) -> Result<Settings, Failure> {
-    let mut read = Settings::default();
-    // SAFETY: the caller vouches for it.
-    for (position, setting) in unsafe { array(settings, count, "settings") }?.iter().enumerate() {
-        // SAFETY: as above.
-        let parts = unsafe { text(*setting, "setting") }?.split_once('=');
-        let (name, value) =
-            parts.ok_or_else(|| Error::Setting(format!("setting {position} is not of the form name=value")))?;
-        read.set(name, value)?;
-    }
-    Ok(read)
-}
-
 impl From<Error> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(failed: Error) -> Self {
         let with = |code| Self::new(code, failed.to_string());
         match failed {
@@ -393,6 +337,7 @@ impl From<Error> for Failure {
             Error::InCallback => with(error::RAFT_ERR_IN_CALLBACK),
             Error::Forked => with(error::RAFT_ERR_FORKED),
             Error::Closed => with(error::RAFT_ERR_CLOSED),
+            _ => unreachable!("the lint finds a variant without an arm"),
         }
     }
 }

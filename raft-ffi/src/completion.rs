@@ -47,11 +47,11 @@ fn ended(completion: &Completion, (outcome, status): (u32, i32), result: &[u8]) 
         index,
         rejection_code: 0,
         reserved0: 0,
-        reserved: [0; 1],
     }
 }
 
 #[cold]
+#[deny(clippy::wildcard_enum_match_arm)]
 fn translate_other(completion: &Completion, messages: &mut Vec<String>) -> raft_completion {
     let end = match &completion.outcome {
         Outcome::Applied | Outcome::Answered | Outcome::SnapshotTaken | Outcome::Done | Outcome::DigestsChecked(_) => {
@@ -62,6 +62,7 @@ fn translate_other(completion: &Completion, messages: &mut Vec<String>) -> raft_
         Outcome::ReplyForgotten => (RAFT_OUTCOME_APPLIED, RAFT_ERR_REPLY_FORGOTTEN),
         Outcome::NotApplied(reason) => (RAFT_OUTCOME_NOT_APPLIED, not_applied_status(reason)),
         Outcome::Unknown(reason) => (RAFT_OUTCOME_UNKNOWN, unknown_status(*reason)),
+        _ => unreachable!("the lint finds a variant without an arm"),
     };
     let translated = match message(&completion.outcome) {
         None => ended(completion, end, &completion.result),
@@ -85,6 +86,7 @@ fn view(bytes: &[u8]) -> (*const u8, usize) {
 }
 
 /// A message for people, if the request has no result.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn message(outcome: &Outcome) -> Option<String> {
     match outcome {
         Outcome::Applied
@@ -97,9 +99,11 @@ fn message(outcome: &Outcome) -> Option<String> {
         Outcome::ReplyForgotten => Some(CallError::ReplyForgotten.to_string()),
         Outcome::NotApplied(reason) => Some(CallError::NotApplied(reason.clone()).to_string()),
         Outcome::Unknown(reason) => Some(CallError::Unknown(*reason).to_string()),
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn not_applied_status(reason: &NotApplied) -> i32 {
     match reason {
         NotApplied::NotLeader { .. } => RAFT_ERR_NOT_LEADER,
@@ -119,9 +123,11 @@ fn not_applied_status(reason: &NotApplied) -> i32 {
         NotApplied::Cancelled => RAFT_ERR_CANCELLED,
         NotApplied::Abandoned => RAFT_ERR_ABANDONED,
         NotApplied::Behind => RAFT_ERR_BEHIND,
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn unknown_status(reason: Unknown) -> i32 {
     match reason {
         Unknown::LeadershipLost | Unknown::DiskStalled => RAFT_ERR_UNKNOWN,
@@ -130,10 +136,12 @@ fn unknown_status(reason: Unknown) -> i32 {
         Unknown::TimedOut => RAFT_ERR_TIMEOUT,
         Unknown::SessionExpired => RAFT_ERR_SESSION_EXPIRED,
         Unknown::Abandoned => RAFT_ERR_ABANDONED,
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
 impl From<Refused> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: Refused) -> Self {
         let code = match &error {
             Refused::Full { .. } => RAFT_ERR_OVERLOADED,
@@ -143,12 +151,14 @@ impl From<Refused> for Failure {
             Refused::Stopped => RAFT_ERR_STOPPED,
             Refused::InCallback => RAFT_ERR_IN_CALLBACK,
             Refused::Forked => RAFT_ERR_FORKED,
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         Self::new(code, error.to_string()).with_outcome(RAFT_OUTCOME_NOT_APPLIED)
     }
 }
 
 impl From<CallError> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: CallError) -> Self {
         let leader = error.leader().map_or(0, |leader| leader.0);
         let message = error.to_string();
@@ -167,6 +177,7 @@ impl From<CallError> for Failure {
                 Self::new(not_applied_status(&reason), message).with_outcome(RAFT_OUTCOME_NOT_APPLIED)
             }
             CallError::Unknown(reason) => Self::new(unknown_status(reason), message).with_outcome(RAFT_OUTCOME_UNKNOWN),
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         failure.with_leader(leader)
     }

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use raft_engine::{ClusterId, Config, ConfigError, Dispatch, generate_secret};
 
-use crate::call::{accessor, argument, clear, entry, raw_text, silence_panics, text};
+use crate::call::{accessor, argument, array, clear, entry, raw_text, silence_panics, text};
 use crate::error::{Failure, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_SETTING, raft_error};
 use crate::handle::{self, Boxed, Kind};
 
@@ -17,6 +17,36 @@ pub struct raft_config {
 
 impl Boxed for raft_config {
     const KIND: Kind = Kind::Config;
+}
+
+/// One setting: its name and its value, as in raft_config_set. This struct never grows.
+#[repr(C)]
+#[allow(non_camel_case_types)]
+#[derive(Clone, Copy)]
+pub struct raft_setting {
+    /// The name, such as "lease_ms".
+    pub key: *const c_char,
+    /// The value, such as "200".
+    pub value: *const c_char,
+}
+
+/// The defaults, changed by settings of the host.
+///
+/// # Safety
+/// `given` has `count` settings, as the header asks.
+pub(crate) unsafe fn read_settings<T: Default, E: ToString>(
+    given: *const raft_setting,
+    count: usize,
+    set: impl Fn(&mut T, &str, &str) -> Result<(), E>,
+) -> Result<T, Failure> {
+    let mut settings = T::default();
+    // SAFETY: the caller vouches for it.
+    for setting in unsafe { array(given, count, "settings") }? {
+        // SAFETY: as above.
+        let (key, value) = unsafe { (text(setting.key, "key")?, text(setting.value, "value")?) };
+        set(&mut settings, key, value).map_err(|error| Failure::new(RAFT_ERR_SETTING, error.to_string()))?;
+    }
+    Ok(settings)
 }
 
 /// The configuration behind a pointer of the host.

@@ -1,12 +1,11 @@
 //! Section "Comparing replicas" of the header.
 
-use std::ffi::c_char;
 use std::ptr;
 
 use raft_engine::{DigestAnswer, DigestCheck, DigestVerdict, Group};
 
 use crate::call::{accessor, clear, entry, refuse_in_callback, timeout};
-use crate::error::{Failure, RAFT_ERR_BUSY, RAFT_ERR_CLOSED, name, raft_error};
+use crate::error::{Failure, RAFT_ERR_BUSY, RAFT_ERR_CLOSED, raft_error};
 use crate::handle::{self, Boxed, Kind};
 use crate::live::{self, raft_group};
 use crate::propose::not_applied;
@@ -23,12 +22,6 @@ pub const RAFT_VERDICT_DIVERGED: u32 = 2;
 pub const RAFT_VERDICT_SPLIT: u32 = 3;
 /// No answer differs, but fewer than a majority gave a digest.
 pub const RAFT_VERDICT_UNDECIDED: u32 = 4;
-
-/// The name of a verdict, such as "agreed"; "?" for a number that this version does not know. Static.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_verdict_name(number: u32) -> *const c_char {
-    name(number, &[c"?", c"agreed", c"diverged", c"split", c"undecided"])
-}
 
 /// The replica gave a digest.
 pub const RAFT_ANSWER_GIVEN: u32 = 1;
@@ -55,8 +48,6 @@ pub struct raft_replica_digest {
     pub sessions: u32,
     /// Zero.
     pub reserved0: u32,
-    /// Zero.
-    pub reserved: [u64; 1],
 }
 
 /// The result of comparing the replicas of a group at one entry.
@@ -72,16 +63,19 @@ impl Boxed for raft_digest_check {
 }
 
 /// The number of a verdict.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn verdict_number(verdict: DigestVerdict) -> u32 {
     match verdict {
         DigestVerdict::Agreed => RAFT_VERDICT_AGREED,
         DigestVerdict::Diverged => RAFT_VERDICT_DIVERGED,
         DigestVerdict::Split => RAFT_VERDICT_SPLIT,
         DigestVerdict::Undecided => RAFT_VERDICT_UNDECIDED,
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
 impl raft_digest_check {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn hand_over(check: &DigestCheck) -> *mut Self {
         let replicas = check.replicas.iter().map(|(server, answer)| {
             let given = answer.given();
@@ -91,12 +85,12 @@ impl raft_digest_check {
                     DigestAnswer::Given(_) => RAFT_ANSWER_GIVEN,
                     DigestAnswer::Unable => RAFT_ANSWER_UNABLE,
                     DigestAnswer::Missing => RAFT_ANSWER_MISSING,
+                    _ => unreachable!("the lint finds a variant without an arm"),
                 },
                 differs: check.differs_from_majority(*server).into(),
                 digest: given.map_or([0; RAFT_DIGEST_BYTES], |digest| digest.host.0),
                 sessions: given.map_or(0, |digest| digest.sessions),
                 reserved0: 0,
-                reserved: [0; 1],
             }
         });
         let (index, verdict) = (check.index, verdict_number(check.verdict()));
@@ -215,11 +209,15 @@ pub unsafe extern "C" fn raft_digest_check_count(check: *const raft_digest_check
     unsafe { of_check(check, 0, |check| check.replicas.len()) }
 }
 
-/// An array of raft_digest_check_count answers, in order of the servers' ids. It lives as long as `check`.
+/// The answer at a position, which counts from 0, in order of the servers' ids; NULL behind the last. It lives as
+/// long as `check`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_digest_check_replicas(check: *const raft_digest_check) -> *const raft_replica_digest {
+pub unsafe extern "C" fn raft_digest_check_at(
+    check: *const raft_digest_check,
+    position: usize,
+) -> *const raft_replica_digest {
     // SAFETY: as the header asks.
-    unsafe { of_check(check, ptr::null(), |check| check.replicas.as_ptr()) }
+    unsafe { of_check(check, ptr::null(), |check| check.replicas.get(position).map_or(ptr::null(), ptr::from_ref)) }
 }
 
 /// Releases a comparison. NULL is allowed.

@@ -1,10 +1,9 @@
 //! Section "Errors" of the header: statuses, outcomes, and the error object.
 
-use std::ffi::{CStr, CString, c_char};
+use std::ffi::{CString, c_char};
 use std::ptr;
 
 use crate::handle::{self, Boxed, Kind};
-use crate::status_names::STATUS_NAMES;
 
 /// The call succeeded.
 pub const RAFT_OK: i32 = 0;
@@ -209,25 +208,6 @@ pub unsafe extern "C" fn raft_error_rejection_code(error: *const raft_error) -> 
 pub unsafe extern "C" fn raft_error_free(error: *mut raft_error) {
     // SAFETY: as above; the caller gives the error up.
     drop(unsafe { handle::release(error) });
-}
-
-/// The name of a status, such as "RAFT_ERR_NOT_LEADER"; "RAFT_ERR_?" for a number that this version does not know.
-/// Static: never release it. Safe in a signal handler.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_status_name(status: i32) -> *const c_char {
-    let known = usize::try_from(-i64::from(status)).ok().and_then(|place| STATUS_NAMES.get(place));
-    known.copied().unwrap_or(c"RAFT_ERR_?").as_ptr()
-}
-
-/// The name of an outcome, such as "not applied"; "?" for a number that this version does not know. Static.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_outcome_name(outcome: u32) -> *const c_char {
-    name(outcome, &[c"none", c"applied", c"not applied", c"unknown"])
-}
-
-/// The name with this number, which counts from 0.
-pub(crate) fn name(number: u32, names: &[&'static CStr]) -> *const c_char {
-    usize::try_from(number).ok().and_then(|number| names.get(number)).copied().unwrap_or(c"?").as_ptr()
 }
 
 /// A failure on its way out. It becomes a status and, if the caller wants it, a `raft_error`. It is a single pointer,

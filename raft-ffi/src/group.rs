@@ -5,10 +5,11 @@ use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_engine::{Configuration, GroupSettings, GroupStatus, Index, Lag, Member, MemberRole};
+use raft_coordination::MemberState;
+use raft_engine::{Configuration, GroupStatus, Index, Lag, Member, MemberRole};
 
-use crate::call::{Versioned, accessor, argument, clear, entry, fill, sized, struct_size};
-use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_FORMING, name, raft_error};
+use crate::call::{Growing, accessor, argument, clear, entry};
+use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_FORMING, raft_error};
 use crate::handle::{self, Boxed, Kind};
 use crate::live::{self, raft_group};
 
@@ -16,12 +17,6 @@ use crate::live::{self, raft_group};
 pub const RAFT_MEMBER_VOTER: u32 = 1;
 /// The member receives the log, and does not vote.
 pub const RAFT_MEMBER_LEARNER: u32 = 2;
-
-/// The name of a member's role, such as "voter"; "?" for a number that this version does not know. Static.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_member_role_name(number: u32) -> *const c_char {
-    name(number, &[c"?", c"voter", c"learner"])
-}
 
 /// The priority of a member that should lead only if no other voter can. It waits longest before it campaigns, and
 /// transfers leadership as soon as another voter can lead.
@@ -60,34 +55,16 @@ pub struct raft_member {
     /// Set by raft_group_members at the leader: how old the first entry is that the member lacks, in milliseconds, to
     /// a tenth of a second; at most a minute. 0 if it lacks none.
     pub lag_ms: u64,
+    /// Set by raft_client_members: 1 if the leader hears the member; else 0.
+    pub is_alive: u32,
+    /// Zero.
+    pub reserved0: u32,
 }
 
-/// Settings that all members of a group share. They are part of the group's log. Zero the struct, then set `size`: a
-/// field that is 0 has its default.
-#[repr(C)]
-#[allow(non_camel_case_types)]
-#[derive(Clone, Copy)]
-pub struct raft_group_settings {
-    /// sizeof(raft_group_settings).
-    pub size: usize,
-    /// For how long a follower promises not to vote for another leader, so that RAFT_READ_LEASE needs no round trip.
-    /// In milliseconds, at most the `election_timeout_ms` of the server: a group is not formed with a longer one.
-    /// Default: 0, no leases.
-    pub lease_ms: u64,
-    /// A session that is not used for so long expires. In milliseconds of the group's time, at least 100. Default:
-    /// one hour.
-    pub session_expiry_ms: u64,
-    /// How many sessions the group keeps, at least 1. Opening one more ends the session that was used least recently.
-    /// Default: 4,096.
-    pub max_sessions: u32,
-    /// How many bytes of results one session keeps for retries. Default: 65,536.
-    pub session_reply_bytes: u32,
-}
-
-// SAFETY: whole numbers, the first of them the size, without padding.
-unsafe impl Versioned for raft_group_settings {
-    const NAME: &str = "raft_group_settings";
-    const FIRST_BYTES: usize = 32;
+// SAFETY: whole numbers and pointers, without padding.
+unsafe impl Growing for raft_member {
+    const NAME: &str = "raft_member";
+    const FIRST_BYTES: usize = 72;
 }
 
 /// A copy of a group's members.
@@ -129,6 +106,8 @@ impl raft_members {
                 votes: configuration.is_voter(member.id).into(),
                 durable_index: lag.map_or(0, |lag| last.saturating_sub(lag.entries)),
                 lag_ms: lag.map_or(0, |lag| milliseconds(lag.time)),
+                is_alive: 0,
+                reserved0: 0,
             });
             all.addresses.push(address);
             all.contexts.push(context);
@@ -136,12 +115,28 @@ impl raft_members {
         assert_eq!(all.addresses.len(), all.contexts.len());
         all
     }
+
+    /// The members as a client of coordination knows them.
+    pub(crate) fn of_client(known: Vec<MemberState>) -> Self {
+        let addresses: Vec<_> = known.iter().map(|it| CString::new(it.address.as_str()).unwrap_or_default()).collect();
+        let member = |(known, address): (&MemberState, &CString)| raft_member {
+            id: known.id,
+            address: address.as_ptr(),
+            role: if known.is_voter { RAFT_MEMBER_VOTER } else { RAFT_MEMBER_LEARNER },
+            is_alive: known.is_alive.into(),
+            // SAFETY: zeros are a value of it.
+            ..unsafe { std::mem::zeroed() }
+        };
+        Self { members: known.iter().zip(&addresses).map(member).collect(), addresses, contexts: Vec::new() }
+    }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn role_number(role: MemberRole) -> u32 {
     match role {
         MemberRole::Voter => RAFT_MEMBER_VOTER,
         MemberRole::Learner => RAFT_MEMBER_LEARNER,
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
@@ -170,35 +165,12 @@ pub(crate) fn priority(id: u64, number: i32) -> Result<u8, Failure> {
     }
 }
 
-/// The group's settings; the defaults if `given` is NULL.
-///
-/// # Safety
-/// `given` is NULL or may be read for the size at its head.
-pub(crate) unsafe fn settings(given: *const raft_group_settings) -> Result<GroupSettings, Failure> {
-    let usual = GroupSettings::default();
-    if given.is_null() {
-        return Ok(usual);
-    }
-    // SAFETY: the caller vouches for it.
-    let given = unsafe { sized(given) }?;
-    let or = |number: u32, usual: u32| if number == 0 { usual } else { number };
-    Ok(GroupSettings {
-        lease: Duration::from_millis(given.lease_ms),
-        session_expiry: match given.session_expiry_ms {
-            0 => usual.session_expiry,
-            milliseconds => Duration::from_millis(milliseconds),
-        },
-        max_sessions: or(given.max_sessions, usual.max_sessions),
-        session_reply_bytes: or(given.session_reply_bytes, usual.session_reply_bytes),
-    })
-}
-
 pub(crate) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The status of a group that is formed, and its configuration.
-fn formed(group: *mut raft_group) -> Result<(GroupStatus, Arc<Configuration>), Failure> {
+pub(crate) fn formed(group: *mut raft_group) -> Result<(GroupStatus, Arc<Configuration>), Failure> {
     let group = live::group(group)?;
     let status = group.group.status().ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
     let why = "the group is not formed yet: its initial members have not all connected to each other, or this server \
@@ -239,15 +211,12 @@ pub unsafe extern "C" fn raft_members_count(members: *const raft_members) -> usi
     accessor(0, || unsafe { handle::peek(members) }.map_or(0, |members| members.members.len()))
 }
 
-/// An array of raft_members_count members, in order of their ids; NULL if there are none. It lives as long as
+/// The member at a position, which counts from 0, in order of the ids; NULL behind the last. It lives as long as
 /// `members`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_members_array(members: *const raft_members) -> *const raft_member {
+pub unsafe extern "C" fn raft_members_at(members: *const raft_members, position: usize) -> *const raft_member {
     // SAFETY: as the header asks.
-    accessor(ptr::null(), || match unsafe { handle::peek(members) } {
-        Some(members) if !members.members.is_empty() => members.members.as_ptr(),
-        _ => ptr::null(),
-    })
+    unsafe { handle::peek(members) }.and_then(|all| all.members.get(position)).map_or(ptr::null(), ptr::from_ref)
 }
 
 /// The member with this id, or NULL. It lives as long as `members`.
@@ -266,34 +235,4 @@ pub unsafe extern "C" fn raft_members_find(members: *const raft_members, id: u64
 pub unsafe extern "C" fn raft_members_free(members: *mut raft_members) {
     // SAFETY: as the header asks.
     accessor((), || drop(unsafe { handle::release(members) }));
-}
-
-/// Copies the settings that the group has at present.
-///
-/// - `settings`: set its `size` before the call. The library stores how many bytes it has filled in.
-///
-/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_FORMING.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_group_get_settings(
-    group: *mut raft_group,
-    settings: *mut raft_group_settings,
-    error: *mut *mut raft_error,
-) -> i32 {
-    let body = || {
-        // SAFETY: `settings` is as the header asks.
-        unsafe { struct_size(settings) }?;
-        let (_, configuration) = formed(group)?;
-        let in_force = &configuration.settings;
-        let filled = raft_group_settings {
-            size: size_of::<raft_group_settings>(),
-            lease_ms: milliseconds(in_force.lease),
-            session_expiry_ms: milliseconds(in_force.session_expiry),
-            max_sessions: in_force.max_sessions,
-            session_reply_bytes: in_force.session_reply_bytes,
-        };
-        // SAFETY: as above.
-        unsafe { fill(settings, filled) }
-    };
-    // SAFETY: `error` is as the header asks.
-    unsafe { entry(error, body) }
 }

@@ -5,10 +5,11 @@ use std::ffi::c_char;
 use bytes::Bytes;
 use raft_coordination::{Client, Error, Step};
 
-use crate::call::{argument, array, text, timeout};
+use crate::call::{Growing, argument, array, text, timeout};
 use crate::client::{answer, raft_answer};
 use crate::error::{Failure, raft_error};
 use crate::live::raft_client;
+use crate::stride::elements;
 
 /// Reads `key`. If it does not exist, the answer has no item for it.
 pub const RAFT_STEP_GET: u32 = 1;
@@ -32,6 +33,7 @@ pub const RAFT_STEP_IF_LEASE: u32 = 9;
 /// One step of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0.
 #[repr(C)]
 #[allow(non_camel_case_types)]
+#[derive(Clone, Copy)]
 pub struct raft_step {
     /// RAFT_STEP_...
     pub kind: u32,
@@ -49,10 +51,17 @@ pub struct raft_step {
     pub lease: u64,
 }
 
+// SAFETY: whole numbers and pointers, without padding.
+unsafe impl Growing for raft_step {
+    const NAME: &str = "raft_step";
+    const FIRST_BYTES: usize = 48;
+}
+
 /// Waiting. Does all steps as one, or none of them. Conditions and reads see the state before the writes. It is
 /// linearizable. If no step writes, nothing is written to the log.
 ///
-/// - `steps`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read only 1 MiB.
+/// - `steps`, `count`, `stride`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read
+///   only 1 MiB.
 /// - `out`: receives the revision, and what the steps read, in their order. May be NULL.
 ///
 /// After RAFT_ERR_UNKNOWN, repeat a transaction only if a condition keeps it from being applied twice.
@@ -62,15 +71,16 @@ pub unsafe extern "C" fn raft_client_transact(
     client: *mut raft_client,
     steps: *const raft_step,
     count: usize,
+    stride: usize,
     timeout_ms: i64,
     out: *mut *mut raft_answer,
     error: *mut *mut raft_error,
 ) -> i32 {
     let transact = |client: &Client| {
         // SAFETY: the steps are as the header asks. One more than the limit is enough to be refused.
-        let given = unsafe { array(steps, count, "steps") }?.iter().take(Step::MAX_STEPS + 1);
+        let given = unsafe { elements(steps, count.min(Step::MAX_STEPS + 1), stride, "steps") }?;
         // SAFETY: as above.
-        let steps = given.enumerate().map(|(position, given)| unsafe { step(position, given) });
+        let steps = given.iter().enumerate().map(|(position, given)| unsafe { step(position, given) });
         Ok(raft_answer::of_items(client.transact(&steps.collect::<Result<Vec<_>, _>>()?, timeout(timeout_ms)?)?))
     };
     // SAFETY: `out` and `error` are as the header asks.

@@ -130,5 +130,5 @@ fn terms(ttl_ms: i64, flags: u32, out: *mut u64) -> Result<Terms, Failure> {
     let ttl =
         u64::try_from(ttl_ms).map_err(|_| argument(format!("`ttl_ms` is {ttl_ms}: expected 100 to `max_ttl_ms`")))?;
     let (is_manual, may_end_early) = (flags & RAFT_LEASE_MANUAL != 0, flags & RAFT_LEASE_MAY_END_EARLY != 0);
-    Ok(Terms { ttl: Duration::from_millis(ttl), is_manual, may_end_early })
+    Ok(Terms::new(Duration::from_millis(ttl)).manual(is_manual).may_end_early(may_end_early))
 }

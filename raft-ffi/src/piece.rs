@@ -1,5 +1,6 @@
 //! A piece of work that a host has polled: a copy of the engine's task in the words of C, and the way back for its answer.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::ptr;
@@ -15,6 +16,7 @@ use crate::host::c_text;
 use crate::live::refuse_forked;
 use crate::pipe::PipeSource;
 use crate::state_machine::raft_notice;
+use crate::stride::{Stride, elements};
 use crate::work::raft_work_answer;
 use crate::work_types::*;
 
@@ -23,6 +25,8 @@ use crate::work_types::*;
 pub(crate) struct Piece {
     shown: raft_work,
     items: Vec<raft_work_item>,
+    /// The items for a host with another header.
+    spare: Vec<u64>,
     data: Vec<u8>,
     /// The notice, and its message.
     notice: Option<(raft_notice, CString)>,
@@ -33,7 +37,7 @@ pub(crate) struct Piece {
 
 /// The answer of a host, after a check.
 pub(crate) struct Answer<'a> {
-    results: &'a [raft_work_result],
+    results: Cow<'a, [raft_work_result]>,
     applied: usize,
     data: &'a [u8],
     failure: Option<String>,
@@ -55,8 +59,15 @@ impl Piece {
     pub(crate) fn new(polled: Polled) -> Option<Box<Self>> {
         // SAFETY: whole numbers, and pointers that may be NULL.
         let shown = raft_work { size: size_of::<raft_work>(), ..unsafe { std::mem::zeroed() } };
-        let mut piece =
-            Box::new(Self { shown, items: Vec::new(), data: Vec::new(), notice: None, source: None, task: None });
+        let mut piece = Box::new(Self {
+            shown,
+            items: Vec::new(),
+            spare: Vec::new(),
+            data: Vec::new(),
+            notice: None,
+            source: None,
+            task: None,
+        });
         let (group, kind) = match polled {
             Polled::Task(task) => {
                 let kind = task.with(|task| piece.copy_task(task))?;
@@ -152,10 +163,11 @@ impl Piece {
     }
 
     /// Gives the piece to the host.
-    pub(crate) fn give_out(self: Box<Self>) -> *const raft_work {
+    pub(crate) fn give_out(self: Box<Self>, stride: Stride) -> *const raft_work {
         let piece = Box::leak(self);
         if !piece.items.is_empty() {
-            (piece.shown.items, piece.shown.item_count) = (piece.items.as_ptr(), piece.items.len());
+            (piece.shown.items, piece.shown.item_count) =
+                (stride.lay_out(&piece.items, &mut piece.spare), piece.items.len());
         }
         if !piece.data.is_empty() {
             (piece.shown.data, piece.shown.length) = (piece.data.as_ptr(), piece.data.len());
@@ -198,8 +210,8 @@ impl Piece {
         // SAFETY: the caller vouches for it.
         let (results, data, failure) = unsafe {
             let results = match given.results.is_null() {
-                true => &[],
-                false => array(given.results, given.result_count, "results")?,
+                true => Cow::default(),
+                false => elements(given.results, given.result_count, given.result_stride, "results")?,
             };
             (results, array(given.data, given.length, "data")?, given_failure(given.failure))
         };
@@ -234,7 +246,7 @@ impl Piece {
             }
         });
         task.complete(match (answer.failure, self.source, self.shown.kind) {
-            (Some(message), ..) => TaskResult::Failed(ApplyFailure { applied: answer.applied, message }),
+            (Some(message), ..) => TaskResult::Failed(ApplyFailure::new(answer.applied, message)),
             (_, Some(source), _) => TaskResult::Snapshot(Box::new(source)),
             (_, _, RAFT_WORK_QUERY) => TaskResult::Answer(answer.data.to_vec()),
             (_, _, RAFT_WORK_DIGEST) => {

@@ -66,7 +66,7 @@ impl SnapshotSource for PipeSource {
         let is_empty = state.taken == state.data.len();
         match &state.end {
             Some(Err(failure)) => Err(failure.clone()),
-            end => Ok(SnapshotStep { bytes: count, is_last: is_empty && end.is_some() }),
+            end => Ok(SnapshotStep::new(count, is_empty && end.is_some())),
         }
     }
 }

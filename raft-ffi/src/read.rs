@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use raft_engine::{Consistency, QueryRequest, ReadRequest};
 
-use crate::call::{argument, array, clear, entry, refuse_in_callback, store, timeout};
+use crate::call::{Growing, argument, array, clear, entry, refuse_in_callback, store, timeout};
 use crate::error::{Failure, RAFT_ERR_MEMORY, raft_error};
 use crate::live::{self, LiveGroup, raft_group};
 use crate::propose::{not_applied, raft_result};
+use crate::stride::elements;
 
 /// The state covers every write that completed before the read began, at any server. It costs the leader one round trip
 /// to a majority, which all waiting reads share, and another server one more to the leader.
@@ -76,19 +77,24 @@ pub struct raft_read {
     pub data: *const u8,
     /// The length of `data` in bytes.
     pub length: usize,
-    /// Zero.
-    pub reserved: [u64; 2],
+}
+
+// SAFETY: whole numbers and pointers, without padding.
+unsafe impl Growing for raft_read {
+    const NAME: &str = "raft_read";
+    const FIRST_BYTES: usize = 40;
 }
 
 /// Submitting. Asks the state machine many queries. The library accepts all of them or none. Each has a completion of
 /// its own, whose `result` is the answer, and whose `revision` is that of the last command in the state.
 ///
-/// - `reads`, `count`: the queries. A count of 0 does nothing.
+/// - `reads`, `count`, `stride`: the queries. A count of 0 does nothing.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_query_submit(
     group: *mut raft_group,
     reads: *const raft_read,
     count: usize,
+    stride: usize,
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
@@ -97,12 +103,12 @@ pub unsafe extern "C" fn raft_group_query_submit(
         group.refuse_without_completions()?;
         let timeout = timeout(timeout_ms)?;
         // SAFETY: the reads are as the header asks.
-        let reads = unsafe { array(reads, count, "reads") }?;
+        let reads = unsafe { elements(reads, count, stride, "reads") }?;
         let queries = reads.iter().map(|read| {
             let consistency = how_fresh_in(read)?;
             // SAFETY: as above.
             let request = unsafe { question(&group, read.data, read.length) }?;
-            Ok(QueryRequest { tag: read.tag, consistency, request })
+            Ok(QueryRequest::new(read.tag, request, consistency))
         });
         Ok(group.group.query_submit(queries.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
     };
@@ -141,12 +147,13 @@ pub unsafe extern "C" fn raft_group_read(
 /// Submitting. As raft_group_read, for many reads. Their `data` is NULL. The `revision` of each completion is that of
 /// the last command that is applied.
 ///
-/// - `reads`, `count`: the reads. A count of 0 does nothing.
+/// - `reads`, `count`, `stride`: the reads. A count of 0 does nothing.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_read_submit(
     group: *mut raft_group,
     reads: *const raft_read,
     count: usize,
+    stride: usize,
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
@@ -155,9 +162,9 @@ pub unsafe extern "C" fn raft_group_read_submit(
         group.refuse_without_completions()?;
         let timeout = timeout(timeout_ms)?;
         // SAFETY: the reads are as the header asks.
-        let reads = unsafe { array(reads, count, "reads") }?;
+        let reads = unsafe { elements(reads, count, stride, "reads") }?;
         let requests = reads.iter().map(|read| match read.length {
-            0 => Ok(ReadRequest { tag: read.tag, consistency: how_fresh_in(read)? }),
+            0 => Ok(ReadRequest::new(read.tag, how_fresh_in(read)?)),
             _ => Err(argument("a read has no `data`: use raft_group_query_submit to ask the state machine")),
         });
         Ok(group.group.read_submit(requests.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
@@ -167,8 +174,8 @@ pub unsafe extern "C" fn raft_group_read_submit(
 }
 
 fn how_fresh_in(read: &raft_read) -> Result<Consistency, Failure> {
-    if (read.reserved0, read.reserved) != (0, [0; 2]) {
-        return Err(argument("the reserved fields of a raft_read must be 0"));
+    if read.reserved0 != 0 {
+        return Err(argument("the reserved field of a raft_read must be 0"));
     }
     how_fresh(read.consistency, read.revision)
 }

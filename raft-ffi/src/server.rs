@@ -117,11 +117,13 @@ pub unsafe extern "C" fn raft_server_descriptor(
 /// Blocks while it reads the files.
 /// Errors: RAFT_ERR_SETTING (a file cannot be read or used; the earlier credentials stay in use).
 #[unsafe(no_mangle)]
+#[deny(clippy::wildcard_enum_match_arm)]
 pub unsafe extern "C" fn raft_server_reload_credentials(server: *mut raft_server, error: *mut *mut raft_error) -> i32 {
     let body = || {
         live::server(server)?.server.reload_credentials().map_err(|error| match error {
             ReloadError::Refused(refused) => Failure::from(refused).with_outcome(RAFT_OUTCOME_NONE),
             ReloadError::Unusable { message } => Failure::new(RAFT_ERR_SETTING, message),
+            _ => unreachable!("the lint finds a variant without an arm"),
         })
     };
     // SAFETY: `error` is as the header asks.
@@ -173,6 +175,7 @@ pub unsafe extern "C" fn raft_server_free(server: *mut raft_server, error: *mut 
 }
 
 impl From<OpenError> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: OpenError) -> Self {
         let code = match &error {
             OpenError::Config(_) => RAFT_ERR_SETTING,
@@ -180,28 +183,33 @@ impl From<OpenError> for Failure {
             OpenError::Locked { .. } => RAFT_ERR_LOCKED,
             OpenError::Listen { .. } => RAFT_ERR_ADDRESS,
             OpenError::Refused { .. } => RAFT_ERR_STORAGE,
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         Self::new(code, error.to_string())
     }
 }
 
 impl From<DispatchError> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: DispatchError) -> Self {
         let code = match &error {
             DispatchError::Closed => RAFT_ERR_CLOSED,
             DispatchError::Threaded => RAFT_ERR_MODE,
             DispatchError::InCallback => RAFT_ERR_IN_CALLBACK,
             DispatchError::Forked => RAFT_ERR_FORKED,
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         Self::new(code, error.to_string())
     }
 }
 
 impl From<CloseError> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: CloseError) -> Self {
         let code = match &error {
             CloseError::InCallback => RAFT_ERR_IN_CALLBACK,
             CloseError::Forked => RAFT_ERR_FORKED,
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         Self::new(code, error.to_string())
     }

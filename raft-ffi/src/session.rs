@@ -9,6 +9,7 @@ use crate::error::{Failure, raft_error};
 use crate::live::{self, raft_group, raft_session};
 use crate::propose::{self, not_applied, raft_proposal, raft_result};
 use crate::request::{submit, wait};
+use crate::stride::elements;
 
 /// Makes a session.
 ///
@@ -68,7 +69,7 @@ pub unsafe extern "C" fn raft_session_propose(
 /// Submitting. Proposes many commands, in this order: see ORDER at the top of this file. The library accepts all of
 /// them or none. Each accepted command has a completion of its own, at the group.
 ///
-/// - `proposals`, `count`: the commands. Their `session`, `sequence` and `lowest_outstanding` are 0.
+/// - `proposals`, `count`, `stride`: the commands. Their `session`, `sequence` and `lowest_outstanding` are 0.
 ///
 /// Errors: RAFT_ERR_TOO_LARGE.
 #[unsafe(no_mangle)]
@@ -76,6 +77,7 @@ pub unsafe extern "C" fn raft_session_propose_submit(
     session: *mut raft_session,
     proposals: *const raft_proposal,
     count: usize,
+    stride: usize,
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
@@ -84,12 +86,12 @@ pub unsafe extern "C" fn raft_session_propose_submit(
         live.group.refuse_without_completions()?;
         let timeout = timeout(timeout_ms)?;
         // SAFETY: the proposals are as the header asks.
-        let given = unsafe { array(proposals, count, "proposals") }?;
+        let given = unsafe { elements(proposals, count, stride, "proposals") }?;
         if given.iter().any(|proposal| proposal.session != 0) {
             return Err(argument("the session numbers its commands itself: `session` must be 0"));
         }
         // SAFETY: as above.
-        let proposals = unsafe { propose::borrow(given) }?;
+        let proposals = unsafe { propose::borrow(&given) }?;
         Ok(live.session.propose_submit(proposals, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
@@ -168,7 +170,7 @@ pub unsafe extern "C" fn raft_group_open_session_submit(
 /// applied by that one, also when a later call ends as not applied. So remember that, or use a raft_session, which
 /// does.
 ///
-/// - `proposal`: the command. Its `tag` is ignored.
+/// - `proposal`, `size`: the command, and sizeof(raft_proposal). Its `tag` is ignored.
 /// - `out`: as in raft_group_propose.
 ///
 /// To submit commands of a session, use raft_group_propose_submit.
@@ -178,6 +180,7 @@ pub unsafe extern "C" fn raft_group_open_session_submit(
 pub unsafe extern "C" fn raft_group_propose_in_session(
     group: *mut raft_group,
     proposal: *const raft_proposal,
+    size: usize,
     timeout_ms: i64,
     out: *mut *mut raft_result,
     error: *mut *mut raft_error,
@@ -189,7 +192,9 @@ pub unsafe extern "C" fn raft_group_propose_in_session(
         refuse_in_callback("raft_group_propose_in_session")?;
         let timeout = timeout(timeout_ms)?;
         // SAFETY: the proposal is as the header asks.
-        let proposal = unsafe { propose::borrow(array(proposal, 1, "proposal")?) }?.next().expect("there is one");
+        let given = unsafe { elements(proposal, 1, size, "proposal") }?;
+        // SAFETY: as above.
+        let proposal = unsafe { propose::borrow(&given) }?.next().expect("there is one");
         let applied = match proposal.session {
             Some(key) => group.group.propose_in_session(key, proposal.data, timeout)?,
             None => group.group.propose(proposal.data, timeout)?,

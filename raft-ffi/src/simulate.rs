@@ -1,12 +1,11 @@
 //! Section "Testing your state machine" of the header.
 
 use std::ffi::{CString, c_char, c_void};
-use std::ptr;
 
 use raft_engine::{DifferenceKind, SimulationError, SimulationOptions, SimulationReport, StateMachine, simulate_with};
 
-use crate::call::{InCallback, Versioned, accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized};
-use crate::error::{Failure, RAFT_ERR_INTERNAL, name, raft_error};
+use crate::call::{Growing, InCallback, accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized};
+use crate::error::{Failure, RAFT_ERR_INTERNAL, raft_error};
 use crate::handle::{self, Boxed, Kind, Lent};
 use crate::host::{HostMachine, c_text};
 use crate::state_machine::{raft_reply, raft_state_machine};
@@ -28,12 +27,6 @@ pub const RAFT_DIFFERENCE_TIME: u32 = 3;
 pub const RAFT_DIFFERENCE_MODEL: u32 = 4;
 /// A callback reported a failure. In a group, this would stop the replica.
 pub const RAFT_DIFFERENCE_FAILURE: u32 = 5;
-
-/// The name of a difference, such as "snapshot"; "?" for a number that this version does not know. Static.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_difference_name(number: u32) -> *const c_char {
-    name(number, &[c"none", c"replicas", c"snapshot", c"time", c"model", c"failure"])
-}
 
 /// What raft_simulate runs, and what it compares. Zero it, then set `size` and `command`.
 #[repr(C)]
@@ -61,7 +54,7 @@ pub struct raft_simulation_options {
 }
 
 // SAFETY: whole numbers, pointers and functions that may be NULL, the first of them the size, without padding.
-unsafe impl Versioned for raft_simulation_options {
+unsafe impl Growing for raft_simulation_options {
     const NAME: &str = "raft_simulation_options";
     const FIRST_BYTES: usize = 56;
 }
@@ -79,6 +72,7 @@ impl Boxed for raft_simulation_report {
 }
 
 impl raft_simulation_report {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn new(report: &SimulationReport) -> Self {
         let number = |kind| match kind {
             DifferenceKind::Replicas => RAFT_DIFFERENCE_REPLICAS,
@@ -86,6 +80,7 @@ impl raft_simulation_report {
             DifferenceKind::Time => RAFT_DIFFERENCE_TIME,
             DifferenceKind::Model => RAFT_DIFFERENCE_MODEL,
             DifferenceKind::Failure => RAFT_DIFFERENCE_FAILURE,
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         let difference = report.difference.as_ref();
         Self {
@@ -194,22 +189,8 @@ fn made_by(
     create: unsafe extern "C" fn(*mut c_void, *mut raft_state_machine) -> i32,
     user: *mut c_void,
 ) -> Result<Box<dyn StateMachine>, String> {
-    let mut table = raft_state_machine {
-        size: size_of::<raft_state_machine>(),
-        user: ptr::null_mut(),
-        destroy: None,
-        apply: None,
-        query: None,
-        save: None,
-        snapshot_begin: None,
-        snapshot_write: None,
-        snapshot_release: None,
-        snapshot_files: None,
-        restore: None,
-        completed: None,
-        notice: None,
-        digest: None,
-    };
+    // SAFETY: zeros are a value of it.
+    let mut table = raft_state_machine { size: size_of::<raft_state_machine>(), ..unsafe { std::mem::zeroed() } };
     let status = {
         let _callback = InCallback::enter();
         // SAFETY: the function is the host's; the table may be written until it returns.
@@ -219,10 +200,9 @@ fn made_by(
         return Err(format!("`create` returned {status}"));
     }
     // SAFETY: our own struct, which has the size that it had at first, or a shorter one.
-    match unsafe { sized(&raw const table) } {
-        Ok(table) => Ok(Box::new(HostMachine::new(table, 0))),
-        Err(failure) => Err(failure.into_message()),
-    }
+    let machine = HostMachine::new(unsafe { sized(&raw const table) }.map_err(Failure::into_message)?, 0);
+    machine.strides().map_err(Failure::into_message)?;
+    Ok(Box::new(machine))
 }
 
 /// The bytes that a generator of the host makes from random bits.

@@ -3,15 +3,17 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use raft_engine::{GroupId, MemberArgument, ServerId, StartError, StartHow};
+use raft_engine::{GroupId, GroupSettings, MemberArgument, ServerId, StartError, StartHow};
 
-use crate::call::{Versioned, argument, array, clear, entry, refuse_in_callback, sized, store, text, timeout};
+use crate::call::{Growing, argument, array, clear, entry, refuse_in_callback, sized, store, text, timeout};
+use crate::config::{raft_setting, read_settings};
 use crate::error::{Failure, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_OUTCOME_NONE, raft_error};
-use crate::group::{self, RAFT_MEMBER_VOTER, raft_group_settings, raft_member};
+use crate::group::{self, RAFT_MEMBER_VOTER, raft_member};
 use crate::host::HostMachine;
 use crate::live::{self, LiveGroup, raft_group, raft_server};
 use crate::request::wait_for_number;
 use crate::state_machine::raft_state_machine;
+use crate::stride::elements;
 
 /// More members than any group has.
 pub(crate) const MAX_MEMBERS: usize = 1024;
@@ -38,7 +40,7 @@ pub const RAFT_START_RESTART: u32 = 2;
 /// directory holds the group already, continue it.
 pub const RAFT_START_JOIN: u32 = 3;
 
-/// Which group to start, and how. Zero it, then set `size`.
+/// Which group to start, and how. Begin with RAFT_START_INIT.
 #[repr(C)]
 #[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
@@ -55,11 +57,16 @@ pub struct raft_start {
     pub members: *const raft_member,
     /// How many members there are.
     pub member_count: usize,
+    /// sizeof(raft_member).
+    pub member_stride: usize,
     /// If the state machine keeps its state on disk by itself, the revision of the last command in that state; else 0.
     /// The start fails if the log ends before that command.
     pub applied: u64,
-    /// With RAFT_START_BOOTSTRAP, the settings of the group; NULL for the defaults. Else NULL.
-    pub settings: *const raft_group_settings,
+    /// With RAFT_START_BOOTSTRAP, those settings of the group that are not to have their defaults: see
+    /// raft_group_setting. Else NULL.
+    pub settings: *const raft_setting,
+    /// How many settings there are.
+    pub setting_count: usize,
     /// With RAFT_START_JOIN, the addresses of some members, as "host:port". Not all of them need to run, and this
     /// server's own address may be among them: so all servers can have one list. Without any, the server waits until a
     /// member connects to it. Else NULL.
@@ -69,9 +76,9 @@ pub struct raft_start {
 }
 
 // SAFETY: whole numbers and pointers, the first of them the size, without padding.
-unsafe impl Versioned for raft_start {
+unsafe impl Growing for raft_start {
     const NAME: &str = "raft_start";
-    const FIRST_BYTES: usize = 48;
+    const FIRST_BYTES: usize = 88;
 }
 
 /// Starts a group on a server.
@@ -83,8 +90,8 @@ unsafe impl Versioned for raft_start {
 ///
 /// Returns before the group is formed or has a leader; `notice` and raft_group_status tell when. Callbacks may run
 /// before it returns. Blocks for some milliseconds. Not in a callback.
-/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_STOPPED, RAFT_ERR_OVERLOADED (too
-/// many requests of other groups wait: try again, with a new state machine).
+/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_STOPPED,
+/// RAFT_ERR_OVERLOADED (too many requests of other groups wait: try again, with a new state machine).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_server_start_group(
     server: *mut raft_server,
@@ -110,6 +117,7 @@ pub unsafe extern "C" fn raft_server_start_group(
         let started = start.and_then(|start| unsafe {
             clear(out, "out")?;
             check(machine.functions())?;
+            machine.strides()?;
             let group = run(server, &start, Some(machine))?;
             out.write(group);
             Ok(())
@@ -193,7 +201,7 @@ fn check(table: &raft_state_machine) -> Result<(), Failure> {
 /// The pointers in `start` are as the header asks.
 pub(crate) unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
     match start.how {
-        RAFT_START_RESTART | RAFT_START_JOIN if start.member_count != 0 || !start.settings.is_null() => {
+        RAFT_START_RESTART | RAFT_START_JOIN if start.member_count != 0 || start.setting_count != 0 => {
             Err(argument("members and settings go with RAFT_START_BOOTSTRAP: a group that exists has them"))
         }
         RAFT_START_RESTART | RAFT_START_BOOTSTRAP if start.contact_count != 0 => {
@@ -210,12 +218,13 @@ pub(crate) unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
         RAFT_START_JOIN => Err(argument(format!("a server that joins takes at most {MAX_MEMBERS} contacts"))),
         RAFT_START_BOOTSTRAP if start.member_count <= MAX_MEMBERS => {
             // SAFETY: the caller vouches for it.
-            let members = unsafe { array(start.members, start.member_count, "members") }?;
+            let members = unsafe { elements(start.members, start.member_count, start.member_stride, "members") }?;
             // SAFETY: as above.
             let members = members.iter().map(|given| unsafe { member(given) });
             let members = members.collect::<Result<_, _>>()?;
             // SAFETY: as above.
-            Ok(StartHow::Bootstrap { members, settings: unsafe { group::settings(start.settings) }? })
+            let settings = unsafe { read_settings(start.settings, start.setting_count, GroupSettings::set) }?;
+            Ok(StartHow::Bootstrap { members, settings })
         }
         RAFT_START_BOOTSTRAP => Err(argument(format!("a group is formed by at most {MAX_MEMBERS} members"))),
         other => Err(argument(format!("`how` is {other}: expected RAFT_START_..."))),
@@ -233,11 +242,10 @@ unsafe fn member(given: &raft_member) -> Result<MemberArgument, Failure> {
     if given.role != 0 && given.role != RAFT_MEMBER_VOTER {
         return Err(argument(format!("member {}: the initial members of a group are voters", given.id)));
     }
-    if (given.becomes, given.votes, given.durable_index, given.lag_ms) != (0, 0, 0, 0) {
-        return Err(argument(format!(
-            "member {}: `becomes`, `votes`, `durable_index` and `lag_ms` must be 0",
-            given.id
-        )));
+    if (given.becomes, given.votes, given.durable_index, given.lag_ms, given.is_alive, given.reserved0)
+        != (0, 0, 0, 0, 0, 0)
+    {
+        return Err(argument(format!("member {}: the fields from `becomes` on must be 0", given.id)));
     }
     let priority = group::priority(given.id, given.priority)?;
     // SAFETY: the caller vouches for them.
@@ -245,7 +253,7 @@ unsafe fn member(given: &raft_member) -> Result<MemberArgument, Failure> {
         let context = context(given.id, given.context, given.context_length)?;
         (text(given.address, "address")?.to_owned(), context)
     };
-    Ok(MemberArgument { id: ServerId(given.id), priority, address, context })
+    Ok(MemberArgument::new(ServerId(given.id), address).with_priority(priority).with_context(context))
 }
 
 /// A member's context, copied.
@@ -261,12 +269,14 @@ pub(crate) unsafe fn context(id: u64, data: *const u8, length: usize) -> Result<
 }
 
 impl From<StartError> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: StartError) -> Self {
         let message = error.to_string();
         match error {
             StartError::Refused(refused) => Self::from(refused).with_outcome(RAFT_OUTCOME_NONE),
             StartError::AlreadyStarted(_) => Self::new(RAFT_ERR_GROUP_EXISTS, message),
             StartError::Stopped { .. } => Self::new(RAFT_ERR_GROUP_START, message),
+            _ => unreachable!("the lint finds a variant without an arm"),
         }
     }
 }

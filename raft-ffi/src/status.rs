@@ -4,9 +4,9 @@ use std::ffi::c_char;
 
 use raft_engine::{Configuration, GroupStatus, Role};
 
-use crate::call::{Versioned, entry, fill, struct_size};
+use crate::call::{Growing, entry, fill, struct_size};
 use crate::digest::verdict_number;
-use crate::error::{Failure, RAFT_ERR_CLOSED, name, raft_error};
+use crate::error::{Failure, RAFT_ERR_CLOSED, raft_error};
 use crate::live::{self, raft_group, raft_server};
 
 /// The length of a text in a status, with its NUL. A longer text is cut.
@@ -16,12 +16,6 @@ pub const RAFT_STATUS_TEXT_BYTES: usize = 256;
 pub const RAFT_DISK_DIRECT: u32 = 1;
 /// The log is written through the page cache and then synced, because the file system has no direct writes.
 pub const RAFT_DISK_BUFFERED: u32 = 2;
-
-/// The name of a way to write the log, such as "direct"; "?" for a number that this version does not know. Static.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_disk_name(number: u32) -> *const c_char {
-    name(number, &[c"?", c"direct", c"buffered"])
-}
 
 /// The status of a server.
 #[repr(C)]
@@ -61,7 +55,7 @@ pub struct raft_server_info {
 }
 
 // SAFETY: whole numbers, the first of them the size, without padding.
-unsafe impl Versioned for raft_server_info {
+unsafe impl Growing for raft_server_info {
     const NAME: &str = "raft_server_info";
     const FIRST_BYTES: usize = 352;
 }
@@ -131,18 +125,6 @@ pub const RAFT_PHASE_LEARNING: u32 = 1;
 /// always completes.
 pub const RAFT_PHASE_JOINT: u32 = 2;
 
-/// The name of a role, such as "leader"; "?" for a number that this version does not know. Static.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_role_name(role: u32) -> *const c_char {
-    name(role, &[c"?", c"forming", c"follower", c"pre-candidate", c"candidate", c"leader"])
-}
-
-/// The name of a phase, such as "learning"; "?" for a number that this version does not know. Static.
-#[unsafe(no_mangle)]
-pub extern "C" fn raft_phase_name(phase: u32) -> *const c_char {
-    name(phase, &[c"none", c"learning", c"joint"])
-}
-
 /// The status of a group on a server.
 #[repr(C)]
 #[allow(non_camel_case_types)]
@@ -210,7 +192,7 @@ pub struct raft_group_info {
 }
 
 // SAFETY: whole numbers, the first of them the size, without padding.
-unsafe impl Versioned for raft_group_info {
+unsafe impl Growing for raft_group_info {
     const NAME: &str = "raft_group_info";
     const FIRST_BYTES: usize = 336;
 }
@@ -231,13 +213,11 @@ pub unsafe extern "C" fn raft_group_status(
         unsafe { struct_size(info) }?;
         let live = live::group(group)?;
         let status = live.group.status().ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
-        // Every field is named, so that the compiler asks about a new one.
         let GroupStatus {
             role,
             term,
             leader,
             commit,
-            delivered: _,
             applied,
             applied_revision,
             first,
@@ -255,9 +235,7 @@ pub unsafe extern "C" fn raft_group_status(
             leader_silence_ms,
             damage,
             wall_time_fault: _, // a warning has it
-            contact: _,
-            lineage: _,
-            may_have_old_holders: _,
+            ..
         } = status;
         let configuration = configuration.as_deref();
         let change = configuration.and_then(|configuration| configuration.change.as_ref());
@@ -302,6 +280,7 @@ pub unsafe extern "C" fn raft_group_status(
 }
 
 /// The number of a role.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn role_number(role: Role) -> u32 {
     match role {
         Role::Forming => RAFT_ROLE_FORMING,
@@ -309,6 +288,7 @@ pub(crate) fn role_number(role: Role) -> u32 {
         Role::PreCandidate => RAFT_ROLE_PRE_CANDIDATE,
         Role::Candidate => RAFT_ROLE_CANDIDATE,
         Role::Leader => RAFT_ROLE_LEADER,
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 

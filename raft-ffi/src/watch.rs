@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use raft_engine::{Latencies, Log, LogLevel, LogRecord};
 
-use crate::call::{Versioned, argument, clear, entry, fill, struct_size};
+use crate::call::{Growing, argument, clear, entry, fill, struct_size};
 use crate::config::{not_a_configuration, raft_config};
 use crate::error::{Failure, RAFT_ERR_CLOSED, raft_error};
 use crate::group::milliseconds;
@@ -34,11 +34,13 @@ unsafe impl Send for Writer {}
 unsafe impl Sync for Writer {}
 
 impl Writer {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn write(&self, record: &LogRecord<'_>) {
         let level = match record.level {
             LogLevel::Error => RAFT_LOG_ERROR,
             LogLevel::Warning => RAFT_LOG_WARNING,
             LogLevel::Info => RAFT_LOG_INFO,
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         let message = c_text(record.message.to_owned());
         let group = record.group.map_or(0, |group| group.0);
@@ -150,7 +152,7 @@ pub struct raft_metrics {
 }
 
 // SAFETY: whole numbers, the first of them the size, without padding.
-unsafe impl Versioned for raft_metrics {
+unsafe impl Growing for raft_metrics {
     const NAME: &str = "raft_metrics";
     const FIRST_BYTES: usize = 136;
 }

@@ -10,7 +10,7 @@ use std::ptr;
 
 use raft_engine::{DispatchError, Proposal, Task};
 
-use crate::call::{Versioned, argument, array, clear, entry, given_failure, refuse_in_callback, sized, store, timeout};
+use crate::call::{Growing, argument, array, clear, entry, given_failure, refuse_in_callback, sized, store, timeout};
 use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_END, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_MODE, raft_error};
 use crate::handle;
 use crate::live::{self, raft_group, raft_server, raft_session};
@@ -18,7 +18,8 @@ use crate::piece::Piece;
 use crate::propose::not_applied;
 use crate::start::{self, raft_start};
 use crate::state_machine::MOST_READ_BYTES;
-use crate::work_types::{raft_snapshot_writer, raft_work, raft_work_result};
+use crate::stride::Stride;
+use crate::work_types::{raft_snapshot_writer, raft_work, raft_work_item, raft_work_result};
 
 /// The answer to a piece of work. Zero it, then set `size`.
 #[repr(C)]
@@ -32,6 +33,8 @@ pub struct raft_work_answer {
     pub results: *const raft_work_result,
     /// How many commands were applied.
     pub result_count: usize,
+    /// sizeof(raft_work_result).
+    pub result_stride: usize,
     /// The bytes of all results, or the answer to a query, or a digest.
     pub data: *const u8,
     /// The length of `data` in bytes.
@@ -42,9 +45,9 @@ pub struct raft_work_answer {
 }
 
 // SAFETY: whole numbers and pointers, the first of them the size, without padding.
-unsafe impl Versioned for raft_work_answer {
+unsafe impl Growing for raft_work_answer {
     const NAME: &str = "raft_work_answer";
-    const FIRST_BYTES: usize = 48;
+    const FIRST_BYTES: usize = 56;
 }
 
 /// Starts a group whose state machine is not called: its work is taken by raft_server_next. This is for languages
@@ -87,6 +90,7 @@ pub unsafe extern "C" fn raft_server_start_pulled_group(
 
 /// Takes the next piece of work for the pulled groups of a server.
 ///
+/// - `item_stride`: sizeof(raft_work_item). The library lays out `items` so.
 /// - `timeout_ms`: how long to wait for one; 0: do not wait, -1: no limit.
 /// - `out`: receives the work, or NULL if there was none in time. Give it back with raft_work_done.
 ///
@@ -99,6 +103,7 @@ pub unsafe extern "C" fn raft_server_start_pulled_group(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_server_next(
     server: *mut raft_server,
+    item_stride: usize,
     timeout_ms: i64,
     out: *mut *const raft_work,
     error: *mut *mut raft_error,
@@ -111,6 +116,7 @@ pub unsafe extern "C" fn raft_server_next(
         unsafe { out.write(ptr::null()) };
         let (live, timeout) = (live::server(server)?, timeout(timeout_ms)?);
         refuse_in_callback("raft_server_next")?;
+        let stride = Stride::of::<raft_work_item>(item_stride, "`item_stride`")?;
         loop {
             let polled = live.server.poll(timeout).map_err(|error| match error {
                 DispatchError::Closed => Failure::new(RAFT_ERR_END, "the server is closed, and all work was taken"),
@@ -119,7 +125,7 @@ pub unsafe extern "C" fn raft_server_next(
             let Some(polled) = polled else { return Ok(()) };
             if let Some(piece) = Piece::new(polled) {
                 // SAFETY: as above.
-                unsafe { out.write(piece.give_out()) };
+                unsafe { out.write(piece.give_out(stride)) };
                 return Ok(());
             }
         }
@@ -285,11 +291,9 @@ pub unsafe extern "C" fn raft_group_propose_packed(
             return Err(argument("`ends` must ascend"));
         }
         let begins = std::iter::once(0).chain(ends.iter().copied());
-        let proposals = (first_tag..).zip(begins.zip(ends)).map(|(tag, (begin, end))| Proposal {
-            tag,
-            data: &data[begin as usize..*end as usize],
-            session: None,
-        });
+        let proposals = (first_tag..)
+            .zip(begins.zip(ends))
+            .map(|(tag, (begin, end))| Proposal::new(tag, &data[begin as usize..*end as usize]));
         let timeout = timeout(timeout_ms)?;
         if session.is_null() {
             return Ok(live.group.propose_submit(proposals, timeout)?);

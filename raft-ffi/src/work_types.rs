@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::call::Growing;
 use crate::handle::{Boxed, Kind};
 use crate::pipe::Pipe;
 use crate::state_machine::raft_notice;
@@ -57,9 +58,15 @@ pub struct raft_work_item {
     /// As raft_completion.rejection_code; 0 for a command.
     pub rejection_code: i32,
     /// Zero.
-    pub reserved: u32,
+    pub reserved0: u32,
     /// As raft_command.wall_time; 0 for a completion.
     pub wall_time: u64,
+}
+
+// SAFETY: whole numbers and pointers, without padding.
+unsafe impl Growing for raft_work_item {
+    const NAME: &str = "raft_work_item";
+    const FIRST_BYTES: usize = 88;
 }
 
 /// A piece of work. Everything that it points to lives until raft_work_done.
@@ -93,8 +100,6 @@ pub struct raft_work {
     pub writer: *mut raft_snapshot_writer,
     /// See RAFT_WORK_...
     pub wall_time: u64,
-    /// Zero.
-    pub reserved: [u64; 3],
 }
 
 /// What became of one command.
@@ -111,6 +116,12 @@ pub struct raft_work_result {
     pub rejection_code: i32,
     /// 1 if the command is rejected; else 0.
     pub is_rejected: u32,
+}
+
+// SAFETY: whole numbers and pointers, without padding.
+unsafe impl Growing for raft_work_result {
+    const NAME: &str = "raft_work_result";
+    const FIRST_BYTES: usize = 24;
 }
 
 /// Where a snapshot goes. Release it with raft_snapshot_writer_end.

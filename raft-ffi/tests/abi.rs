@@ -46,7 +46,9 @@ fn the_generator_places_fields_as_the_compiler_does() {
 fn the_abi_page_has_every_struct() {
     let (header, written) = (header(), read("docs/abi.md"));
     let structs = header.lines().filter_map(|line| line.strip_prefix("typedef struct ")?.strip_suffix(" {"));
-    let missing: Vec<_> = structs.filter(|name| !written.contains(&format!("| `{name}` |"))).collect();
+    let (_, section) = written.split_once("## Structs").unwrap();
+    let section = section.split_once("All other types").unwrap().0;
+    let missing: Vec<_> = structs.filter(|name| !section.contains(&format!("`{name}`"))).collect();
     assert_eq!(missing, [] as [&str; 0]);
 }
 

@@ -87,6 +87,14 @@ fn call(function: &Function, kinds: &[String], versioned: &dyn Fn(&str) -> bool)
     let Function { returns, name, parameters } = function;
     let (mut before, mut after, mut arguments) = (String::new(), String::new(), Vec::new());
     let mut has_error = false;
+    // A stride is the last size behind an array of structs.
+    let is_array = |type_: &String| {
+        type_.starts_with("const raft_") && kind_of(kinds, type_).is_none() && !type_.contains("setting")
+    };
+    let array_before = |at: usize| {
+        parameters[..at].iter().rposition(|type_| type_ != "size_t").filter(|at| is_array(&parameters[*at]))
+    };
+    let is_stride = |at: usize| array_before(at).is_some() && parameters[at + 1] != "size_t";
     for (at, type_) in parameters.iter().enumerate() {
         let local = format!("a{at}");
         let target = type_.strip_suffix('*').map(str::trim_end);
@@ -97,11 +105,8 @@ fn call(function: &Function, kinds: &[String], versioned: &dyn Fn(&str) -> bool)
                 "&error".into()
             }
             ("const char *", _) => "\"x\"".into(),
-            ("const char *const *", _) => {
-                writeln!(before, "    const char *{local} = \"x\";").unwrap();
-                format!("&{local}")
-            }
             ("int64_t", _) => "0".into(),
+            ("size_t", _) if is_stride(at) => format!("sizeof a{}", array_before(at).unwrap()),
             (_, None) => "1".into(),
             _ if kind_of(kinds, type_).is_some() => format!("h->{}", kind_of(kinds, type_).unwrap()),
             (_, Some(target)) if target.ends_with('*') => {

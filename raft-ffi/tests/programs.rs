@@ -13,6 +13,11 @@ fn one_server_answers_every_call_and_restarts() {
 }
 
 #[test]
+fn a_program_with_longer_structs_runs() {
+    support::run("strides");
+}
+
+#[test]
 fn three_servers_lose_a_leader_but_no_data() {
     support::run("three");
 }

@@ -108,7 +108,7 @@ impl Calls {
     pub(crate) fn apply<'a>(&mut self, step: u64, server: usize, batch: impl Iterator<Item = Command<'a>>) {
         let known = self.commands.last().map_or(0, |last| last.revision);
         let mut through = None;
-        for Command { revision, term, log_time, wall_time, data } in batch {
+        for Command { revision, term, log_time, wall_time, data, .. } in batch {
             let command = Committed { revision, term, log_time, wall_time };
             through = Some(command.revision);
             // The first server that applies a command tells of it.

@@ -5,9 +5,7 @@
 use std::sync::Arc;
 
 use raft_proto::endpoint::{ObservedEntry, Role};
-use raft_proto::types::{
-    Configuration, Entry, EntryKind, GroupSettings, Identity, Index, LogTime, Member, MemberRole, Position, ServerId,
-};
+use raft_proto::types::{Configuration, Entry, EntryKind, Identity, Index, LogTime, Member, Position, ServerId};
 use raft_sim::{
     Ended, EntryId, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, View, Violation, run,
 };
@@ -71,22 +69,11 @@ fn a_seed_replays_exactly() {
 const LIMITS: Limits = Limits { uncommitted_bytes: 1_000, cached_bytes: 1_000, leader_bytes: 500 };
 
 fn configuration(voters: &[u64], outgoing: &[u64]) -> Arc<Configuration> {
-    let member = |&id: &u64| Member {
-        id: ServerId(id),
-        role: MemberRole::Voter,
-        priority: 1,
-        identity: Identity([id as u8; 16]),
-        address: String::new(),
-        context: Vec::new(),
-        name: None,
-    };
-    Arc::new(Configuration {
-        members: voters.iter().map(member).collect(),
-        outgoing_voters: outgoing.iter().map(|&id| ServerId(id)).collect(),
-        removed: Vec::new(),
-        change: None,
-        settings: GroupSettings::default(),
-    })
+    let member = |&id: &u64| Member::voter(ServerId(id), Identity([id as u8; 16]), String::new());
+    let mut configuration = Configuration::default();
+    configuration.members = voters.iter().map(member).collect();
+    configuration.outgoing_voters = outgoing.iter().map(|&id| ServerId(id)).collect();
+    Arc::new(configuration)
 }
 
 /// Three servers that a test moves step by step.

@@ -77,6 +77,7 @@ pub(crate) fn transfer(target: &Target, to: Option<u64>, limit: Duration) -> Res
     Ok((json!({ "leader": leader.0 }), format!("server {leader} leads now")))
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn compare(target: &Target, limit: Duration, output: Output) -> Result<Exit, Failure> {
     let check = connect_to_leader(target)?.check_digests(GroupId(target.group), limit).map_err(explained)?;
     let different = check.replicas.iter().map(|(id, _)| *id).filter(|id| check.differs_from_majority(*id));
@@ -91,6 +92,7 @@ fn compare(target: &Target, limit: Duration, output: Output) -> Result<Exit, Fai
             "undecided",
             "Too few servers gave a digest. They must run, and their program must provide digests.".into(),
         ),
+        _ => unreachable!("the lint finds a variant without an arm"),
     };
     let replicas =
         check.replicas.iter().map(|(id, it)| json!({ "id": id.0, "digest": it.given().map(|it| it.to_string()) }));

@@ -152,7 +152,7 @@ fn text(item: &Item) -> String {
 }
 
 fn as_json(item: &Item) -> Value {
-    let Item { key, value, revision, created, lease, is_office, is_deleted } = item;
+    let Item { key, value, revision, created, lease, is_office, is_deleted, .. } = item;
     let value = str::from_utf8(value).map_or_else(|_| json!(value[..]), |text| json!(text));
     json!({
         "key": key, "value": value, "revision": revision, "created": created, "lease": lease, "office": is_office,

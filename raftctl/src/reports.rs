@@ -87,11 +87,13 @@ fn time_of(event: &EventReport) -> String {
     humantime::format_rfc3339_millis(at).to_string()
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn level_of(event: &EventReport) -> &'static str {
     match event.level {
         LogLevel::Error => "error",
         LogLevel::Warning => "warning",
         LogLevel::Info => "info",
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 

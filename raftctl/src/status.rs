@@ -101,10 +101,12 @@ fn summary(survey: &Survey, findings: &[Finding]) -> Value {
     })
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn role_of(member: &Member) -> &'static str {
     match member.role {
         MemberRole::Voter => "voter",
         MemberRole::Learner => "learner",
+        _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 

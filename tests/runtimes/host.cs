@@ -5,9 +5,9 @@ using static Raft;
 
 unsafe {
     // Structs, as 64-bit words in the order of raft.h.
-    var member = stackalloc nint[] { 1, Marshal.StringToCoTaskMemUTF8("127.0.0.1:1"), 0, 0, 0, 0, 0, 0 };
-    var start = stackalloc nint[] { 72, 1, 1, (nint)member, 1, 0, 0, 0, 0 };
-    var machine = stackalloc nint[] { 104, 0, 0, (nint)(delegate* unmanaged<nint, nint*, nint, nint, nint>)&Apply, 0, 0, 0, 0, 0, 0, 0, 0, 0 };
+    var member = stackalloc nint[] { 1, Marshal.StringToCoTaskMemUTF8("127.0.0.1:1"), 0, 0, 0, 0, 0, 0, 0 };
+    var start = stackalloc nint[] { 88, 1, 1, (nint)member, 1, 72, 0, 0, 0, 0, 0 };
+    var machine = stackalloc nint[] { 128, 64, 0, 0, 0, (nint)(delegate* unmanaged<nint, nint*, nint, nint, nint>)&Apply, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0 };
     if (raft_config_new("demo", 1, args[0], "127.0.0.1:0", out var config, 0) != 0
         || raft_server_open(config, out var server, 0) != 0
         || raft_server_start_group(server, start, machine, out var group, 0) != 0

@@ -29,9 +29,9 @@ main = do
   applying <- callback apply
   -- Structs, as 64-bit words in the order of raft.h.
   let word pointer = fromIntegral (ptrToWordPtr pointer)
-  member <- newArray [1, word address, 0, 0, 0, 0, 0, 0]
-  start <- newArray [72, 1, 1, word (member :: Ptr Word64), 1, 0, 0, 0, 0]
-  machine <- newArray ([104, 0, 0, word (castFunPtrToPtr applying)] ++ replicate 9 0)
+  member <- newArray [1, word address, 0, 0, 0, 0, 0, 0, 0]
+  start <- newArray [88, 1, 1, word (member :: Ptr Word64), 1, 72, 0, 0, 0, 0, 0]
+  machine <- newArray ([128, 64, 0, 0, 0, word (castFunPtrToPtr applying)] ++ replicate 10 0)
   server <- made (configNew cluster 1 data_dir listen) >>= made . serverOpen
   group <- made (startGroup server start machine)
   made (propose group command 6 10000) >>= resultData >>= peekCString >>= putStrLn

@@ -13,9 +13,9 @@ out = Ref{Address}()
 made(status) = status == 0 ? out[] : error("status $status")
 # Structs, as 64-bit words in the order of raft.h.
 address = "127.0.0.1:1"
-member = UInt64[1, pointer(address), 0, 0, 0, 0, 0, 0]
-start = UInt64[72, 1, 1, pointer(member), 1, 0, 0, 0, 0]
-machine = UInt64[104, 0, 0, @cfunction(apply, Csize_t, (Address, Ptr{UInt64}, Csize_t, Address)), zeros(9)...]
+member = UInt64[1, pointer(address), 0, 0, 0, 0, 0, 0, 0]
+start = UInt64[88, 1, 1, pointer(member), 1, 72, zeros(5)...]
+machine = UInt64[128, 64, 0, 0, 0, @cfunction(apply, Csize_t, (Address, Ptr{UInt64}, Csize_t, Address)), zeros(10)...]
 GC.@preserve address member begin
     config = made(@ccall raft.raft_config_new("demo"::Cstring, 1::UInt64, ARGS[1]::Cstring, "127.0.0.1:0"::Cstring, out::Ptr{Address}, C_NULL::Address)::Int32)
     server = made(@ccall gc_safe=true raft.raft_server_open(config::Address, out::Ptr{Address}, C_NULL::Address)::Int32)

@@ -8,6 +8,7 @@ function memory($text) {
 
 $machine = $raft->new('raft_state_machine');
 $machine->size = FFI::sizeof($machine);
+[$machine->command_stride, $machine->completion_stride] = [FFI::sizeof($raft->type('raft_command')), FFI::sizeof($raft->type('raft_completion'))];
 $machine->apply = function ($user, $commands, $count, $results) use ($raft) {
     for ($i = 0; $i < $count; $i++) $raft->raft_results_set($results, $i, $commands[$i]->data, $commands[$i]->length);
     return $count;
@@ -18,13 +19,14 @@ $machine->completed = function ($user, $ends) use (&$answer) { $answer = FFI::st
 [$member, $start, $command] = array_map(fn($type) => $raft->new("raft_$type"), ['member', 'start', 'proposal']);
 [$member->id, $member->address] = [1, $raft->cast('char *', memory('127.0.0.1:1'))];
 [$start->size, $start->group, $start->how, $start->members, $start->member_count] = [FFI::sizeof($start), 1, $raft->RAFT_START_BOOTSTRAP, FFI::addr($member), 1];
+$start->member_stride = FFI::sizeof($member);
 [$command->data, $command->length] = [$raft->cast('uint8_t *', memory('hello')), 5];
 $status = $raft->raft_config_new('demo', 1, $argv[1], '127.0.0.1:0', FFI::addr($config), null)
     ?: $raft->raft_config_set($config, 'dispatch', 'host', null)
     ?: $raft->raft_server_open($config, FFI::addr($server), null)
     ?: $raft->raft_server_start_group($server, FFI::addr($start), FFI::addr($machine), FFI::addr($group), null)
     ?: $raft->raft_session_new($group, FFI::addr($session), null)
-    ?: $raft->raft_session_propose_submit($session, FFI::addr($command), 1, 10000, null);
+    ?: $raft->raft_session_propose_submit($session, FFI::addr($command), 1, FFI::sizeof($command), 10000, null);
 while ($status === 0 && $answer === null) $status = $raft->raft_server_dispatch($server, 100, -1, -1, null, null);
 echo $answer ?? $status, "\n";
 $raft->raft_server_free($server, null);

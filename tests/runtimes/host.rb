@@ -26,8 +26,8 @@ apply = FFI::Function.new(:size_t, %i[pointer pointer size_t pointer]) do |_, co
   count.times { |i| Raft.set(results, i, *commands.get_array_of_uint64(64 * i + 24, 2)) } # `data` and `length`
   count
 end
-member = words(1, (address = FFI::MemoryPointer.from_string('127.0.0.1:1')).address, *[0] * 6)
+member = words(1, (address = FFI::MemoryPointer.from_string('127.0.0.1:1')).address, *[0] * 7)
 server = Raft.make(:open, Raft.make(:config, 'demo', 1, ARGV[0], '127.0.0.1:0'))
-group = Raft.make(:start, server, words(72, 1, 1, member.address, 1, *[0] * 4), words(104, 0, 0, apply.address, *[0] * 9))
+group = Raft.make(:start, server, words(88, 1, 1, member.address, 1, 72, *[0] * 5), words(128, 64, 0, 0, 0, apply.address, *[0] * 10))
 puts Raft.data(Raft.make(:propose, group, 'hello', 6, 10_000))
 Raft.free(server, nil)

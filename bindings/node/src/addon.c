@@ -147,7 +147,7 @@ static void *pull(void *data) {
     puller *puller = data;
     for (;;) {
         const raft_work *work = NULL;
-        if (raft_server_next(puller->server, -1, &work, NULL) != RAFT_OK) break;
+        if (raft_server_next(puller->server, sizeof(raft_work_item), -1, &work, NULL) != RAFT_OK) break;
         if (work != NULL) napi_call_threadsafe_function(puller->loop, (void *)work, napi_tsfn_blocking);
     }
     napi_call_threadsafe_function(puller->loop, NULL, napi_tsfn_blocking);
@@ -231,6 +231,7 @@ static napi_value done(napi_env env, napi_callback_info info) {
     raft_work_answer answer = {
         .size = sizeof answer,
         .results = (const raft_work_result *)results.data,
+        .result_stride = sizeof(raft_work_result),
         .result_count = (size_t)INTEGER(2),
         .data = data.data,
         .length = data.length,
@@ -271,20 +272,11 @@ static napi_value start(napi_env env, napi_callback_info info) {
         napi_get_element(env, given.value[3], i, &id);
         members[i] = (raft_member){.id = (uint64_t)integer(env, id), .address = addresses.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
-    raft_start start = {.size = sizeof start, .group = (uint64_t)INTEGER(1), .how = how};
-    raft_group_settings settings = {.size = sizeof settings};
+    raft_start start = {RAFT_START_INIT, .group = (uint64_t)INTEGER(1), .how = how};
+    list settings = texts(env, given.value[5]);
     if (how == RAFT_START_BOOTSTRAP) {
-        int64_t words[4] = {0};
-        for (uint32_t i = 0; i < 4; i++) {
-            napi_value word = NULL;
-            napi_get_element(env, given.value[5], i, &word);
-            words[i] = integer(env, word);
-        }
-        settings.lease_ms = (uint64_t)words[0];
-        settings.session_expiry_ms = (uint64_t)words[1];
-        settings.max_sessions = (uint32_t)words[2];
-        settings.session_reply_bytes = (uint32_t)words[3];
-        start.members = members, start.member_count = count, start.settings = &settings;
+        start.members = members, start.member_count = count;
+        start.settings = SETTINGS(settings), start.setting_count = settings.count / 2;
     }
     if (how == RAFT_START_JOIN) start.contacts = (const char *const *)addresses.texts, start.contact_count = count;
     raft_group *group = NULL;
@@ -293,12 +285,13 @@ static napi_value start(napi_env env, napi_callback_info info) {
     napi_is_array(env, given.value[6], &is_coordination);
     if (is_coordination) {
         list own = texts(env, given.value[6]);
-        TRY(raft_server_start_coordination(HANDLE(raft_server, 0), &start, (const char *const *)own.texts, own.count, &client, &error));
+        TRY(raft_server_start_coordination(HANDLE(raft_server, 0), &start, SETTINGS(own), own.count / 2, &client, &error));
         if (client != NULL) napi_add_env_cleanup_hook(env, free_client, client);
         free_texts(own);
     } else {
         TRY(raft_server_start_pulled_group(HANDLE(raft_server, 0), &start, &group, &error));
     }
+    free_texts(settings);
     free_texts(addresses);
     free(members);
     return number(env, (double)(is_coordination ? (intptr_t)client : (intptr_t)group));
@@ -340,9 +333,9 @@ static napi_value read_state(napi_env env, napi_callback_info info) {
     bytes request = buffer(env, given.value[4]);
     if (request.length > 0) read.data = request.data, read.length = request.length;
     if (is_query) {
-        TRY(raft_group_query_submit(HANDLE(raft_group, 0), &read, 1, INTEGER(5), &error));
+        TRY(raft_group_query_submit(HANDLE(raft_group, 0), &read, 1, sizeof(raft_read), INTEGER(5), &error));
     } else {
-        TRY(raft_group_read_submit(HANDLE(raft_group, 0), &read, 1, INTEGER(5), &error));
+        TRY(raft_group_read_submit(HANDLE(raft_group, 0), &read, 1, sizeof(raft_read), INTEGER(5), &error));
     }
     return NULL;
 }
@@ -386,7 +379,7 @@ static napi_value change(napi_env env, napi_callback_info info) {
             .context_length = context.length,
         };
     }
-    TRY(raft_group_change_members_submit(HANDLE(raft_group, 0), (uint64_t)INTEGER(1), changes, count, INTEGER(3), &error));
+    TRY(raft_group_change_members_submit(HANDLE(raft_group, 0), (uint64_t)INTEGER(1), changes, count, sizeof(raft_member_change), INTEGER(3), &error));
     for (uint32_t i = 0; i < count; i++) free(addresses[i]);
     free(addresses);
     free(changes);
@@ -402,22 +395,11 @@ static napi_value status(napi_env env, napi_callback_info info) {
     return copy(env, &group, sizeof group);
 }
 
-/* For each member its struct, its address and its context. */
 static napi_value members(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     raft_members *members = NULL;
     TRY(raft_group_members(HANDLE(raft_group, 0), &members, &error));
-    napi_value all = NULL;
-    napi_create_array(env, &all);
-    for (size_t i = 0; i < raft_members_count(members); i++) {
-        const raft_member *member = &raft_members_array(members)[i];
-        napi_value parts = NULL;
-        napi_create_array_with_length(env, 3, &parts);
-        napi_set_element(env, parts, 0, copy(env, member, sizeof *member));
-        napi_set_element(env, parts, 1, string(env, member->address));
-        napi_set_element(env, parts, 2, copy(env, member->context, member->context_length));
-        napi_set_element(env, all, (uint32_t)i, parts);
-    }
+    napi_value all = members_of(env, members);
     raft_members_free(members);
     return all;
 }

@@ -17,6 +17,7 @@ typedef struct request {
     raft_step *steps;
     uint32_t count;
     raft_answer *answer;
+    raft_members *members;
     uint64_t lease;
     raft_error *error;
     napi_deferred deferred;
@@ -37,9 +38,9 @@ static void *run(void *data) {
     uint64_t number = (uint64_t)it->number;
     uint32_t flags = (uint32_t)it->flags;
     switch (it->what) {
-    case TRANSACT: raft_client_transact(client, it->steps, it->count, it->timeout_ms, &it->answer, error); break;
+    case TRANSACT: raft_client_transact(client, it->steps, it->count, sizeof(raft_step), it->timeout_ms, &it->answer, error); break;
     case CHANGES: raft_client_changes(client, step->key, number, it->timeout_ms, &it->answer, error); break;
-    case MEMBERS: raft_client_members(client, it->timeout_ms, &it->answer, error); break;
+    case MEMBERS: raft_client_members(client, it->timeout_ms, &it->members, error); break;
     case METRICS: raft_client_metrics(client, it->timeout_ms, &it->answer, error); break;
     case GRANT: raft_client_grant(client, it->number, flags, it->timeout_ms, &it->lease, error); break;
     case ACQUIRE:
@@ -62,6 +63,7 @@ static void free_request(request *it) {
     }
     free(it->steps);
     raft_answer_free(it->answer);
+    raft_members_free(it->members);
     raft_error_free(it->error);
     free(it);
 }
@@ -74,25 +76,17 @@ static void abandon(void *data) {
     free_request(it);
 }
 
-/* An array with the revision, and for each item or member its struct, its text and its bytes. */
+/* An array with the revision, and for each item its struct, its key and its value. */
 static napi_value parts_of(napi_env env, const request *it) {
     napi_value parts = NULL;
     uint32_t place = 0;
-    size_t count = 0;
     napi_create_array(env, &parts);
     napi_set_element(env, parts, place++, number(env, (double)raft_answer_revision(it->answer)));
-    if (it->what == MEMBERS) {
-        for (const raft_member_state *one = raft_answer_members(it->answer, &count); count > 0; count--, one++) {
-            napi_set_element(env, parts, place++, copy(env, one, sizeof *one));
-            napi_set_element(env, parts, place++, string(env, one->address));
-            place++;
-        }
-    } else {
-        for (const raft_item *one = raft_answer_items(it->answer, &count); count > 0; count--, one++) {
-            napi_set_element(env, parts, place++, copy(env, one, sizeof *one));
-            napi_set_element(env, parts, place++, string(env, one->key));
-            napi_set_element(env, parts, place++, copy(env, one->value, one->value_length));
-        }
+    for (size_t i = 0; i < raft_answer_count(it->answer); i++) {
+        const raft_item *one = raft_answer_at(it->answer, i);
+        napi_set_element(env, parts, place++, copy(env, one, sizeof *one));
+        napi_set_element(env, parts, place++, string(env, one->key));
+        napi_set_element(env, parts, place++, copy(env, one->value, one->value_length));
     }
     return parts;
 }
@@ -106,6 +100,8 @@ static void settle(napi_env env, napi_value function, void *context, void *data)
     if (it->error != NULL) {
         napi_reject_deferred(env, it->deferred, failure(env, it->error));
         it->error = NULL;
+    } else if (it->members != NULL) {
+        napi_resolve_deferred(env, it->deferred, members_of(env, it->members));
     } else {
         napi_resolve_deferred(env, it->deferred, it->answer != NULL ? parts_of(env, it) : number(env, (double)it->lease));
     }
@@ -166,7 +162,7 @@ napi_value connect_client(napi_env env, napi_callback_info info) {
     char *cluster = text(env, given.value[0]), *addresses = text(env, given.value[1]);
     list words = texts(env, given.value[2]);
     raft_client *client = NULL;
-    TRY(raft_client_connect(cluster, addresses, (const char *const *)words.texts, words.count, &client, &error));
+    TRY(raft_client_connect(cluster, addresses, SETTINGS(words), words.count / 2, &client, &error));
     if (client != NULL) napi_add_env_cleanup_hook(env, free_client, client);
     free_texts(words);
     free(addresses);

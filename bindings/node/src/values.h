@@ -46,6 +46,9 @@ typedef struct list {
     uint32_t count;
 } list;
 
+/* Keys and values, one after the other, have the layout of an array of raft_setting. */
+#define SETTINGS(words) ((const raft_setting *)(words).texts)
+
 /* An array of texts, in memory of its own. */
 static inline list texts(napi_env env, napi_value array) {
     list all = {NULL, 0};
@@ -125,3 +128,19 @@ napi_value ask_client(napi_env env, napi_callback_info info);
 napi_value connect_client(napi_env env, napi_callback_info info);
 napi_value remaining_ms(napi_env env, napi_callback_info info);
 #pragma GCC visibility pop
+
+/* For each member its struct, its address and its context. */
+static inline napi_value members_of(napi_env env, const raft_members *members) {
+    napi_value all = NULL;
+    napi_create_array(env, &all);
+    for (size_t i = 0; i < raft_members_count(members); i++) {
+        const raft_member *member = raft_members_at(members, i);
+        napi_value parts = NULL;
+        napi_create_array_with_length(env, 3, &parts);
+        napi_set_element(env, parts, 0, copy(env, member, sizeof *member));
+        napi_set_element(env, parts, 1, string(env, member->address));
+        napi_set_element(env, parts, 2, copy(env, member->context, member->context_length));
+        napi_set_element(env, all, (uint32_t)i, parts);
+    }
+    return all;
+}

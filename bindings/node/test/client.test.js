@@ -49,7 +49,8 @@ test('a transaction has all effects or none', LIMIT, async (t) => {
   await assert.rejects(refused, { code: 'condition', outcome: 'not-applied', step: 1 });
   assert.equal((await client.transact([{ ifLease: lease }, { list: '' }, { deletePrefix: 'a/' }, { delete: 'b' }])).items.length, 2);
   assert.deepEqual((await client.list()).items, []);
-  assert.deepEqual(await client.members(), [{ id: 1, address: '127.0.0.1:1', isVoter: true, isAlive: true }]);
+  const members = (await client.members()).map(({ id, address, role, isAlive }) => [id, address, role, isAlive]);
+  assert.deepEqual(members, [[1, '127.0.0.1:1', 'voter', true]]);
   assert.match(await member.metrics(), /raft_/);
   for (const step of [{ get: 'cut\0here' }, { get: 7 }, { if: 'a' }, { if: 'a', revision: '1' }, { put: 'a', value: 7 }]) {
     await assert.rejects(client.transact([step]), TypeError);

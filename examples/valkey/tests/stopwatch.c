@@ -59,12 +59,12 @@ int32_t __wrap_raft_server_dispatch(raft_server *server, size_t commands, int64_
     TIMED(__real_raft_server_dispatch(server, commands, ms, timeout_ms, count, error));
 }
 
-int32_t __wrap_raft_group_propose_submit(raft_group *group, const raft_proposal *proposals, size_t count, int64_t ms,
+int32_t __wrap_raft_group_propose_submit(raft_group *group, const raft_proposal *proposals, size_t count, size_t stride, int64_t ms,
                                          raft_error **error) {
-    TIMED(__real_raft_group_propose_submit(group, proposals, count, ms, error));
+    TIMED(__real_raft_group_propose_submit(group, proposals, count, stride, ms, error));
 }
 
-int32_t __wrap_raft_group_read_submit(raft_group *group, const raft_read *reads, size_t count, int64_t ms,
+int32_t __wrap_raft_group_read_submit(raft_group *group, const raft_read *reads, size_t count, size_t stride, int64_t ms,
                                       raft_error **error) {
-    TIMED(__real_raft_group_read_submit(group, reads, count, ms, error));
+    TIMED(__real_raft_group_read_submit(group, reads, count, stride, ms, error));
 }

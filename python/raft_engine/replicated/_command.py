@@ -41,8 +41,8 @@ def command(function: Optional[Callable[..., Any]] = None, *, version: int = 1) 
             self.stock[sku] -= count
             return self.stock[sku]
 
-        left = await shop.reserve("a", 2)                # in asyncio
-        left = shop.reserve.wait("a", 2, timeout=5)      # in a thread
+        left = shop.reserve("a", 2, timeout=5)       # in a thread
+        left = await shop.reserve.aio("a", 2)        # in asyncio
 
     The arguments and the result need annotations, and are checked before the command is proposed. The command may
     depend only on them, on the state, and on `self.now`, `self.random` and `self.revision`. It must have no effect
@@ -105,7 +105,7 @@ def _checked(version: int) -> int:
 
 
 class BoundCommand(Generic[_Arguments, _Result]):
-    """A command of an open object. `await` a call of it, or call `wait`."""
+    """A command of an open object. Call it, or in asyncio await `aio`."""
 
     __slots__ = ("_name", "_owner")
 
@@ -117,8 +117,8 @@ class BoundCommand(Generic[_Arguments, _Result]):
     def __repr__(self) -> str:
         return f"<command {self._name} of {type(self._owner).__name__}>"
 
-    def __call__(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> Coroutine[Any, Any, _Result]:
-        """Run the command on all servers, and return its result. In a coroutine: `await` it.
+    def aio(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> Coroutine[Any, Any, _Result]:
+        """As a call, for asyncio.
 
         If you cancel the task, only its wait ends: the command may be applied.
         """
@@ -128,11 +128,11 @@ class BoundCommand(Generic[_Arguments, _Result]):
         return result
 
     @overload
-    def wait(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result: ...
+    def __call__(self, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result: ...
     @overload
-    def wait(self, *args: Any, timeout: Optional[float], **kwargs: Any) -> _Result: ...
-    def wait(self, *args: Any, **kwargs: Any) -> Any:
-        """As a call, but wait in this thread. After `timeout` seconds, raise an exception that says what is known."""
+    def __call__(self, *args: Any, timeout: Optional[float], **kwargs: Any) -> _Result: ...
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        """Run the command on all servers, and return its result. After `timeout` seconds, raise what is known."""
         timeout: Optional[float] = kwargs.pop("timeout", None)
         core = self._owner._core
         core.transactions.refuse_wait(self._name)

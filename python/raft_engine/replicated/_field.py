@@ -244,7 +244,7 @@ class Watch(Generic[_Seen]):
             if not changed.wait(min(left, threading.TIMEOUT_MAX)):
                 return False
 
-    async def wait_async(self) -> None:
+    async def _wait_async(self) -> None:
         """Wait in this coroutine until there is a change."""
         loop = running_loop()
         while True:
@@ -266,7 +266,7 @@ class Watch(Generic[_Seen]):
         return self
 
     async def __anext__(self) -> _Seen:
-        await self.wait_async()
+        await self._wait_async()
         if not self._ready:
             raise StopAsyncIteration
         return self._ready.popleft()

@@ -160,7 +160,7 @@ class Lock(_Lease[Optional[str]]):
         """Hold the lock in a `with` or `async with` block, which gets the token of the holding.
 
             async with shop.nightly.hold(ttl=10) as token:
-                await shop.bill(token)
+                await shop.bill.aio(token)
 
         Args:
             ttl: For how many seconds the lock stays held after this program has died. The block may take longer,
@@ -236,7 +236,7 @@ class Hold:
         end = self._end()
         while True:
             watch = self._lease.watch()
-            attempt = self._lease.take.wait(self._owner, self._ttl, self._name, timeout=self._patience(end))
+            attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=self._patience(end))
             if attempt.token:
                 break
             watch.wait(self._left(end, attempt))
@@ -254,13 +254,13 @@ class Hold:
     def _renew(self, stopped: threading.Event) -> None:
         while not stopped.wait(self._ttl / RENEWALS):
             with contextlib.suppress(RaftError):
-                if not self._lease.renew.wait(self._owner, self._ttl, timeout=self._ttl):
+                if not self._lease.renew(self._owner, self._ttl, timeout=self._ttl):
                     return
 
     def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
         self._stop()
         try:
-            was_held = self._lease.release.wait(self._owner, timeout=self._ttl)
+            was_held = self._lease.release(self._owner, timeout=self._ttl)
         except RaftError:
             was_held = True  # It is not known. The lock ends by itself.
         self._check(was_held, error)
@@ -270,7 +270,7 @@ class Hold:
         end = self._end()
         while True:
             watch = self._lease.watch()
-            taking = self._lease.take(self._owner, self._ttl, self._name)
+            taking = self._lease.take.aio(self._owner, self._ttl, self._name)
             try:
                 attempt = await asyncio.wait_for(taking, self._patience(end))
             except asyncio.TimeoutError:
@@ -279,7 +279,7 @@ class Hold:
                 break
             left = self._left(end, attempt)
             with contextlib.suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(watch.wait_async(), left)
+                await asyncio.wait_for(watch._wait_async(), left)
         renewals = asyncio.create_task(self._renew_async())
         self._stop = lambda: None if renewals.cancel() else None
         return attempt.token
@@ -289,12 +289,12 @@ class Hold:
         while is_held:
             await asyncio.sleep(self._ttl / RENEWALS)
             with contextlib.suppress(RaftError, asyncio.TimeoutError):
-                is_held = await asyncio.wait_for(self._lease.renew(self._owner, self._ttl), self._ttl)
+                is_held = await asyncio.wait_for(self._lease.renew.aio(self._owner, self._ttl), self._ttl)
 
     async def __aexit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
         self._stop()
         try:
-            was_held = await asyncio.wait_for(self._lease.release(self._owner), self._ttl)
+            was_held = await asyncio.wait_for(self._lease.release.aio(self._owner), self._ttl)
         except (RaftError, asyncio.TimeoutError):
             was_held = True  # It is not known. The lock ends by itself.
         self._check(was_held, error)

@@ -122,7 +122,7 @@ class Replicated(OfOneProcess):
                 return self.stock[sku]
 
         async with raft_engine.open(Shop, config) as shop:
-            left = await shop.reserve("a", 2)
+            left = await shop.reserve.aio("a", 2)
 
     The annotations declare the state: `Dict`, `List`, `Set`, `Counter`, `Queue`, `PriorityQueue`, `Lock`, `Election`,
     and plain attributes with a value to begin with. Only commands can change it. All values are immutable.
@@ -198,11 +198,6 @@ class Replicated(OfOneProcess):
         self._core.transactions.refuse_wait("refresh")
         self._core.refresh(timeout)
 
-    async def arefresh(self) -> None:
-        """As `refresh`, for asyncio."""
-        self._core.transactions.refuse_wait("arefresh")
-        await self._core.refresh_async()
-
     def close(self) -> None:
         """Close the server behind this object, as `Server.close`."""
         self._core.transactions.refuse_wait("close")
@@ -211,13 +206,30 @@ class Replicated(OfOneProcess):
         else:
             self._core.node.close()
 
-    async def aclose(self) -> None:
-        """As `close`, for asyncio."""
-        self._core.transactions.refuse_wait("aclose")
+    @property
+    def aio(self) -> AsyncReplicated:
+        """`refresh` and `close` for asyncio. Each command has an `aio` of its own."""
+        return AsyncReplicated(self._core)
+
+
+class AsyncReplicated:
+    """The methods of `Replicated` that wait, as coroutines."""
+
+    def __init__(self, core: Core) -> None:
+        self._core = core
+
+    async def refresh(self) -> None:
+        """As `Replicated.refresh`."""
+        self._core.transactions.refuse_wait("refresh")
+        await self._core.refresh_async()
+
+    async def close(self) -> None:
+        """As `Replicated.close`."""
+        self._core.transactions.refuse_wait("close")
         if self._core.node is None:
             self._core.end_watches()
         else:
-            await self._core.node.aclose()
+            await self._core.node.aio.close()
 
 
 def open(kind: type[_Object], config: Config) -> Opening[_Object]:

@@ -9,7 +9,7 @@ use raft_engine::{Config, Dispatch, Group, GroupId, GroupSettings, MemberArgumen
 /// The longest time that a test waits for anything.
 pub(crate) const BOUND: Duration = Duration::from_secs(60);
 /// No lease of this time runs out during a test.
-pub(crate) const LONG: Terms = Terms { ttl: Terms::DEFAULT_MAX_TTL, is_manual: false, may_end_early: false };
+pub(crate) const LONG: Terms = Terms::new(Terms::DEFAULT_MAX_TTL);
 
 pub(crate) struct Cluster {
     running: Vec<Option<(Server, Client)>>,

@@ -22,7 +22,7 @@ fn an_office_outlives_its_holder_until_the_deadline() {
 #[test]
 fn an_office_that_may_end_early_ends_with_its_process() {
     let mut cluster = Cluster::start(3, &[]);
-    let terms = Terms { may_end_early: true, ..LONG };
+    let terms = LONG.may_end_early(true);
     for kills_leader in [true, false] {
         let leader = cluster.group(1).wait_leader(BOUND).unwrap().0 as usize;
         let holder = if kills_leader { leader } else { leader % 3 + 1 };
@@ -39,7 +39,7 @@ fn an_office_that_may_end_early_ends_with_its_process() {
 #[test]
 fn a_restart_ends_only_own_leases_that_may_end_early() {
     let mut cluster = Cluster::start(1, &[]);
-    let (terms, remote) = (Terms { may_end_early: true, ..LONG }, cluster.remote());
+    let (terms, remote) = (LONG.may_end_early(true), cluster.remote());
     remote.acquire("of a client", b"", terms, BOUND).unwrap();
     cluster.own(1).acquire("late", b"", LONG, BOUND).unwrap();
     cluster.own(1).acquire("early", b"", terms, BOUND).unwrap();
@@ -54,7 +54,7 @@ fn a_lease_is_renewed_until_the_quorum_is_lost() {
     let mut cluster = Cluster::start(3, &[]);
     let (client, ttl) = (cluster.remote(), Duration::from_secs(3));
     let lease = client.grant(Terms::new(ttl), BOUND).unwrap();
-    let manual = client.grant(Terms { is_manual: true, ..Terms::new(ttl) }, BOUND).unwrap();
+    let manual = client.grant(Terms::new(ttl).manual(true), BOUND).unwrap();
     cluster.stop(1);
     assert!(client.wait_lost(manual, BOUND));
     until(|| (cluster.metric(2, "expired_leases_total") == 1).then_some(()));

@@ -29,6 +29,7 @@ use crate::runtime::shared::Shared;
 
 /// The result of a proposal that was applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Applied {
     /// The revision of the command: unique and ascending in its group, and the same on every server.
     pub revision: Revision,
@@ -46,6 +47,7 @@ impl Applied {
 
 /// The answer to a query.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Answered {
     /// The revision of the last command in the state that answered.
     pub revision: Revision,
@@ -55,6 +57,7 @@ pub struct Answered {
 
 /// A query, for [`Group::query_submit`].
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct QueryRequest {
     /// Comes back with the completion. It need not be unique.
     pub tag: u64,
@@ -64,13 +67,28 @@ pub struct QueryRequest {
     pub request: Bytes,
 }
 
+impl QueryRequest {
+    /// A query whose completion has this tag.
+    pub fn new(tag: u64, request: Bytes, consistency: Consistency) -> Self {
+        Self { tag, consistency, request }
+    }
+}
+
 /// A read without a query, for [`Group::read_submit`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct ReadRequest {
     /// Comes back with the completion. It need not be unique.
     pub tag: u64,
     /// How fresh the state must be.
     pub consistency: Consistency,
+}
+
+impl ReadRequest {
+    /// A read whose completion has this tag.
+    pub fn new(tag: u64, consistency: Consistency) -> Self {
+        Self { tag, consistency }
+    }
 }
 
 /// A group on an open server. Any thread may use it; a clone is cheap and means the same group.

@@ -4,6 +4,7 @@ use std::fmt;
 
 /// What differs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[non_exhaustive]
 pub enum DifferenceKind {
     /// Two state machines applied the same commands and differ. `apply` depends on more than the state and the commands:
     /// a clock, a random number, an address in memory, the order of a hash table, the size of a batch, or a variable

@@ -88,6 +88,7 @@ impl<'a> SimulationOptions<'a> {
 
 /// Why nothing was simulated, or not all of it. It says nothing about the state machine.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum SimulationError {
     /// The range of seeds is empty.
     #[error("there is no seed in {0:?}: nothing would be simulated")]

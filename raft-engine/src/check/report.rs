@@ -17,6 +17,7 @@ const MAX_PRINTED_BYTES: usize = 100;
 
 /// What was simulated, and the first difference, if there is one. Print it: the text has everything.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
 pub struct SimulationReport {
     /// How many seeds ran to their end.
     pub seeds: u64,
@@ -32,6 +33,7 @@ pub struct SimulationReport {
 
 /// A difference between state machines that must be equal, with a small history that shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Difference {
     /// What differs.
     pub kind: DifferenceKind,

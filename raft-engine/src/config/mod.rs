@@ -14,6 +14,7 @@ use crate::net::tls::{Loaded, Owner, Sources, UriTemplate, may_hold_secret};
 
 /// Why a setting was refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ConfigError {
     /// There is no setting of this name.
     #[error("there is no setting `{key}`; there are {names} and peer.ID", names = NAMES.join(", "))]
@@ -45,6 +46,7 @@ pub enum ConfigError {
 
 /// Which thread calls the state machines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
 pub enum Dispatch {
     /// The threads of the engine, one callback at a time.
     #[default]
@@ -365,7 +367,7 @@ fn name(text: &str) -> Option<ServerName> {
 fn founder(text: &str) -> Option<Founder> {
     let (named, rest) = text.split_once('=')?;
     let (address, context) = rest.split_once('/').unwrap_or((rest, ""));
-    is_address(address).then_some(Founder { name: name(named)?, address: address.into(), context: context.into() })
+    is_address(address).then_some(Founder::new(name(named)?, address.into(), context.into()))
 }
 
 fn bad(key: &str, expected: &'static str) -> ConfigError {

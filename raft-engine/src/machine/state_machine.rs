@@ -98,6 +98,7 @@ pub trait StateMachine: Send {
 
 /// What a client asks the state machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Query<'a> {
     /// The bytes that the client sent.
     pub request: &'a [u8],
@@ -113,11 +114,19 @@ pub struct Query<'a> {
 
 /// Why and where `apply` failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct ApplyFailure {
     /// How many commands of the batch are applied. Their results are set.
     pub applied: usize,
     /// Why the next command is not applied. The message appears in the group's status and in a notice.
     pub message: String,
+}
+
+impl ApplyFailure {
+    /// So many commands were applied, and the next one failed.
+    pub fn new(applied: usize, message: String) -> Self {
+        Self { applied, message }
+    }
 }
 
 /// A batch of committed commands, and room for their results.
@@ -285,12 +294,20 @@ impl<T: AsRef<[u8]> + Send> SnapshotSource for Cursor<T> {
 
 /// What one step of a snapshot wrote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct SnapshotStep {
     /// How many bytes are in the buffer. 0, unless this is the last step, means "not yet": the engine asks again after 1 ms,
     /// and then less and less often, down to every 100 ms.
     pub bytes: usize,
     /// Whether the snapshot is complete.
     pub is_last: bool,
+}
+
+impl SnapshotStep {
+    /// So many bytes were written.
+    pub fn new(bytes: usize, is_last: bool) -> Self {
+        Self { bytes, is_last }
+    }
 }
 
 /// A complete and verified snapshot on the local disk. Read its bytes as any [`Read`], and find its files in

@@ -21,6 +21,7 @@ const MAX_EVENTS: usize = 1_000;
 
 /// An event of a group or of its server.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct PastEvent {
     /// When it happened, by the clock of this machine.
     pub at: SystemTime,
@@ -34,6 +35,7 @@ impl PastEvent {
         Self { at: SystemTime::now(), notice }
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn report(&self) -> EventReport {
         let Self { at, notice } = self;
         let (kind, peer) = match notice {
@@ -48,6 +50,7 @@ impl PastEvent {
             Notice::Refused { peer, .. } => (EventKind::Refused, *peer),
             Notice::Warning { .. } => (EventKind::Warning, None),
             Notice::Room => (EventKind::Room, None),
+            _ => unreachable!("the lint finds a variant without an arm"),
         };
         let election = match *notice {
             Notice::Role { term, leader: Some(leader), reason, .. } => Some(Election { term, leader, reason }),
@@ -92,6 +95,7 @@ impl History {
 
 /// A line for the host's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct LogRecord<'a> {
     /// How much it matters.
     pub level: LogLevel,

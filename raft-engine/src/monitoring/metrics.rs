@@ -19,6 +19,7 @@ const FIRST_BOUND_US: u64 = 16;
 
 /// How often something took how long.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
 pub struct Latencies {
     /// How many there were.
     pub count: u64,
@@ -161,6 +162,7 @@ impl Growth {
 
 /// How far a member is behind, as the leader knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Lag {
     /// The member.
     pub server: ServerId,
@@ -172,6 +174,7 @@ pub struct Lag {
 
 /// The numbers of one group on this server. Counters begin with 0 when the server is opened.
 #[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
 pub struct GroupMetrics {
     /// The group.
     pub id: GroupId,
@@ -201,6 +204,7 @@ pub struct GroupMetrics {
 
 /// The numbers of a server. As text ([`Display`](fmt::Display)) they have the format that Prometheus reads.
 #[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
 pub struct Metrics {
     /// The status of the server.
     pub server: ServerStatus,

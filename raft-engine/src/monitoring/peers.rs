@@ -13,6 +13,7 @@ const HEARD_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a server knows about the life of its peers. Both lists are in order of id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
 pub struct PeerStatus {
     /// The peers that sent something within the last three election timeouts. A leader hears all living members of its group.
     /// Two followers send each other nothing.

@@ -6,6 +6,7 @@ use raft_proto::endpoint;
 
 /// The status of a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct ServerStatus {
     /// Its identity, its peers and its log.
     pub engine: endpoint::ServerStatus,

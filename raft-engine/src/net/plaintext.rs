@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 /// Where messages may travel unencrypted. If the server has a secret or certificates, nothing does, except during a
 /// migration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
 pub enum Plaintext {
     /// Within this machine. The server refuses to listen on other addresses, and to connect to them.
     #[default]

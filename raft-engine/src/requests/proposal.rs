@@ -14,6 +14,7 @@ const MOST_IN_SESSION: u64 = SessionKey::WINDOW / 4;
 
 /// A command to append to a group's log, for [`crate::Group::propose_submit`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Proposal<'a> {
     /// Comes back with the completion. It need not be unique.
     pub tag: u64,
@@ -23,7 +24,7 @@ pub struct Proposal<'a> {
     pub session: Option<SessionKey>,
 }
 
-impl Proposal<'_> {
+impl<'a> Proposal<'a> {
     /// What a call costs the queue's budget in addition to its proposals, in bytes.
     pub(crate) const CALL_BYTES: usize = Entry::OVERHEAD_BYTES;
 
@@ -35,6 +36,17 @@ impl Proposal<'_> {
     /// What the proposal costs the queue's budget, in bytes.
     pub(crate) fn cost_bytes(&self) -> usize {
         self.packed_bytes() + size_of_val(&self.tag)
+    }
+
+    /// A command without a session.
+    pub fn new(tag: u64, data: &'a [u8]) -> Self {
+        Self { tag, data, session: None }
+    }
+
+    /// The same as a command of a session.
+    #[must_use]
+    pub fn with_session(self, session: Option<SessionKey>) -> Self {
+        Self { session, ..self }
     }
 }
 
@@ -111,7 +123,7 @@ impl Responders {
 
     /// Ends every request in this way.
     pub(crate) fn end(self, stream: &mut Vec<Completion>, end: &Completion) {
-        self.answer(stream, |_| true, |_, tag| Completion { tag, ..end.clone() });
+        self.answer(stream, |_| true, |_, tag| end.clone().with_tag(tag));
     }
 }
 
@@ -208,10 +220,8 @@ mod tests {
         assert_eq!(responders.stream_tags(1..3).collect::<Vec<_>>(), [(2, 6)]);
         assert_eq!(responders.stream_tags(0..2).collect::<Vec<_>>(), [(0, 5)]);
         let mut stream = Vec::new();
-        let end = |position, tag| Completion {
-            tag,
-            ..Completion::new(raft_proto::apply::Outcome::Applied, 10 + position as u64)
-        };
+        let end =
+            |position, tag| Completion::new(raft_proto::apply::Outcome::Applied, 10 + position as u64).with_tag(tag);
         responders.answer(&mut stream, |_| true, end);
         assert_eq!(stream.iter().map(|it| (it.tag, it.revision)).collect::<Vec<_>>(), [(5, 10), (6, 12)]);
         assert_eq!(waiter.wait(std::time::Duration::ZERO).unwrap().revision, 11);

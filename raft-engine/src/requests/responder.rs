@@ -37,7 +37,7 @@ impl Responder {
     pub(crate) fn answer(self, completion: Completion, stream: &mut Vec<Completion>) {
         match self {
             Self::Waiter(waiter) => waiter.complete(completion),
-            Self::Stream(tag) => stream.push(Completion { tag, ..completion }),
+            Self::Stream(tag) => stream.push(completion.with_tag(tag)),
         }
     }
 }

@@ -103,9 +103,7 @@ impl Hosted {
             assert!(start.elapsed() < BOUND, "{} groups are not through, {fresh:?} not taken", fresh.len() + waiting);
             let mut refused = Vec::new();
             for group in fresh.drain(..) {
-                match self.groups[&group]
-                    .propose_submit(vec![Proposal { tag: item, data: &data, session: None }], Duration::MAX)
-                {
+                match self.groups[&group].propose_submit(vec![Proposal::new(item, &data)], Duration::MAX) {
                     Ok(()) => waiting += 1,
                     Err(_) => refused.push(group),
                 }

@@ -78,7 +78,7 @@ fn an_overloaded_group_refuses_and_recovers() {
         let mut accepted = 0;
         for tags in open.iter().copied().collect::<Vec<u64>>().chunks(IN_A_CALL) {
             let commands: Vec<_> = tags.iter().map(command).collect();
-            let proposals = tags.iter().zip(&commands).map(|(&tag, data)| Proposal { tag, data, session: None });
+            let proposals = tags.iter().zip(&commands).map(|(&tag, data)| Proposal::new(tag, data));
             match leader.group().propose_submit(proposals, Duration::MAX) {
                 Ok(()) => accepted += tags.len(),
                 Err(Refused::Full { .. }) => break,
@@ -122,12 +122,12 @@ fn queries_that_wait_for_a_busy_host_are_limited() {
     let cluster = Cluster::new(1, Dispatch::Threaded, &budgets);
     cluster.propose("first");
     let node = cluster.leader();
-    let propose = |tag, data| node.group().propose_submit([Proposal { tag, data, session: None }], Duration::MAX);
+    let propose = |tag, data| node.group().propose_submit([Proposal::new(tag, data)], Duration::MAX);
     propose(1, b"wait").unwrap();
     node.seen.wait("a busy host", |state| state.is_waiting);
     let request = Bytes::from(vec![0; 250_000]);
     let query = |tag| {
-        let query = QueryRequest { tag, consistency: Consistency::Stale, request: request.clone() };
+        let query = QueryRequest::new(tag, request.clone(), Consistency::Stale);
         let submitted = node.group().query_submit([query], Duration::MAX);
         pass_through(node.group());
         submitted

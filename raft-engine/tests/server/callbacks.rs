@@ -47,7 +47,7 @@ fn a_callback_that_blocks_costs_no_leadership() {
     let group = leader.group();
     let status = || group.status().unwrap();
     let before = status();
-    group.propose_submit([Proposal { tag: 0, data: b"wait", session: None }], Duration::MAX).unwrap();
+    group.propose_submit([Proposal::new(0, b"wait")], Duration::MAX).unwrap();
     let start = now();
     let mut count = 1;
     while start.elapsed() < COMMITTING_FOR {
@@ -82,7 +82,7 @@ fn a_callback_may_submit_but_not_wait() {
             assert_eq!(server.dispatch(ApplyBudget::ALL, BOUND), Err(DispatchError::Threaded));
             let waited = group.propose("waits", BOUND);
             assert_eq!(waited, Err(CallError::Refused(Refused::InCallback)));
-            group.propose_submit(vec![Proposal { tag: 2, data: b"again", session: None }], Duration::MAX).unwrap();
+            group.propose_submit(vec![Proposal::new(2, b"again")], Duration::MAX).unwrap();
         }
     });
     let group = node.server().start_group(GROUP, machine, StartHow::Restart).unwrap();

@@ -97,9 +97,9 @@ impl Cluster {
     }
 
     pub(super) fn members(&self) -> Vec<MemberArgument> {
-        let member = |node: &Node| MemberArgument {
-            context: format!("client {}", node.id).into_bytes(),
-            ..MemberArgument::new(ServerId(node.id), node.address.to_string())
+        let member = |node: &Node| {
+            MemberArgument::new(ServerId(node.id), node.address.to_string())
+                .with_context(format!("client {}", node.id).into_bytes())
         };
         self.nodes.iter().map(member).collect()
     }

@@ -76,7 +76,7 @@ fn a_session_applies_each_command_once_when_leaders_change() {
     assert_eq!(number(&session.propose("first", BOUND).unwrap().result), 1);
     for first in (0..COMMANDS).step_by(50) {
         let texts: Vec<String> = (first..first + 50).map(|tag| tag.to_string()).collect();
-        let proposals = (first..).zip(&texts).map(|(tag, text)| Proposal { tag, data: text.as_bytes(), session: None });
+        let proposals = (first..).zip(&texts).map(|(tag, text)| Proposal::new(tag, text.as_bytes()));
         session.propose_submit(proposals, BOUND).unwrap();
         if first % 400 == 200 {
             cluster.leader();
@@ -107,7 +107,7 @@ fn assert_order_during_transfers(in_session: bool) {
     for round in 0..ROUNDS {
         for tag in round * IN_A_ROUND..(round + 1) * IN_A_ROUND {
             data[..8].copy_from_slice(&tag.to_le_bytes());
-            let proposal = [Proposal { tag, data: &data, session: None }];
+            let proposal = [Proposal::new(tag, &data)];
             until("room", || match in_session {
                 true => session.propose_submit(proposal, BOUND).is_ok(),
                 false => group.propose_submit(proposal, BOUND).is_ok(),
@@ -151,7 +151,11 @@ fn a_session_that_the_group_dropped_is_replaced() {
     cluster.nodes.push(node);
     let how = StartHow::Bootstrap {
         members: cluster.members(),
-        settings: GroupSettings { max_sessions: 1, ..GroupSettings::default() },
+        settings: {
+            let mut settings = GroupSettings::default();
+            settings.max_sessions = 1;
+            settings
+        },
     };
     let node = &mut cluster.nodes[0];
     let group = node.server().start_group(GROUP, List::new(&node.seen), how).unwrap();
@@ -181,7 +185,7 @@ fn session_commands_end_once_when_the_server_closes() {
         });
         loop {
             let commands: Vec<_> = (accepted..accepted + IN_A_CALL).map(|tag| (tag, tag.to_le_bytes())).collect();
-            let proposals = commands.iter().map(|(tag, data)| Proposal { tag: *tag, data, session: None });
+            let proposals = commands.iter().map(|(tag, data)| Proposal::new(*tag, data));
             match session.propose_submit(proposals, BOUND) {
                 Ok(()) => accepted += IN_A_CALL,
                 Err(refused) => break assert_eq!(refused, Refused::Closed),
@@ -209,7 +213,7 @@ fn a_command_without_an_answer_in_time_is_given_up() {
         cluster.nodes[place].stop();
     }
     until("the leader is gone", || group.status().unwrap().leader.is_none());
-    let proposal = Proposal { tag: 7, data: b"second", session: None };
+    let proposal = Proposal::new(7, b"second");
     session.propose_submit([proposal], Duration::from_millis(100)).unwrap();
     seen.wait("the end", |state| !state.completions.is_empty());
     let ended = seen.state.lock().unwrap().completions[0].clone();
@@ -249,7 +253,7 @@ fn a_command_that_ends_as_not_applied_is_not_applied() {
         let session = group.session();
         let texts: Vec<String> = (0..COMMANDS).map(|tag| format!("{round} {tag}")).collect();
         let before = seen.state.lock().unwrap().completions.len();
-        let proposals = (0..).zip(&texts).map(|(tag, text)| Proposal { tag, data: text.as_bytes(), session: None });
+        let proposals = (0..).zip(&texts).map(|(tag, text)| Proposal::new(tag, text.as_bytes()));
         session.propose_submit(proposals, BOUND).unwrap();
         drop(group.transfer_leadership(None, BOUND));
         seen.wait("every end", |state| state.completions.len() as u64 == before as u64 + COMMANDS);
@@ -306,13 +310,14 @@ fn a_repeated_command_of_an_expired_session_is_unknown() {
     const EXPIRY_MS: u64 = 1_000;
     let mut cluster = Cluster::new(3, Dispatch::Threaded, &[]);
     cluster.propose("first");
-    let settings = GroupSettings { session_expiry: Duration::from_millis(EXPIRY_MS), ..GroupSettings::default() };
+    let mut settings = GroupSettings::default();
+    settings.session_expiry = Duration::from_millis(EXPIRY_MS);
     cluster.leader().group().change_members(vec![MemberChange::SetSettings(settings)], BOUND).unwrap();
     let sessions: Vec<_> = cluster.nodes.iter().map(|node| node.group().session()).collect();
     sessions.iter().for_each(|session| drop(session.propose("opens it", BOUND).unwrap()));
     let leader = leader_alone(&mut cluster);
     let (group, seen) = (cluster.nodes[leader].group().clone(), cluster.nodes[leader].seen.clone());
-    sessions[leader].propose_submit([Proposal { tag: 7, data: b"once", session: None }], BOUND).unwrap();
+    sessions[leader].propose_submit([Proposal::new(7, b"once")], BOUND).unwrap();
     until("it leads no more", || group.status().unwrap().leader.is_none());
     let expired_ms = group.status().unwrap().leader_silence_ms + 2 * EXPIRY_MS;
     until("the session has expired", || group.status().unwrap().leader_silence_ms > expired_ms);
@@ -343,7 +348,7 @@ fn a_session_that_pauses_learns_that_the_server_closed() {
     let node = &cluster.nodes[2];
     until("the leader is gone", || node.group().status().unwrap().leader.is_none());
     let session = node.group().session();
-    session.propose_submit([Proposal { tag: 1, data: b"second", session: None }], Duration::MAX).unwrap();
+    session.propose_submit([Proposal::new(1, b"second")], Duration::MAX).unwrap();
     node.server().close().unwrap();
     node.seen.wait("the end of the command", |state| state.completions.len() == 1);
     assert_eq!(session.propose("late", BOUND), Err(Refused::Closed.into()));

@@ -39,7 +39,7 @@ impl StateMachine for Keeper {
 impl SnapshotSource for Keeper {
     fn write(&mut self, buffer: &mut [u8]) -> Result<SnapshotStep, String> {
         buffer[..5].copy_from_slice(b"bytes");
-        Ok(SnapshotStep { bytes: 5, is_last: true })
+        Ok(SnapshotStep::new(5, true))
     }
 
     fn files(&mut self) -> Result<Vec<SnapshotFile>, String> {

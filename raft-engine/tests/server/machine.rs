@@ -71,7 +71,7 @@ impl StateMachine for List {
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
         for (position, entry) in batch.commands().enumerate() {
             match entry.data {
-                b"fail" => return Err(ApplyFailure { applied: position, message: "told to fail".into() }),
+                b"fail" => return Err(ApplyFailure::new(position, "told to fail".into())),
                 b"panic" => panic!("told to panic"),
                 b"reject" => {
                     batch.reject(position, -7, "told to reject").unwrap();
@@ -161,6 +161,6 @@ impl SnapshotSource for ListSnapshot {
         let bytes = buffer.len().min(self.bytes.len() - self.done).min(10_000);
         buffer[..bytes].copy_from_slice(&self.bytes[self.done..self.done + bytes]);
         self.done += bytes;
-        Ok(SnapshotStep { bytes, is_last: self.done == self.bytes.len() })
+        Ok(SnapshotStep::new(bytes, self.done == self.bytes.len()))
     }
 }

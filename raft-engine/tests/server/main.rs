@@ -61,8 +61,5 @@ fn number(bytes: &[u8]) -> u64 {
 /// Submits proposals whose commands are their tags.
 fn submit(group: &Group, first_tag: u64, count: u64) -> Result<(), Refused> {
     let commands: Vec<_> = (first_tag..first_tag + count).map(|tag| (tag, tag.to_string())).collect();
-    group.propose_submit(
-        commands.iter().map(|(tag, data)| Proposal { tag: *tag, data: data.as_bytes(), session: None }),
-        Duration::MAX,
-    )
+    group.propose_submit(commands.iter().map(|(tag, data)| Proposal::new(*tag, data.as_bytes())), Duration::MAX)
 }

@@ -190,7 +190,7 @@ fn a_removed_server_ends_the_reads_that_wait_for_a_command() {
     let number = cluster.propose("first");
     let leader = cluster.leader().id;
     let removed = cluster.nodes.iter().find(|node| node.id != leader).unwrap();
-    let ahead = |tag| ReadRequest { tag, consistency: Consistency::AtLeast(number + 100) };
+    let ahead = |tag| ReadRequest::new(tag, Consistency::AtLeast(number + 100));
     removed.group().read_submit([ahead(1)], Duration::MAX).unwrap();
     let change = MemberChange::Remove { id: ServerId(removed.id) };
     cluster.node(leader).group().change_members(vec![change], BOUND).unwrap();

@@ -21,7 +21,7 @@ fn start(directory: &Path) -> (Server, Group) {
 }
 
 fn submit(group: &Group, tags: std::ops::Range<u64>) {
-    group.propose_submit(tags.map(|tag| Proposal { tag, data: b"x", session: None }), Duration::MAX).unwrap();
+    group.propose_submit(tags.map(|tag| Proposal::new(tag, b"x")), Duration::MAX).unwrap();
 }
 
 /// The next thing that is no notice; `None` if nothing comes in time.
@@ -65,7 +65,7 @@ fn the_server_goes_on_while_the_program_has_a_task() {
     }
     assert!(matches!(poll(&server, Duration::ZERO), Ok(None)));
     // A query waits for what was committed before it.
-    let query = QueryRequest { tag: 5, consistency: Consistency::Linearizable, request: Bytes::new() };
+    let query = QueryRequest::new(5, Bytes::new(), Consistency::Linearizable);
     group.query_submit([query], BOUND).unwrap();
     first.complete(TaskResult::Done);
     let second = next_task(&server);

@@ -1,6 +1,6 @@
 //! What the C library itself has from its description.
 
-use crate::description::Description;
+use crate::description::{Description, FAMILIES};
 
 /// A program that compares this description with the compiler's own: if it compiles, no offset is wrong.
 pub(crate) fn layout(all: &Description) -> String {
@@ -19,15 +19,25 @@ pub(crate) fn layout(all: &Description) -> String {
     text + "\nint main(void) {\n    return 0;\n}\n"
 }
 
-/// The names of all statuses, from 0 down.
-pub(crate) fn status_names(all: &Description) -> String {
-    let numbers = all.constants_of("ERR").map(|constant| constant.value);
-    assert!(numbers.eq((1..).map(|place: i64| -place).take(all.constants_of("ERR").count())), "a number is missing");
-    let names: Vec<_> = all.constants_of("ERR").map(|one| format!("    c\"RAFT_ERR_{}\",\n", one.name)).collect();
+/// What `raft_name` returns.
+pub(crate) fn names(all: &Description) -> String {
+    let mut rows = Vec::new();
+    for family in &FAMILIES {
+        let of =
+            all.constants_of("ENUM").find(|it| it.name == family.enum_name()).expect("a RAFT_ENUM_ for each").value;
+        for constant in all.constants.iter().filter(|constant| constant.family == family.prefix) {
+            let name = match (family.prefix, constant.name.as_str()) {
+                ("ERR", "OK") => "RAFT_OK".into(),
+                ("ERR", name) => format!("RAFT_ERR_{name}"),
+                (_, name) => name.to_lowercase().replace("pre_", "pre-").replace('_', " "),
+            };
+            rows.push(format!("    ({of}, {}, c\"{name}\"),\n", constant.value));
+        }
+    }
     format!(
-        "//! NOTE\n\nuse std::ffi::CStr;\n\n/// The names of the statuses, by their numbers without the sign.\n\
-         pub(crate) const STATUS_NAMES: [&CStr; {}] = [\n    c\"RAFT_OK\",\n{}];\n",
-        names.len() + 1,
-        names.concat()
+        "//! NOTE\n\nuse std::ffi::CStr;\n\n/// For each constant its enum, its value and its name.\n\
+         pub(crate) const NAMES: [(u32, i32, &CStr); {}] = [\n{}];\n",
+        rows.len(),
+        rows.concat()
     )
 }

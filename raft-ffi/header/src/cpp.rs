@@ -3,13 +3,8 @@
 use crate::comment::lines;
 use crate::description::{Description, Family, Kind, translated};
 
-const RECORDS: [(&str, &str); 5] = [
-    ("member", "member"),
-    ("group_settings", "group_settings"),
-    ("notice", "notice"),
-    ("server_info", "server_status"),
-    ("group_info", "group_status"),
-];
+const RECORDS: [(&str, &str); 4] =
+    [("member", "member"), ("notice", "notice"), ("server_info", "server_status"), ("group_info", "group_status")];
 
 const OPENING: &str = "\
 /*
@@ -63,10 +58,8 @@ pub(crate) fn types(all: &Description) -> String {
             text.push_str(&format!("{}    {short} = {long},\n", comment("    ", &constant.comment)));
         }
         text.push_str("};\n");
-        if let Some(function) = all.name_function(family) {
-            let call = format!("{function}(static_cast<{number}>(value))");
-            names.push_str(&format!("inline const char *name({name} value) {{ return {call}; }}\n"));
-        }
+        let call = format!("raft_name(RAFT_ENUM_{}, static_cast<{number}>(value))", family.enum_name());
+        names.push_str(&format!("inline const char *name({name} value) {{ return {call}; }}\n"));
     }
     text.push_str(&names);
     for (record, name) in RECORDS {

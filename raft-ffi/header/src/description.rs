@@ -74,6 +74,13 @@ pub(crate) enum Kind {
     Hidden,
 }
 
+impl Family {
+    /// What follows `RAFT_ENUM_`, for `raft_name`.
+    pub(crate) fn enum_name(&self) -> &'static str {
+        if self.prefix == "ERR" { "STATUS" } else { self.prefix }
+    }
+}
+
 impl PartialEq for Family {
     fn eq(&self, other: &Self) -> bool {
         self.prefix == other.prefix
@@ -85,14 +92,12 @@ impl Eq for Family {}
 pub(crate) struct Description {
     pub(crate) constants: Vec<Constant>,
     pub(crate) records: Vec<Record>,
-    /// The functions that return the names of constants, such as `raft_role_name`.
-    names: Vec<String>,
 }
 
 impl Description {
     /// Reads a header as this program writes it.
     pub(crate) fn read(header: &str) -> Self {
-        let mut found = Self { constants: Vec::new(), records: Vec::new(), names: Vec::new() };
+        let mut found = Self { constants: Vec::new(), records: Vec::new() };
         let (mut comment, mut declaration) = (Vec::new(), String::new());
         let mut open: Option<Record> = None;
         for line in header.lines() {
@@ -117,8 +122,6 @@ impl Description {
                 if text.ends_with(';') {
                     record.add(&std::mem::take(&mut declaration), paragraphs(comment.drain(..)), &found.constants);
                 }
-            } else if let Some((name, _)) = text.strip_prefix("const char *").and_then(|it| it.split_once("_name(")) {
-                found.names.push(format!("{name}_name"));
             }
         }
         found
@@ -131,12 +134,6 @@ impl Description {
 
     pub(crate) fn record(&self, name: &str) -> &Record {
         self.records.iter().find(|record| record.name == name).expect("a struct of raft.h")
-    }
-
-    /// The function that returns the names of a family's constants.
-    pub(crate) fn name_function(&self, family: &Family) -> Option<&str> {
-        let wanted = format!("raft_{}_name", family.name.trim_end_matches("_kind").trim_start_matches("digest_"));
-        self.names.iter().find(|name| **name == wanted).map(String::as_str)
     }
 }
 

@@ -3,13 +3,8 @@
 use crate::comment::lines;
 use crate::description::{Description, FAMILIES, Kind, pascal, translated};
 
-const RECORDS: [(&str, &str); 5] = [
-    ("member", "Member"),
-    ("notice", "Notice"),
-    ("group_info", "GroupStatus"),
-    ("item", "Item"),
-    ("member_state", "MemberState"),
-];
+const RECORDS: [(&str, &str); 4] =
+    [("member", "Member"), ("notice", "Notice"), ("group_info", "GroupStatus"), ("item", "Item")];
 
 const OPENING: &str = "\
 // NOTE
@@ -67,17 +62,16 @@ pub(crate) fn types(all: &Description) -> String {
             text.push_str(&format!("\t{short} {name} = C.RAFT_{}_{}\n", family.prefix, one.name));
         }
         text.push_str(")\n");
-        if let Some(function) = all.name_function(family) {
-            let (method, prefix) = if family.prefix == "ERR" || family.prefix == "OUTCOME" {
-                ("// Error returns the name.\nfunc (v VALUE) Error()", "\"raft: \" + ")
-            } else {
-                ("func (v VALUE) String()", "")
-            };
-            let method = method.replace("VALUE", &name);
-            text.push_str(&format!(
-                "\n{method} string {{ return {prefix}C.GoString(C.{function}(C.{number}_t(v))) }}\n"
-            ));
-        }
+        let (method, prefix) = if family.prefix == "ERR" || family.prefix == "OUTCOME" {
+            ("// Error returns the name.\nfunc (v VALUE) Error()", "\"raft: \" + ")
+        } else {
+            ("func (v VALUE) String()", "")
+        };
+        let method = method.replace("VALUE", &name);
+        text.push_str(&format!(
+            "\n{method} string {{ return {prefix}C.GoString(C.raft_name(C.RAFT_ENUM_{}, C.int64_t(v))) }}\n",
+            family.enum_name()
+        ));
     }
     for (record, name) in RECORDS {
         let record = all.record(record);

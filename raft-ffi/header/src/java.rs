@@ -4,13 +4,8 @@ use crate::comment::{block, lines};
 use crate::description::{Description, FAMILIES, Family, Kind, Record, camel, pascal, translated};
 
 /// The names of their files are those of the types.
-pub(crate) const RECORDS: [(&str, &str); 5] = [
-    ("member", "Member"),
-    ("notice", "Notice"),
-    ("group_info", "GroupStatus"),
-    ("item", "Item"),
-    ("member_state", "MemberState"),
-];
+pub(crate) const RECORDS: [(&str, &str); 4] =
+    [("member", "Member"), ("notice", "Notice"), ("group_info", "GroupStatus"), ("item", "Item")];
 pub(crate) const ENUMS: [&str; 7] = ["ERR", "OUTCOME", "ROLE", "MEMBER", "PHASE", "NOTICE", "VERDICT"];
 
 /// Structs that are read and written where they are, because there are many.

@@ -24,9 +24,10 @@ use crate::comment::WIDTH_COLUMNS;
 use crate::description::Description;
 
 /// The sections in order: the files in raft-ffi/src, and the title.
-const SECTIONS: [(&[&str], &str); 21] = [
+const SECTIONS: [(&[&str], &str); 22] = [
     (&["version"], "Version"),
     (&["error"], "Errors"),
+    (&["names"], "Names"),
     (&["config"], "Configuration"),
     (&["live", "server"], "Server"),
     (&["live", "group"], "Groups and members"),
@@ -85,7 +86,7 @@ fn stale(root: &Path) -> Result<Vec<(String, String)>, String> {
     let others = [
         ("include/raft/raft.h", header),
         ("include/raft/types.hpp", cpp::types(&all)),
-        ("raft-ffi/src/status_names.rs", c::status_names(&all)),
+        ("raft-ffi/src/name_table.rs", c::names(&all)),
         ("raft-ffi/tests/c/layout.c", c::layout(&all)),
         ("bindings/go/types.go", go::types(&all)),
         ("bindings/node/types.js", javascript::module(&all)),
@@ -139,9 +140,9 @@ fn section(sources: &Path, files: &[&str], header: &str) -> Result<String, Strin
         line_length: 100,
         tab_width: 4,
         function: FunctionConfig { args: Layout::Auto, ..FunctionConfig::default() },
-        // No function of its section names it, and so nothing else would bring it in.
+        // No function of their sections names them, and so nothing else would bring them in.
         export: ExportConfig {
-            include: vec!["raft_state_machine".into()],
+            include: vec!["raft_state_machine".into(), "raft_setting".into()],
             exclude: header.lines().filter_map(type_of).collect(),
             ..ExportConfig::default()
         },

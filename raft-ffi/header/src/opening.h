@@ -103,8 +103,10 @@
  *     RAFT_ERR_IN_CALLBACK there. Comments list the errors that come in addition.
  *   - Memory: the library copies its arguments, and does not use their memory after the call. An object that you
  *     receive is yours, and you release it with its own _free. After a failure, `out` is NULL or 0.
- *   - Structs with a `size` may grow at their end in later versions. Structs without one are used in arrays and never
- *     change. Reserved fields are 0.
+ *   - Structs may grow at their end in later versions. So one that you pass begins with its `size`, and an array has a
+ *     `stride`: give sizeof of the struct for both. The library then uses the layout of your header. Read a struct of
+ *     the library only as far as its `size`; if it has none, do not run with a library older than your header.
+ *     Reserved fields are 0.
  *   - Bytes: the pointer may be NULL if the length is 0. Texts are UTF-8 and end with a NUL.
  *
  *   The library does not exit, install signal handlers or write to the terminal. But if the memory runs out, the
@@ -125,6 +127,12 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+/* In C, begin these structs so: `raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = f};` */
+#define RAFT_STATE_MACHINE_INIT \
+    .size = sizeof(raft_state_machine), .command_stride = sizeof(raft_command), \
+    .completion_stride = sizeof(raft_completion)
+#define RAFT_START_INIT .size = sizeof(raft_start), .member_stride = sizeof(raft_member)
 
 #ifdef __cplusplus
 extern "C" {

@@ -110,9 +110,9 @@ static raft_group *start(account *a, bool from_rest) {
     OK(raft_server_open(config, &server, &error));
     raft_config_free(config);
     raft_state_machine machine = {
-        .size = sizeof machine, .user = a, .apply = apply, .query = query, .save = save, .completed = completed};
+        RAFT_STATE_MACHINE_INIT, .user = a, .apply = apply, .query = query, .save = save, .completed = completed};
     raft_member self = {.id = 1, .address = address_of(1)};
-    raft_start how = {.size = sizeof how, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &self, .member_count = 1};
+    raft_start how = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &self, .member_count = 1};
     raft_group *group = NULL;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &how, &machine, &group, &error));
     machine.restore = from_rest ? restore_rest : restore;
@@ -149,11 +149,11 @@ int main(void) {
     /* One of these takes the last unit, and the others are rejected. */
     static raft_proposal proposals[COMMANDS];
     for (size_t i = 0; i < COMMANDS; i++) proposals[i] = (raft_proposal){.tag = i, .data = minus, .length = 1};
-    OK(raft_session_propose_submit(session, proposals, COMMANDS, -1, &error));
+    OK(raft_session_propose_submit(session, proposals, COMMANDS, sizeof(raft_proposal), -1, &error));
     proposals[0].session = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_session_propose_submit(session, proposals, 1, -1, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_session_propose_submit(session, proposals, 1, sizeof(raft_proposal), -1, &error));
     proposals[0].session = 0;
-    FAILS(RAFT_ERR_ARGUMENT, raft_session_propose_submit(session, proposals, 1, -7, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_session_propose_submit(session, proposals, 1, sizeof(raft_proposal), -7, &error));
     /* Commands in progress continue. */
     raft_session_free(session);
     FAILS(RAFT_ERR_HANDLE, raft_session_propose(session, plus, 1, -1, NULL, &error));
@@ -184,14 +184,14 @@ int main(void) {
         OK(raft_server_free(server, &error));
     }
 
-    CHECK(strcmp(raft_outcome_name(RAFT_OUTCOME_NOT_APPLIED), "not applied") == 0);
-    CHECK(strcmp(raft_role_name(RAFT_ROLE_LEADER), "leader") == 0);
-    CHECK(strcmp(raft_notice_name(RAFT_NOTICE_DIVERGED), "diverged") == 0);
-    CHECK(strcmp(raft_phase_name(RAFT_PHASE_JOINT), "joint") == 0);
-    CHECK(strcmp(raft_member_role_name(RAFT_MEMBER_LEARNER), "learner") == 0);
-    CHECK(strcmp(raft_disk_name(RAFT_DISK_BUFFERED), "buffered") == 0);
-    CHECK(strcmp(raft_verdict_name(RAFT_VERDICT_UNDECIDED), "undecided") == 0);
-    CHECK(strcmp(raft_difference_name(RAFT_DIFFERENCE_FAILURE), "failure") == 0);
-    CHECK(strcmp(raft_role_name(99), "?") == 0 && strcmp(raft_status_name(99), "RAFT_ERR_?") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_OUTCOME, RAFT_OUTCOME_NOT_APPLIED), "not applied") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_ROLE, RAFT_ROLE_LEADER), "leader") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_NOTICE, RAFT_NOTICE_DIVERGED), "diverged") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_PHASE, RAFT_PHASE_JOINT), "joint") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_MEMBER, RAFT_MEMBER_LEARNER), "learner") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_DISK, RAFT_DISK_BUFFERED), "buffered") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_VERDICT, RAFT_VERDICT_UNDECIDED), "undecided") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_DIFFERENCE, RAFT_DIFFERENCE_FAILURE), "failure") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_ROLE, 99), "?") == 0 && strcmp(raft_name(RAFT_ENUM_STATUS, 99), "?") == 0);
     return 0;
 }

@@ -20,18 +20,17 @@ static int reserve(char *address, size_t size) {
 
 static void keys(raft_client *client) {
     raft_answer *answer;
-    size_t count;
     raft_step clear = {.kind = RAFT_STEP_DELETE_PREFIX, .key = ""};
     raft_step create[] = {{.kind = RAFT_STEP_PUT, .key = "a/1", VALUE("o\0ne")},
                           {.kind = RAFT_STEP_IF_REVISION, .key = "a/1"}};
-    OK(raft_client_transact(client, &clear, 1, LIMIT_MS, NULL, &error));
-    OK(raft_client_transact(client, create, 2, LIMIT_MS, &answer, &error));
+    OK(raft_client_transact(client, &clear, 1, sizeof(raft_step), LIMIT_MS, NULL, &error));
+    OK(raft_client_transact(client, create, 2, sizeof(raft_step), LIMIT_MS, &answer, &error));
     uint64_t revision = raft_answer_revision(answer);
-    CHECK(raft_answer_items(answer, &count) == NULL && count == 0);
+    CHECK(raft_answer_at(answer, 0) == NULL && raft_answer_count(answer) == 0);
     raft_answer_free(answer);
 
     raft_error *failed;
-    CHECK(raft_client_transact(client, create, 2, LIMIT_MS, &answer, &failed) == RAFT_ERR_CONDITION && answer == NULL);
+    CHECK(raft_client_transact(client, create, 2, sizeof(raft_step), LIMIT_MS, &answer, &failed) == RAFT_ERR_CONDITION && answer == NULL);
     CHECK(raft_error_rejection_code(failed) == 1 && raft_error_outcome(failed) == RAFT_OUTCOME_NOT_APPLIED);
     raft_error_free(failed);
 
@@ -39,24 +38,23 @@ static void keys(raft_client *client) {
                         {.kind = RAFT_STEP_IF_EXISTS, .key = "a/1"},
                         {.kind = RAFT_STEP_LIST, .key = "a/"},
                         {.kind = RAFT_STEP_DELETE, .key = "a/1"}};
-    OK(raft_client_transact(client, take, 4, LIMIT_MS, &answer, &error));
-    const raft_item *items = raft_answer_items(answer, &count);
-    CHECK(count == 1 && strcmp(items->key, "a/1") == 0 && items->revision == revision && items->created == revision);
-    CHECK(items->value_length == 4 && memcmp(items->value, "o\0ne", 4) == 0);
+    OK(raft_client_transact(client, take, 4, sizeof(raft_step), LIMIT_MS, &answer, &error));
+    const raft_item *item = raft_answer_at(answer, 0);
+    CHECK(raft_answer_count(answer) == 1 && strcmp(item->key, "a/1") == 0 && item->revision == revision && item->created == revision);
+    CHECK(item->value_length == 4 && memcmp(item->value, "o\0ne", 4) == 0);
     raft_answer_free(answer);
 
     OK(raft_client_changes(client, "a/", revision - 1, LIMIT_MS, &answer, &error));
-    items = raft_answer_items(answer, &count);
-    CHECK(count == 2 && !items[0].is_deleted && items[1].is_deleted);
+    CHECK(raft_answer_count(answer) == 2 && !raft_answer_at(answer, 0)->is_deleted && raft_answer_at(answer, 1)->is_deleted);
     revision = raft_answer_revision(answer);
     raft_answer_free(answer);
     OK(raft_client_changes(client, "", revision, 0, &answer, &error));
-    CHECK(raft_answer_items(answer, NULL) == NULL && raft_answer_revision(answer) == revision);
+    CHECK(raft_answer_at(answer, 0) == NULL && raft_answer_revision(answer) == revision);
     raft_answer_free(answer);
 
     raft_step wrong[] = {{.kind = RAFT_STEP_PUT, .key = "a", .revision = 1}, {.kind = RAFT_STEP_GET, .key = ""},
                          {.kind = RAFT_STEP_GET}, {.kind = 0, .key = "a"}};
-    for (size_t i = 0; i < 4; i++) FAILS(RAFT_ERR_ARGUMENT, raft_client_transact(client, &wrong[i], 1, 0, NULL, &error));
+    for (size_t i = 0; i < 4; i++) FAILS(RAFT_ERR_ARGUMENT, raft_client_transact(client, &wrong[i], 1, sizeof(raft_step), 0, NULL, &error));
 }
 
 static void offices(raft_client *first, raft_client *second) {
@@ -70,7 +68,7 @@ static void offices(raft_client *first, raft_client *second) {
     OK(raft_client_release(first, token, LIMIT_MS, &error));
     FAILS(RAFT_ERR_LEASE_ENDED, raft_client_renew(first, token, LIMIT_MS, &error));
     raft_step fenced = {.kind = RAFT_STEP_IF_LEASE, .lease = token};
-    FAILS(RAFT_ERR_CONDITION, raft_client_transact(first, &fenced, 1, LIMIT_MS, NULL, &error));
+    FAILS(RAFT_ERR_CONDITION, raft_client_transact(first, &fenced, 1, sizeof(raft_step), LIMIT_MS, NULL, &error));
     OK(raft_client_acquire(second, "boss", NULL, 0, 300000, 0, LIMIT_MS, &later, &error));
     CHECK(later > token);
     OK(raft_client_release(second, later, LIMIT_MS, &error));
@@ -87,14 +85,13 @@ static void *watch_for_ever(void *client) {
 }
 
 int main(void) {
-    char address[32], listen[64], secret[128] = "client_secret=";
+    char address[32], secret[RAFT_SECRET_SIZE];
     int reserved = reserve(address, sizeof address);
-    snprintf(listen, sizeof listen, "client_listen=%s", address);
-    OK(raft_secret_generate(secret + strlen(secret), RAFT_SECRET_SIZE, &error));
-    const char *settings[] = {secret, listen, "colour=red"};
+    OK(raft_secret_generate(secret, RAFT_SECRET_SIZE, &error));
+    const raft_setting settings[] = {{"client_secret", secret}, {"client_listen", address}, {"colour", "red"}};
 
     raft_member member = {.id = 1, .address = "127.0.0.1:1"};
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     raft_config *config;
     raft_server *server;
     raft_group *group;
@@ -117,13 +114,13 @@ int main(void) {
     offices(remote, own);
 
     raft_answer *answer;
-    size_t count;
-    OK(raft_client_members(remote, LIMIT_MS, &answer, &error));
-    const raft_member_state *members = raft_answer_members(answer, &count);
-    CHECK(count == 1 && members->id == 1 && members->is_alive && strcmp(members->address, member.address) == 0);
-    raft_answer_free(answer);
+    raft_members *members;
+    OK(raft_client_members(remote, LIMIT_MS, &members, &error));
+    const raft_member *only = raft_members_at(members, 0);
+    CHECK(raft_members_count(members) == 1 && only->id == 1 && only->is_alive && strcmp(only->address, member.address) == 0);
+    raft_members_free(members);
     OK(raft_client_metrics(remote, LIMIT_MS, &answer, &error));
-    CHECK(memcmp(raft_answer_items(answer, NULL)->value, "# HELP raft_coordination_", 25) == 0);
+    CHECK(memcmp(raft_answer_at(answer, 0)->value, "# HELP raft_coordination_", 25) == 0);
     raft_answer_free(answer);
 
     pthread_t watches[2];

@@ -59,12 +59,12 @@ int main(void) {
     CHECK(raft_digest_check_verdict(check) == RAFT_VERDICT_AGREED);
     uint64_t index = raft_digest_check_index(check);
     CHECK(index > 0 && raft_digest_check_count(check) == 3);
-    const raft_replica_digest *replicas = raft_digest_check_replicas(check);
+    const raft_replica_digest *first = raft_digest_check_at(check, 0);
     for (uint64_t id = 1; id <= 3; id++) {
-        const raft_replica_digest *replica = &replicas[id - 1];
+        const raft_replica_digest *replica = raft_digest_check_at(check, id - 1);
         CHECK(replica->server == id && replica->answer == RAFT_ANSWER_GIVEN && replica->differs == 0);
-        CHECK(memcmp(replica->digest, replicas[0].digest, RAFT_DIGEST_BYTES) == 0);
-        CHECK(replica->sessions == replicas[0].sessions && replica->reserved0 == 0 && replica->reserved[0] == 0);
+        CHECK(memcmp(replica->digest, first->digest, RAFT_DIGEST_BYTES) == 0);
+        CHECK(replica->sessions == first->sessions && replica->reserved0 == 0);
     }
     raft_digest_check_free(check);
 
@@ -88,7 +88,7 @@ int main(void) {
     journals[unable].skew = 1;
     check = compare(-1);
     CHECK(raft_digest_check_verdict(check) == RAFT_VERDICT_AGREED);
-    CHECK(raft_digest_check_replicas(check)[unable - 1].answer == RAFT_ANSWER_UNABLE);
+    CHECK(raft_digest_check_at(check, unable - 1)->answer == RAFT_ANSWER_UNABLE);
     raft_digest_check_free(check);
     journals[unable].skew = 0;
 
@@ -98,7 +98,7 @@ int main(void) {
     check = compare(-1);
     index = raft_digest_check_index(check);
     CHECK(raft_digest_check_verdict(check) == RAFT_VERDICT_DIVERGED);
-    for (uint64_t id = 1; id <= 3; id++) CHECK(raft_digest_check_replicas(check)[id - 1].differs == (id == odd));
+    for (uint64_t id = 1; id <= 3; id++) CHECK(raft_digest_check_at(check, id - 1)->differs == (id == odd));
     raft_digest_check_free(check);
     WAIT(&journals[odd], journals[odd].stopped);
     CHECK(strstr(journals[odd].reason, "differs from the majority") != NULL);
@@ -113,7 +113,7 @@ int main(void) {
     propose_text(groups[leader], ", and more");
     check = compare(50);
     CHECK(raft_digest_check_verdict(check) == RAFT_VERDICT_AGREED);
-    CHECK(raft_digest_check_replicas(check)[odd - 1].answer == RAFT_ANSWER_MISSING);
+    CHECK(raft_digest_check_at(check, odd - 1)->answer == RAFT_ANSWER_MISSING);
     raft_digest_check_free(check);
     for (uint64_t id = 1; id <= 3; id++) stop(id);
     return 0;

@@ -34,7 +34,7 @@ static void ended(const char *function, const char *kind, int32_t status, raft_e
                                      strcmp(kind, "client") == 0);
     int must_fail = (expected == FAILS && kind != NULL && strcmp(kind, "error") != 0) || (expected == FORKED && is_shared);
     if ((must_fail && status == RAFT_OK) || (error != NULL) != (raft_error_code(error) != RAFT_OK)) {
-        fprintf(stderr, "%s: %s: %s\n", function, raft_status_name(status), raft_error_message(error));
+        fprintf(stderr, "%s: %s: %s\n", function, raft_name(RAFT_ENUM_STATUS, status), raft_error_message(error));
         abort();
     }
     if (error != NULL) {
@@ -111,7 +111,10 @@ static void open_host(host *host) {
     start.how = RAFT_START_BOOTSTRAP;
     start.members = &member;
     start.member_count = 1;
+    start.member_stride = sizeof member;
     machine.size = sizeof machine;
+    machine.command_stride = sizeof(raft_command);
+    machine.completion_stride = sizeof(raft_completion);
     machine.user = host;
     machine.apply = apply;
     machine.query = query;
@@ -124,7 +127,7 @@ static void open_host(host *host) {
     CHECK(raft_session_new(good->group, &good->session, NULL) == RAFT_OK);
     start.group = 2;
     CHECK(raft_server_start_coordination(good->server, &start, NULL, 0, &good->client, NULL) == RAFT_OK);
-    CHECK(raft_client_members(good->client, 60000, &good->answer, NULL) == RAFT_OK);
+    CHECK(raft_client_metrics(good->client, 60000, &good->answer, NULL) == RAFT_OK);
     CHECK(raft_config_set(good->config, "colour", "red", &good->error) == RAFT_ERR_SETTING);
 }
 

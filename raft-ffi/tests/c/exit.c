@@ -28,7 +28,7 @@ int main(void) {
         proposals[i].data = (const uint8_t *)"x";
         proposals[i].length = 1;
     }
-    OK(raft_group_propose_submit(group, proposals, PROPOSALS, -1, &error));
+    OK(raft_group_propose_submit(group, proposals, PROPOSALS, sizeof(raft_proposal), -1, &error));
     CHECK(atexit(close_server) == 0);
     return 0;
 }

@@ -36,7 +36,7 @@ int main(void) {
         proposals[i].length = 1;
     }
     /* They are one batch, and no call applies more of it than it may. */
-    OK(raft_group_propose_submit(group, proposals, 100, -1, &error));
+    OK(raft_group_propose_submit(group, proposals, 100, sizeof(raft_proposal), -1, &error));
     while (j.completed < 100) {
         size_t before = j.length;
         CHECK(poll(&wait, 1, LIMIT_SECONDS * 1000) == 1);
@@ -48,7 +48,7 @@ int main(void) {
     CHECK(j.length == 100 && rounds > 100 / 7);
 
     /* Without time, it does a little at least. */
-    OK(raft_group_propose_submit(group, proposals, 100, -1, &error));
+    OK(raft_group_propose_submit(group, proposals, 100, sizeof(raft_proposal), -1, &error));
     for (rounds = 0; j.completed < 200; rounds++) {
         CHECK(poll(&wait, 1, LIMIT_SECONDS * 1000) == 1);
         OK(raft_server_dispatch(server, 0, 0, 0, &count, &error));
@@ -64,7 +64,7 @@ int main(void) {
     CHECK(j.completions[200].tag == 500 && j.completions[200].status == RAFT_OK);
 
     /* Without another dispatch, raft_server_close completes the open requests. */
-    OK(raft_group_propose_submit(group, proposals, 100, -1, &error));
+    OK(raft_group_propose_submit(group, proposals, 100, sizeof(raft_proposal), -1, &error));
     OK(raft_server_close(server, &error));
     CHECK(j.completed == 301);
     FAILS(RAFT_ERR_CLOSED, raft_server_dispatch(server, 0, -1, -1, NULL, &error));

@@ -4,7 +4,11 @@
 #define SIZE(type, size) _Static_assert(sizeof(type) == (size), #type " has another size")
 #define AT(type, field, offset) _Static_assert(offsetof(type, field) == (offset), #type "." #field " is elsewhere")
 
-SIZE(raft_member, 64);
+SIZE(raft_setting, 16);
+AT(raft_setting, key, 0);
+AT(raft_setting, value, 8);
+
+SIZE(raft_member, 72);
 AT(raft_member, id, 0);
 AT(raft_member, address, 8);
 AT(raft_member, context, 16);
@@ -15,13 +19,8 @@ AT(raft_member, becomes, 40);
 AT(raft_member, votes, 44);
 AT(raft_member, durable_index, 48);
 AT(raft_member, lag_ms, 56);
-
-SIZE(raft_group_settings, 32);
-AT(raft_group_settings, size, 0);
-AT(raft_group_settings, lease_ms, 8);
-AT(raft_group_settings, session_expiry_ms, 16);
-AT(raft_group_settings, max_sessions, 24);
-AT(raft_group_settings, session_reply_bytes, 28);
+AT(raft_member, is_alive, 64);
+AT(raft_member, reserved0, 68);
 
 SIZE(raft_command, 64);
 AT(raft_command, revision, 0);
@@ -31,18 +30,18 @@ AT(raft_command, data, 24);
 AT(raft_command, length, 32);
 AT(raft_command, tag, 40);
 AT(raft_command, flags, 48);
-AT(raft_command, reserved, 52);
+AT(raft_command, reserved0, 52);
 AT(raft_command, wall_time, 56);
 
 SIZE(raft_query, 48);
-AT(raft_query, data, 0);
-AT(raft_query, length, 8);
-AT(raft_query, revision, 16);
-AT(raft_query, log_time, 24);
-AT(raft_query, wall_time, 32);
-AT(raft_query, reserved, 40);
+AT(raft_query, size, 0);
+AT(raft_query, data, 8);
+AT(raft_query, length, 16);
+AT(raft_query, revision, 24);
+AT(raft_query, log_time, 32);
+AT(raft_query, wall_time, 40);
 
-SIZE(raft_completion, 80);
+SIZE(raft_completion, 72);
 AT(raft_completion, tag, 0);
 AT(raft_completion, outcome, 8);
 AT(raft_completion, status, 12);
@@ -54,7 +53,6 @@ AT(raft_completion, leader, 48);
 AT(raft_completion, index, 56);
 AT(raft_completion, rejection_code, 64);
 AT(raft_completion, reserved0, 68);
-AT(raft_completion, reserved, 72);
 
 SIZE(raft_notice, 56);
 AT(raft_notice, size, 0);
@@ -66,53 +64,55 @@ AT(raft_notice, server, 32);
 AT(raft_notice, message, 40);
 AT(raft_notice, index, 48);
 
-SIZE(raft_state_machine, 112);
+SIZE(raft_state_machine, 128);
 AT(raft_state_machine, size, 0);
-AT(raft_state_machine, user, 8);
-AT(raft_state_machine, destroy, 16);
-AT(raft_state_machine, apply, 24);
-AT(raft_state_machine, query, 32);
-AT(raft_state_machine, save, 40);
-AT(raft_state_machine, snapshot_begin, 48);
-AT(raft_state_machine, snapshot_write, 56);
-AT(raft_state_machine, snapshot_release, 64);
-AT(raft_state_machine, restore, 72);
-AT(raft_state_machine, completed, 80);
-AT(raft_state_machine, notice, 88);
-AT(raft_state_machine, digest, 96);
-AT(raft_state_machine, snapshot_files, 104);
+AT(raft_state_machine, command_stride, 8);
+AT(raft_state_machine, completion_stride, 16);
+AT(raft_state_machine, user, 24);
+AT(raft_state_machine, destroy, 32);
+AT(raft_state_machine, apply, 40);
+AT(raft_state_machine, query, 48);
+AT(raft_state_machine, save, 56);
+AT(raft_state_machine, snapshot_begin, 64);
+AT(raft_state_machine, snapshot_write, 72);
+AT(raft_state_machine, snapshot_release, 80);
+AT(raft_state_machine, restore, 88);
+AT(raft_state_machine, completed, 96);
+AT(raft_state_machine, notice, 104);
+AT(raft_state_machine, digest, 112);
+AT(raft_state_machine, snapshot_files, 120);
 
-SIZE(raft_start, 72);
+SIZE(raft_start, 88);
 AT(raft_start, size, 0);
 AT(raft_start, group, 8);
 AT(raft_start, how, 16);
 AT(raft_start, reserved0, 20);
 AT(raft_start, members, 24);
 AT(raft_start, member_count, 32);
-AT(raft_start, applied, 40);
-AT(raft_start, settings, 48);
-AT(raft_start, contacts, 56);
-AT(raft_start, contact_count, 64);
+AT(raft_start, member_stride, 40);
+AT(raft_start, applied, 48);
+AT(raft_start, settings, 56);
+AT(raft_start, setting_count, 64);
+AT(raft_start, contacts, 72);
+AT(raft_start, contact_count, 80);
 
-SIZE(raft_proposal, 64);
+SIZE(raft_proposal, 48);
 AT(raft_proposal, tag, 0);
 AT(raft_proposal, data, 8);
 AT(raft_proposal, length, 16);
 AT(raft_proposal, session, 24);
 AT(raft_proposal, sequence, 32);
 AT(raft_proposal, lowest_outstanding, 40);
-AT(raft_proposal, reserved, 48);
 
-SIZE(raft_read, 56);
+SIZE(raft_read, 40);
 AT(raft_read, tag, 0);
 AT(raft_read, consistency, 8);
 AT(raft_read, reserved0, 12);
 AT(raft_read, revision, 16);
 AT(raft_read, data, 24);
 AT(raft_read, length, 32);
-AT(raft_read, reserved, 40);
 
-SIZE(raft_member_change, 80);
+SIZE(raft_member_change, 64);
 AT(raft_member_change, kind, 0);
 AT(raft_member_change, role, 4);
 AT(raft_member_change, priority, 8);
@@ -122,16 +122,15 @@ AT(raft_member_change, address, 24);
 AT(raft_member_change, context, 32);
 AT(raft_member_change, context_length, 40);
 AT(raft_member_change, settings, 48);
-AT(raft_member_change, reserved, 56);
+AT(raft_member_change, setting_count, 56);
 
-SIZE(raft_replica_digest, 64);
+SIZE(raft_replica_digest, 56);
 AT(raft_replica_digest, server, 0);
 AT(raft_replica_digest, answer, 8);
 AT(raft_replica_digest, differs, 12);
 AT(raft_replica_digest, digest, 16);
 AT(raft_replica_digest, sessions, 48);
 AT(raft_replica_digest, reserved0, 52);
-AT(raft_replica_digest, reserved, 56);
 
 SIZE(raft_server_info, 352);
 AT(raft_server_info, size, 0);
@@ -208,12 +207,6 @@ AT(raft_item, lease, 40);
 AT(raft_item, is_office, 48);
 AT(raft_item, is_deleted, 52);
 
-SIZE(raft_member_state, 24);
-AT(raft_member_state, id, 0);
-AT(raft_member_state, address, 8);
-AT(raft_member_state, is_voter, 16);
-AT(raft_member_state, is_alive, 20);
-
 SIZE(raft_step, 48);
 AT(raft_step, kind, 0);
 AT(raft_step, reserved0, 4);
@@ -261,10 +254,10 @@ AT(raft_work_item, length, 56);
 AT(raft_work_item, status, 64);
 AT(raft_work_item, outcome, 68);
 AT(raft_work_item, rejection_code, 72);
-AT(raft_work_item, reserved, 76);
+AT(raft_work_item, reserved0, 76);
 AT(raft_work_item, wall_time, 80);
 
-SIZE(raft_work, 120);
+SIZE(raft_work, 96);
 AT(raft_work, size, 0);
 AT(raft_work, kind, 8);
 AT(raft_work, reserved0, 12);
@@ -278,7 +271,6 @@ AT(raft_work, log_time, 64);
 AT(raft_work, notice, 72);
 AT(raft_work, writer, 80);
 AT(raft_work, wall_time, 88);
-AT(raft_work, reserved, 96);
 
 SIZE(raft_work_result, 24);
 AT(raft_work_result, offset, 0);
@@ -286,13 +278,14 @@ AT(raft_work_result, length, 8);
 AT(raft_work_result, rejection_code, 16);
 AT(raft_work_result, is_rejected, 20);
 
-SIZE(raft_work_answer, 48);
+SIZE(raft_work_answer, 56);
 AT(raft_work_answer, size, 0);
 AT(raft_work_answer, results, 8);
 AT(raft_work_answer, result_count, 16);
-AT(raft_work_answer, data, 24);
-AT(raft_work_answer, length, 32);
-AT(raft_work_answer, failure, 40);
+AT(raft_work_answer, result_stride, 24);
+AT(raft_work_answer, data, 32);
+AT(raft_work_answer, length, 40);
+AT(raft_work_answer, failure, 48);
 
 int main(void) {
     return 0;

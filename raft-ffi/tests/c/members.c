@@ -6,10 +6,10 @@ static raft_group *groups[8];
 static journal journals[8];
 
 static void form(uint64_t id) {
-    raft_group_settings settings = {.size = sizeof settings, .lease_ms = 200, .max_sessions = 7};
+    raft_setting settings[] = {{"lease_ms", "200"}, {"max_sessions", "7"}};
     raft_member members[2] = {{.id = 1, .address = address_of(1), .priority = 9}, {.id = 2, .address = address_of(2)}};
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members,
-                        .member_count = 2, .settings = &settings};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members,
+                        .member_count = 2, .settings = settings, .setting_count = 2};
     journal_init(&journals[id]);
     raft_state_machine machine = journal_machine(&journals[id]);
     servers[id] = open_server(id);
@@ -18,7 +18,7 @@ static void form(uint64_t id) {
 
 static void join(uint64_t id) {
     const char *contacts[] = {"127.0.0.1:1", address_of(1), address_of(2)};
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_JOIN, .contacts = contacts, .contact_count = 3};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_JOIN, .contacts = contacts, .contact_count = 3};
     journal_init(&journals[id]);
     raft_state_machine machine = journal_machine(&journals[id]);
     servers[id] = open_server(id);
@@ -47,7 +47,7 @@ static uint64_t leader(void) {
 static uint64_t change(const raft_member_change *changes, size_t count) {
     uint64_t index = 0;
     raft_error *error = NULL;
-    while (raft_group_change_members(groups[leader()], changes, count, 30000, &index, &error) != RAFT_OK) {
+    while (raft_group_change_members(groups[leader()], changes, count, sizeof(raft_member_change), 30000, &index, &error) != RAFT_OK) {
         if (!raft_status_retriable(raft_error_code(error))) {
             fprintf(stderr, "change: %s\n", raft_error_message(error));
             abort();
@@ -63,12 +63,12 @@ static void refused(int32_t expected, raft_member_change part, const char *text)
     raft_error *error = NULL;
     uint64_t index = 9;
     int32_t status;
-    while ((status = raft_group_change_members(groups[leader()], &part, 1, 30000, &index, &error)) == RAFT_ERR_BUSY ||
+    while ((status = raft_group_change_members(groups[leader()], &part, 1, sizeof(raft_member_change), 30000, &index, &error)) == RAFT_ERR_BUSY ||
            status == RAFT_ERR_NOT_LEADER) {
         raft_error_free(error);
     }
     if (status != expected || strstr(raft_error_message(error), text) == NULL) {
-        fprintf(stderr, "%s: %s, expected: %s\n", raft_status_name(status), raft_error_message(error), text);
+        fprintf(stderr, "%s: %s, expected: %s\n", raft_name(RAFT_ENUM_STATUS, status), raft_error_message(error), text);
         abort();
     }
     CHECK(raft_error_outcome(error) == RAFT_OUTCOME_NOT_APPLIED && index == 0);
@@ -86,32 +86,36 @@ static raft_member member(uint64_t at, uint64_t id) {
 }
 
 static void what_cannot_be(void) {
-    raft_group_settings settings = {.size = sizeof settings, .lease_ms = 100000};
+    raft_setting setting = {"lease_ms", "100000"};
+    raft_member_change set = {.kind = RAFT_CHANGE_SET_SETTINGS, .settings = &setting, .setting_count = 1};
     refused(RAFT_ERR_INVALID, (raft_member_change){.kind = RAFT_CHANGE_REMOVE, .id = 9}, "not a member");
     refused(RAFT_ERR_INVALID, (raft_member_change){.kind = RAFT_CHANGE_SET_ROLE, .id = 1, .role = RAFT_MEMBER_VOTER}, "nothing");
-    refused(RAFT_ERR_INVALID, (raft_member_change){.kind = RAFT_CHANGE_SET_SETTINGS, .settings = &settings}, "lease");
-    settings.size = 1;
-    refused(RAFT_ERR_STRUCT_SIZE, (raft_member_change){.kind = RAFT_CHANGE_SET_SETTINGS, .settings = &settings}, "size");
+    refused(RAFT_ERR_INVALID, set, "lease");
+    setting.value = "long";
+    refused(RAFT_ERR_SETTING, set, "whole number");
+    setting.key = "colour";
+    refused(RAFT_ERR_SETTING, set, "max_sessions");
+    set.settings = NULL;
+    refused(RAFT_ERR_ARGUMENT, set, "settings");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = 0, .id = 1}, "kind");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = 8, .id = 1}, "kind");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_REMOVE}, "must not be 0");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_REMOVE, .id = 1, .role = 1}, "does not belong");
-    refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_REMOVE, .id = 1, .reserved = {0, 1, 0}}, "reserved");
+    refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_REMOVE, .id = 1, .reserved0 = 1}, "reserved");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_SET_ROLE, .id = 1}, "role");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 3, .role = 3, .address = "a:1"}, "role");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 3}, "address");
     refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_SET_PRIORITY, .id = 1, .priority = -2}, "priority");
-    refused(RAFT_ERR_ARGUMENT, (raft_member_change){.kind = RAFT_CHANGE_SET_SETTINGS}, "settings");
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 1, 0, NULL, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 0, 0, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 1, sizeof(raft_member_change), 0, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], NULL, 0, sizeof(raft_member_change), 0, NULL, &error));
     raft_member_change remove = {.kind = RAFT_CHANGE_REMOVE, .id = 2};
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], &remove, 1, -2, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_change_members(groups[1], &remove, 1, sizeof(raft_member_change), -2, NULL, &error));
     FAILS(RAFT_ERR_INVALID, raft_group_cancel_change(groups[leader()], -1, NULL, &error));
     FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[leader()], 77, 1000, &error));
     FAILS(RAFT_ERR_INVALID, raft_group_transfer_leadership(groups[leader()], leader(), 1000, &error));
     FAILS(RAFT_ERR_INVALID, raft_group_cancel_transfer(groups[leader()], -1, &error));
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_transfer(groups[3 - leader()], -1, &error));
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_change_members(groups[3 - leader()], &remove, 1, 60000, NULL, &error));
+    FAILS(RAFT_ERR_NOT_LEADER, raft_group_change_members(groups[3 - leader()], &remove, 1, sizeof(raft_member_change), 60000, NULL, &error));
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_change(groups[3 - leader()], -1, NULL, &error));
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_transfer_leadership(groups[3 - leader()], 1, 1000, &error));
 }
@@ -120,13 +124,13 @@ static void what_cannot_be(void) {
 static void absent(void) {
     raft_member_change add = {.kind = RAFT_CHANGE_ADD, .id = 6, .address = address_of(6)};
     raft_error *failure = NULL;
-    CHECK(raft_group_change_members(groups[leader()], &add, 1, 2000, NULL, &failure) == RAFT_ERR_GIVEN_UP);
+    CHECK(raft_group_change_members(groups[leader()], &add, 1, sizeof(raft_member_change), 2000, NULL, &failure) == RAFT_ERR_GIVEN_UP);
     CHECK(strstr(raft_error_message(failure), "could not be reached") != NULL && raft_status_retriable(raft_error_code(failure)));
     CHECK(raft_error_outcome(failure) == RAFT_OUTCOME_NOT_APPLIED);
     raft_error_free(failure);
     uint64_t at = leader();
     size_t before = journals[at].completed;
-    OK(raft_group_change_members_submit(groups[at], 41, &add, 1, -1, &error));
+    OK(raft_group_change_members_submit(groups[at], 41, &add, 1, sizeof(raft_member_change), -1, &error));
     OK(raft_group_cancel_change_submit(groups[at], 42, -1, &error));
     WAIT(&journals[at], journals[at].completed == before + 2);
     for (size_t i = before; i < before + 2; i++) {
@@ -137,20 +141,25 @@ static void absent(void) {
     CHECK(group_info(groups[at]).highest_id == 2);
 }
 
+static bool has_setting(const char *key, const char *value) {
+    raft_result *result = NULL;
+    OK(raft_group_setting(groups[leader()], key, &result, &error));
+    bool is_equal = raft_result_length(result) == strlen(value) && memcmp(raft_result_data(result), value, strlen(value)) == 0;
+    raft_result_free(result);
+    return is_equal;
+}
+
 /* Reads by lease are correct with and without a lease. */
 static void reads(void) {
     uint64_t number = 0;
-    raft_group_settings settings = {.size = sizeof settings};
-    OK(raft_group_get_settings(groups[leader()], &settings, &error));
-    CHECK(settings.size == sizeof settings && settings.lease_ms == 200 && settings.max_sessions == 7);
-    CHECK(settings.session_expiry_ms == 3600000 && settings.session_reply_bytes == 65536);
+    CHECK(has_setting("lease_ms", "200") && has_setting("max_sessions", "7"));
+    CHECK(has_setting("session_expiry_ms", "3600000") && has_setting("session_reply_bytes", "65536"));
     uint64_t written = propose_text(groups[leader()], "read ");
     OK(raft_group_read(groups[leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
     CHECK(number == written);
-    settings.lease_ms = 0;
-    change(&(raft_member_change){.kind = RAFT_CHANGE_SET_SETTINGS, .settings = &settings}, 1);
-    OK(raft_group_get_settings(groups[leader()], &settings, &error));
-    CHECK(settings.lease_ms == 0 && settings.max_sessions == 7);
+    raft_setting kept = {"max_sessions", "7"};
+    change(&(raft_member_change){.kind = RAFT_CHANGE_SET_SETTINGS, .settings = &kept, .setting_count = 1}, 1);
+    CHECK(has_setting("lease_ms", "0") && has_setting("max_sessions", "7"));
     OK(raft_group_read(groups[leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
     CHECK(number == written);
     OK(raft_group_read(groups[3 - leader()], RAFT_READ_LEASE, 0, -1, NULL, &error));

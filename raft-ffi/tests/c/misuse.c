@@ -15,10 +15,10 @@ static void errors(void) {
     CHECK(raft_error_outcome(NULL) == RAFT_OUTCOME_NONE);
     CHECK(raft_error_leader(NULL) == 0);
     raft_error_free(NULL);
-    for (int32_t code = RAFT_OK; code >= RAFT_ERR_CANCELLED; code--) CHECK(strcmp(raft_status_name(code), "RAFT_ERR_?") != 0);
-    CHECK(strcmp(raft_status_name(-1000), "RAFT_ERR_?") == 0);
-    CHECK(strcmp(raft_status_name(1), "RAFT_ERR_?") == 0);
-    CHECK(strcmp(raft_status_name(INT32_MIN), "RAFT_ERR_?") == 0);
+    for (int32_t code = RAFT_OK; code >= RAFT_ERR_CANCELLED; code--) CHECK(strcmp(raft_name(RAFT_ENUM_STATUS, code), "?") != 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_STATUS, -1000), "?") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_STATUS, 1), "?") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_STATUS, INT32_MIN), "?") == 0);
 }
 
 static void configurations(void) {
@@ -73,10 +73,10 @@ static void foreign_handles(void) {
     FAILS(RAFT_ERR_HANDLE, raft_server_open((const raft_config *)other, &server, &error));
     FAILS(RAFT_ERR_HANDLE, raft_server_close((raft_server *)config, &error));
     FAILS(RAFT_ERR_HANDLE, raft_server_free((raft_server *)config, &error));
-    FAILS(RAFT_ERR_HANDLE, raft_group_propose_submit((raft_group *)config, NULL, 0, -1, &error));
+    FAILS(RAFT_ERR_HANDLE, raft_group_propose_submit((raft_group *)config, NULL, 0, sizeof(raft_proposal), -1, &error));
     CHECK(raft_error_code((raft_error *)config) == RAFT_OK);
     CHECK(raft_members_count((raft_members *)config) == 0);
-    CHECK(raft_members_array((raft_members *)config) == NULL);
+    CHECK(raft_members_at((raft_members *)config, 0) == NULL);
     CHECK(raft_members_find((raft_members *)config, 1) == NULL);
     CHECK(raft_result_data((raft_result *)config) == NULL);
     CHECK(raft_result_length((raft_result *)config) == 0);
@@ -115,33 +115,33 @@ static void foreign_handles(void) {
         FAILS(RAFT_ERR_HANDLE, raft_server_status(s, &server_state, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_status(g, &group_state, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_members(g, &members, &error));
-        FAILS(RAFT_ERR_HANDLE, raft_group_propose_submit(g, NULL, 0, -1, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_propose_submit(g, NULL, 0, sizeof(raft_proposal), -1, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_propose(g, NULL, 0, 0, &result, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_query(g, RAFT_READ_STALE, 0, NULL, 0, 0, &result, &error));
-        FAILS(RAFT_ERR_HANDLE, raft_group_query_submit(g, &read, 1, -1, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_query_submit(g, &read, 1, sizeof(raft_read), -1, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_read(g, RAFT_READ_STALE, 0, 0, NULL, &error));
-        FAILS(RAFT_ERR_HANDLE, raft_group_read_submit(g, &read, 1, -1, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_read_submit(g, &read, 1, sizeof(raft_read), -1, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_snapshot(g, 0, NULL, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_wait_leader(g, 0, &leader, &error));
         CHECK(leader == 0);
         FAILS(RAFT_ERR_HANDLE, raft_session_new(g, &made, &error));
         FAILS(RAFT_ERR_HANDLE, raft_session_propose(session, NULL, 0, 0, &result, &error));
-        FAILS(RAFT_ERR_HANDLE, raft_session_propose_submit(session, NULL, 0, -1, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_session_propose_submit(session, NULL, 0, sizeof(raft_proposal), -1, &error));
         raft_session_free(session);
         FAILS(RAFT_ERR_HANDLE, raft_group_snapshot_submit(g, 1, -1, &error));
         raft_member_change change = {.kind = RAFT_CHANGE_REMOVE, .id = 1};
-        raft_group_settings settings = {.size = sizeof settings};
+        raft_result *value = NULL;
         uint64_t index = 9;
-        FAILS(RAFT_ERR_HANDLE, raft_group_change_members(g, &change, 1, 0, &index, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_change_members(g, &change, 1, sizeof(raft_member_change), 0, &index, &error));
         CHECK(index == 0);
-        FAILS(RAFT_ERR_HANDLE, raft_group_change_members_submit(g, 1, &change, 1, -1, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_change_members_submit(g, 1, &change, 1, sizeof(raft_member_change), -1, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_cancel_change(g, 0, &index, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_cancel_change_submit(g, 1, -1, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_transfer_leadership(g, 1, 0, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_transfer_leadership_submit(g, 1, 1, -1, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_cancel_transfer(g, 0, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_cancel_transfer_submit(g, 1, -1, &error));
-        FAILS(RAFT_ERR_HANDLE, raft_group_get_settings(g, &settings, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_setting(g, "lease_ms", &value, &error));
     }
     OK(raft_server_free(NULL, &error));
     raft_config_free((raft_config *)(uintptr_t)3);
@@ -167,7 +167,7 @@ static void settings_that_do_not_fit(void) {
 static void state_machines_that_are_not_taken(void) {
     journal j;
     raft_group *group = NULL;
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_RESTART};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_RESTART};
     journal_init(&j);
     raft_state_machine machine = journal_machine(&j);
     FAILS(RAFT_ERR_HANDLE, raft_server_start_group(NULL, &start, &machine, &group, &error));
@@ -179,7 +179,7 @@ static void state_machines_that_are_not_taken(void) {
     CHECK(j.destroyed == 3);
     machine.size = 0;
     FAILS(RAFT_ERR_STRUCT_SIZE, raft_server_start_group(NULL, &start, &machine, &group, &error));
-    machine.size = offsetof(raft_state_machine, digest) - 1; /* an early version ended there */
+    machine.size = offsetof(raft_state_machine, digest);
     FAILS(RAFT_ERR_STRUCT_SIZE, raft_server_start_group(NULL, &start, &machine, &group, &error));
     machine.size = SIZE_MAX;
     FAILS(RAFT_ERR_STRUCT_SIZE, raft_server_start_group(NULL, &start, &machine, &group, &error));

@@ -32,7 +32,7 @@ static void apply(const raft_work *work) {
             totals[count] = total;
         }
     }
-    raft_work_answer answer = {.size = sizeof answer, .results = results, .result_count = count};
+    raft_work_answer answer = {.size = sizeof answer, .results = results, .result_stride = sizeof(raft_work_result), .result_count = count};
     answer.data = (const uint8_t *)totals;
     answer.length = count * sizeof *totals;
     /* After an error, the work is still ours. */
@@ -114,7 +114,7 @@ static void carry_out(const raft_work *work) {
 static void *pull(void *ended) {
     const raft_work *work = NULL;
     int32_t status;
-    while ((status = raft_server_next(server, -1, &work, NULL)) == RAFT_OK) carry_out(work);
+    while ((status = raft_server_next(server, sizeof(raft_work_item), -1, &work, NULL)) == RAFT_OK) carry_out(work);
     CHECK(status == RAFT_ERR_END);
     return ended;
 }
@@ -123,14 +123,14 @@ static void *pull(void *ended) {
 static void fail_to_start(raft_start start) {
     raft_group *group = NULL;
     FAILS(RAFT_ERR_GROUP_EXISTS, raft_server_start_pulled_group(server, &start, &group, &error));
-    start = (raft_start){.size = sizeof start, .group = 2, .how = RAFT_START_RESTART};
+    start = (raft_start){RAFT_START_INIT, .group = 2, .how = RAFT_START_RESTART};
     FAILS(RAFT_ERR_GROUP_START, raft_server_start_pulled_group(server, &start, &group, &error));
 }
 
 /* Opens the server, and starts its group and the thread. */
 static pthread_t open_all(raft_group **group) {
     raft_member member = {.id = 1, .address = address_of(1)};
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member};
     pthread_t thread;
     start.member_count = 1;
     journal_init(&seen);
@@ -147,7 +147,7 @@ static void close_all(pthread_t thread) {
     const raft_work *work = NULL;
     OK(raft_server_close(server, &error));
     CHECK(pthread_join(thread, NULL) == 0);
-    FAILS(RAFT_ERR_END, raft_server_next(server, 0, &work, &error));
+    FAILS(RAFT_ERR_END, raft_server_next(server, sizeof(raft_work_item), 0, &work, &error));
     OK(raft_server_free(server, &error));
     seen.destroyed = 1;
     journal_end(&seen);

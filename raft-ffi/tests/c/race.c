@@ -33,7 +33,7 @@ static void *propose(void *argument) {
         proposals[i].length = 1;
     }
     for (;;) {
-        int32_t status = raft_group_propose_submit(group, proposals, BATCH, -1, NULL);
+        int32_t status = raft_group_propose_submit(group, proposals, BATCH, sizeof(raft_proposal), -1, NULL);
         if (status == RAFT_OK) accepted[me] += BATCH;
         if (status == RAFT_ERR_OVERLOADED) continue;
         if (status == RAFT_ERR_HANDLE) return NULL;
@@ -59,7 +59,7 @@ int main(void) {
         raft_config *config = config_of(1);
         pthread_t threads[THREADS], closers[2];
         raft_member member = {.id = 1, .address = address_of(1)};
-        raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+        raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
         size_t sum = 0;
         journal_init(&j);
         raft_state_machine machine = journal_machine(&j);

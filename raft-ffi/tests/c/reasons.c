@@ -16,7 +16,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
         case 'e': reason = ""; break;
         case 'b': reason = "no \xff text"; break;
         case 'l': reason = long_reason; break;
-        case 'f': CHECK(raft_results_set_failure(results, "no \xff text") == RAFT_OK); return i;
+        case 'f': CHECK(raft_fail("no \xff text") == 1); return i;
         }
         CHECK(raft_results_reject(results, i, CODE, reason) == RAFT_OK);
     }
@@ -43,8 +43,8 @@ static void check_rejected(raft_group *group, const char *command, const char *r
 
 int main(void) {
     raft_member member = {.id = 1, .address = address_of(1)};
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
-    raft_state_machine machine = {.size = sizeof machine, .apply = apply, .save = save, .restore = restore};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .save = save, .restore = restore};
     raft_server *server = open_server(1);
     raft_group *group = NULL;
     raft_error *error = NULL;

@@ -21,7 +21,7 @@ static raft_proposal proposal_of(uint64_t sequence, const char *text) {
 static answer propose(raft_proposal proposal) {
     raft_result *result = NULL;
     answer a;
-    OK(raft_group_propose_in_session(group, &proposal, -1, &result, &error));
+    OK(raft_group_propose_in_session(group, &proposal, sizeof(raft_proposal), -1, &result, &error));
     CHECK(raft_result_length(result) == sizeof a.length);
     memcpy(&a.length, raft_result_data(result), sizeof a.length);
     a.revision = raft_result_revision(result);
@@ -32,7 +32,7 @@ static answer propose(raft_proposal proposal) {
 /* Checks that the proposal ends without a result, with this status and this outcome. */
 static void ends(raft_proposal proposal, int32_t status, uint32_t outcome) {
     raft_error *error = NULL;
-    CHECK(raft_group_propose_in_session(group, &proposal, -1, NULL, &error) == status);
+    CHECK(raft_group_propose_in_session(group, &proposal, sizeof(raft_proposal), -1, NULL, &error) == status);
     CHECK(raft_error_outcome(error) == outcome && !raft_status_retriable(raft_error_code(error)));
     raft_error_free(error);
 }
@@ -45,16 +45,13 @@ static void is_same(answer one, answer other) {
 static void misuse(void) {
     raft_proposal proposal = proposal_of(1, "x");
     FAILS(RAFT_ERR_ARGUMENT, raft_group_open_session(group, -1, NULL, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_in_session(group, NULL, -1, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_in_session(group, NULL, sizeof(raft_proposal), -1, NULL, &error));
     proposal.session = 0;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_in_session(group, &proposal, -1, NULL, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, &proposal, 1, -1, &error));
-    proposal = proposal_of(1, "x");
-    proposal.reserved[1] = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, &proposal, 1, -1, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_in_session(group, &proposal, sizeof(raft_proposal), -1, NULL, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
     proposal = proposal_of(1, "x");
     proposal.length = 8388609;
-    FAILS(RAFT_ERR_TOO_LARGE, raft_group_propose_in_session(group, &proposal, -1, NULL, &error));
+    FAILS(RAFT_ERR_TOO_LARGE, raft_group_propose_in_session(group, &proposal, sizeof(raft_proposal), -1, NULL, &error));
 
     /* Invalid session keys. The valid proposals in the same array are not accepted either. */
     raft_proposal wrong[4] = {proposal_of(0, "x"), proposal_of(5, "x"), proposal_of(5, "x"), proposal_of(1025, "x")};
@@ -62,8 +59,8 @@ static void misuse(void) {
     wrong[2].lowest_outstanding = 6;
     for (size_t i = 0; i < 4; i++) {
         raft_proposal proposals[2] = {proposal_of(2, "two"), wrong[i]};
-        FAILS(RAFT_ERR_SEQUENCE, raft_group_propose_in_session(group, &wrong[i], -1, NULL, &error));
-        FAILS(RAFT_ERR_SEQUENCE, raft_group_propose_submit(group, proposals, 2, -1, &error));
+        FAILS(RAFT_ERR_SEQUENCE, raft_group_propose_in_session(group, &wrong[i], sizeof(raft_proposal), -1, NULL, &error));
+        FAILS(RAFT_ERR_SEQUENCE, raft_group_propose_submit(group, proposals, 2, sizeof(raft_proposal), -1, &error));
     }
     uint64_t none = 1;
     FAILS(RAFT_ERR_HANDLE, raft_group_open_session(NULL, -1, &none, &error));
@@ -76,7 +73,7 @@ static void in_arrays(journal *j, answer first) {
     raft_proposal proposals[4] = {proposal_of(1, "one"), proposal_of(2, "two"), proposal_of(2, "two"),
                           {.tag = 13, .data = (const uint8_t *)"!", .length = 1}};
     for (uint64_t i = 0; i < 3; i++) proposals[i].tag = 10 + i;
-    OK(raft_group_propose_submit(group, proposals, 4, -1, &error));
+    OK(raft_group_propose_submit(group, proposals, 4, sizeof(raft_proposal), -1, &error));
     WAIT(j, j->completed == 4);
     CHECK(j->completions[0].revision == first.revision && j->results[0] == first.length);
     CHECK(j->completions[1].status == RAFT_OK && j->completions[2].status == RAFT_OK);
@@ -136,7 +133,7 @@ int main(void) {
     OK(raft_group_close_session(group, session, -1, &error));
     OK(raft_group_close_session(group, session, -1, &error));
     FAILS(RAFT_ERR_SESSION_EXPIRED, raft_group_renew_session(group, session, -1, &error));
-    FAILS(RAFT_ERR_SESSION_EXPIRED, raft_group_propose_in_session(group, &four, -1, NULL, &error));
+    FAILS(RAFT_ERR_SESSION_EXPIRED, raft_group_propose_in_session(group, &four, sizeof(raft_proposal), -1, NULL, &error));
     CHECK(strcmp(second.text, "onetwo!threefoursix") == 0);
     OK(raft_server_free(server, &error));
     journal_end(&second);

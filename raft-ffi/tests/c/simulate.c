@@ -70,7 +70,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
             store(s, key, old == NULL ? 1 : (uint8_t)(old->value + 1));
             answer = ++s->writes;
         } else if (verb == '-' && s->mistake == FAILS_AT_REMOVAL) {
-            raft_results_set_failure(results, "nothing is ever removed");
+            raft_fail("nothing is ever removed");
             return i;
         } else if (verb == '-') {
             drop(s, key);
@@ -177,6 +177,7 @@ static int32_t new_shelf(void *user, raft_state_machine *machine) {
     shelves++;
     machine->user = s;
     machine->destroy = destroy;
+    machine->command_stride = sizeof(raft_command);
     machine->apply = apply;
     machine->query = query;
     machine->snapshot_begin = snapshot_begin;
@@ -203,6 +204,7 @@ static int32_t new_model(void *user, raft_state_machine *machine) {
     (void)user;
     machine->user = calloc(1, sizeof(uint64_t));
     machine->destroy = free;
+    machine->command_stride = sizeof(raft_command);
     machine->apply = apply_model;
     return 0;
 }

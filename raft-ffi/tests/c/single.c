@@ -16,7 +16,7 @@ static void from_callback(journal *j, const raft_completion *completion) {
     raft_result *result = NULL;
     raft_config *config = NULL;
     raft_state_machine machine;
-    raft_start start = {.size = sizeof start, .group = 2, .how = RAFT_START_RESTART};
+    raft_start start = {RAFT_START_INIT, .group = 2, .how = RAFT_START_RESTART};
     if (completion->tag != 1000) return;
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_close(server, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_free(server, &error));
@@ -25,7 +25,7 @@ static void from_callback(journal *j, const raft_completion *completion) {
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_read(group, RAFT_READ_STALE, 0, -1, NULL, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_snapshot(group, -1, NULL, &error));
     raft_member_change change = {.kind = RAFT_CHANGE_REMOVE, .id = 1};
-    FAILS(RAFT_ERR_IN_CALLBACK, raft_group_change_members(group, &change, 1, 0, NULL, &error));
+    FAILS(RAFT_ERR_IN_CALLBACK, raft_group_change_members(group, &change, 1, sizeof(raft_member_change), 0, NULL, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_cancel_change(group, -1, NULL, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_transfer_leadership(group, 0, 0, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_cancel_transfer(group, -1, &error));
@@ -38,7 +38,7 @@ static void from_callback(journal *j, const raft_completion *completion) {
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_start_group(server, &start, &machine, &second, &error));
     CHECK(group_info(group).role == RAFT_ROLE_LEADER);
     raft_proposal proposal = {.tag = 1001, .data = (const uint8_t *)"!", .length = 1};
-    OK(raft_group_propose_submit(group, &proposal, 1, -1, &error));
+    OK(raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
     OK(ask(group, 1002, RAFT_READ_LINEARIZABLE, "text", 4));
 }
 
@@ -53,26 +53,24 @@ static void proposing(journal *j) {
     }
     /* If one proposal of a batch is invalid, none is accepted. */
     proposals[299].sequence = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, -1, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, sizeof(raft_proposal), -1, &error));
     proposals[299].sequence = 0;
-    proposals[299].reserved[1] = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, -1, &error));
-    proposals[299].reserved[1] = 0;
+    FAILS(RAFT_ERR_STRUCT_SIZE, raft_group_propose_submit(group, proposals, 300, 8, -1, &error));
     proposals[299].length = SIZE_MAX;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, -1, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, sizeof(raft_proposal), -1, &error));
     proposals[299].length = 8388609;
-    FAILS(RAFT_ERR_TOO_LARGE, raft_group_propose_submit(group, proposals, 300, -1, &error));
+    FAILS(RAFT_ERR_TOO_LARGE, raft_group_propose_submit(group, proposals, 300, sizeof(raft_proposal), -1, &error));
     proposals[299].data = NULL;
     proposals[299].length = 1;
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, -1, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, 300, sizeof(raft_proposal), -1, &error));
     proposals[299].data = (const uint8_t *)"x";
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, NULL, 300, -1, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, SIZE_MAX, -1, &error));
-    OK(raft_group_propose_submit(group, proposals, 0, -1, &error));
-    OK(raft_group_propose_submit(group, NULL, 0, -1, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, NULL, 300, sizeof(raft_proposal), -1, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_propose_submit(group, proposals, SIZE_MAX, sizeof(raft_proposal), -1, &error));
+    OK(raft_group_propose_submit(group, proposals, 0, sizeof(raft_proposal), -1, &error));
+    OK(raft_group_propose_submit(group, NULL, 0, sizeof(raft_proposal), -1, &error));
     CHECK(j->completed == 0 && j->length == 0);
 
-    OK(raft_group_propose_submit(group, proposals, 300, -1, &error));
+    OK(raft_group_propose_submit(group, proposals, 300, sizeof(raft_proposal), -1, &error));
     WAIT(j, j->completed == 300);
     for (size_t i = 0; i < 300; i++) {
         CHECK(j->completions[i].tag == i);
@@ -141,7 +139,7 @@ static void reading(journal *j) {
     WAIT(j, j->completed == before + 1);
     CHECK(j->completions[before].tag == 77 && j->completions[before].result_length == j->length);
     raft_read read = {.tag = 78, .consistency = RAFT_READ_LINEARIZABLE};
-    OK(raft_group_read_submit(group, &read, 1, -1, &error));
+    OK(raft_group_read_submit(group, &read, 1, sizeof(raft_read), -1, &error));
     WAIT(j, j->completed == before + 2);
     CHECK(j->completions[before + 1].tag == 78 && j->completions[before + 1].revision == j->last_number);
     OK(ask(group, 79, RAFT_READ_STALE, "?", 1));
@@ -154,7 +152,7 @@ static void looking(void) {
     raft_members *members = NULL;
     OK(raft_group_members(group, &members, &error));
     CHECK(raft_members_count(members) == 1);
-    const raft_member *member = raft_members_array(members);
+    const raft_member *member = raft_members_at(members, 0);
     CHECK(member == raft_members_find(members, 1));
     CHECK(raft_members_find(members, 2) == NULL);
     CHECK(strcmp(member->address, address_of(1)) == 0);
@@ -193,7 +191,7 @@ static void doubles(void) {
     raft_group *second = NULL;
     raft_server *twin = NULL;
     raft_state_machine machine = journal_machine(&other);
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_RESTART};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_RESTART};
     FAILS(RAFT_ERR_GROUP_EXISTS, raft_server_start_group(server, &start, &machine, &second, &error));
     CHECK(second == NULL);
     journal_end(&other);
@@ -226,10 +224,10 @@ static void doubles(void) {
     member.votes = 1;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
     member.votes = 0;
-    raft_group_settings settings = {.size = 8};
-    start.settings = &settings;
-    FAILS(RAFT_ERR_STRUCT_SIZE, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.settings = NULL;
+    start.settings = &(raft_setting){"colour", "red"};
+    start.setting_count = 1;
+    FAILS(RAFT_ERR_SETTING, raft_server_start_group(server, &start, &machine, &second, &error));
+    start.setting_count = 0;
     start.members = NULL;
     start.member_count = 0;
     start.how = 77;
@@ -263,7 +261,7 @@ static void closed(journal *j) {
     OK(raft_server_status(server, &state, &error));
     CHECK(state.closed);
     CHECK(group_info(group).applied_revision > 0);
-    FAILS(RAFT_ERR_CLOSED, raft_group_propose_submit(group, &proposal, 1, -1, &error));
+    FAILS(RAFT_ERR_CLOSED, raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_propose(group, proposal.data, 1, -1, &result, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_query(group, RAFT_READ_STALE, 0, NULL, 0, -1, &result, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_read(group, RAFT_READ_STALE, 0, -1, NULL, &error));
@@ -272,7 +270,7 @@ static void closed(journal *j) {
     FAILS(RAFT_ERR_HANDLE, raft_server_free(server, &error));
     FAILS(RAFT_ERR_HANDLE, raft_server_close(server, &error));
     FAILS(RAFT_ERR_HANDLE, raft_server_status(server, &state, &error));
-    FAILS(RAFT_ERR_HANDLE, raft_group_propose_submit(group, &proposal, 1, -1, &error));
+    FAILS(RAFT_ERR_HANDLE, raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
 }
 
 int main(void) {
@@ -290,7 +288,7 @@ int main(void) {
     size_t before = first.completed;
     first.on_completed = from_callback;
     raft_proposal proposal = {.tag = 1000, .data = (const uint8_t *)"!", .length = 1};
-    OK(raft_group_propose_submit(group, &proposal, 1, -1, &error));
+    OK(raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
     WAIT(&first, first.completed == before + 3);
 
     OK(raft_group_snapshot(group, -1, &covered, &error));
@@ -322,7 +320,7 @@ int main(void) {
     raft_proposal proposals[3] = {{.tag = 1, .data = (const uint8_t *)"a", .length = 1},
                           {.tag = 2, .data = (const uint8_t *)"!fail", .length = 5},
                           {.tag = 3, .data = (const uint8_t *)"b", .length = 1}};
-    OK(raft_group_propose_submit(group, proposals, 3, -1, &error));
+    OK(raft_group_propose_submit(group, proposals, 3, sizeof(raft_proposal), -1, &error));
     WAIT(&second, second.stopped && second.completed == 3);
     CHECK(second.completions[0].outcome == RAFT_OUTCOME_APPLIED);
     CHECK(second.completions[1].outcome == RAFT_OUTCOME_UNKNOWN);
@@ -344,9 +342,9 @@ int main(void) {
     server = open_server(1);
     raft_state_machine machine = journal_machine(&third);
     raft_member member = {.id = 1, .address = "127.0.0.1:1"};
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     FAILS(RAFT_ERR_GROUP_START, raft_server_start_group(server, &start, &machine, &group, &error));
-    start = (raft_start){.size = sizeof start, .group = 1, .how = RAFT_START_RESTART, .applied = UINT64_MAX};
+    start = (raft_start){RAFT_START_INIT, .group = 1, .how = RAFT_START_RESTART, .applied = UINT64_MAX};
     FAILS(RAFT_ERR_GROUP_START, raft_server_start_group(server, &start, &machine, &group, &error));
     CHECK(third.destroyed == 2);
 
@@ -355,16 +353,16 @@ int main(void) {
     machine.notice = NULL;
     machine.query = NULL;
     member.address = address_of(1);
-    start = (raft_start){.size = sizeof start, .group = 2, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    start = (raft_start){RAFT_START_INIT, .group = 2, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     OK(raft_server_start_group(server, &start, &machine, &group, &error));
     propose_text(group, "unheard");
     CHECK(strcmp(third.text, "unheard") == 0);
-    FAILS(RAFT_ERR_MODE, raft_group_propose_submit(group, proposals, 1, -1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_propose_submit(group, proposals, 1, sizeof(raft_proposal), -1, &error));
     raft_read read = {.tag = 1, .consistency = RAFT_READ_STALE};
-    FAILS(RAFT_ERR_MODE, raft_group_read_submit(group, &read, 1, -1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_read_submit(group, &read, 1, sizeof(raft_read), -1, &error));
     FAILS(RAFT_ERR_MODE, raft_group_snapshot_submit(group, 1, -1, &error));
     raft_member_change change = {.kind = RAFT_CHANGE_REMOVE, .id = 1};
-    FAILS(RAFT_ERR_MODE, raft_group_change_members_submit(group, 1, &change, 1, -1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_change_members_submit(group, 1, &change, 1, sizeof(raft_member_change), -1, &error));
     FAILS(RAFT_ERR_MODE, raft_group_cancel_change_submit(group, 1, -1, &error));
     FAILS(RAFT_ERR_MODE, raft_group_transfer_leadership_submit(group, 1, 0, -1, &error));
     FAILS(RAFT_ERR_MODE, raft_group_cancel_transfer_submit(group, 1, -1, &error));
@@ -373,7 +371,7 @@ int main(void) {
 
     /* A third group, whose `apply` returns more than `count`: it stops, and the others continue. */
     raft_group *liar = NULL;
-    machine = (raft_state_machine){.size = sizeof machine, .user = &third, .apply = apply_too_much};
+    machine = (raft_state_machine){RAFT_STATE_MACHINE_INIT, .user = &third, .apply = apply_too_much};
     start.group = 3;
     OK(raft_server_start_group(server, &start, &machine, &liar, &error));
     raft_error *failure = NULL;

@@ -28,7 +28,7 @@
         int32_t status = (call);                                                \
         if (status != RAFT_OK) {                                                \
             fprintf(stderr, "%s:%d: %s: %s: %s\n", __FILE__, __LINE__, #call,   \
-                    raft_status_name(status), raft_error_message(error));        \
+                    raft_name(RAFT_ENUM_STATUS, status), raft_error_message(error));        \
             abort();                                                            \
         }                                                                       \
         CHECK(error == NULL);                                                   \
@@ -41,7 +41,7 @@
         int32_t status = (call);                                                \
         if (status != (expected)) {                                             \
             fprintf(stderr, "%s:%d: %s: %s, expected %s\n", __FILE__, __LINE__, \
-                    #call, raft_status_name(status), #expected);                 \
+                    #call, raft_name(RAFT_ENUM_STATUS, status), #expected);                 \
             abort();                                                            \
         }                                                                       \
         CHECK(raft_error_code(error) == (expected));                            \
@@ -109,7 +109,7 @@ static inline size_t journal_apply(void *user, const raft_command *commands, siz
         CHECK(llabs((long long)(command->wall_time / 1000000000) - (long long)time(NULL)) < 600);
         CHECK(command->term > 0);
         if (command->length == 5 && memcmp(command->data, "!fail", 5) == 0) {
-            CHECK(raft_results_set_failure(results, "told to fail") == RAFT_OK);
+            CHECK(raft_fail("told to fail") == 1);
             break;
         }
         journal_append(j, command->data, command->length);
@@ -137,7 +137,7 @@ static inline int32_t journal_query(void *user, const raft_query *query, raft_re
         CHECK(raft_reply_set(reply, (const uint8_t *)j->text, j->length) == RAFT_OK);
         status = 0;
     } else if (query->length > 0) {
-        CHECK(raft_reply_set(reply, (const uint8_t *)"no such question", 16) == RAFT_OK);
+        raft_fail("no such question");
     }
     CHECK(pthread_mutex_unlock(&j->lock) == 0);
     return status;
@@ -265,6 +265,8 @@ static inline raft_state_machine journal_machine(journal *j) {
     raft_state_machine machine;
     memset(&machine, 0, sizeof machine);
     machine.size = sizeof machine;
+    machine.command_stride = sizeof(raft_command);
+    machine.completion_stride = sizeof(raft_completion);
     machine.user = j;
     machine.destroy = journal_destroy;
     machine.apply = journal_apply;
@@ -351,6 +353,7 @@ static inline raft_group *start_group(raft_server *server, uint64_t count, journ
     start.how = RAFT_START_BOOTSTRAP;
     start.members = members;
     start.member_count = count;
+    start.member_stride = sizeof *members;
     OK(raft_server_start_group(server, &start, &machine, &group, &error));
     return group;
 }
@@ -366,7 +369,7 @@ static inline raft_group_info group_info(raft_group *group) {
 /* Submits one query. Returns the status. */
 static inline int32_t ask(raft_group *group, uint64_t tag, uint32_t consistency, const char *text, size_t length) {
     raft_read read = {.tag = tag, .consistency = consistency, .data = (const uint8_t *)text, .length = length};
-    return raft_group_query_submit(group, &read, 1, -1, NULL);
+    return raft_group_query_submit(group, &read, 1, sizeof(raft_read), -1, NULL);
 }
 
 /* Proposes a text. Returns the revision of the command. */

@@ -31,7 +31,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
 static void start(uint64_t id, bool is_restart) {
     raft_member members[3];
     for (uint64_t at = 0; at < 3; at++) members[at] = (raft_member){.id = at + 1, .address = address_of(at + 1)};
-    raft_start how = {.size = sizeof how, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members, .member_count = 3};
+    raft_start how = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members, .member_count = 3};
     raft_config *config = config_of(id);
     journal_init(&journals[id]);
     journals[id].context = is_restart ? &journals[id] : NULL;
@@ -61,7 +61,7 @@ static void submit(uint64_t id, uint64_t first_tag, uint64_t session) {
         proposals[i] = (raft_proposal){.tag = tag, .data = data[i], .length = sizeof data[i], .session = session};
         if (session != 0) proposals[i].sequence = proposals[i].lowest_outstanding = i + 1;
     }
-    OK(raft_group_propose_submit(groups[id], proposals, COUNT, -1, &error));
+    OK(raft_group_propose_submit(groups[id], proposals, COUNT, sizeof(raft_proposal), -1, &error));
 }
 
 int main(void) {

@@ -76,7 +76,7 @@ int main(void) {
     leader = find_leader();
     follower = other;
     raft_proposal proposal = {.tag = 5, .data = (const uint8_t *)"lost", .length = 4};
-    OK(raft_group_propose_submit(groups[follower], &proposal, 1, -1, &error));
+    OK(raft_group_propose_submit(groups[follower], &proposal, 1, sizeof(raft_proposal), -1, &error));
     WAIT(&journals[follower], journals[follower].completed == 1);
     const raft_completion *refused = &journals[follower].completions[0];
     CHECK(refused->tag == 5 && refused->status == RAFT_ERR_NOT_LEADER && refused->leader == leader);
@@ -138,7 +138,7 @@ int main(void) {
     proposal.length = sizeof kibibyte;
     for (uint64_t i = 0; i < 100; i++) {
         proposal.tag = i;
-        OK(raft_group_propose_submit(groups[last], &proposal, 1, -1, &error));
+        OK(raft_group_propose_submit(groups[last], &proposal, 1, sizeof(raft_proposal), -1, &error));
         accepted++;
     }
     /* Proposals beyond `uncommitted_bytes` end at once. */

@@ -251,10 +251,9 @@ static void failures() {
 
 /// Every request ends once, however the server is closed and whoever calls the callbacks.
 static void closing() {
-    using settings = std::vector<std::pair<std::string, std::string>>;
-    const settings modes[] = {{}, {{"dispatch", "host"}}};
+    const raft::setting_list modes[] = {{}, {{"dispatch", "host"}}};
     std::uint64_t id = 10;
-    for (const settings &mode : modes) {
+    for (const raft::setting_list &mode : modes) {
         std::vector<int> ends(500);
         std::future<raft::answer> future;
         {

@@ -72,8 +72,7 @@ static void transfer_leadership(std::uint64_t to) {
 }
 
 int main() {
-    raft::group_settings settings;
-    settings.session_expiry = 10min;
+    const raft::setting_list settings = {{"session_expiry_ms", "600000"}};
     for (const std::uint64_t id : {1u, 2u, 3u}) {
         servers[id] = raft::server::open(options_of(id));
         auto initial = members(3);
@@ -82,7 +81,7 @@ int main() {
     }
     raft::session sessions[3] = {groups[1].open_session(), groups[2].open_session(), groups[3].open_session()};
     for (int i = 1; i <= 100; i++) CHECK(sessions[i % 3].propose("word").data == std::to_string(i));
-    CHECK(groups[3].settings().session_expiry == 10min && groups[3].settings().max_sessions == 4096);
+    CHECK(groups[3].setting("session_expiry_ms") == "600000" && groups[3].setting("max_sessions") == "4096");
 
     // A fourth server joins, and only its own thread calls its state machine.
     servers[4] = raft::server::open(options_of(4, {{"dispatch", "host"}}));
@@ -122,14 +121,14 @@ int main() {
                       raft::change::set_priority(4, raft::last_priority),
                       raft::change::set_context(4, "the fourth"),
                       raft::change::set_address(3, address_of(3)),
-                      raft::change::set_settings({0ms, 20min}),
+                      raft::change::set_settings({{"session_expiry_ms", "1200000"}}),
                   };
                   CHECK(leader.async_change_members(changes, 60s).get() > 0);
                   groups[2].read();
               });
     CHECK(member().role == raft::member_role::voter && member().becomes == raft::member_role::voter);
     CHECK(member().priority == raft::last_priority && groups[2].members()[0].context == "the first");
-    CHECK(groups[2].settings().session_expiry == 20min);
+    CHECK(groups[2].setting("session_expiry_ms") == "1200000");
 
     // Digests.
     std::vector<raft::digest_check> checks;

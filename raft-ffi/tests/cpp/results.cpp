@@ -55,8 +55,7 @@ int main() {
     raft::result<raft::server> named =
         raft::server::open(options_of(0, {{"name", "shop"}, {"founders", "shop=" + address_of(0)}}));
     CHECK(named);
-    raft::group_settings settings;
-    settings.max_sessions = 9;
+    const raft::setting_list settings = {{"max_sessions", "9"}};
     raft::result<raft::group> group = named->bootstrap_group(1, {}, std::make_unique<account>(), settings);
-    CHECK(group && group->propose("-") && group->settings()->max_sessions == 9 && group->status()->damage.empty());
+    CHECK(group && group->propose("-") && *group->setting("max_sessions") == "9" && group->status()->damage.empty());
 }

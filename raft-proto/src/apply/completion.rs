@@ -8,6 +8,7 @@ use crate::types::{self, DigestCheck, Index, NotApplied, Revision, ServerId, Ter
 
 /// How a request ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Outcome {
     /// A proposal is applied at this server, and [`Completion::result`] has the answer of the state machine. If the
     /// command of a session was applied before, the revision, the term and the result are those of the first time.
@@ -41,6 +42,7 @@ pub enum Outcome {
 
 /// The end of one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Completion {
     /// The tag of the request.
     pub tag: u64,
@@ -84,6 +86,12 @@ impl Completion {
             Outcome::NotApplied(NotApplied::NotLeader { leader }) => leader,
             _ => None,
         }
+    }
+
+    /// The same for the request with this tag.
+    #[must_use]
+    pub fn with_tag(self, tag: u64) -> Self {
+        Self { tag, ..self }
     }
 }
 

@@ -26,6 +26,7 @@ pub struct ConnectionId(pub u64);
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Consistency {
     /// Sees every write that was acknowledged anywhere before the read began (§6.4 of the dissertation).
     Linearizable,
@@ -41,6 +42,7 @@ pub enum Consistency {
 
 /// One member of a new group, as its operator names it.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct MemberArgument {
     /// Its server id.
     pub id: ServerId,
@@ -75,10 +77,23 @@ impl MemberArgument {
         });
         if is_address { Ok(()) } else { Err(format!("the address {address:?} is not of the form `host:port`")) }
     }
+
+    /// The same with another priority.
+    #[must_use]
+    pub fn with_priority(self, priority: u8) -> Self {
+        Self { priority, ..self }
+    }
+
+    /// The same with a context.
+    #[must_use]
+    pub fn with_context(self, context: Vec<u8>) -> Self {
+        Self { context, ..self }
+    }
 }
 
 /// How a group starts on a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum StartHow {
     /// Forms a new group with these members, all voters, and these settings. If the data directory already holds the
     /// group and the arguments are the same, this is a restart.
@@ -197,6 +212,7 @@ pub enum Effect {
 /// What a host is notified of without having asked.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Notice {
     /// The group has its entry 1.
     Formed { group: GroupId },

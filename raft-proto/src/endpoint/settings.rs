@@ -9,6 +9,7 @@ use crate::types::{Configuration, Entry, GroupSettings, ServerId, ServerName};
 
 /// One of the named servers that form a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Founder {
     /// Its name.
     pub name: ServerName,
@@ -18,8 +19,16 @@ pub struct Founder {
     pub context: Vec<u8>,
 }
 
+impl Founder {
+    /// The server with this name.
+    pub fn new(name: ServerName, address: String, context: Vec<u8>) -> Self {
+        Self { name, address, context }
+    }
+}
+
 /// Settings of one server. Servers of a group may differ in them: no setting changes what a state machine computes.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Settings {
     /// A server campaigns when it has heard from no leader for a random time between this and twice this (§5.2).
     pub election_timeout: Duration,

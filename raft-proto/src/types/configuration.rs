@@ -8,6 +8,7 @@ use super::{Identity, LogTime, ServerId, ServerName};
 
 /// The role of a member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum MemberRole {
     /// Counts in elections and for commitment.
     Voter,
@@ -17,6 +18,7 @@ pub enum MemberRole {
 
 /// One member of a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Member {
     /// Its id in the cluster.
     pub id: ServerId,
@@ -36,13 +38,20 @@ pub struct Member {
 }
 
 impl Member {
+    /// A voter with the default priority, and without a context or a name.
+    pub fn voter(id: ServerId, identity: Identity, address: String) -> Self {
+        let (role, priority) = (MemberRole::Voter, Self::DEFAULT_PRIORITY);
+        Self { id, role, priority, identity, address, context: Vec::new(), name: None }
+    }
+
     /// The priority of a member for which the operator chose none.
     pub const DEFAULT_PRIORITY: u8 = 1;
 }
 
 /// The configuration of a group, which an entry of its log holds. It is in force from the moment that the entry is
 /// appended, until the entry is truncated or another configuration follows (§6).
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Configuration {
     /// All members, sorted by id.
     pub members: Vec<Member>,
@@ -61,6 +70,7 @@ pub struct Configuration {
 /// A membership change in progress. In the *learner phase* the new voters catch up with the log. If the voters change,
 /// the *joint phase* follows (§6). From then on the change cannot be cancelled.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Change {
     /// The members after the change. Sorted by id.
     pub target: Vec<Member>,
@@ -72,6 +82,7 @@ pub struct Change {
 
 /// One step of a membership change, as an operator requests it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum MemberChange {
     /// Adds a server. It must answer at this address, and the group must not have removed its id.
     Add {
@@ -128,6 +139,7 @@ pub enum MemberChange {
 
 /// The settings of a group. They are replicated, because all replicas must decide alike.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GroupSettings {
     /// How long a follower promises not to elect another leader, so that the leader can serve reads without a round of
     /// heartbeats (dissertation §6.4.1). Zero disables such reads. A member's promise is never longer than its election
@@ -157,6 +169,32 @@ impl Default for GroupSettings {
 impl GroupSettings {
     /// The shortest [`GroupSettings::session_expiry`]. A session that is used all the time must not end between two commands.
     pub const SHORTEST_SESSION_EXPIRY: Duration = Duration::from_millis(100);
+
+    /// The settings by name, as [`GroupSettings::set`] takes them. Times are in milliseconds.
+    pub fn by_name(&self) -> [(&'static str, u128); 4] {
+        [
+            ("lease_ms", self.lease.as_millis()),
+            ("session_expiry_ms", self.session_expiry.as_millis()),
+            ("max_sessions", self.max_sessions.into()),
+            ("session_reply_bytes", self.session_reply_bytes.into()),
+        ]
+    }
+
+    /// Changes one setting by its name. The value is a whole decimal number.
+    ///
+    /// # Errors
+    /// There is no such setting, or the value is no such number. The message repeats neither: it may be a secret.
+    pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        let not_a_number = |_| format!("the value of `{key}` is not valid: expected a whole number");
+        match key {
+            "lease_ms" => self.lease = Duration::from_millis(value.parse().map_err(not_a_number)?),
+            "session_expiry_ms" => self.session_expiry = Duration::from_millis(value.parse().map_err(not_a_number)?),
+            "max_sessions" => self.max_sessions = value.parse().map_err(not_a_number)?,
+            "session_reply_bytes" => self.session_reply_bytes = value.parse().map_err(not_a_number)?,
+            _ => return Err(format!("a group has only the settings {}", self.by_name().map(|it| it.0).join(", "))),
+        }
+        Ok(())
+    }
 
     /// Checks settings that a host or an operator chooses: some session must be able to live. Those in a log are in force
     /// whatever they are.

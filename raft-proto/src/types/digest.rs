@@ -47,6 +47,7 @@ pub struct StateDigest {
 
 /// A replica's answer to a digest request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum DigestAnswer {
     /// The digest of its state at the entry.
     Given(StateDigest),
@@ -69,6 +70,7 @@ impl DigestAnswer {
 /// The result of comparing the replicas of a group at one entry. If they differ, it is the payload of a
 /// [`super::EntryKind::DigestVerdict`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct DigestCheck {
     /// The entry of the request. Each digest is of the state after this entry and before the next one.
     pub index: Index,
@@ -81,6 +83,7 @@ pub struct DigestCheck {
 
 /// The verdict of a [`DigestCheck`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum DigestVerdict {
     /// A majority agrees, and no digest differs.
     Agreed,
@@ -125,6 +128,7 @@ impl DigestCheck {
 
 /// Why a replica stopped: its state differs from the majority's.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Divergence {
     /// The comparison that found it.
     pub check: DigestCheck,

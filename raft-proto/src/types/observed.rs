@@ -37,6 +37,7 @@ pub struct PeerLink {
 
 /// Why a server asked for votes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum ElectionReason {
     /// It has known no leader since it started.
     Start,
@@ -76,6 +77,7 @@ pub struct Election {
 
 /// How much an event matters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum LogLevel {
     /// A group or the server stopped, or replicas differ. An operator must look at it now.
     Error,

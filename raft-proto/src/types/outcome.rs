@@ -1,6 +1,8 @@
 //! How the requests of hosts and operators end. These types are also on the wire between operators and servers
 //! (docs/wire-format.md).
 
+use std::fmt;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -55,6 +57,7 @@ pub enum Outcome {
 /// Why a request was certainly not applied.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum NotApplied {
     /// This server does not lead and could not reach the leader. `leader` is the leader that it knows of.
     NotLeader { leader: Option<ServerId> },
@@ -93,6 +96,29 @@ pub enum NotApplied {
 }
 
 impl NotApplied {
+    /// Whether the same request may succeed later without a repair, at this server or at the leader.
+    pub fn is_retriable(&self) -> bool {
+        match self {
+            Self::NotLeader { .. }
+            | Self::Overloaded
+            | Self::DiskFull
+            | Self::DiskStalled
+            | Self::Busy
+            | Self::Transferring
+            | Self::GivenUp(_)
+            | Self::Forming => true,
+            Self::TooLarge
+            | Self::Removed
+            | Self::Closed
+            | Self::Stopped
+            | Self::Invalid(_)
+            | Self::Abandoned
+            | Self::Behind
+            | Self::Cancelled
+            | Self::Failed(_) => false,
+        }
+    }
+
     /// Whether the same request at the same server can succeed soon. `forwards`: that server takes requests to the leader.
     pub fn passes_by_itself(&self, forwards: bool) -> bool {
         match self {
@@ -106,6 +132,7 @@ impl NotApplied {
 
 /// Why a request's outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Unknown {
     /// Leadership was lost before the entry was committed; or, if another server led, the connection to it was lost.
     LeadershipLost,
@@ -122,4 +149,53 @@ pub enum Unknown {
     /// The client abandoned this command of its session too long ago. It was not applied now, but may have been applied
     /// before.
     Abandoned,
+}
+
+impl fmt::Display for NotApplied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text: String = match self {
+        Self::NotLeader { leader: Some(leader) } => format!("server {leader} leads, not this one"),
+        Self::NotLeader { leader: None } => "this server does not lead, and knows no leader".into(),
+        Self::Removed => "this server was removed from the group".into(),
+        Self::Overloaded => "too many bytes are not committed yet".into(),
+        Self::TooLarge => "longer than the leader allows (max_entry_bytes)".into(),
+        Self::DiskFull => "the log cannot grow: the disk is full, or a warning names another cause".into(),
+        Self::DiskStalled => {
+            "the disk of this server does not answer: ask another server, or try again later".into()
+        }
+        Self::Closed => "the server is closed, or the group is not started on it".into(),
+        Self::Stopped => "the group or the server stopped because of a failure: its status says why".into(),
+        Self::Busy => {
+            "another such request is in progress (wait for it, or cancel it), or there is nothing to do".into()
+        }
+        Self::Forming => "the group is not formed yet".into(),
+        Self::Transferring => "a leadership transfer is in progress".into(),
+        Self::Abandoned => {
+            "the client has abandoned this command by a higher `lowest_outstanding`: propose it with a new sequence"
+                .into()
+        }
+        Self::Behind => {
+            "the revision is from before the group was formed anew or recovered, and its command may be lost: make a \
+             linearizable read"
+                .into()
+        }
+        Self::Cancelled => "it was cancelled".into(),
+        Self::Failed(message) | Self::Invalid(message) | Self::GivenUp(message) => message.clone(),
+    };
+        f.write_str(&text)
+    }
+}
+
+impl fmt::Display for Unknown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::LeadershipLost => "this server lost leadership, or its connection to the leader",
+            Self::Closed => "the server was closed",
+            Self::Stopped => "the group stopped on this server: its status says why",
+            Self::DiskStalled => "the disk of this server does not answer, and the group may have applied the request",
+            Self::TimedOut => "the timeout is over, and the request may still take effect",
+            Self::SessionExpired => "the session has ended; the command was not applied now, but may have been before",
+            Self::Abandoned => "the client abandoned this command long ago, and it may have been applied before that",
+        })
+    }
 }

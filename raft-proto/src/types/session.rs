@@ -34,6 +34,7 @@ pub struct SessionKey {
 
 /// Why a key is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum SessionKeyError {
     /// The session is 0.
     #[error("`session` is 0, which names no session: open one")]

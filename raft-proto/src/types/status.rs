@@ -13,6 +13,7 @@ use super::{
 
 /// What a server is in a group (§5.1, Figure 4).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Role {
     /// The group is not formed yet, or has not added this server yet.
     #[default]
@@ -41,6 +42,7 @@ impl fmt::Display for Role {
 
 /// The status of a group at this server.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GroupStatus {
     /// The role of this server in the group.
     pub role: Role,
@@ -102,6 +104,7 @@ pub struct GroupStatus {
 
 /// The status of a server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ServerStatus {
     /// Its id.
     pub id: ServerId,

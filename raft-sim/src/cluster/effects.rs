@@ -407,7 +407,7 @@ impl World {
             }
             Notice::Formed { .. } => self.coverage.joins += u64::from(server >= self.profile.initial),
             Notice::Diverged { group, check } => self.check_difference(group_at(*group), check)?,
-            Notice::Configuration { .. } | Notice::Snapshot { .. } | Notice::Warning { .. } | Notice::Room => {}
+            _ => {}
         }
         if self.trace.is_read() {
             self.trace.comment(now, server, format!("notice: {notice:?}"));

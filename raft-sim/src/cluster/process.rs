@@ -107,7 +107,7 @@ impl World {
             match self.rng.u8(..3) {
                 0 => members[at].context = vec![1],
                 1 => members[at].address.push('0'),
-                _ => members.push(MemberArgument { id: server_id(9), ..members[at].clone() }),
+                _ => members.push(MemberArgument::new(server_id(9), members[at].address.clone())),
             }
         }
         let has_entry = self.invariants[group].has_entry_one(server);
@@ -137,14 +137,7 @@ impl World {
 
     /// The initial members, as every operator should name them.
     pub(crate) fn members(&self) -> Vec<MemberArgument> {
-        (0..self.profile.initial)
-            .map(|server| MemberArgument {
-                id: server_id(server),
-                priority: 1,
-                address: format!("s{server}:1"),
-                context: vec![],
-            })
-            .collect()
+        (0..self.profile.initial).map(|server| MemberArgument::new(server_id(server), format!("s{server}:1"))).collect()
     }
 
     /// Passes an event to an endpoint. The iteration ends at once, or gathers more events first.

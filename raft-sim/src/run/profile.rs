@@ -128,23 +128,21 @@ impl Profile {
             1 => 6_000,
             _ => 800,
         };
-        let settings = Settings {
-            election_timeout: Duration::from_millis(150),
-            heartbeat_interval: Duration::from_millis(50),
-            disk_stall_timeout: Duration::from_millis(rng.u64(300..1_500)),
-            max_entry_bytes: if has_large_entries { 400_000 } else { max_command_bytes.max(4_096) },
-            in_flight_bytes: rng.usize(4_096..60_000),
-            uncommitted_bytes: rng.usize(8_000..400_000).max(max_command_bytes + 1_000),
-            queue_bytes: 1 << 20,
-            cache_bytes: rng.usize(1_000..60_000),
-            connection_bytes: rng.usize(300_000..1_000_000),
-            segment_bytes: if has_large_entries { 1 << 20 } else { (64 << 10) << rng.u32(..2) },
-            snapshot_log_bytes: if rng.u8(..5) == 0 { 10 << 20 } else { rng.u64(4_000..120_000) },
-            log_bytes: 0,
-            writes_in_flight: rng.usize(1..=4),
-            ..Settings::default()
-        };
-        let settings = Settings { log_bytes: settings.segment_bytes * rng.u64(3..8), ..settings };
+        let mut settings = Settings::default();
+        settings.election_timeout = Duration::from_millis(150);
+        settings.heartbeat_interval = Duration::from_millis(50);
+        settings.disk_stall_timeout = Duration::from_millis(rng.u64(300..1_500));
+        settings.max_entry_bytes = if has_large_entries { 400_000 } else { max_command_bytes.max(4_096) };
+        settings.in_flight_bytes = rng.usize(4_096..60_000);
+        settings.uncommitted_bytes = rng.usize(8_000..400_000).max(max_command_bytes + 1_000);
+        settings.queue_bytes = 1 << 20;
+        settings.cache_bytes = rng.usize(1_000..60_000);
+        settings.connection_bytes = rng.usize(300_000..1_000_000);
+        settings.segment_bytes = if has_large_entries { 1 << 20 } else { (64 << 10) << rng.u32(..2) };
+        settings.snapshot_log_bytes = if rng.u8(..5) == 0 { 10 << 20 } else { rng.u64(4_000..120_000) };
+        settings.log_bytes = 0;
+        settings.writes_in_flight = rng.usize(1..=4);
+        settings.log_bytes = settings.segment_bytes * rng.u64(3..8);
         let is_lossy = rng.u8(..3) != 0;
         let permille = |rng: &mut Rng, most: u32| if is_lossy && rng.bool() { rng.u32(..most) } else { 0 };
         let network = NetworkProfile {
@@ -212,20 +210,18 @@ impl Profile {
 
     /// A calm cluster for a person to act on. Messages are slow enough to be seen beside the election timeout.
     pub(crate) fn by_hand(initial: usize) -> Self {
-        let settings = Settings {
-            election_timeout: Duration::from_millis(150),
-            heartbeat_interval: Duration::from_millis(50),
-            // A long command travels alone, as Figure 8 needs it.
-            in_flight_bytes: 4_096,
-            // A snapshot takes the place of its entries at once.
-            cache_bytes: 0,
-            segment_bytes: 64 << 10,
-            snapshot_log_bytes: 32 << 10,
-            log_bytes: 1 << 20,
-            scrub_interval: None,
-            revision_floor: 0,
-            ..Settings::default()
-        };
+        let mut settings = Settings::default();
+        settings.election_timeout = Duration::from_millis(150);
+        settings.heartbeat_interval = Duration::from_millis(50);
+        // A long command travels alone, as Figure 8 needs it.
+        settings.in_flight_bytes = 4_096;
+        // A snapshot takes the place of its entries at once.
+        settings.cache_bytes = 0;
+        settings.segment_bytes = 64 << 10;
+        settings.snapshot_log_bytes = 32 << 10;
+        settings.log_bytes = 1 << 20;
+        settings.scrub_interval = None;
+        settings.revision_floor = 0;
         Self {
             scale: Scale::Usual,
             client_pause: None,
@@ -268,12 +264,11 @@ impl Profile {
             return self;
         }
         self.session_clients = rng.usize(1..=6) * self.groups;
-        self.group_settings = GroupSettings {
-            session_expiry: Duration::from_millis([200, 1_000, 4_000, 60_000][rng.usize(..4)]),
-            max_sessions: [1, 2, 4, 16, 64][rng.usize(..5)],
-            session_reply_bytes: [0, 60, 200, 10_000, 10_000][rng.usize(..5)],
-            ..self.group_settings
-        };
+        let settings = &mut self.group_settings;
+        settings.session_expiry = Duration::from_millis([200, 1_000, 4_000, 60_000][rng.usize(..4)]);
+        settings.max_sessions = [1, 2, 4, 16, 64][rng.usize(..5)];
+        settings.session_reply_bytes = [0, 60, 200, 10_000, 10_000][rng.usize(..5)];
+
         self
     }
 

@@ -268,7 +268,7 @@ impl World {
             DigestVerdict::Agreed => self.coverage.digests_agreed += 1,
             DigestVerdict::Undecided => self.coverage.digests_undecided += 1,
             // Counted when the verdict is reported.
-            DigestVerdict::Diverged | DigestVerdict::Split => {}
+            _ => {}
         }
         let Last::Asked { tag: last, .. } = self.comparing[group].last else { return Ok(()) };
         if tag == last {

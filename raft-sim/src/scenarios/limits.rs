@@ -53,19 +53,18 @@ pub(crate) fn memory_limits(profile: &Profile) -> Limits {
 
 /// Higher limits than those of any profile.
 fn raised(usual: &Settings) -> Settings {
-    Settings {
-        max_entry_bytes: LONG_BYTES,
-        in_flight_bytes: 2 * LONG_BYTES,
-        uncommitted_bytes: 2 * LONG_BYTES,
-        cache_bytes: 200_000,
-        connection_bytes: 2 * LONG_BYTES,
-        forward_bytes: 2 * LONG_BYTES,
-        batch_bytes: 1 << 20,
-        segment_bytes: 2 << 20,
-        log_bytes: 64 << 20,
-        snapshot_log_bytes: 32 << 20,
-        ..usual.clone()
-    }
+    let mut settings = usual.clone();
+    settings.max_entry_bytes = LONG_BYTES;
+    settings.in_flight_bytes = 2 * LONG_BYTES;
+    settings.uncommitted_bytes = 2 * LONG_BYTES;
+    settings.cache_bytes = 200_000;
+    settings.connection_bytes = 2 * LONG_BYTES;
+    settings.forward_bytes = 2 * LONG_BYTES;
+    settings.batch_bytes = 1 << 20;
+    settings.segment_bytes = 2 << 20;
+    settings.log_bytes = 64 << 20;
+    settings.snapshot_log_bytes = 32 << 20;
+    settings
 }
 
 impl World {
@@ -79,19 +78,18 @@ impl World {
         let mut draw =
             |lowest: usize, highest: usize| [lowest, lowest + (highest - lowest) / 16, highest][rng.usize(..3)];
         let segment_bytes = draw(64 << 10, 2 << 20) as u64 & !4_095;
-        Settings {
-            max_entry_bytes: draw(300, highest.max_entry_bytes),
-            in_flight_bytes: draw(4_096, highest.in_flight_bytes),
-            uncommitted_bytes: draw(4_096, highest.uncommitted_bytes),
-            cache_bytes: draw(0, highest.cache_bytes),
-            connection_bytes: draw(4_096, highest.connection_bytes),
-            forward_bytes: draw(4_096, highest.forward_bytes),
-            batch_bytes: draw(1, highest.batch_bytes),
-            segment_bytes,
-            log_bytes: segment_bytes * draw(2, 64) as u64,
-            snapshot_log_bytes: draw(4_000, 32 << 20) as u64,
-            ..highest
-        }
+        let mut settings = highest.clone();
+        settings.max_entry_bytes = draw(300, highest.max_entry_bytes);
+        settings.in_flight_bytes = draw(4_096, highest.in_flight_bytes);
+        settings.uncommitted_bytes = draw(4_096, highest.uncommitted_bytes);
+        settings.cache_bytes = draw(0, highest.cache_bytes);
+        settings.connection_bytes = draw(4_096, highest.connection_bytes);
+        settings.forward_bytes = draw(4_096, highest.forward_bytes);
+        settings.batch_bytes = draw(1, highest.batch_bytes);
+        settings.segment_bytes = segment_bytes;
+        settings.log_bytes = segment_bytes * draw(2, 64) as u64;
+        settings.snapshot_log_bytes = draw(4_000, 32 << 20) as u64;
+        settings
     }
 
     /// All servers have converged. If the limits change in this run, does the next step of that. Returns whether there is

@@ -100,9 +100,12 @@ impl World {
         let Some(volumes) = &mut self.volumes else { return (settings, Self::me(server)) };
         let drawn = ServerId(volumes.rng.u64(..4) << SERVER_BITS | server_id(server).0);
         let id = Endpoint::id_in(&mut self.servers[server].disk).ok().flatten().unwrap_or(drawn);
-        let founder = |place| Founder { name: name(place), address: address(place), context: Vec::new() };
+        let founder = |place| Founder::new(name(place), address(place), Vec::new());
         let founders = (0..volumes.holders.len()).map(founder).collect();
-        (Settings { name: Some(name(volumes.places[server])), founders, ..settings }, Me { id, ..Self::me(server) })
+        let mut settings = settings;
+        settings.name = Some(name(volumes.places[server]));
+        settings.founders = founders;
+        (settings, Me { id, ..Self::me(server) })
     }
 
     /// The id under which a server runs.

@@ -11,6 +11,7 @@ const VERIFY: &str = "If it does not start, or ends again, read what it prints, 
 
 const OTHER_PROGRAM: &str = "Check that no other program has this port. A server's port for clients is another one.";
 
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Finding {
     let (name, Absence { cause, message }) = (asked.name(), absence);
     let place = if asked.id().is_some() { format!("{name} at {}", asked.address) } else { name.clone() };
@@ -71,6 +72,7 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
         ConnectFailure::Other => Finding::degraded("unreachable", format!("{place} cannot be reached: {message}"))
             .step(format!("Check the address and the network, and that {name} and its machine run."))
             .step(if_lost),
+        _ => unreachable!("the lint finds a variant without an arm"),
     };
     finding.seen(refusals_of(survey, asked))
 }

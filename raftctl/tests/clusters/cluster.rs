@@ -33,7 +33,7 @@ struct Counter(u64, Arc<Mutex<Faults>>);
 impl StateMachine for Counter {
     fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
         if self.1.lock().unwrap().fails {
-            return Err(ApplyFailure { applied: 0, message: format!("no account {PRIVATE}\n\x1b[2JPROBLEM: forged") });
+            return Err(ApplyFailure::new(0, format!("no account {PRIVATE}\n\x1b[2JPROBLEM: forged")));
         }
         self.0 += batch.commands().count() as u64;
         Ok(())
@@ -199,8 +199,7 @@ impl Cluster {
     }
 
     pub(crate) fn start_group(&mut self, server: &Server, group: u64) -> Group {
-        let member =
-            |id| MemberArgument { context: PRIVATE.into(), ..MemberArgument::new(ServerId(id), self.address(id)) };
+        let member = |id| MemberArgument::new(ServerId(id), self.address(id)).with_context(PRIVATE.into());
         let id = server.status().engine.id.0;
         let how = match id {
             1..=3 => StartHow::Bootstrap { members: (1..=3).map(member).collect(), settings: GroupSettings::default() },

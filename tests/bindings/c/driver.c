@@ -166,7 +166,7 @@ static void completed(void *user, const raft_completion *completions, size_t cou
     load.completed += count;
     if (now_ns() < load.end_ns) {
         for (size_t i = 0; i < count; i++) proposals[i] = (raft_proposal){.data = load.data, .length = load.size};
-        raft_group_propose_submit(load.group, proposals, count, -1, NULL);
+        raft_group_propose_submit(load.group, proposals, count, sizeof(raft_proposal), -1, NULL);
     } else if ((load.in_flight -= count) == 0) {
         pthread_cond_signal(&load.ended);
     }
@@ -181,7 +181,7 @@ static int32_t run_load(raft_group *group, size_t outstanding, size_t size, uint
     load.end_ns = now_ns() + ms * 1000000;
     for (size_t i = 0; i < outstanding; i++) {
         raft_proposal proposal = {.data = load.data, .length = size};
-        raft_group_propose_submit(group, &proposal, 1, -1, NULL);
+        raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, NULL);
     }
     while (load.in_flight > 0) pthread_cond_wait(&load.ended, &load.lock);
     sprintf(text, "%" PRIu64, load.completed * 1000 / ms);
@@ -202,7 +202,7 @@ static void say(const char *tag, int32_t status, raft_error *error, const char *
         printf("%s ok %s\n", tag, text);
     } else {
         const char *message = status == RAFT_ERR_REJECTED ? raft_error_message(error) : "";
-        printf("%s %s %s %s\n", tag, raft_status_name(status), raft_outcome_name(raft_error_outcome(error)), message);
+        printf("%s %s %s %s\n", tag, raft_name(RAFT_ENUM_STATUS, status), raft_name(RAFT_ENUM_OUTCOME, raft_error_outcome(error)), message);
     }
     fflush(stdout);
     pthread_mutex_unlock(&output);
@@ -213,7 +213,7 @@ static int32_t change(uint32_t kind, uint32_t role, char *rest, raft_error **err
     const char *id = strsep(&rest, " ");
     raft_member_change change = {.kind = kind, .role = role, .id = strtoull(id, NULL, 10), .address = rest};
     if (kind == RAFT_CHANGE_ADD) change.priority = RAFT_PRIORITY_DEFAULT;
-    return raft_group_change_members(group, &change, 1, 60000, NULL, error);
+    return raft_group_change_members(group, &change, 1, sizeof(raft_member_change), 60000, NULL, error);
 }
 
 static int32_t obey(const char *verb, char *rest, char *text, raft_error **error) {
@@ -235,7 +235,7 @@ static int32_t obey(const char *verb, char *rest, char *text, raft_error **error
     } else if (strcmp(verb, "digest") == 0) {
         raft_digest_check *check = NULL;
         status = raft_group_check_digests(group, 10000, &check, error);
-        strcpy(text, raft_verdict_name(raft_digest_check_verdict(check)));
+        strcpy(text, raft_name(RAFT_ENUM_VERDICT, raft_digest_check_verdict(check)));
         raft_digest_check_free(check);
     } else if (strcmp(verb, "add") == 0) {
         status = change(RAFT_CHANGE_ADD, RAFT_MEMBER_VOTER, rest, error);
@@ -251,13 +251,13 @@ static int32_t obey(const char *verb, char *rest, char *text, raft_error **error
         raft_members *members = NULL;
         status = raft_group_members(group, &members, error);
         for (size_t i = 0; i < raft_members_count(members); i++) {
-            text += sprintf(text, "%s%" PRIu64, i > 0 ? "," : "", raft_members_array(members)[i].id);
+            text += sprintf(text, "%s%" PRIu64, i > 0 ? "," : "", raft_members_at(members, i)->id);
         }
         raft_members_free(members);
     } else if (strcmp(verb, "status") == 0) {
         raft_group_info info = {.size = sizeof info};
         status = raft_group_status(group, &info, error);
-        sprintf(text, "%s %" PRIu64, raft_role_name(info.role), info.leader);
+        sprintf(text, "%s %" PRIu64, raft_name(RAFT_ENUM_ROLE, info.role), info.leader);
     } else if (strcmp(verb, "state") == 0) {
         sprintf(text, "%016" PRIx64, hash());
     } else if (strcmp(verb, "load") == 0) {
@@ -296,9 +296,9 @@ int main(int argc, char **argv) {
         contacts[count] = address;
         members[count++] = (raft_member){.id = strtoull(id, NULL, 10), .address = address, .priority = RAFT_PRIORITY_DEFAULT};
     }
-    raft_state_machine machine = {.size = sizeof machine, .apply = apply, .query = query, .save = save, .restore = restore,
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .query = query, .save = save, .restore = restore,
                                   .digest = digest, .completed = completed};
-    raft_start start = {.size = sizeof start, .group = 1, .how = RAFT_START_RESTART};
+    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_RESTART};
     if (strcmp(argv[4], "form") == 0) start.how = RAFT_START_BOOTSTRAP, start.members = members, start.member_count = count;
     if (strcmp(argv[4], "join") == 0) start.how = RAFT_START_JOIN, start.contacts = contacts, start.contact_count = count;
     int32_t status = raft_config_new("bindings", strtoull(argv[1], NULL, 10), argv[2], argv[3], &config, &error);

@@ -58,7 +58,7 @@ impl StateMachine for Texts {
                 Ok(result) => batch.set_result(position, result.as_bytes()),
                 Err((code, reason)) => batch.reject(position, code, &reason),
             };
-            stored.map_err(|message| ApplyFailure { applied: position, message })?;
+            stored.map_err(|message| ApplyFailure::new(position, message))?;
         }
         Ok(())
     }
@@ -92,6 +92,7 @@ impl StateMachine for Texts {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn obey(group: &Group, session: &Session, machine: &Texts, verb: &str, rest: &str) -> Result<String, CallError> {
     let (id, address) = rest.split_once(' ').unwrap_or((rest, ""));
     let id = ServerId(id.parse().unwrap_or(0));
@@ -111,6 +112,7 @@ fn obey(group: &Group, session: &Session, machine: &Texts, verb: &str, rest: &st
                 DigestVerdict::Diverged => "diverged",
                 DigestVerdict::Split => "split",
                 DigestVerdict::Undecided => "undecided",
+                _ => unreachable!("the lint finds a variant without an arm"),
             };
             return Ok(verdict.into());
         }

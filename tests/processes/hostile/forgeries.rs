@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use raft_engine::{Bytes, ClusterId, Configuration, GroupId, GroupSettings, Lineage, ServerId};
+use raft_engine::{Bytes, ClusterId, Configuration, GroupId, Lineage, ServerId};
 use raft_proto::transport::{
     ForwardAnswer, ForwardId, ForwardRefusal, HeartbeatReplyRow, HeartbeatRow, PeerMessage, Purpose, SnapshotRefusal,
 };
@@ -163,13 +163,8 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
     const MOST: u64 = u64::MAX;
     let request = ForwardId { incarnation: MOST, number: MOST };
     let last = at(term, MOST);
-    let nowhere = Configuration {
-        members: Vec::new(),
-        outgoing_voters: vec![ServerId(0)],
-        removed: Vec::new(),
-        change: None,
-        settings: GroupSettings::default(),
-    };
+    let mut nowhere = Configuration::default();
+    nowhere.outgoing_voters = vec![ServerId(0)];
     let meta = |term, index| SnapshotMeta {
         position: at(term, index),
         log_time: LogTime(MOST),

@@ -31,7 +31,7 @@ fn main() {
     std::thread::scope(|scope| {
         if task == "compete" {
             scope.spawn(|| compete(client, "strict", Terms::new(TTL)));
-            scope.spawn(|| compete(client, "early", Terms { may_end_early: true, ..Terms::new(TTL) }));
+            scope.spawn(|| compete(client, "early", Terms::new(TTL).may_end_early(true)));
             scope.spawn(|| count(client));
             scope.spawn(|| watch(client));
         }

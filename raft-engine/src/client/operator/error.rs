@@ -8,6 +8,7 @@ use crate::error::CallError;
 
 /// Why a request of an operator failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum OperatorError {
     /// The credentials cannot be used. No server was asked.
     #[error(transparent)]
@@ -43,6 +44,7 @@ pub enum OperatorError {
 
 /// Why no connection to a server was made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum ConnectFailure {
     /// The machine answered that no program listens at the address.
     NotListening,

@@ -68,6 +68,7 @@ pub struct Operator {
 
 /// The status of a server, with a summary of each of its groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct ServerReport {
     /// The server.
     pub server: EngineStatus,

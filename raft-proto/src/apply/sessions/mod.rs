@@ -112,6 +112,7 @@ pub enum Decision {
 
 /// A committed command, for the state machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Command<'a> {
     /// The revision of the command in its group. Revisions ascend, and are the same on every server. There are gaps, because
     /// requests about sessions take revisions, too.

@@ -57,6 +57,9 @@ static void give_back_all(JNIEnv *env, list all) {
     free(all.texts);
 }
 
+/* Keys and values, one after the other, have the layout of an array of raft_setting. */
+#define SETTINGS(words) ((const raft_setting *)(words).texts)
+
 static jbyteArray copy(JNIEnv *env, const void *data, size_t length) {
     jbyteArray array = (*env)->NewByteArray(env, (jsize)length);
     if (array != NULL && length > 0) (*env)->SetByteArrayRegion(env, array, 0, (jsize)length, data);
@@ -117,7 +120,7 @@ NATIVE(jlong, open)
 /* Returns the group; or, with settings for coordination, its client. */
 NATIVE(jlong, start)
 (JNIEnv *env, jclass class, jlong server, jlong group, jint how, jlongArray ids, jobjectArray addresses,
- jlongArray shared, jobjectArray coordination) {
+ jobjectArray shared, jobjectArray coordination) {
     list contacts = borrow_all(env, addresses);
     size_t count = contacts.count;
     jlong *numbers = (*env)->GetLongArrayElements(env, ids, NULL);
@@ -125,13 +128,12 @@ NATIVE(jlong, start)
     for (size_t i = 0; i < count && how == RAFT_START_BOOTSTRAP; i++) {
         members[i] = (raft_member){.id = (uint64_t)numbers[i], .address = contacts.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
-    raft_start start = {.size = sizeof start, .group = (uint64_t)group, .how = (uint32_t)how};
-    jlong words[4] = {0};
-    (*env)->GetLongArrayRegion(env, shared, 0, 4, words);
-    raft_group_settings settings = {.size = sizeof settings, .lease_ms = (uint64_t)words[0], .session_expiry_ms = (uint64_t)words[1]};
-    settings.max_sessions = (uint32_t)words[2];
-    settings.session_reply_bytes = (uint32_t)words[3];
-    if (how == RAFT_START_BOOTSTRAP) start.members = members, start.member_count = count, start.settings = &settings;
+    raft_start start = {RAFT_START_INIT, .group = (uint64_t)group, .how = (uint32_t)how};
+    list settings = borrow_all(env, shared);
+    if (how == RAFT_START_BOOTSTRAP) {
+        start.members = members, start.member_count = count;
+        start.settings = SETTINGS(settings), start.setting_count = settings.count / 2;
+    }
     if (how == RAFT_START_JOIN) start.contacts = contacts.texts, start.contact_count = count;
     raft_group *started = NULL;
     raft_client *client = NULL;
@@ -139,9 +141,10 @@ NATIVE(jlong, start)
         TRY(raft_server_start_pulled_group((raft_server *)(intptr_t)server, &start, &started, &error));
     } else {
         list own = borrow_all(env, coordination);
-        TRY(raft_server_start_coordination((raft_server *)(intptr_t)server, &start, own.texts, own.count, &client, &error));
+        TRY(raft_server_start_coordination((raft_server *)(intptr_t)server, &start, SETTINGS(own), own.count / 2, &client, &error));
         give_back_all(env, own);
     }
+    give_back_all(env, settings);
     give_back_all(env, contacts);
     (*env)->ReleaseLongArrayElements(env, ids, numbers, JNI_ABORT);
     free(members);
@@ -186,7 +189,7 @@ NATIVE(jbyteArray, version)(JNIEnv *env, jclass class) {
 NATIVE(jobjectArray, next)(JNIEnv *env, jclass class, jlong server, jlongArray into) {
     const raft_work *work = NULL;
     while (work == NULL) {
-        if (raft_server_next((raft_server *)(intptr_t)server, -1, &work, NULL) != RAFT_OK) return NULL;
+        if (raft_server_next((raft_server *)(intptr_t)server, sizeof(raft_work_item), -1, &work, NULL) != RAFT_OK) return NULL;
     }
     jlong fields[] = {(jlong)(intptr_t)work, work->kind, (jlong)work->item_count, (jlong)(intptr_t)work->writer};
     (*env)->SetLongArrayRegion(env, into, 0, sizeof fields / sizeof *fields, fields);
@@ -218,6 +221,7 @@ NATIVE(void, done)
     raft_work_answer answer = {
         .size = sizeof answer,
         .results = (const raft_work_result *)parts[0].data,
+        .result_stride = sizeof(raft_work_result),
         .result_count = (size_t)count,
         .data = (const uint8_t *)parts[1].data,
         .length = (size_t)length,
@@ -280,10 +284,10 @@ NATIVE(void, read)
     bytes query = borrow(env, request);
     raft_read read = {.tag = (uint64_t)tag, .consistency = (uint32_t)consistency, .revision = (uint64_t)revision};
     if (request == NULL) {
-        TRY(raft_group_read_submit((raft_group *)(intptr_t)group, &read, 1, timeout_ms, &error));
+        TRY(raft_group_read_submit((raft_group *)(intptr_t)group, &read, 1, sizeof(raft_read), timeout_ms, &error));
     } else {
         if (query.length > 0) read.data = (const uint8_t *)query.data, read.length = (size_t)query.length;
-        TRY(raft_group_query_submit((raft_group *)(intptr_t)group, &read, 1, timeout_ms, &error));
+        TRY(raft_group_query_submit((raft_group *)(intptr_t)group, &read, 1, sizeof(raft_read), timeout_ms, &error));
     }
     give_back(env, query);
 }
@@ -320,7 +324,7 @@ NATIVE(void, change)
             .context_length = (size_t)texts[2 * i + 1].length,
         };
     }
-    TRY(raft_group_change_members_submit((raft_group *)(intptr_t)group, (uint64_t)tag, changes, count, timeout_ms, &error));
+    TRY(raft_group_change_members_submit((raft_group *)(intptr_t)group, (uint64_t)tag, changes, count, sizeof(raft_member_change), timeout_ms, &error));
     for (size_t i = 0; i < 2 * count; i++) give_back(env, texts[i]);
     (*env)->ReleaseLongArrayElements(env, numbers, given, JNI_ABORT);
     free(changes);
@@ -335,26 +339,26 @@ NATIVE(jbyteArray, status)(JNIEnv *env, jclass class, jlong group) {
     return (*env)->ExceptionCheck(env) ? NULL : copy(env, &info, sizeof info);
 }
 
-/* For each member its struct, its address and its context. */
-NATIVE(jobjectArray, members)(JNIEnv *env, jclass class, jlong group) {
-    raft_members *members = NULL;
-    raft_error *error = NULL;
-    if (raft_group_members((raft_group *)(intptr_t)group, &members, &error) != RAFT_OK) {
-        throw_error(env, error);
-        return NULL;
-    }
+/* For each member its struct, its address and its context. Releases the members. */
+static jobjectArray take_members(JNIEnv *env, raft_members *members) {
+    if (members == NULL) return NULL;
     size_t count = raft_members_count(members);
-    const raft_member *all = raft_members_array(members);
     jclass array = (*env)->FindClass(env, "[B");
     jobjectArray texts = (*env)->NewObjectArray(env, (jsize)(3 * count), array, NULL);
     for (size_t i = 0; i < count && texts != NULL; i++) {
-        const raft_member *member = &all[i];
+        const raft_member *member = raft_members_at(members, i);
         (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i), copy(env, member, sizeof *member));
         (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i + 1), copy(env, member->address, strlen(member->address)));
         (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i + 2), copy(env, member->context, member->context_length));
     }
     raft_members_free(members);
     return texts;
+}
+
+NATIVE(jobjectArray, members)(JNIEnv *env, jclass class, jlong group) {
+    raft_members *members = NULL;
+    TRY(raft_group_members((raft_group *)(intptr_t)group, &members, &error));
+    return take_members(env, members);
 }
 
 /* ---- Coordination ---- */
@@ -365,7 +369,7 @@ NATIVE(jlong, connect)(JNIEnv *env, jclass class, jbyteArray cluster, jbyteArray
     bytes given[] = {borrow(env, cluster), borrow(env, addresses)};
     list words = borrow_all(env, settings);
     raft_client *client = NULL;
-    TRY(raft_client_connect(text(given[0]), text(given[1]), words.texts, words.count, &client, &error));
+    TRY(raft_client_connect(text(given[0]), text(given[1]), SETTINGS(words), words.count / 2, &client, &error));
     give_back_all(env, words);
     for (int i = 0; i < 2; i++) give_back(env, given[i]);
     return (jlong)(intptr_t)client;
@@ -385,15 +389,15 @@ static void store(JNIEnv *env, jobjectArray parts, size_t place, const void *dat
 /* The revision of an answer, and for each item its struct, its key and its value. Releases the answer. */
 static jobjectArray take_items(JNIEnv *env, raft_answer *answer) {
     if (answer == NULL) return NULL;
-    size_t count = 0;
-    const raft_item *items = raft_answer_items(answer, &count);
+    size_t count = raft_answer_count(answer);
     uint64_t revision = raft_answer_revision(answer);
     jobjectArray parts = (*env)->NewObjectArray(env, (jsize)(1 + 3 * count), (*env)->FindClass(env, "[B"), NULL);
     store(env, parts, 0, &revision, sizeof revision);
     for (size_t i = 0; i < count; i++) {
-        store(env, parts, 1 + 3 * i, &items[i], sizeof *items);
-        store(env, parts, 2 + 3 * i, items[i].key, strlen(items[i].key));
-        store(env, parts, 3 + 3 * i, items[i].value, items[i].value_length);
+        const raft_item *item = raft_answer_at(answer, i);
+        store(env, parts, 1 + 3 * i, item, sizeof *item);
+        store(env, parts, 2 + 3 * i, item->key, strlen(item->key));
+        store(env, parts, 3 + 3 * i, item->value, item->value_length);
     }
     raft_answer_free(answer);
     return parts;
@@ -416,7 +420,7 @@ NATIVE(jobjectArray, transact)(JNIEnv *env, jclass class, jlong client, jlongArr
         };
     }
     raft_answer *answer = NULL;
-    TRY(raft_client_transact(CLIENT, steps, count, timeout_ms, &answer, &error));
+    TRY(raft_client_transact(CLIENT, steps, count, sizeof(raft_step), timeout_ms, &answer, &error));
     free(steps);
     (*env)->ReleaseLongArrayElements(env, numbers, given, JNI_ABORT);
     give_back_all(env, parts);
@@ -437,20 +441,10 @@ NATIVE(jobjectArray, clientMetrics)(JNIEnv *env, jclass class, jlong client, jlo
     return take_items(env, answer);
 }
 
-/* For each member its struct and its address. */
-NATIVE(jobjectArray, memberStates)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
-    raft_answer *answer = NULL;
-    TRY(raft_client_members(CLIENT, timeout_ms, &answer, &error));
-    if (answer == NULL) return NULL;
-    size_t count = 0;
-    const raft_member_state *members = raft_answer_members(answer, &count);
-    jobjectArray parts = (*env)->NewObjectArray(env, (jsize)(2 * count), (*env)->FindClass(env, "[B"), NULL);
-    for (size_t i = 0; i < count; i++) {
-        store(env, parts, 2 * i, &members[i], sizeof *members);
-        store(env, parts, 2 * i + 1, members[i].address, strlen(members[i].address));
-    }
-    raft_answer_free(answer);
-    return parts;
+NATIVE(jobjectArray, clientMembers)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
+    raft_members *members = NULL;
+    TRY(raft_client_members(CLIENT, timeout_ms, &members, &error));
+    return take_members(env, members);
 }
 
 /* Without a name, a lease that is no office. */

@@ -40,8 +40,7 @@ public final class Client implements AutoCloseable {
     public static Client open(Config config) {
         long server = Opening.open(config, key -> !isOwn(key));
         try {
-            var own = config.settings().entrySet().stream().filter(setting -> isOwn(setting.getKey()));
-            long handle = Opening.start(server, config, own.map(Client::word).toArray(byte[][]::new));
+            long handle = Opening.start(server, config, Opening.words(config.settings(), Client::isOwn));
             return new Client(handle, server, new AtomicBoolean(), Wait.SLICE_MS);
         } catch (RuntimeException failure) {
             Native.free(server);
@@ -57,17 +56,13 @@ public final class Client implements AutoCloseable {
      * @param settings the credentials of clients, such as {@code client_secret_file}
      */
     public static Client connect(String cluster, List<String> addresses, Map<String, String> settings) {
-        byte[][] words = settings.entrySet().stream().map(Client::word).toArray(byte[][]::new);
+        byte[][] words = Opening.words(settings, key -> true);
         long handle = Native.connect(Native.text(cluster), Native.text(String.join(",", addresses)), words);
         return new Client(handle, 0, new AtomicBoolean(), Wait.SLICE_MS);
     }
 
     private static boolean isOwn(String key) {
         return key.startsWith("client_") || key.equals("state_bytes") || key.equals("max_ttl_ms");
-    }
-
-    private static byte[] word(Map.Entry<String, String> setting) {
-        return Native.text(setting.getKey() + "=" + setting.getValue());
     }
 
     /** Returns the same client with another timeout for its requests. To close one of them closes both. */
@@ -167,14 +162,9 @@ public final class Client implements AutoCloseable {
 
     // ---- The group ----
 
-    /** Returns the members, and whether the group sees them alive. */
-    public List<MemberState> members() {
-        byte[][] parts = Native.memberStates(handle, timeoutMs);
-        List<MemberState> members = new ArrayList<>();
-        for (int i = 0; i < parts.length; i += 2) {
-            members.add(MemberState.read(Native.struct(parts[i]), Native.text(parts[i + 1])));
-        }
-        return List.copyOf(members);
+    /** Returns the members, with their ids, addresses and roles, and whether the group sees them alive. */
+    public List<Member> members() {
+        return Group.membersOf(Native.clientMembers(handle, timeoutMs));
     }
 
     /** Returns the numbers of the keys, leases and clients, in the text format that Prometheus reads. */

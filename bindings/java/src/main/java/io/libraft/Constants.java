@@ -49,7 +49,7 @@ final class Constants {
     static final int WORK_ITEM_STATUS = 64;
     static final int WORK_ITEM_OUTCOME = 68;
     static final int WORK_ITEM_REJECTION_CODE = 72;
-    static final int WORK_ITEM_RESERVED = 76;
+    static final int WORK_ITEM_RESERVED0 = 76;
     static final int WORK_ITEM_WALL_TIME = 80;
     static final int WORK_ITEM_BYTES = 88;
     static final int WORK_RESULT_OFFSET = 0;

@@ -332,7 +332,10 @@ public class Group {
 
     /** Returns the members in force. Until the group is formed, this fails with {@link Status#FORMING}. */
     public List<Member> members() {
-        byte[][] texts = use(Native::members);
+        return membersOf(use(Native::members));
+    }
+
+    static List<Member> membersOf(byte[][] texts) {
         List<Member> members = new ArrayList<>();
         for (int i = 0; i < texts.length; i += 3) {
             members.add(Member.read(Native.struct(texts[i]), Native.text(texts[i + 1]), texts[i + 2]));

@@ -21,6 +21,7 @@ import java.nio.ByteBuffer;
  *     far as the leader knows; else 0.
  * @param lagMs Set by {@code members} at the leader: how old the first entry is that the member lacks, in
  *     milliseconds, to a tenth of a second; at most a minute. 0 if it lacks none.
+ * @param isAlive Set by {@code clientMembers}: whether the leader hears the member.
  */
 public record Member(
         long id,
@@ -31,7 +32,8 @@ public record Member(
         MemberRole becomes,
         boolean votes,
         long durableIndex,
-        long lagMs) {
+        long lagMs,
+        boolean isAlive) {
     static Member read(ByteBuffer from, String address, byte[] context) {
         return new Member(
                 from.getLong(0),
@@ -42,6 +44,7 @@ public record Member(
                 MemberRole.of(from.getInt(40)),
                 from.getInt(44) != 0,
                 from.getLong(48),
-                from.getLong(56));
+                from.getLong(56),
+                from.getInt(64) != 0);
     }
 }

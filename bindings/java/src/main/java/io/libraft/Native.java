@@ -78,7 +78,7 @@ final class Native {
 
     static native long open(byte[] cluster, long id, byte[] directory, byte[] listen, byte[][] settings);
 
-    static native long start(long server, long group, int how, long[] ids, byte[][] addresses, long[] settings, byte[][] coordination);
+    static native long start(long server, long group, int how, long[] ids, byte[][] addresses, byte[][] settings, byte[][] coordination);
 
     static native void close(long server);
 
@@ -130,7 +130,7 @@ final class Native {
 
     static native byte[][] clientMetrics(long client, long timeoutMs);
 
-    static native byte[][] memberStates(long client, long timeoutMs);
+    static native byte[][] clientMembers(long client, long timeoutMs);
 
     static native long acquire(long client, byte[] name, byte[] value, long ttlMs, int flags, long timeoutMs);
 

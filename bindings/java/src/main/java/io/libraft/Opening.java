@@ -1,6 +1,7 @@
 package io.libraft;
 
 import java.util.List;
+import java.util.Map;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 
@@ -12,11 +13,7 @@ final class Opening {
 
     /** Returns the handle of the server. It gets the chosen settings, except those of the group. */
     static long open(Config config, Predicate<String> isChosen) {
-        byte[][] settings = config.settings().entrySet().stream()
-                .filter(setting -> isChosen.test(setting.getKey()) && !GROUP_SETTINGS.contains(setting.getKey()))
-                .flatMap(setting -> Stream.of(setting.getKey(), setting.getValue()))
-                .map(Native::text)
-                .toArray(byte[][]::new);
+        byte[][] settings = words(config.settings(), key -> isChosen.test(key) && !GROUP_SETTINGS.contains(key));
         return Native.open(Native.text(config.cluster()), config.id(), Native.text(config.directory().toString()),
                 Native.text(config.listen()), settings);
     }
@@ -29,17 +26,17 @@ final class Opening {
         int how = joins ? Constants.START_JOIN : forms ? Constants.START_BOOTSTRAP : Constants.START_RESTART;
         long[] ids = members.keySet().stream().mapToLong(id -> id).toArray();
         var addresses = joins ? config.join().stream() : members.keySet().stream().map(members::get);
-        var given = config.settings();
-        long[] shared = GROUP_SETTINGS.stream().mapToLong(key -> wholeNumber(key, given.getOrDefault(key, "0"))).toArray();
+        byte[][] shared = words(config.settings(), GROUP_SETTINGS::contains);
         return Native.start(server, 1, how, ids, addresses.map(Native::text).toArray(byte[][]::new), shared, coordination);
     }
 
-    private static long wholeNumber(String key, String value) {
-        try {
-            return Long.parseUnsignedLong(value);
-        } catch (NumberFormatException notOne) {
-            throw new IllegalArgumentException("the setting `" + key + "` must be a whole number");
-        }
+    /** Returns the chosen settings: each key, and then its value. */
+    static byte[][] words(Map<String, String> settings, Predicate<String> isChosen) {
+        return settings.entrySet().stream()
+                .filter(setting -> isChosen.test(setting.getKey()))
+                .flatMap(setting -> Stream.of(setting.getKey(), setting.getValue()))
+                .map(Native::text)
+                .toArray(byte[][]::new);
     }
 
     private Opening() {}

@@ -71,7 +71,8 @@ class ClientTest {
         assertEquals(1, assertThrows(ConditionException.class, refused).step());
         assertEquals(2, client.transact(Step.ifLease(lease), Step.list(""), Step.deletePrefix("a/"), Step.delete("b")).items().size());
         assertEquals(List.of(), client.list("").items());
-        assertEquals(List.of(new MemberState(1, "127.0.0.1:1", true, true)), client.members());
+        var members = client.members().stream().map(it -> List.of(it.id(), it.address(), it.role(), it.isAlive()));
+        assertEquals(List.of(List.of(1L, "127.0.0.1:1", MemberRole.VOTER, true)), members.toList());
         assertTrue(member.metrics().contains("raft_"));
         assertThrows(IllegalArgumentException.class, () -> client.get("cut\0here"));
     }

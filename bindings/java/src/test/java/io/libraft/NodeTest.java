@@ -337,7 +337,7 @@ class NodeTest {
         assertEquals(Status.SETTING, unknown.status());
         assertTrue(unknown.getMessage().contains("colour"));
         assertThrows(IllegalArgumentException.class, () -> config(7, one).build());
-        var wrong = assertThrows(IllegalArgumentException.class, () -> open(config(1, one).set("lease_ms", "50ms"), new Journal()));
+        var wrong = assertThrows(RaftException.class, () -> open(config(1, one).set("lease_ms", "50ms"), new Journal()));
         assertTrue(wrong.getMessage().contains("lease_ms"));
         open(config(1, one), new Journal());
         RaftException locked = assertThrows(RaftException.class, () -> open(config(1, one), new Journal()));

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use raft_proto::codec::{CodecError, MAX_ENCODED_BYTES, decode, encode};
-use raft_proto::types::{
+use crate::codec::{CodecError, MAX_ENCODED_BYTES, decode, encode};
+use crate::types::{
     Change, ClusterId, Configuration, DigestAnswer, DigestCheck, EntryKind, GroupId, GroupSettings, HardState,
     HostDigest, Identity, Incarnation, Lineage, LogTime, Member, MemberRole, Position, ServerId, SnapshotMeta,
     StateDigest,
@@ -207,8 +207,8 @@ fn random_bytes_cause_no_panic() {
 
 #[test]
 fn a_name_is_a_text_that_is_checked_when_it_is_read() {
-    let name = raft_proto::types::ServerName::new("s-2");
+    let name = crate::types::ServerName::new("s-2");
     assert_eq!(encode(&name), b"\x01\x03\0\0\0\0\0\0\0s-2");
     assert_eq!(decode(&encode(&name)).ok(), Some(name));
-    assert!(decode::<raft_proto::types::ServerName>(&encode(&"a\nb")).is_err());
+    assert!(decode::<crate::types::ServerName>(&encode(&"a\nb")).is_err());
 }

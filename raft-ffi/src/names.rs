@@ -1,0 +1,41 @@
+//! Section "Names" of the header.
+
+use std::ffi::c_char;
+
+use crate::name_table::NAMES;
+
+/// RAFT_OK and RAFT_ERR_...
+pub const RAFT_ENUM_STATUS: u32 = 1;
+/// RAFT_OUTCOME_...
+pub const RAFT_ENUM_OUTCOME: u32 = 2;
+/// RAFT_ROLE_...
+pub const RAFT_ENUM_ROLE: u32 = 3;
+/// RAFT_MEMBER_...
+pub const RAFT_ENUM_MEMBER: u32 = 4;
+/// RAFT_PHASE_...
+pub const RAFT_ENUM_PHASE: u32 = 5;
+/// RAFT_NOTICE_...
+pub const RAFT_ENUM_NOTICE: u32 = 6;
+/// RAFT_VERDICT_...
+pub const RAFT_ENUM_VERDICT: u32 = 7;
+/// RAFT_ANSWER_...
+pub const RAFT_ENUM_ANSWER: u32 = 8;
+/// RAFT_DISK_...
+pub const RAFT_ENUM_DISK: u32 = 9;
+/// RAFT_DIFFERENCE_...
+pub const RAFT_ENUM_DIFFERENCE: u32 = 10;
+
+/// The name of a constant, for people: raft_name(RAFT_ENUM_ROLE, RAFT_ROLE_LEADER) is "leader". A status has its name in
+/// C, such as "RAFT_ERR_NOT_LEADER". "?" for a number that this version does not know.
+///
+/// - `of`: RAFT_ENUM_...
+///
+/// Static: never release it. Safe in a signal handler.
+#[unsafe(no_mangle)]
+pub extern "C" fn raft_name(of: u32, value: i64) -> *const c_char {
+    NAMES
+        .iter()
+        .find(|(family, number, _)| (*family, i64::from(*number)) == (of, value))
+        .map_or(c"?", |it| it.2)
+        .as_ptr()
+}
