@@ -31,7 +31,7 @@ MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help test check demo build sim exhaustive torture bench bench-languages kills offices losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
+.PHONY: help test check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels pytests fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser runtimes tools clean
 
@@ -82,10 +82,10 @@ kubernetes: kv-c $(VENV)/ready ## Checks the example for Kubernetes, and plays i
 losses: kv-c $(VENV)/ready ## The same with LOSSES=1000 random losses of processes, machines and volumes (about 40 minutes)
 	@$(VENV_PYTHON) examples/kubernetes/life.py "$(BUILT)" build/kv-c --losses $(LOSSES) --restarts 20
 
-offices: examples ## Coordination: 100 failovers, FAULTS=1000 faults of real processes, idle cost, writes, 1000 seeds (20 minutes)
-	RAFT_TEST_SEEDS=0..1000 $(CARGO) test --quiet $(CHECKED) --lib simulation::offices -- --nocapture
+locks: examples ## Coordination: 100 failovers, FAULTS=1000 faults of real processes, idle cost, writes, 1000 seeds (20 minutes)
+	RAFT_TEST_SEEDS=0..1000 $(CARGO) test --quiet $(CHECKED) --lib simulation::locks -- --nocapture
 	RAFT_TEST_MEASURE=1 RAFT_TEST_KILLS=100 RAFT_TEST_FAULTS=$(or $(FAULTS),1000) $(CARGO) test --release -p raft-tests \
-	    --features processes --test offices -- --test-threads=1 --nocapture
+	    --features processes --test locks -- --test-threads=1 --nocapture
 
 large-state: library ## Sends a database of SQLite with MEGABYTES=4096 twice, with kills; needs ten times that in TMPDIR
 	@$(MAKE) --no-print-directory -C examples large-state LIBRARY="$(BUILT)/libraft.a"

@@ -207,8 +207,8 @@ static void completed(void *user, const raft_completion *completions, size_t cou
     }
 }
 
-static void notice(void *user, const raft_notice *notice) {
-    fprintf(stderr, "%s\n", notice->message);
+static void on_event(void *user, const raft_event *event) {
+    fprintf(stderr, "%s\n", event->message);
 }
 
 // ---- The loop ----
@@ -271,10 +271,10 @@ int main(int argc, char **argv) {
     }
 
     static struct queue queue;
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP,
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP,
                         .members = members, .member_count = member_count};
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &queue, .apply = apply, .query = query, .save = save,
-                                  .restore = restore, .completed = completed, .notice = notice};
+                                  .restore = restore, .completed = completed, .event = on_event};
     raft_server *server;
     int32_t library;
     int epoll = epoll_create1(EPOLL_CLOEXEC), listener = listen_on((uint16_t)atoi(argv[2]));

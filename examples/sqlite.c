@@ -143,7 +143,7 @@ static int print_word(void *user, int count, char **values, char **names) {
 
 // Reads the database directly, when it has everything that was counted before.
 static int32_t list(raft_group *group, const struct words *words) {
-    int32_t status = raft_group_read(group, RAFT_READ_LINEARIZABLE, 0, TIMEOUT_MS, NULL, &error);
+    int32_t status = raft_group_read_barrier(group, RAFT_READ_LINEARIZABLE, 0, TIMEOUT_MS, NULL, &error);
     if (status != RAFT_OK) return status;
     sqlite3 *database;
     if (sqlite3_open(words->path, &database) == SQLITE_OK) {
@@ -200,7 +200,7 @@ int main(int argc, char **argv) {
     }
 
     // With `applied`, the library continues with the first command that the database does not have.
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members,
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = members,
                         .member_count = member_count, .applied = (uint64_t)applied};
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &words, .apply = apply, .restore = restore,
                                   .snapshot_begin = snapshot_begin, .snapshot_files = snapshot_files,

@@ -18,11 +18,11 @@ int main(int argc, char **argv) {
     snprintf(name, sizeof name, "standby-%d", (int)id);
     setvbuf(stdout, NULL, _IOLBF, 0);
 
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP,
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP,
                         .members = members, .member_count = 3};
     raft_config *config;
     raft_server *server;
-    raft_client *client;
+    raft_kv *client;
     raft_error *error;
     if (raft_config_new("example", id, name, members[id - 1].address, &config, &error) ||
         (argc == 6 && raft_config_set(config, "secret_file", argv[5], &error)) ||
@@ -34,16 +34,16 @@ int main(int argc, char **argv) {
 
     printf("standing by\n");
     for (;;) {
-        // Wait for the lease with the name "active". The library renews it until raft_client_release.
+        // Wait for the lease with the name "active". The library renews it until raft_lease_release.
         uint64_t token;
-        if (raft_client_acquire(client, "active", (const uint8_t *)name, strlen(name), LEASE_MS,
+        if (raft_lock_acquire(client, "active", (const uint8_t *)name, strlen(name), LEASE_MS,
                                 RAFT_LEASE_MAY_END_EARLY, WAIT_MS, &token, &error) != RAFT_OK) {
             if (raft_error_code(error) != RAFT_ERR_HELD) fprintf(stderr, "%s\n", raft_error_message(error));
             raft_error_free(error);
             continue;
         }
         printf("active with token %" PRIu64 "\n", token);
-        while (!raft_client_wait_lost(client, token, WORK_EVERY_MS)) {
+        while (!raft_lease_wait_lost(client, token, WORK_EVERY_MS)) {
             printf("working\n"); // Your work goes here. Send the token with every write.
         }
         printf("standing by\n");

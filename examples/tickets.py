@@ -47,7 +47,7 @@ class Requests(BaseHTTPRequestHandler):
 
     def do_GET(self):
         def read():
-            self.theatre.refresh(SECONDS)  # to see what other servers have sold
+            self.theatre.read_barrier(SECONDS)  # to see what other servers have sold
             return dict(self.theatre.seats)
 
         self.answer(read)

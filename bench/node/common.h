@@ -165,9 +165,9 @@ static void open_host(struct host *host, int argc, char **argv) {
 }
 
 static struct raft_group *start_group(struct host *host, uint64_t id, const struct raft_state_machine *machine) {
-    struct raft_start start = {RAFT_START_INIT,
+    struct raft_group_options start = {RAFT_GROUP_OPTIONS_INIT,
                                .group = id,
-                               .how = RAFT_START_BOOTSTRAP,
+                               .mode = RAFT_START_BOOTSTRAP,
                                .members = host->members,
                                .member_count = host->member_count,
                                .settings = &host->lease,

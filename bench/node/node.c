@@ -139,7 +139,7 @@ static bool is_timed(const struct load *load) { return load->kind != COUNTED; }
 
 static int32_t submit_read(uint64_t tag, uint32_t consistency) {
     raft_read read = {.tag = tag, .consistency = consistency};
-    return raft_group_read_submit(node.group, &read, 1, sizeof(raft_read), -1, NULL);
+    return raft_group_read_barrier_submit(node.group, &read, 1, sizeof(raft_read), -1, NULL);
 }
 
 /* Submits `count` requests, with one call or with several. Returns how many were accepted. */
@@ -237,17 +237,17 @@ static void completed(void *user, const struct raft_completion *completions, siz
     }
 }
 
-static void notice(void *user, const struct raft_notice *notice) {
+static void on_event(void *user, const struct raft_event *event) {
     (void)user;
     fprintf(stderr,
-            "%" PRIu64 ".%06" PRIu64 " notice %u: role %u term %" PRIu64 " leader %" PRIu64 " server %" PRIu64 " %s\n",
-            now_ns() / 1000000000, now_ns() / 1000 % 1000000, notice->kind, notice->role, notice->term, notice->leader,
-            notice->server, notice->message);
+            "%" PRIu64 ".%06" PRIu64 " event %u: role %u term %" PRIu64 " leader %" PRIu64 " server %" PRIu64 " %s\n",
+            now_ns() / 1000000000, now_ns() / 1000 % 1000000, event->kind, event->role, event->term, event->leader,
+            event->server, event->message);
 }
 
 static const char *role_name(uint32_t role) {
     switch (role) {
-    case RAFT_ROLE_FORMING: return "forming";
+    case RAFT_ROLE_BOOTSTRAPPING: return "bootstrapping";
     case RAFT_ROLE_FOLLOWER: return "follower";
     case RAFT_ROLE_PRE_CANDIDATE: return "pre-candidate";
     case RAFT_ROLE_CANDIDATE: return "candidate";
@@ -325,7 +325,7 @@ static void begin_load(enum load_kind kind, size_t outstanding, size_t bytes, ui
 
 /* Whether another try may succeed. */
 static bool is_passing(int32_t status) {
-    return status == RAFT_ERR_NOT_LEADER || status == RAFT_ERR_FORMING || status == RAFT_ERR_OVERLOADED;
+    return status == RAFT_ERR_NOT_LEADER || status == RAFT_ERR_BOOTSTRAPPING || status == RAFT_ERR_OVERLOADED;
 }
 
 static void propose_probe(void) {
@@ -472,7 +472,7 @@ int main(int argc, char **argv) {
                                          .snapshot_release = snapshot_release,
                                          .restore = restore,
                                          .completed = completed,
-                                         .notice = notice};
+                                         .event = on_event};
     node.group = start_group(&host, GROUP, &machine);
 
     obey_all(&while_waiting);

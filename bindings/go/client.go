@@ -17,13 +17,13 @@ import (
 	"unsafe"
 )
 
-// Client has the keys, watches, leases and offices of a group that runs the library's own state machine: a referee for
+// Client has the keys, watches, leases and locks of a group that runs the library's own state machine: coordination for
 // programs that copy their data themselves. Any goroutine may use it. Reads and writes are linearizable.
 //
 // Every request can fail with [ErrUnavailable]: there was no majority in time, and nothing is applied. A write can fail
 // with [ErrUnknown]: it may be applied, now or later. Give it a condition, and it is safe to repeat.
 type Client struct {
-	handle *C.raft_client
+	handle *C.raft_kv
 	server *C.raft_server // nil if the client is no member
 	close  sync.Once
 }
@@ -43,7 +43,7 @@ func OpenClient(config Config) (*Client, error) {
 	}
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
-	var handle *C.raft_client
+	var handle *C.raft_kv
 	var failure *C.raft_error
 	settings, count := chosen(&frees, own, isOfClient)
 	if C.raft_server_start_coordination(server, config.start(&frees), settings, count, &handle, &failure) == C.RAFT_OK {
@@ -55,14 +55,14 @@ func OpenClient(config Config) (*Client, error) {
 
 // Connect returns a client that is no member. The addresses are the "client_listen" of one or more members, and the
 // settings have the credentials, such as "client_secret_file". It dials with its first request, and goes to another member
-// if one fails. If the members do not accept the credentials, requests fail with [ErrRefused].
+// if one fails. If the members do not accept the credentials, requests fail with [ErrAuth].
 func Connect(cluster string, addresses []string, settings map[string]string) (*Client, error) {
 	var frees []unsafe.Pointer
 	defer func() { free(frees) }()
-	var handle *C.raft_client
+	var handle *C.raft_kv
 	var failure *C.raft_error
 	given, count := chosen(&frees, settings, func(string) bool { return true })
-	if C.raft_client_connect(text(&frees, cluster), text(&frees, strings.Join(addresses, ",")), given, count,
+	if C.raft_kv_connect(text(&frees, cluster), text(&frees, strings.Join(addresses, ",")), given, count,
 		&handle, &failure) != C.RAFT_OK {
 		return nil, take(failure)
 	}
@@ -77,7 +77,7 @@ func isOfClient(key string) bool {
 // each ends with its TTL.
 func (c *Client) Close() (err error) {
 	c.close.Do(func() {
-		C.raft_client_free(c.handle)
+		C.raft_kv_free(c.handle)
 		var failure *C.raft_error
 		if C.raft_server_free(c.server, &failure) != C.RAFT_OK {
 			err = take(failure)
@@ -91,7 +91,7 @@ func (c *Client) Members(ctx context.Context) ([]Member, error) {
 	return await(ctx, nil, func() ([]Member, error) {
 		var members *C.raft_members
 		var failure *C.raft_error
-		if C.raft_client_members(c.handle, limit(ctx), &members, &failure) != C.RAFT_OK {
+		if C.raft_kv_members(c.handle, limit(ctx), &members, &failure) != C.RAFT_OK {
 			return nil, takeOfClient(failure)
 		}
 		return takeMembers(members), nil
@@ -103,7 +103,7 @@ func (c *Client) Metrics(ctx context.Context) (string, error) {
 	return await(ctx, nil, func() (string, error) {
 		var answer *C.raft_answer
 		var failure *C.raft_error
-		if C.raft_client_metrics(c.handle, limit(ctx), &answer, &failure) != C.RAFT_OK {
+		if C.raft_kv_metrics(c.handle, limit(ctx), &answer, &failure) != C.RAFT_OK {
 			return "", takeOfClient(failure)
 		}
 		return string(takeAnswer(answer).Items[0].Value), nil

@@ -11,7 +11,7 @@ import (
 	raft "libraft"
 )
 
-var long = raft.Terms{TTL: 5 * time.Minute}
+var long = raft.LeaseOptions{TTL: 5 * time.Minute}
 
 func must[T any](value T, err error) T {
 	if err != nil {
@@ -29,8 +29,8 @@ func expect(t *testing.T, err error, targets ...error) {
 	}
 }
 
-// referee returns the only member of a group, and a client that is no member.
-func referee(t *testing.T) (member, other *raft.Client) {
+// coordination returns the only member of a group, and a client that is no member.
+func coordination(t *testing.T) (member, other *raft.Client) {
 	free, secret := addresses(t, 2), must(raft.GenerateSecret())
 	given := config(t.TempDir(), 1, map[uint64]string{1: free[1]})
 	given.Settings["client_listen"], given.Settings["client_secret"] = free[2], secret
@@ -42,21 +42,21 @@ func referee(t *testing.T) (member, other *raft.Client) {
 }
 
 func TestATransactionHasAllEffectsOrNone(t *testing.T) {
-	member, client := referee(t)
+	member, client := coordination(t)
 	ctx := limit(t)
 	lease := must(client.Grant(ctx, long))
 	created := must(client.Put(ctx, "a/ключ", nil, raft.IfRevision("a/ключ", 0)))
-	changed := must(client.Transact(ctx, raft.PutWithLease("a/ключ", []byte{0, 255}, lease.Token()), raft.Put("b", []byte("x")))).Revision
+	changed := must(client.Txn(ctx, raft.PutWithLease("a/ключ", []byte{0, 255}, lease.Token()), raft.Put("b", []byte("x")))).Revision
 	expected := raft.Item{Key: "a/ключ", Value: []byte{0, 255}, Revision: changed, Created: created, Lease: lease.Token()}
 	if found := must(member.Get(ctx, "a/ключ")); !reflect.DeepEqual(*found, expected) {
 		t.Fatal(found)
 	}
 	_, err := client.Delete(ctx, "b", raft.IfExists("b"), raft.IfValue("b", []byte("y")))
 	expect(t, err, raft.ErrCondition, raft.ErrNotApplied)
-	if step := err.(*raft.Error).Step; step != 1 {
-		t.Fatal(step)
+	if op := err.(*raft.Error).Op; op != 1 {
+		t.Fatal(op)
 	}
-	answer := must(client.Transact(ctx, raft.IfLease(lease.Token()), raft.List(""), raft.DeletePrefix("a/"), raft.Delete("b")))
+	answer := must(client.Txn(ctx, raft.IfLease(lease.Token()), raft.List(""), raft.DeletePrefix("a/"), raft.Delete("b")))
 	if len(answer.Items) != 2 || len(must(client.List(ctx, "")).Items) != 0 || must(client.Get(ctx, "b")) != nil {
 		t.Fatal(answer)
 	}
@@ -71,13 +71,13 @@ func TestATransactionHasAllEffectsOrNone(t *testing.T) {
 }
 
 func TestAWatchContinuesAfterItsContextEnded(t *testing.T) {
-	member, client := referee(t)
+	member, client := coordination(t)
 	watch := client.Watch("jobs/", must(member.Put(limit(t), "jobs/old", nil)))
 	short, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
 	_, err := watch.Next(short)
 	expect(t, err, context.DeadlineExceeded)
-	must(member.Transact(limit(t), raft.Put("jobs/1", nil), raft.Put("other", nil), raft.Put("jobs/2", nil)))
+	must(member.Txn(limit(t), raft.Put("jobs/1", nil), raft.Put("other", nil), raft.Put("jobs/2", nil)))
 	must(member.Delete(limit(t), "jobs/1"))
 	for i, key := range []string{"jobs/1", "jobs/2", "jobs/1"} {
 		if change := must(watch.Next(limit(t))); change.Key != key || change.IsDeleted != (i == 2) {
@@ -86,11 +86,11 @@ func TestAWatchContinuesAfterItsContextEnded(t *testing.T) {
 	}
 }
 
-func TestAnOfficePassesOnWithAHigherToken(t *testing.T) {
-	member, client := referee(t)
+func TestAOfficePassesOnWithAHigherToken(t *testing.T) {
+	member, client := coordination(t)
 	ctx := limit(t)
 	first := must(member.Acquire(ctx, "primary", []byte("a"), long))
-	if holder := must(client.Get(ctx, "primary")); !first.IsHeld() || !holder.IsOffice || holder.Lease != first.Token() {
+	if holder := must(client.Get(ctx, "primary")); !first.IsHeld() || !holder.IsLock || holder.Lease != first.Token() {
 		t.Fatal(holder)
 	}
 	_, err := client.TryAcquire(ctx, "primary", nil, long)
@@ -102,7 +102,7 @@ func TestAnOfficePassesOnWithAHigherToken(t *testing.T) {
 
 	expect(t, first.Release(ctx), nil)
 	<-first.Lost()
-	// The abandoned attempt has time to win, and must give the office back.
+	// The abandoned attempt has time to win, and must give the lock back.
 	short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer cancel()
 	client.Watch("primary", must(client.List(ctx, "")).Revision).Next(short)
@@ -112,8 +112,8 @@ func TestAnOfficePassesOnWithAHigherToken(t *testing.T) {
 }
 
 func TestAManualLeaseEndsWithoutRenewals(t *testing.T) {
-	_, client := referee(t)
-	lease := must(client.Grant(limit(t), raft.Terms{TTL: time.Second, IsManual: true}))
+	_, client := coordination(t)
+	lease := must(client.Grant(limit(t), raft.LeaseOptions{TTL: time.Second, IsManual: true}))
 	select {
 	case <-lease.Lost():
 	case <-limit(t).Done():
@@ -123,12 +123,12 @@ func TestAManualLeaseEndsWithoutRenewals(t *testing.T) {
 }
 
 func TestCloseEndsAllWaitsOfAClient(t *testing.T) {
-	member, client := referee(t)
+	member, client := coordination(t)
 	ctx := limit(t)
-	office := must(client.Acquire(ctx, "primary", nil, long))
-	expect(t, office.Renew(ctx), nil)
-	lost, failed := office.Lost(), make(chan error)
-	go func() { _, err := client.Watch("other", office.Token()).Next(ctx); failed <- err }()
+	lock := must(client.Acquire(ctx, "primary", nil, long))
+	expect(t, lock.Renew(ctx), nil)
+	lost, failed := lock.Lost(), make(chan error)
+	go func() { _, err := client.Watch("other", lock.Token()).Next(ctx); failed <- err }()
 	go func() { _, err := client.Acquire(ctx, "primary", nil, long); failed <- err }()
 	must(client.Get(ctx, "primary"))
 	expect(t, client.Close(), nil)
@@ -137,7 +137,7 @@ func TestCloseEndsAllWaitsOfAClient(t *testing.T) {
 	<-lost
 	_, err := client.Get(ctx, "primary")
 	expect(t, err, raft.ErrClosed)
-	if office.IsHeld() || must(member.Get(ctx, "primary")) == nil {
+	if lock.IsHeld() || must(member.Get(ctx, "primary")) == nil {
 		t.Fatal("the holder must know of the end, and the group must wait for the TTL")
 	}
 }

@@ -21,20 +21,20 @@ type Config struct {
 	// Cluster is the name that all servers share.
 	Cluster string
 	// ID is this server's id, never used again for another directory. 0 is "auto": the directory draws one, and the
-	// server needs the Settings "name" and "founders" instead of Members.
+	// server needs the Settings "name" and "initial_members" instead of Members.
 	ID uint64
-	// Dir is the directory for the log and the snapshots. It is made if it does not exist; its parent must.
-	Dir string
-	// Members are the servers that form the group: addresses as host:port, by id. They are the same on each of them.
+	// DataDir is the directory for the log and the snapshots. It is made if it does not exist; its parent must.
+	DataDir string
+	// Members are the servers that bootstrap the group: addresses as host:port, by id. They are the same on each of them.
 	Members map[uint64]string
 	// Listen is the address for the other servers; by default the one in Members.
 	Listen string
-	// Join has addresses of members of a group that runs, to join it instead of forming one. The server waits until the
+	// Join has addresses of members of a group that runs, to join it instead of bootstrapping one. The server waits until the
 	// leader adds it, by [Group.ChangeMembers].
 	Join []string
 	// Settings by name, such as "election_timeout_ms" or "secret_file", whose path begins at the working directory. The page
 	// docs/operations.md of the library lists all. "lease_ms", "session_expiry_ms", "max_sessions" and
-	// "session_reply_bytes" are those of the group: they count when it is formed, and must be the same on all its members.
+	// "session_reply_bytes" are those of the group: they count when it is bootstrapped, and must be the same on all its members.
 	Settings map[string]string
 	// Group is the group's id; by default 1.
 	Group uint64
@@ -44,7 +44,7 @@ type Config struct {
 
 // String leaves out the settings, which may hold the secret.
 func (c Config) String() string {
-	return fmt.Sprintf("server %d of the cluster %s in %s", c.ID, c.Cluster, c.Dir)
+	return fmt.Sprintf("server %d of the cluster %s in %s", c.ID, c.Cluster, c.DataDir)
 }
 
 // text returns a string in memory of C, and notes to free it.
@@ -86,7 +86,7 @@ func (c *Config) open() (*C.raft_server, error) {
 	}
 	var config *C.raft_config
 	var failure *C.raft_error
-	if C.raft_config_new(text(&frees, c.Cluster), C.uint64_t(c.ID), text(&frees, c.Dir), text(&frees, listen),
+	if C.raft_config_new(text(&frees, c.Cluster), C.uint64_t(c.ID), text(&frees, c.DataDir), text(&frees, listen),
 		&config, &failure) != C.RAFT_OK {
 		return nil, take(failure)
 	}
@@ -106,7 +106,7 @@ func (c *Config) open() (*C.raft_server, error) {
 	return server, nil
 }
 
-// isOfGroup tells whether a setting belongs to the group, whose members agree on it when they form it.
+// isOfGroup tells whether a setting belongs to the group, whose members agree on it when they bootstrap it.
 func isOfGroup(key string) bool {
 	return key == "lease_ms" || key == "session_expiry_ms" || key == "max_sessions" || key == "session_reply_bytes"
 }
@@ -125,12 +125,12 @@ func chosen(frees *[]unsafe.Pointer, settings map[string]string, isChosen func(s
 }
 
 // start returns how the group starts, and notes what to free.
-func (c *Config) start(frees *[]unsafe.Pointer) *C.raft_start {
-	start := &C.raft_start{size: C.sizeof_raft_start, group: C.uint64_t(max(c.Group, 1)), how: C.RAFT_START_RESTART}
+func (c *Config) start(frees *[]unsafe.Pointer) *C.raft_group_options {
+	start := &C.raft_group_options{size: C.sizeof_raft_group_options, group: C.uint64_t(max(c.Group, 1)), mode: C.RAFT_START_RESTART}
 	switch {
 	case len(c.Join) > 0:
-		start.how, start.contacts, start.contact_count = C.RAFT_START_JOIN, texts(frees, c.Join), C.size_t(len(c.Join))
-	case len(c.Members) > 0 || c.Settings["founders"] != "":
+		start.mode, start.contacts, start.contact_count = C.RAFT_START_JOIN, texts(frees, c.Join), C.size_t(len(c.Join))
+	case len(c.Members) > 0 || c.Settings["initial_members"] != "":
 		members := C.raft_go_members(C.size_t(len(c.Members)))
 		*frees = append(*frees, unsafe.Pointer(members))
 		i := 0
@@ -139,7 +139,7 @@ func (c *Config) start(frees *[]unsafe.Pointer) *C.raft_start {
 			member.id, member.address, member.priority = C.uint64_t(id), text(frees, address), C.RAFT_PRIORITY_DEFAULT
 			i++
 		}
-		start.how, start.members, start.member_count = C.RAFT_START_BOOTSTRAP, members, C.size_t(len(c.Members))
+		start.mode, start.members, start.member_count = C.RAFT_START_BOOTSTRAP, members, C.size_t(len(c.Members))
 		start.member_stride = C.sizeof_raft_member
 		start.settings, start.setting_count = chosen(frees, c.Settings, isOfGroup)
 	}
@@ -152,7 +152,7 @@ func (c *Config) startGroup(server *C.raft_server) (*C.raft_group, error) {
 	defer func() { free(frees) }()
 	var group *C.raft_group
 	var failure *C.raft_error
-	if C.raft_server_start_pulled_group(server, c.start(&frees), &group, &failure) != C.RAFT_OK {
+	if C.raft_server_start_polled_group(server, c.start(&frees), &group, &failure) != C.RAFT_OK {
 		return nil, take(failure)
 	}
 	return group, nil

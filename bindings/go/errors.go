@@ -15,8 +15,8 @@ type Error struct {
 	Outcome Outcome
 	// Leader is the id of the leader, with [ErrNotLeader], if the server knows it.
 	Leader uint64
-	// Step is the position of the condition that does not hold, with [ErrCondition].
-	Step int
+	// Op is the position of the condition that does not hold, with [ErrCondition].
+	Op int
 	// Message says what happened, and what to do.
 	Message string
 	cause   error
@@ -36,8 +36,8 @@ func (e *Error) IsRetriable() bool { return bool(C.raft_status_retriable(C.int32
 // Rejected is the error of a command that the state machine rejected. [StateMachine.Apply] returns it, and the proposer
 // gets it with the same reason and code.
 type Rejected struct {
-	Reason string
-	Code   int32
+	Reason        string
+	RejectionCode int32
 }
 
 func (r *Rejected) Error() string { return r.Reason }
@@ -52,13 +52,13 @@ func take(failure *C.raft_error) error {
 	defer C.raft_error_free(failure)
 	message := C.GoString(C.raft_error_message(failure))
 	if C.raft_error_code(failure) == C.RAFT_ERR_REJECTED {
-		return &Rejected{Reason: message, Code: int32(C.raft_error_rejection_code(failure))}
+		return &Rejected{Reason: message, RejectionCode: int32(C.raft_error_rejection_code(failure))}
 	}
 	return &Error{
 		Status:  Status(C.raft_error_code(failure)),
 		Outcome: Outcome(C.raft_error_outcome(failure)),
 		Leader:  uint64(C.raft_error_leader(failure)),
-		Step:    int(C.raft_error_rejection_code(failure)),
+		Op:      int(C.raft_error_rejection_code(failure)),
 		Message: message,
 	}
 }

@@ -400,23 +400,23 @@ func pointer(data []byte) *C.uint8_t {
 // command. If there is no leader at the moment, the library waits for one until the context's deadline. [ErrOverloaded] says
 // that too much is in progress: wait for the end of other requests.
 func (g *Group) Propose(ctx context.Context, data []byte) (Applied, error) {
-	return one(g.proposeAll(ctx, nil, [][]byte{data}))
+	return one(g.proposeMany(ctx, nil, [][]byte{data}))
 }
 
-// Result is the end of one command of [Group.ProposeAll].
+// Result is the end of one command of [Group.ProposeMany].
 type Result struct {
 	Applied
 	// Err is what [Group.Propose] would have returned, or nil.
 	Err error
 }
 
-// ProposeAll proposes many commands in this order, and returns when all have ended. If the error is not nil, none of them
+// ProposeMany proposes many commands in this order, and returns when all have ended. If the error is not nil, none of them
 // was applied, or the context ended. No command is applied after one that was proposed later, also by another call.
-func (g *Group) ProposeAll(ctx context.Context, commands ...[]byte) ([]Result, error) {
-	return g.proposeAll(ctx, nil, commands)
+func (g *Group) ProposeMany(ctx context.Context, commands ...[]byte) ([]Result, error) {
+	return g.proposeMany(ctx, nil, commands)
 }
 
-func (g *Group) proposeAll(ctx context.Context, session *C.raft_session, commands [][]byte) ([]Result, error) {
+func (g *Group) proposeMany(ctx context.Context, session *C.raft_session, commands [][]byte) ([]Result, error) {
 	if len(commands) == 0 {
 		return nil, nil
 	}
@@ -463,14 +463,14 @@ func (g *Group) Session() (*Session, error) {
 
 // Propose proposes a command until it is applied. If the context is cancelled, the session continues until its deadline.
 func (s *Session) Propose(ctx context.Context, data []byte) (Applied, error) {
-	applied, err := one(s.group.proposeAll(ctx, s.handle, [][]byte{data}))
+	applied, err := one(s.group.proposeMany(ctx, s.handle, [][]byte{data}))
 	runtime.KeepAlive(s)
 	return applied, err
 }
 
-// ProposeAll is as [Group.ProposeAll], in the session. The commands of a session keep their order among themselves.
-func (s *Session) ProposeAll(ctx context.Context, commands ...[]byte) ([]Result, error) {
-	all, err := s.group.proposeAll(ctx, s.handle, commands)
+// ProposeMany is as [Group.ProposeMany], in the session. The commands of a session keep their order among themselves.
+func (s *Session) ProposeMany(ctx context.Context, commands ...[]byte) ([]Result, error) {
+	all, err := s.group.proposeMany(ctx, s.handle, commands)
 	runtime.KeepAlive(s)
 	return all, err
 }
@@ -499,7 +499,7 @@ func (g *Group) read(ctx context.Context, consistency Consistency, request []byt
 		defer pinner.Unpin()
 		read := C.raft_read{tag: tag, consistency: consistency.kind, revision: C.uint64_t(consistency.revision)}
 		if !isQuery {
-			return C.raft_group_read_submit(g.handle, &read, 1, C.sizeof_raft_read, limit(ctx), failure)
+			return C.raft_group_read_barrier_submit(g.handle, &read, 1, C.sizeof_raft_read, limit(ctx), failure)
 		}
 		if len(request) > 0 {
 			pinner.Pin(unsafe.SliceData(request))
@@ -516,9 +516,9 @@ func (g *Group) Query(ctx context.Context, request []byte, consistency Consisten
 	return end.Result, err
 }
 
-// Read returns when the state on this server is fresh enough, with the revision of the last command in it. Then read your
+// ReadBarrier returns when the state on this server is fresh enough, with the revision of the last command in it. Then read your
 // state machine directly, under a lock of your own.
-func (g *Group) Read(ctx context.Context, consistency Consistency) (uint64, error) {
+func (g *Group) ReadBarrier(ctx context.Context, consistency Consistency) (uint64, error) {
 	end, err := g.read(ctx, consistency, nil, false)
 	return end.Revision, err
 }
@@ -531,8 +531,8 @@ func (g *Group) Snapshot(ctx context.Context) (uint64, error) {
 	return end.Revision, err
 }
 
-// WaitLeader returns when this server knows the leader, with its id.
-func (g *Group) WaitLeader(ctx context.Context) (uint64, error) {
+// WaitForLeader returns when this server knows the leader, with its id.
+func (g *Group) WaitForLeader(ctx context.Context) (uint64, error) {
 	for {
 		status, err := g.Status()
 		switch {

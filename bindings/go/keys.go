@@ -13,55 +13,55 @@ import (
 	"unsafe"
 )
 
-// Step is a condition, a read or a write of [Client.Transact]. Conditions and reads see the state before the writes of
+// Op is a condition, a read or a write of [Client.Txn]. Conditions and reads see the state before the writes of
 // the same transaction. A key is a text of 1 to 1,024 bytes in UTF-8, without a zero. Values are copied.
-type Step struct {
+type Op struct {
 	kind            C.uint32_t
 	key, value      string
 	revision, lease uint64
 }
 
 // Get reads a key.
-func Get(key string) Step { return Step{kind: C.RAFT_STEP_GET, key: key} }
+func Get(key string) Op { return Op{kind: C.RAFT_OP_GET, key: key} }
 
 // List reads all keys that begin with a prefix, in ascending order.
-func List(prefix string) Step { return Step{kind: C.RAFT_STEP_LIST, key: prefix} }
+func List(prefix string) Op { return Op{kind: C.RAFT_OP_LIST, key: prefix} }
 
 // Put sets a key, which stays until it is deleted.
-func Put(key string, value []byte) Step { return PutWithLease(key, value, 0) }
+func Put(key string, value []byte) Op { return PutWithLease(key, value, 0) }
 
 // PutWithLease sets a key that ends when the lease with this id ends.
-func PutWithLease(key string, value []byte, lease uint64) Step {
-	return Step{kind: C.RAFT_STEP_PUT, key: key, value: string(value), lease: lease}
+func PutWithLease(key string, value []byte, lease uint64) Op {
+	return Op{kind: C.RAFT_OP_PUT, key: key, value: string(value), lease: lease}
 }
 
 // Delete deletes a key, if it exists.
-func Delete(key string) Step { return Step{kind: C.RAFT_STEP_DELETE, key: key} }
+func Delete(key string) Op { return Op{kind: C.RAFT_OP_DELETE, key: key} }
 
 // DeletePrefix deletes all keys that begin with a prefix.
-func DeletePrefix(prefix string) Step { return Step{kind: C.RAFT_STEP_DELETE_PREFIX, key: prefix} }
+func DeletePrefix(prefix string) Op { return Op{kind: C.RAFT_OP_DELETE_PREFIX, key: prefix} }
 
 // IfRevision is a condition: the key was last changed at this revision. With 0: the key does not exist.
-func IfRevision(key string, revision uint64) Step {
-	return Step{kind: C.RAFT_STEP_IF_REVISION, key: key, revision: revision}
+func IfRevision(key string, revision uint64) Op {
+	return Op{kind: C.RAFT_OP_IF_REVISION, key: key, revision: revision}
 }
 
 // IfExists is a condition: the key exists.
-func IfExists(key string) Step { return Step{kind: C.RAFT_STEP_IF_EXISTS, key: key} }
+func IfExists(key string) Op { return Op{kind: C.RAFT_OP_IF_EXISTS, key: key} }
 
 // IfValue is a condition: the key exists, and has this value.
-func IfValue(key string, value []byte) Step {
-	return Step{kind: C.RAFT_STEP_IF_VALUE, key: key, value: string(value)}
+func IfValue(key string, value []byte) Op {
+	return Op{kind: C.RAFT_OP_IF_VALUE, key: key, value: string(value)}
 }
 
-// IfLease is a condition: the lease has not ended. With the token of an office, only its present holder can write.
-func IfLease(lease uint64) Step { return Step{kind: C.RAFT_STEP_IF_LEASE, lease: lease} }
+// IfLease is a condition: the lease has not ended. With the token of a lock, only its present holder can write.
+func IfLease(lease uint64) Op { return Op{kind: C.RAFT_OP_IF_LEASE, lease: lease} }
 
 // Answer is the result of a transaction or of a read.
 type Answer struct {
 	// Revision is that of the write, or of the state that was read. Watch from it to miss no change.
 	Revision uint64
-	// Items are what all reads found, in the order of the steps. A key that does not exist has no item.
+	// Items are what all reads found, in the order of the ops. A key that does not exist has no item.
 	Items []Item
 }
 
@@ -83,34 +83,34 @@ func checkKey(key string) error {
 	return nil
 }
 
-// Transact carries out up to 128 steps as one: all of them, or none. If a condition does not hold, it fails with
-// [ErrCondition], and [Error.Step] says which.
-func (c *Client) Transact(ctx context.Context, steps ...Step) (Answer, error) {
-	steps = append([]Step(nil), steps...) // The call can outlast its context.
+// Txn carries out up to 128 ops as one: all of them, or none. If a condition does not hold, it fails with
+// [ErrCondition], and [Error.Op] says which.
+func (c *Client) Txn(ctx context.Context, ops ...Op) (Answer, error) {
+	ops = append([]Op(nil), ops...) // The call can outlast its context.
 	return await(ctx, nil, func() (Answer, error) {
 		var frees []unsafe.Pointer
 		defer func() { free(frees) }()
-		given := make([]C.raft_step, len(steps))
-		for i, step := range steps {
-			if err := checkKey(step.key); err != nil {
+		given := make([]C.raft_op, len(ops))
+		for i, op := range ops {
+			if err := checkKey(op.key); err != nil {
 				return Answer{}, err
 			}
-			given[i] = C.raft_step{kind: step.kind, key: text(&frees, step.key)}
-			given[i].value, given[i].value_length = (*C.uint8_t)(unsafe.Pointer(text(&frees, step.value))), C.size_t(len(step.value))
-			given[i].revision, given[i].lease = C.uint64_t(step.revision), C.uint64_t(step.lease)
+			given[i] = C.raft_op{kind: op.kind, key: text(&frees, op.key)}
+			given[i].value, given[i].value_length = (*C.uint8_t)(unsafe.Pointer(text(&frees, op.value))), C.size_t(len(op.value))
+			given[i].revision, given[i].lease = C.uint64_t(op.revision), C.uint64_t(op.lease)
 		}
 		var answer *C.raft_answer
 		var failure *C.raft_error
-		if C.raft_client_transact(c.handle, unsafe.SliceData(given), C.size_t(len(given)), C.sizeof_raft_step, limit(ctx), &answer, &failure) != C.RAFT_OK {
+		if C.raft_kv_txn(c.handle, unsafe.SliceData(given), C.size_t(len(given)), C.sizeof_raft_op, limit(ctx), &answer, &failure) != C.RAFT_OK {
 			return Answer{}, takeOfClient(failure)
 		}
 		return takeAnswer(answer), nil
 	})
 }
 
-// Get returns a key, or nil if it does not exist. For an office, it shows the holder.
+// Get returns a key, or nil if it does not exist. For a lock, it shows the holder.
 func (c *Client) Get(ctx context.Context, key string) (*Item, error) {
-	answer, err := c.Transact(ctx, Get(key))
+	answer, err := c.Txn(ctx, Get(key))
 	if len(answer.Items) == 0 {
 		return nil, err
 	}
@@ -119,21 +119,21 @@ func (c *Client) Get(ctx context.Context, key string) (*Item, error) {
 
 // List returns all keys that begin with a prefix, in ascending order, and the revision to watch from.
 func (c *Client) List(ctx context.Context, prefix string) (Answer, error) {
-	return c.Transact(ctx, List(prefix))
+	return c.Txn(ctx, List(prefix))
 }
 
 // Put sets a key if all conditions hold, and returns its new revision.
-func (c *Client) Put(ctx context.Context, key string, value []byte, conditions ...Step) (uint64, error) {
+func (c *Client) Put(ctx context.Context, key string, value []byte, conditions ...Op) (uint64, error) {
 	return c.write(ctx, Put(key, value), conditions)
 }
 
 // Delete deletes a key if all conditions hold, and returns the revision of this request.
-func (c *Client) Delete(ctx context.Context, key string, conditions ...Step) (uint64, error) {
+func (c *Client) Delete(ctx context.Context, key string, conditions ...Op) (uint64, error) {
 	return c.write(ctx, Delete(key), conditions)
 }
 
-func (c *Client) write(ctx context.Context, step Step, conditions []Step) (uint64, error) {
-	answer, err := c.Transact(ctx, append(conditions[:len(conditions):len(conditions)], step)...)
+func (c *Client) write(ctx context.Context, op Op, conditions []Op) (uint64, error) {
+	answer, err := c.Txn(ctx, append(conditions[:len(conditions):len(conditions)], op)...)
 	return answer.Revision, err
 }
 
@@ -153,7 +153,7 @@ func (c *Client) Watch(prefix string, after uint64) *Watch {
 }
 
 // Next waits for the next change. It outlasts the loss of a leader or of a connection. After its context has ended, you
-// can call it again. It fails with [ErrBehind] if the group has forgotten the next change: then list the keys again.
+// can call it again. It fails with [ErrCompacted] if the group has forgotten the next change: then list the keys again.
 func (w *Watch) Next(ctx context.Context) (Item, error) {
 	if err := checkKey(w.prefix); err != nil {
 		return Item{}, err
@@ -177,7 +177,7 @@ func (c *Client) changes(ctx context.Context, prefix string, after uint64) (Answ
 		defer C.free(unsafe.Pointer(given))
 		var answer *C.raft_answer
 		var failure *C.raft_error
-		if C.raft_client_changes(c.handle, given, C.uint64_t(after), slice(ctx), &answer, &failure) != C.RAFT_OK {
+		if C.raft_kv_watch(c.handle, given, C.uint64_t(after), slice(ctx), &answer, &failure) != C.RAFT_OK {
 			return Answer{}, takeOfClient(failure)
 		}
 		return takeAnswer(answer), nil

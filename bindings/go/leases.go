@@ -15,8 +15,8 @@ import (
 	"unsafe"
 )
 
-// Terms say how long a lease lasts.
-type Terms struct {
+// LeaseOptions say how long a lease lasts.
+type LeaseOptions struct {
 	// TTL is for how long the lease lasts after a renewal: from 100 ms to the group's "max_ttl_ms", by default five minutes.
 	TTL time.Duration
 	// IsManual says that only [ClientLease.Renew] renews the lease. So it also ends if your program hangs.
@@ -26,7 +26,7 @@ type Terms struct {
 	MayEndEarly bool
 }
 
-func (t Terms) flags() (flags C.uint32_t) {
+func (t LeaseOptions) flags() (flags C.uint32_t) {
 	if t.IsManual {
 		flags |= C.RAFT_LEASE_MANUAL
 	}
@@ -36,10 +36,10 @@ func (t Terms) flags() (flags C.uint32_t) {
 	return flags
 }
 
-// ClientLease is a lease, from [Client.Grant]; or an office, from [Client.Acquire]. Any goroutine may use it.
+// ClientLease is a lease, from [Client.Grant]; or a lock, from [Client.Acquire]. Any goroutine may use it.
 //
 // The library renews it until Release, unless it is manual. The holder counts nine tenths of the TTL from before the last
-// renewal, and the group counts all of it. So the holder knows of the end before the group gives the office away.
+// renewal, and the group counts all of it. So the holder knows of the end before the group gives the lock away.
 type ClientLease struct {
 	client  *Client
 	id      C.uint64_t
@@ -48,24 +48,24 @@ type ClientLease struct {
 }
 
 // Grant returns a new lease. The keys that belong to it vanish when it ends: see [PutWithLease].
-func (c *Client) Grant(ctx context.Context, terms Terms) (*ClientLease, error) {
+func (c *Client) Grant(ctx context.Context, options LeaseOptions) (*ClientLease, error) {
 	return await(ctx, giveBack, func() (*ClientLease, error) {
 		var id C.uint64_t
 		var failure *C.raft_error
-		if C.raft_client_grant(c.handle, C.int64_t(terms.TTL.Milliseconds()), terms.flags(), limit(ctx), &id, &failure) != C.RAFT_OK {
+		if C.raft_lease_grant(c.handle, C.int64_t(options.TTL.Milliseconds()), options.flags(), limit(ctx), &id, &failure) != C.RAFT_OK {
 			return nil, takeOfClient(failure)
 		}
 		return &ClientLease{client: c, id: id}, nil
 	})
 }
 
-// Acquire waits until an office is free, and takes it. An office is an election or a lock: it has one holder at a time.
-// Others see the value, such as the holder's address, under the key with the office's name. The context bounds only the
+// Acquire waits until a lock is free, and takes it. A lock also serves as an election.
+// Others see the value, such as the holder's address, under the key with the lock's name. The context bounds only the
 // wait.
-func (c *Client) Acquire(ctx context.Context, name string, value []byte, terms Terms) (*ClientLease, error) {
-	var unknown error // Such an attempt may still take the office, whatever a later one says.
+func (c *Client) Acquire(ctx context.Context, name string, value []byte, options LeaseOptions) (*ClientLease, error) {
+	var unknown error // Such an attempt may still take the lock, whatever a later one says.
 	for {
-		office, err := c.acquire(ctx, name, value, terms, 0, slice(ctx))
+		lock, err := c.acquire(ctx, name, value, options, 0, slice(ctx))
 		mayPass := errors.Is(err, ErrHeld) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrUnknown)
 		if errors.Is(err, ErrUnknown) {
 			unknown = err
@@ -74,17 +74,17 @@ func (c *Client) Acquire(ctx context.Context, name string, value []byte, terms T
 			if mayPass && unknown != nil {
 				return nil, unknown
 			}
-			return office, err
+			return lock, err
 		}
 	}
 }
 
-// TryAcquire is as [Client.Acquire], but fails with [ErrHeld] at once if the office has a holder.
-func (c *Client) TryAcquire(ctx context.Context, name string, value []byte, terms Terms) (*ClientLease, error) {
-	return c.acquire(ctx, name, value, terms, C.RAFT_LEASE_NO_WAIT, limit(ctx))
+// TryAcquire is as [Client.Acquire], but fails with [ErrHeld] at once if the lock has a holder.
+func (c *Client) TryAcquire(ctx context.Context, name string, value []byte, options LeaseOptions) (*ClientLease, error) {
+	return c.acquire(ctx, name, value, options, C.RAFT_LEASE_NO_WAIT, limit(ctx))
 }
 
-func (c *Client) acquire(ctx context.Context, name string, value []byte, terms Terms, flags C.uint32_t, timeout C.int64_t) (*ClientLease, error) {
+func (c *Client) acquire(ctx context.Context, name string, value []byte, options LeaseOptions, flags C.uint32_t, timeout C.int64_t) (*ClientLease, error) {
 	if err := checkKey(name); err != nil {
 		return nil, err
 	}
@@ -94,8 +94,8 @@ func (c *Client) acquire(ctx context.Context, name string, value []byte, terms T
 		defer C.free(unsafe.Pointer(given))
 		var id C.uint64_t
 		var failure *C.raft_error
-		if C.raft_client_acquire(c.handle, given, pointer(value), C.size_t(len(value)), C.int64_t(terms.TTL.Milliseconds()),
-			terms.flags()|flags, timeout, &id, &failure) != C.RAFT_OK {
+		if C.raft_lock_acquire(c.handle, given, pointer(value), C.size_t(len(value)), C.int64_t(options.TTL.Milliseconds()),
+			options.flags()|flags, timeout, &id, &failure) != C.RAFT_OK {
 			return nil, takeOfClient(failure)
 		}
 		return &ClientLease{client: c, id: id}, nil
@@ -104,17 +104,17 @@ func (c *Client) acquire(ctx context.Context, name string, value []byte, terms T
 
 // giveBack releases a lease whose caller has stopped waiting. If that fails, it ends with its TTL.
 func giveBack(lease *ClientLease) {
-	C.raft_client_release(lease.client.handle, lease.id, slice(context.Background()), nil)
+	C.raft_lease_release(lease.client.handle, lease.id, slice(context.Background()), nil)
 }
 
 // Token returns the id of the lease, which is also its fencing token: higher than that of every earlier holder of the
-// office. A program can be paused between IsHeld and its write. So let what you protect refuse a lower token than it has
+// lock. A program can be paused between IsHeld and its write. So let what you protect refuse a lower token than it has
 // seen.
 func (l *ClientLease) Token() uint64 { return uint64(l.id) }
 
 // Remaining returns for how long the lease is certainly held; 0 once it is lost. It needs no round trip.
 func (l *ClientLease) Remaining() time.Duration {
-	return time.Duration(C.raft_client_remaining_ms(l.client.handle, l.id)) * time.Millisecond
+	return time.Duration(C.raft_lease_remaining_ms(l.client.handle, l.id)) * time.Millisecond
 }
 
 // IsHeld reports whether the lease is held. It needs no round trip.
@@ -125,7 +125,7 @@ func (l *ClientLease) Lost() <-chan struct{} {
 	l.watched.Do(func() {
 		l.lost = make(chan struct{})
 		go func() {
-			C.raft_client_wait_lost(l.client.handle, l.id, -1)
+			C.raft_lease_wait_lost(l.client.handle, l.id, -1)
 			close(l.lost)
 		}()
 	})
@@ -135,18 +135,18 @@ func (l *ClientLease) Lost() <-chan struct{} {
 // Renew holds a manual lease for another TTL. It fails with [ErrLeaseEnded] if the lease is lost.
 func (l *ClientLease) Renew(ctx context.Context) error {
 	return ask(ctx, func(failure **C.raft_error) C.int32_t {
-		return C.raft_client_renew(l.client.handle, l.id, limit(ctx), failure)
+		return C.raft_lease_renew(l.client.handle, l.id, limit(ctx), failure)
 	})
 }
 
-// Release ends the lease now: its keys are deleted, and its office is free. After an error, it ends with its TTL. With a
+// Release ends the lease now: its keys are deleted, and its lock is free. After an error, it ends with its TTL. With a
 // context that has ended, it still begins the release.
 func (l *ClientLease) Release(ctx context.Context) error {
 	if ctx.Err() != nil {
 		go giveBack(l)
 	}
 	return ask(ctx, func(failure **C.raft_error) C.int32_t {
-		return C.raft_client_release(l.client.handle, l.id, limit(ctx), failure)
+		return C.raft_lease_release(l.client.handle, l.id, limit(ctx), failure)
 	})
 }
 

@@ -33,7 +33,7 @@ type Querier interface {
 	Query(request []byte) ([]byte, error)
 }
 
-// Digester is a [StateMachine] whose replicas can be compared, by [Group.CheckDigests].
+// Digester is a [StateMachine] whose replicas can be compared, by [Group.CheckConsistency].
 type Digester interface {
 	// Digest returns a hash of the state, at most 32 bytes. Equal states must have equal digests.
 	Digest() ([]byte, error)
@@ -41,7 +41,7 @@ type Digester interface {
 
 // Observer is a [StateMachine] that wants to know about elections, members, snapshots and problems.
 type Observer interface {
-	Notice(notice Notice)
+	Event(event Event)
 }
 
 // Command is one committed command.
@@ -50,7 +50,7 @@ type Command struct {
 	Revision uint64
 	// Term is that of the leader that appended the command.
 	Term uint64
-	// LogTime is the group's own time, in nanoseconds since the group was formed. It is the same on every server.
+	// LogTime is the group's own time, in nanoseconds since the group was bootstrapped. It is the same on every server.
 	LogTime uint64
 	// WallTime is the time of day, in nanoseconds since 1970 as time.Time.UnixNano gives it. It is the same on every
 	// server, goes back only if an operator resets it, and follows the median of the voters' clocks.

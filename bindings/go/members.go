@@ -14,13 +14,13 @@ import (
 	"unsafe"
 )
 
-// Change is one part of a membership change: [AddVoter], [AddLearner], [Remove], [SetAddress], [SetContext], [Promote],
+// Change is one part of a membership change: [AddVoter], [AddLearner], [Remove], [SetAddress], [SetMetadata], [Promote],
 // [Demote] or [SetPriority].
 type Change struct {
 	kind     C.uint32_t
 	id       uint64
 	address  string
-	context  []byte
+	metadata []byte
 	role     C.uint32_t
 	priority int
 }
@@ -54,9 +54,9 @@ func SetAddress(id uint64, address string) Change {
 	return Change{kind: C.RAFT_CHANGE_SET_ADDRESS, id: id, address: address}
 }
 
-// SetContext changes the bytes of your own that go with a member.
-func SetContext(id uint64, context []byte) Change {
-	return Change{kind: C.RAFT_CHANGE_SET_CONTEXT, id: id, context: context}
+// SetMetadata changes the bytes of your own that go with a member.
+func SetMetadata(id uint64, metadata []byte) Change {
+	return Change{kind: C.RAFT_CHANGE_SET_CONTEXT, id: id, metadata: metadata}
 }
 
 // SetPriority changes how much a member is preferred as the leader: 1 is normal, and -1 the last choice.
@@ -85,10 +85,10 @@ func (g *Group) ChangeMembers(ctx context.Context, changes ...Change) (uint64, e
 		if change.address != "" {
 			into.address = text(&frees, change.address)
 		}
-		if len(change.context) > 0 {
-			copied := C.CBytes(change.context)
+		if len(change.metadata) > 0 {
+			copied := C.CBytes(change.metadata)
 			frees = append(frees, copied)
-			into.context, into.context_length = (*C.uint8_t)(copied), C.size_t(len(change.context))
+			into.metadata, into.metadata_length = (*C.uint8_t)(copied), C.size_t(len(change.metadata))
 		}
 	}
 	end, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
@@ -121,19 +121,19 @@ func (g *Group) CancelTransfer(ctx context.Context) error {
 	return err
 }
 
-// CheckDigests compares the states of all replicas. On the leader only.
-func (g *Group) CheckDigests(ctx context.Context) (DigestVerdict, error) {
+// CheckConsistency compares the states of all replicas. On the leader only.
+func (g *Group) CheckConsistency(ctx context.Context) (CheckResult, error) {
 	_, err := one(g.try(ctx, func(tag C.uint64_t, failure **C.raft_error) C.int32_t {
-		return C.raft_group_check_digests_submit(g.handle, tag, limitOr(ctx, 10*time.Second), failure)
+		return C.raft_group_check_consistency_submit(g.handle, tag, limitOr(ctx, 10*time.Second), failure)
 	}))
 	if err != nil {
 		return 0, err
 	}
 	status, err := g.Status()
-	return status.DigestVerdict, err
+	return status.CheckResult, err
 }
 
-// Members returns the members in force. Until the group is formed, the error is [ErrForming].
+// Members returns the members in force. Until the group is bootstrapped, the error is [ErrBootstrapping].
 func (g *Group) Members() ([]Member, error) {
 	var all []Member
 	err := g.use(func() error {

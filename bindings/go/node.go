@@ -19,7 +19,7 @@ type Node struct {
 	failed error
 }
 
-// Open opens a server, recovers its log, and starts its group. The group may not be formed yet, because it needs all its
+// Open opens a server, recovers its log, and starts its group. The group may not be bootstrapped yet, because it needs all its
 // members once. Requests wait for that.
 func Open(config Config, machine StateMachine) (*Node, error) {
 	logger, least := config.Logger, slog.LevelDebug

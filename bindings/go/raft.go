@@ -17,7 +17,7 @@
 //	node, err := raft.Open(raft.Config{
 //		Cluster: "demo",
 //		ID:      1,
-//		Dir:     "counter-data",
+//		DataDir:     "counter-data",
 //		Members: map[uint64]string{1: "127.0.0.1:7110"},
 //	}, &counter{})
 //	if err != nil {

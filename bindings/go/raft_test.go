@@ -25,7 +25,7 @@ import (
 type journal struct {
 	mutex    sync.Mutex
 	applied  []string
-	notices  []raft.Notice
+	events   []raft.Event
 	restored int
 }
 
@@ -37,7 +37,7 @@ func (j *journal) Apply(command raft.Command) ([]byte, error) {
 	defer j.mutex.Unlock()
 	switch data := string(command.Data); data {
 	case "reject":
-		return nil, &raft.Rejected{Reason: "on request", Code: 7}
+		return nil, &raft.Rejected{Reason: "on request", RejectionCode: 7}
 	case "fail":
 		return nil, errors.New("failure on request")
 	case "panic":
@@ -74,10 +74,10 @@ func (j *journal) Restore(r io.Reader) error {
 	return gob.NewDecoder(r).Decode(&j.applied)
 }
 
-func (j *journal) Notice(notice raft.Notice) {
+func (j *journal) Event(event raft.Event) {
 	j.mutex.Lock()
 	defer j.mutex.Unlock()
-	j.notices = append(j.notices, notice)
+	j.events = append(j.events, event)
 }
 
 func (j *journal) all() []string {
@@ -110,7 +110,7 @@ func config(dir string, id uint64, members map[uint64]string) raft.Config {
 	return raft.Config{
 		Cluster:  "test",
 		ID:       id,
-		Dir:      filepath.Join(dir, strconv.FormatUint(id, 10)),
+		DataDir:  filepath.Join(dir, strconv.FormatUint(id, 10)),
 		Members:  members,
 		Settings: map[string]string{"segment_bytes": "1048576", "log_bytes": "16777216"},
 		Logger:   slog.New(slog.NewTextHandler(io.Discard, nil)),
@@ -146,12 +146,12 @@ func TestRequests(t *testing.T) {
 	if empty, err := node.Propose(ctx, nil); err != nil || string(empty.Result) != "2" {
 		t.Fatal(empty, err)
 	}
-	results, err := node.ProposeAll(ctx, []byte("b"), []byte("reject"), []byte("c"))
+	results, err := node.ProposeMany(ctx, []byte("b"), []byte("reject"), []byte("c"))
 	if err != nil || string(results[0].Result) != "3" || string(results[2].Result) != "4" {
 		t.Fatal(results, err)
 	}
 	var rejected *raft.Rejected
-	if !errors.As(results[1].Err, &rejected) || rejected.Code != 7 || rejected.Reason != "on request" {
+	if !errors.As(results[1].Err, &rejected) || rejected.RejectionCode != 7 || rejected.Reason != "on request" {
 		t.Fatal(results[1].Err)
 	}
 	for _, consistency := range []raft.Consistency{raft.Linearizable, raft.Lease, raft.Stale, raft.AtLeast(applied.Revision)} {
@@ -162,7 +162,7 @@ func TestRequests(t *testing.T) {
 	if _, err := node.Query(ctx, []byte("fail"), raft.Stale); !errors.Is(err, raft.ErrCallback) {
 		t.Fatal(err)
 	}
-	if number, err := node.Read(ctx, raft.Linearizable); err != nil || number < applied.Revision {
+	if number, err := node.ReadBarrier(ctx, raft.Linearizable); err != nil || number < applied.Revision {
 		t.Fatal(number, err)
 	}
 	status, err := node.Status()
@@ -175,10 +175,10 @@ func TestRequests(t *testing.T) {
 	if err := node.ReloadCredentials(); err != nil {
 		t.Fatal(err)
 	}
-	if verdict, err := node.CheckDigests(ctx); err != nil || verdict != raft.Agreed {
-		t.Fatal(verdict, err)
+	if check_result, err := node.CheckConsistency(ctx); err != nil || check_result != raft.Agreed {
+		t.Fatal(check_result, err)
 	}
-	if results, err := node.ProposeAll(ctx, []byte("a"), make([]byte, 64<<20)); results != nil || !errors.Is(err, raft.ErrTooLarge) {
+	if results, err := node.ProposeMany(ctx, []byte("a"), make([]byte, 64<<20)); results != nil || !errors.Is(err, raft.ErrTooLarge) {
 		t.Fatal(results, err)
 	}
 	// On a busy machine the context can end before the request is made.
@@ -195,7 +195,7 @@ func TestRequests(t *testing.T) {
 func TestAFounderGivesItsGroupSettings(t *testing.T) {
 	named := config(t.TempDir(), 0, nil)
 	named.Listen = addresses(t, 1)[1]
-	named.Settings["name"], named.Settings["founders"] = "shop", "shop="+named.Listen
+	named.Settings["name"], named.Settings["initial_members"] = "shop", "shop="+named.Listen
 	named.Settings["lease_ms"] = "60000"
 	if _, err := raft.Open(named, &journal{}); err == nil || !strings.Contains(err.Error(), "lease") {
 		t.Fatal("a lease above the election timeout:", err)
@@ -232,7 +232,7 @@ func TestSnapshotAndRestart(t *testing.T) {
 	}
 	machine := &journal{}
 	node = open(t, config(dir, 1, members), machine)
-	if _, err := node.Read(ctx, raft.Linearizable); err != nil {
+	if _, err := node.ReadBarrier(ctx, raft.Linearizable); err != nil {
 		t.Fatal(err)
 	}
 	if all := machine.all(); machine.restored != 1 || len(all) != 3 || all[1] != big || all[2] != "b" {
@@ -242,17 +242,17 @@ func TestSnapshotAndRestart(t *testing.T) {
 
 func TestFailuresStopTheGroup(t *testing.T) {
 	reasons := map[string]string{"fail": "failure on request", "panic": "panic on request", "exit": "ended its goroutine"}
-	for how, reason := range reasons {
+	for mode, reason := range reasons {
 		ctx, machine := limit(t), &journal{}
 		node := open(t, config(t.TempDir(), 1, addresses(t, 1)), machine)
-		if _, err := node.Propose(ctx, []byte(how)); !errors.Is(err, raft.ErrStopped) || !errors.Is(err, raft.ErrUnknown) {
+		if _, err := node.Propose(ctx, []byte(mode)); !errors.Is(err, raft.ErrStopped) || !errors.Is(err, raft.ErrUnknown) {
 			t.Fatal(err)
 		}
 		until(t, "the reason", func() bool {
 			status, err := node.Status()
 			return err == nil && strings.Contains(status.StoppedReason, reason)
 		})
-		if _, err := node.WaitLeader(ctx); !errors.Is(err, raft.ErrStopped) || !strings.Contains(err.Error(), reason) {
+		if _, err := node.WaitForLeader(ctx); !errors.Is(err, raft.ErrStopped) || !strings.Contains(err.Error(), reason) {
 			t.Fatal(err)
 		}
 		if _, err := node.Propose(ctx, nil); !errors.Is(err, raft.ErrStopped) || !errors.Is(err, raft.ErrNotApplied) {
@@ -306,7 +306,7 @@ func TestExactlyOnceWithoutTheLeader(t *testing.T) {
 		machines[id] = &journal{}
 		nodes[id] = open(t, config(dir, id, members), machines[id])
 	}
-	leader, err := nodes[1].WaitLeader(ctx)
+	leader, err := nodes[1].WaitForLeader(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -336,7 +336,7 @@ func TestExactlyOnceWithoutTheLeader(t *testing.T) {
 	default:
 	}
 	other := (leader+1)%3 + 1
-	if _, err := nodes[other].Read(ctx, raft.Linearizable); err != nil {
+	if _, err := nodes[other].ReadBarrier(ctx, raft.Linearizable); err != nil {
 		t.Fatal(err)
 	}
 	all := machines[other].all()
@@ -369,11 +369,11 @@ func TestMembers(t *testing.T) {
 	if err := first.TransferLeadership(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := second.ChangeMembers(ctx, raft.SetContext(1, []byte("context")), raft.Demote(1)); err != nil {
+	if _, err := second.ChangeMembers(ctx, raft.SetMetadata(1, []byte("context")), raft.Demote(1)); err != nil {
 		t.Fatal(err)
 	}
 	members, err := second.Members()
-	if err != nil || len(members) != 2 || members[0].Role != raft.Learner || members[0].Votes || !bytes.Equal(members[0].Context, []byte("context")) {
+	if err != nil || len(members) != 2 || members[0].Role != raft.Learner || members[0].Votes || !bytes.Equal(members[0].Metadata, []byte("context")) {
 		t.Fatal(members, err)
 	}
 	if _, err := second.ChangeMembers(ctx, raft.Remove(9)); !errors.Is(err, raft.ErrInvalid) {
@@ -390,9 +390,9 @@ func TestTheContextEndsWhileThereIsNoLeader(t *testing.T) {
 		short, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
 		defer cancel()
 		_, err = node.Propose(short, []byte("a"))
-		return errors.Is(err, raft.ErrForming)
+		return errors.Is(err, raft.ErrBootstrapping)
 	})
-	for _, expected := range []error{raft.ErrNotApplied, raft.ErrForming, context.DeadlineExceeded} {
+	for _, expected := range []error{raft.ErrNotApplied, raft.ErrBootstrapping, context.DeadlineExceeded} {
 		if !errors.Is(err, expected) {
 			t.Fatal(err, "is not", expected)
 		}
@@ -419,12 +419,12 @@ func TestAContextThatHasEndedMakesNoRequest(t *testing.T) {
 	}
 }
 
-// shouter panics when it hears a notice.
+// shouter panics when it hears an event.
 type shouter struct{ journal }
 
-func (s *shouter) Notice(raft.Notice) { panic("on request") }
+func (s *shouter) Event(raft.Event) { panic("on request") }
 
-func TestAPanicInNoticeEndsNothing(t *testing.T) {
+func TestAPanicInEventEndsNothing(t *testing.T) {
 	node := open(t, config(t.TempDir(), 1, addresses(t, 1)), &shouter{})
 	if _, err := node.Propose(limit(t), []byte("a")); err != nil {
 		t.Fatal(err)

@@ -46,8 +46,8 @@ const (
 	ErrAddress Status = C.RAFT_ERR_ADDRESS
 	// The group is already started on this server.
 	ErrGroupExists Status = C.RAFT_ERR_GROUP_EXISTS
-	// The group cannot start in this way: there is nothing to restart, or the directory holds a group that was formed
-	// with other arguments.
+	// The group cannot start in this way: there is nothing to restart, or the directory holds a group that was
+	// bootstrapped with other arguments.
 	ErrGroupStart Status = C.RAFT_ERR_GROUP_START
 	// This server does not lead the group, and could not forward the request: no leader is known or can be reached, the
 	// setting `forwarding` is off, or the request must be made at the leader. The error or the completion names the
@@ -66,15 +66,15 @@ const (
 	// Another request of this kind is in progress, or there is nothing to do now. Both may change, so you may try
 	// again.
 	ErrBusy Status = C.RAFT_ERR_BUSY
-	// The group is not formed yet: its initial members have not all connected to each other.
-	ErrForming Status = C.RAFT_ERR_FORMING
+	// The group is not bootstrapped yet: its initial members have not all connected to each other.
+	ErrBootstrapping Status = C.RAFT_ERR_BOOTSTRAPPING
 	// The group or the server stopped because of a failure. Its status says why.
 	ErrStopped Status = C.RAFT_ERR_STOPPED
 	// A callback of the state machine reported a failure, or a snapshot could not be written. The message says why.
 	ErrCallback Status = C.RAFT_ERR_CALLBACK
 	// The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open. The
 	// request may be applied or not.
-	ErrLeadershipLost Status = C.RAFT_ERR_UNKNOWN
+	ErrOutcomeUnknown Status = C.RAFT_ERR_OUTCOME_UNKNOWN
 	// The timeout of a waiting call is over. The request continues: it may be applied or not.
 	ErrTimeout Status = C.RAFT_ERR_TIMEOUT
 	// The server is closed, and all its work was taken. There will be no more.
@@ -85,8 +85,8 @@ const (
 	ErrTransferring Status = C.RAFT_ERR_TRANSFERRING
 	// The request is impossible in the present state. The message says why, and what to do instead.
 	ErrInvalid Status = C.RAFT_ERR_INVALID
-	// The request was given up at its deadline. The message says what it waited for.
-	ErrGivenUp Status = C.RAFT_ERR_GIVEN_UP
+	// The request was aborted at its deadline. The message says what it waited for.
+	ErrDeadlineExceeded Status = C.RAFT_ERR_DEADLINE_EXCEEDED
 	// The request was cancelled.
 	ErrCancelled Status = C.RAFT_ERR_CANCELLED
 	// The session expired, was closed, or never existed. The command was not applied now, but may have been applied
@@ -112,22 +112,22 @@ const (
 	// The disk of this server has made no progress for `disk_stall_timeout_ms`, so it takes no requests until the disk
 	// answers. Ask another server, or try again later.
 	ErrDiskStalled Status = C.RAFT_ERR_DISK_STALLED
-	// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
+	// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that op.
 	ErrCondition Status = C.RAFT_ERR_CONDITION
-	// Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
-	// and gives no lease until `max_ttl_ms` has passed.
+	// Another lease holds the lock. Nothing but the end of that lease changes its key. Or the group was recovered, and
+	// gives no lease until `max_ttl_ms` has passed.
 	ErrHeld Status = C.RAFT_ERR_HELD
 	// The lease has ended, or was never granted to this client. Ask for a new one.
 	ErrLeaseEnded Status = C.RAFT_ERR_LEASE_ENDED
-	// The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For
-	// a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
-	ErrBehind Status = C.RAFT_ERR_BEHIND
+	// The revision is too old: the changes after it are forgotten, or the group was bootstrapped anew or recovered
+	// since. For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
+	ErrCompacted Status = C.RAFT_ERR_COMPACTED
 	// Keys and leases take all of `state_bytes`. Delete keys, or raise the limit.
-	ErrFull Status = C.RAFT_ERR_FULL
+	ErrQuota Status = C.RAFT_ERR_QUOTA
 	// No member could serve the request of a client in time. It was not applied. The message has the last reason.
 	ErrUnavailable Status = C.RAFT_ERR_UNAVAILABLE
 	// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong.
-	ErrRefused Status = C.RAFT_ERR_REFUSED
+	ErrAuth Status = C.RAFT_ERR_AUTH
 )
 
 // Error returns the name.
@@ -155,8 +155,8 @@ func (v Outcome) Error() string { return "raft: " + C.GoString(C.raft_name(C.RAF
 type Role uint32
 
 const (
-	// The group is not formed yet, or has not added this server yet.
-	Forming Role = C.RAFT_ROLE_FORMING
+	// The group is not bootstrapped yet, or has not added this server yet.
+	Bootstrapping Role = C.RAFT_ROLE_BOOTSTRAPPING
 	// The server follows a leader, or waits for one.
 	Follower Role = C.RAFT_ROLE_FOLLOWER
 	// The server asks the others whether they would vote for it.
@@ -189,7 +189,7 @@ type Phase uint32
 const (
 	// There is no membership change in progress.
 	PhaseNone Phase = C.RAFT_PHASE_NONE
-	// New voters catch up. The change can be cancelled, and is given up at its deadline.
+	// New voters catch up. The change can be cancelled, and is aborted at its deadline.
 	PhaseLearning Phase = C.RAFT_PHASE_LEARNING
 	// The voters change: every decision needs a majority of the former voters and a majority of the new ones. The
 	// change always completes.
@@ -198,56 +198,56 @@ const (
 
 func (v Phase) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_PHASE, C.int64_t(v))) }
 
-// What a notice is about.
-type NoticeKind uint32
+// What an event is about.
+type EventKind uint32
 
 const (
-	// The group is formed: its initial members have connected to each other.
-	NoticeFormed NoticeKind = C.RAFT_NOTICE_FORMED
+	// The group is bootstrapped: its initial members have connected to each other.
+	EventBootstrapped EventKind = C.RAFT_EVENT_BOOTSTRAPPED
 	// This server's role in the group, the term or the leader changed.
-	NoticeRole NoticeKind = C.RAFT_NOTICE_ROLE
-	// The members or their roles, priorities, addresses or contexts changed, or the group's settings; Members has them.
-	// Adding a voter gives two notices: it is a learner until it has caught up.
-	NoticeMembers NoticeKind = C.RAFT_NOTICE_MEMBERS
+	EventRole EventKind = C.RAFT_EVENT_ROLE
+	// The members or their roles, priorities, addresses or metadata changed, or the group's settings; Members has them.
+	// Adding a voter gives two events: it is a learner until it has caught up.
+	EventMembers EventKind = C.RAFT_EVENT_MEMBERS
 	// The group stopped on this server until the server is opened again; `message` says why.
-	NoticeGroupStopped NoticeKind = C.RAFT_NOTICE_GROUP_STOPPED
+	EventGroupStopped EventKind = C.RAFT_EVENT_GROUP_STOPPED
 	// The server stopped: its log failed, or it may not take part. `message` says why.
-	NoticeServerStopped NoticeKind = C.RAFT_NOTICE_SERVER_STOPPED
+	EventServerStopped EventKind = C.RAFT_EVENT_SERVER_STOPPED
 	// This server refused a peer, or a peer refused this server. `server` is the peer's id, if it is known; `message`
 	// has the reason and the remedy.
-	NoticeRefused NoticeKind = C.RAFT_NOTICE_REFUSED
+	EventRefused EventKind = C.RAFT_EVENT_REFUSED
 	// Something needs attention, and does no harm yet; `message` says what.
-	NoticeWarning NoticeKind = C.RAFT_NOTICE_WARNING
+	EventWarning EventKind = C.RAFT_EVENT_WARNING
 	// A committed entry, which `message` names, removed this server from the group. From now on its role is [Follower].
 	// If the server only has the word of other members for it, it asks them now and then whether that is still true.
-	NoticeRemoved NoticeKind = C.RAFT_NOTICE_REMOVED
+	EventRemoved EventKind = C.RAFT_EVENT_REMOVED
 	// The states of the replicas differ at the entry `index`, and `message` names the servers. If a majority agrees,
 	// the group stops next on the servers that differ.
-	NoticeDiverged NoticeKind = C.RAFT_NOTICE_DIVERGED
+	EventDiverged EventKind = C.RAFT_EVENT_DIVERGED
 	// This server has a snapshot: taken here, received from the leader, or found at the start. `message` names its last
 	// command.
-	NoticeSnapshot NoticeKind = C.RAFT_NOTICE_SNAPSHOT
+	EventSnapshot EventKind = C.RAFT_EVENT_SNAPSHOT
 	// Requests were refused with [ErrOverloaded], and now there is room again.
-	NoticeRoom NoticeKind = C.RAFT_NOTICE_ROOM
+	EventWritable EventKind = C.RAFT_EVENT_WRITABLE
 )
 
-func (v NoticeKind) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_NOTICE, C.int64_t(v))) }
+func (v EventKind) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_EVENT, C.int64_t(v))) }
 
 // The result of comparing the replicas of a group.
-type DigestVerdict uint32
+type CheckResult uint32
 
 const (
 	// A majority agrees, and no other answer differs.
-	Agreed DigestVerdict = C.RAFT_VERDICT_AGREED
+	Agreed CheckResult = C.RAFT_CHECK_AGREED
 	// A majority agrees, and other replicas differ. The group stops on the servers that differ.
-	Diverged DigestVerdict = C.RAFT_VERDICT_DIVERGED
+	Diverged CheckResult = C.RAFT_CHECK_DIVERGED
 	// Replicas differ, and no majority agrees. The correct state is not known, and no server stops.
-	Split DigestVerdict = C.RAFT_VERDICT_SPLIT
+	Split CheckResult = C.RAFT_CHECK_SPLIT
 	// No answer differs, but fewer than a majority gave a digest.
-	Undecided DigestVerdict = C.RAFT_VERDICT_UNDECIDED
+	Undecided CheckResult = C.RAFT_CHECK_UNDECIDED
 )
 
-func (v DigestVerdict) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_VERDICT, C.int64_t(v))) }
+func (v CheckResult) String() string { return C.GoString(C.raft_name(C.RAFT_ENUM_CHECK, C.int64_t(v))) }
 
 // One member of a group.
 type Member struct {
@@ -256,7 +256,7 @@ type Member struct {
 	// The address that the other members connect to: "host:port".
 	Address string
 	// Bytes of yours that every member can read, such as an address for clients. The library does not interpret them.
-	Context []byte
+	Metadata []byte
 	// Whether it votes.
 	Role MemberRole
 	// How much this voter is preferred as the leader: 1 to 255, -1 for the last choice, or 0 for the default, which is
@@ -274,14 +274,14 @@ type Member struct {
 	// Set by Members at the leader: how old the first entry is that the member lacks, in milliseconds, to a tenth of a
 	// second; at most a minute. 0 if it lacks none.
 	Lag time.Duration
-	// Set by ClientMembers: whether the leader hears the member.
+	// Set by KvMembers: whether the leader hears the member.
 	IsAlive bool
 }
 
 func newMember(from *C.raft_member) (to Member) {
 	to.ID = uint64(from.id)
 	to.Address = C.GoString(from.address)
-	to.Context = C.GoBytes(unsafe.Pointer(from.context), C.int(from.context_length))
+	to.Metadata = C.GoBytes(unsafe.Pointer(from.metadata), C.int(from.metadata_length))
 	to.Role = MemberRole(from.role)
 	to.Priority = int(from.priority)
 	to.Becomes = MemberRole(from.becomes)
@@ -293,25 +293,25 @@ func newMember(from *C.raft_member) (to Member) {
 }
 
 // An event that the library reports without a request. An event of the whole server is reported to each of its groups.
-type Notice struct {
-	// What the notice is about.
-	Kind NoticeKind
-	// With [NoticeRole], the server's role; else 0.
+type Event struct {
+	// What the event is about.
+	Kind EventKind
+	// With [EventRole], the server's role; else 0.
 	Role Role
-	// With [NoticeRole], the term; else 0.
+	// With [EventRole], the term; else 0.
 	Term uint64
-	// With [NoticeRole], the leader, if it is known; else 0.
+	// With [EventRole], the leader, if it is known; else 0.
 	Leader uint64
-	// With [NoticeRefused], the peer's id, if it is known; else 0.
+	// With [EventRefused], the peer's id, if it is known; else 0.
 	Server uint64
 	// A sentence for people, in UTF-8.
 	Message string
-	// With [NoticeDiverged], the entry at which the replicas were compared; else 0.
+	// With [EventDiverged], the entry at which the replicas were compared; else 0.
 	Index uint64
 }
 
-func newNotice(from *C.raft_notice) (to Notice) {
-	to.Kind = NoticeKind(from.kind)
+func newEvent(from *C.raft_event) (to Event) {
+	to.Kind = EventKind(from.kind)
 	to.Role = Role(from.role)
 	to.Term = uint64(from.term)
 	to.Leader = uint64(from.leader)
@@ -350,25 +350,25 @@ type GroupStatus struct {
 	// The server to which this leader is transferring leadership; else 0.
 	TransferringTo uint64
 	// The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group
-	// is formed.
+	// is bootstrapped.
 	HighestID uint64
 	// How far the membership change in progress is; Members tells what each member becomes.
 	ChangePhase Phase
-	// When the change is given up if it is still in [PhaseLearning], as a LogTime; 0 without a change.
+	// When the change is aborted if it is still in [PhaseLearning], as a LogTime; 0 without a change.
 	ChangeDeadline uint64
 	// If the group stopped because this server's state differs from that of a majority, the entry at which they were
 	// compared; else 0.
 	DivergedIndex uint64
-	// The entry at which the replicas were last compared; 0 before the first comparison.
+	// The entry at which the replicas were last compared; 0 before the first consistency check.
 	DigestIndex uint64
-	// The verdict of that comparison; 0 before the first.
-	DigestVerdict DigestVerdict
+	// The result of that check; 0 before the first.
+	CheckResult CheckResult
 	// The first entry that the log still holds. Earlier entries are only in the snapshot.
 	FirstIndex uint64
 	// The revision of the last command that the state machine has applied.
 	AppliedRevision uint64
-	// With [Forming], why the group is not formed here yet; else empty.
-	NotFormedReason string
+	// With [Bootstrapping], why the group is not bootstrapped here yet; else empty.
+	NotBootstrappedReason string
 	// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
 	// since the server was opened.
 	LeaderSilence time.Duration
@@ -396,10 +396,10 @@ func newGroupStatus(from *C.raft_group_info) (to GroupStatus) {
 	to.ChangeDeadline = uint64(from.change_deadline)
 	to.DivergedIndex = uint64(from.diverged_index)
 	to.DigestIndex = uint64(from.digest_index)
-	to.DigestVerdict = DigestVerdict(from.digest_verdict)
+	to.CheckResult = CheckResult(from.check_result)
 	to.FirstIndex = uint64(from.first_index)
 	to.AppliedRevision = uint64(from.applied_revision)
-	to.NotFormedReason = C.GoString(&from.not_formed_reason[0])
+	to.NotBootstrappedReason = C.GoString(&from.not_bootstrapped_reason[0])
 	to.LeaderSilence = time.Duration(from.leader_silence_ms) * time.Millisecond
 	to.Damage = C.GoString(&from.damage[0])
 	return to
@@ -415,10 +415,10 @@ type Item struct {
 	Revision uint64
 	// The revision at which it began to exist.
 	Created uint64
-	// The lease that it belongs to, or 0. For an office, this is the fencing token.
+	// The lease that it belongs to, or 0. For a lock, this is the fencing token.
 	Lease uint64
-	// Whether it is the key of an office.
-	IsOffice bool
+	// Whether it is the key of a lock.
+	IsLock bool
 	// Whether this change deleted it.
 	IsDeleted bool
 }
@@ -429,7 +429,7 @@ func newItem(from *C.raft_item) (to Item) {
 	to.Revision = uint64(from.revision)
 	to.Created = uint64(from.created)
 	to.Lease = uint64(from.lease)
-	to.IsOffice = from.is_office != 0
+	to.IsLock = from.is_lock != 0
 	to.IsDeleted = from.is_deleted != 0
 	return to
 }

@@ -52,7 +52,7 @@ func (w *worker) run(server *C.raft_server, ended chan<- struct{}) {
 	}()
 	for {
 		var work *C.raft_work
-		if status := C.raft_server_next(server, C.sizeof_raft_work_item, -1, &work, nil); status != C.RAFT_OK {
+		if status := C.raft_server_poll(server, C.sizeof_raft_work_item, -1, &work, nil); status != C.RAFT_OK {
 			isClosed = true
 			return
 		}
@@ -62,8 +62,8 @@ func (w *worker) run(server *C.raft_server, ended chan<- struct{}) {
 		switch work.kind {
 		case C.RAFT_WORK_COMPLETIONS:
 			w.complete(work)
-		case C.RAFT_WORK_NOTICE:
-			w.notice(work)
+		case C.RAFT_WORK_EVENT:
+			w.event(work)
 		case C.RAFT_WORK_END:
 			w.done(work, answer{})
 		default:
@@ -82,7 +82,7 @@ type answer struct {
 func (a *answer) add(result []byte, rejected *Rejected) {
 	one := C.raft_work_result{offset: C.uint64_t(len(a.data))}
 	if rejected != nil {
-		result, one.is_rejected, one.rejection_code = []byte(rejected.Reason), 1, C.int32_t(rejected.Code)
+		result, one.is_rejected, one.rejection_code = []byte(rejected.Reason), 1, C.int32_t(rejected.RejectionCode)
 	}
 	one.length = C.uint64_t(len(result))
 	a.data = append(a.data, result...)
@@ -260,26 +260,26 @@ func end(item *C.raft_work_item, data []byte) (uint64, Result) {
 	return uint64(item.tag), Result{Err: failure}
 }
 
-// notice logs a notice, and passes it to the state machine.
-func (w *worker) notice(work *C.raft_work) {
-	notice := newNotice(work.notice)
+// event logs an event, and passes it to the state machine.
+func (w *worker) event(work *C.raft_work) {
+	event := newEvent(work.event)
 	w.done(work, answer{})
 	level := slog.LevelInfo
-	switch notice.Kind {
-	case NoticeGroupStopped, NoticeServerStopped, NoticeDiverged:
+	switch event.Kind {
+	case EventGroupStopped, EventServerStopped, EventDiverged:
 		level = slog.LevelError
-	case NoticeRefused, NoticeWarning:
+	case EventRefused, EventWarning:
 		level = slog.LevelWarn
 	}
 	if level >= w.least {
-		w.logger.Log(context.Background(), level, notice.Message, "kind", notice.Kind.String())
+		w.logger.Log(context.Background(), level, event.Message, "kind", event.Kind.String())
 	}
 	defer func() {
 		if panicked := recover(); panicked != nil {
-			w.logger.Error("Notice panicked", "panic", panicked, "stack", string(debug.Stack()))
+			w.logger.Error("Event panicked", "panic", panicked, "stack", string(debug.Stack()))
 		}
 	}()
 	if observer, ok := w.machine.(Observer); ok {
-		observer.Notice(notice)
+		observer.Event(event)
 	}
 }

@@ -1,13 +1,13 @@
-/** A referee for programs that copy their own data: who leads, who is alive, and a small configuration. */
+/** Coordination for programs that copy their own data: who leads, who is alive, and a small configuration. */
 
 import type { Bytes, Config } from './index';
 import type { Item, Member } from './types';
 
 /**
- * A condition, a read or a write of `Client.transact`. Conditions and reads see the state before the writes of the same transaction.
+ * A condition, a read or a write of `Client.txn`. Conditions and reads see the state before the writes of the same transaction.
  * A key is a string of 1 to 1,024 bytes in UTF-8, without a zero.
  */
-export type Step =
+export type Op =
   | { get: string }
   /** Reads all keys that begin with a prefix, in ascending order. */
   | { list: string }
@@ -20,14 +20,14 @@ export type Step =
   /** The key exists, and has this value. */
   | { if: string; value: Bytes }
   | { ifExists: string }
-  /** The lease has not ended. With an office, only its present holder can write. */
+  /** The lease has not ended. With a lock, only its present holder can write. */
   | { ifLease: Lease | number };
 
 /** The result of a transaction or of a read. */
 export interface Answer {
   /** That of the write, or of the state that was read. Watch from it to miss no change. */
   revision: number;
-  /** What all reads found, in the order of the steps. A key that does not exist has no item. */
+  /** What all reads found, in the order of the ops. A key that does not exist has no item. */
   items: Item[];
 }
 
@@ -42,7 +42,7 @@ export interface WriteOptions extends Timeout {
 }
 
 /** How long a lease lasts. */
-export interface Terms {
+export interface LeaseOptions {
   /** For how long it lasts after a renewal: from 100 ms to the group's `max_ttl_ms`, by default five minutes. */
   ttlMs: number;
   /** Only `Lease.renew` renews it. So it also ends if your event loop hangs. */
@@ -55,14 +55,14 @@ export interface Terms {
 }
 
 /**
- * A lease, from `Client.grant`; or an office, from `Client.acquire`.
+ * A lease, from `Client.grant`; or a lock, from `Client.acquire`.
  *
  * The library renews it until `release`, unless it is manual. The holder counts nine tenths of its time from before the last renewal,
- * and the group counts all of it. So the holder knows of the end before the group gives the office away.
+ * and the group counts all of it. So the holder knows of the end before the group gives the lock away.
  */
 export interface Lease {
   /**
-   * The id of the lease, which is also its fencing token: higher than that of every earlier holder of the office. A program can be
+   * The id of the lease, which is also its fencing token: higher than that of every earlier holder of the lock. A program can be
    * paused between `isHeld` and its write. So let what you protect refuse a lower token than it has seen.
    */
   readonly token: number;
@@ -74,12 +74,12 @@ export interface Lease {
   isHeld(): boolean;
   /** Holds a manual lease for another period. Fails with `lease-ended` if it is lost. */
   renew(options?: Timeout): Promise<void>;
-  /** Ends the lease now: its keys are deleted, and its office is free. After an error, it ends with its time. */
+  /** Ends the lease now: its keys are deleted, and its lock is free. After an error, it ends with its time. */
   release(options?: Timeout): Promise<void>;
 }
 
 /**
- * The keys, watches, leases and offices of a group that runs the library's own state machine. Reads and writes are linearizable.
+ * The keys, watches, leases and locks of a group that runs the library's own state machine. Reads and writes are linearizable.
  * Requests that are in progress together have no order; beyond 64, they wait for earlier ones.
  *
  * Every request can fail with the code `unavailable`: there was no majority in time, and nothing is applied. A write can have the
@@ -103,9 +103,9 @@ export class Client {
    */
   static connect(cluster: string, addresses: string[], settings?: Record<string, string | number>): Client;
 
-  /** Carries out up to 128 steps as one: all of them, or none. If a condition does not hold, it fails with `condition`. */
-  transact(steps: Step[], options?: Timeout): Promise<Answer>;
-  /** Returns a key, if it exists. For an office, it shows the holder. */
+  /** Carries out up to 128 ops as one: all of them, or none. If a condition does not hold, it fails with `condition`. */
+  txn(ops: Op[], options?: Timeout): Promise<Answer>;
+  /** Returns a key, if it exists. For a lock, it shows the holder. */
   get(key: string, options?: Timeout): Promise<Item | undefined>;
   /** Returns all keys that begin with a prefix, in ascending order, and the revision to watch from. */
   list(prefix?: string, options?: Timeout): Promise<Answer>;
@@ -115,21 +115,21 @@ export class Client {
   delete(key: string, options?: WriteOptions): Promise<number>;
   /**
    * The changes of the keys with a prefix after a revision, in order. None is missed, and none comes twice. The watch outlasts the
-   * loss of a leader or of a connection. It fails with `behind` if the group has forgotten the next change: then list the keys again.
-   * The changes of one transaction have one revision. If you stop between them, continue after that revision minus 1.
+   * loss of a leader or of a connection. It fails with `compacted` if the group has forgotten the next change: then list the keys
+   * again. The changes of one transaction have one revision. If you stop between them, continue after that revision minus 1.
    */
   watch(prefix: string, after: number, options?: { signal?: AbortSignal }): AsyncGenerator<Item, never>;
 
   /** Returns a new lease. The keys that belong to it vanish when it ends. */
-  grant(options: Terms & Timeout): Promise<Lease>;
+  grant(options: LeaseOptions & Timeout): Promise<Lease>;
   /**
-   * Waits until an office is free, and takes it. An office is an election or a lock: it has one holder at a time. Others see the value,
-   * such as the holder's address, under the key with the office's name.
+   * Waits until a lock is free, and takes it. A lock also serves as an election. Others see the value,
+   * such as the holder's address, under the key with the lock's name.
    *
-   * `ttlMs` is 10 seconds by default. It fails with `held` if another holder keeps the office for `timeoutMs`: by default it waits for
-   * ever, and with 0 it asks once. The signal ends only the wait.
+   * `ttlMs` is 10 seconds by default. It fails with `held` if another holder keeps the lock for `timeoutMs`: by default it waits
+   * for ever, and with 0 it asks once. The signal ends only the wait.
    */
-  acquire(name: string, value?: Bytes, options?: Partial<Terms> & { timeoutMs?: number; signal?: AbortSignal }): Promise<Lease>;
+  acquire(name: string, value?: Bytes, options?: Partial<LeaseOptions> & { timeoutMs?: number; signal?: AbortSignal }): Promise<Lease>;
 
   /** Returns the members, and whether the group sees them alive. */
   members(options?: Timeout): Promise<Member[]>;

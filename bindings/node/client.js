@@ -1,11 +1,11 @@
-// Keys, watches, leases and offices. client.d.ts documents every class and method.
+// Keys, watches, leases and locks. client.d.ts documents every class and method.
 'use strict';
 
 const { RaftError, call, copyOf, openServer, startGroup, translated, wordsOf } = require('./native');
-const { ERR, LEASE, OUTCOME, STEP, readItem, readMember } = require('./types');
+const { ERR, LEASE, OUTCOME, OP, readItem, readMember } = require('./types');
 
 // src/client.c has the same numbers.
-const [TRANSACT, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE] = Array(10).keys();
+const [TXN, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE] = Array(10).keys();
 
 // The default timeout. It also bounds one call of a long wait, so that a wait that was aborted gives its thread back.
 const TIMEOUT_MS = 10_000;
@@ -24,17 +24,17 @@ function whole(name, value) {
 
 const leaseOf = (lease) => (lease instanceof Lease ? lease.token : whole('lease', lease));
 
-function rowOf(step) {
-  if ('get' in step) return [STEP.GET, keyOf(step.get)];
-  if ('list' in step) return [STEP.LIST, keyOf(step.list)];
-  if ('put' in step) return [STEP.PUT, keyOf(step.put), copyOf(step.value), 0, leaseOf(step.lease ?? 0)];
-  if ('delete' in step) return [STEP.DELETE, keyOf(step.delete)];
-  if ('deletePrefix' in step) return [STEP.DELETE_PREFIX, keyOf(step.deletePrefix)];
-  if ('if' in step && 'revision' in step) return [STEP.IF_REVISION, keyOf(step.if), undefined, whole('revision', step.revision)];
-  if ('if' in step && 'value' in step) return [STEP.IF_VALUE, keyOf(step.if), copyOf(step.value)];
-  if ('ifExists' in step) return [STEP.IF_EXISTS, keyOf(step.ifExists)];
-  if ('ifLease' in step) return [STEP.IF_LEASE, '', undefined, 0, leaseOf(step.ifLease)];
-  throw new TypeError('a step has get, list, put, delete, deletePrefix, ifExists, ifLease, or `if` with a revision or a value');
+function rowOf(op) {
+  if ('get' in op) return [OP.GET, keyOf(op.get)];
+  if ('list' in op) return [OP.LIST, keyOf(op.list)];
+  if ('put' in op) return [OP.PUT, keyOf(op.put), copyOf(op.value), 0, leaseOf(op.lease ?? 0)];
+  if ('delete' in op) return [OP.DELETE, keyOf(op.delete)];
+  if ('deletePrefix' in op) return [OP.DELETE_PREFIX, keyOf(op.deletePrefix)];
+  if ('if' in op && 'revision' in op) return [OP.IF_REVISION, keyOf(op.if), undefined, whole('revision', op.revision)];
+  if ('if' in op && 'value' in op) return [OP.IF_VALUE, keyOf(op.if), copyOf(op.value)];
+  if ('ifExists' in op) return [OP.IF_EXISTS, keyOf(op.ifExists)];
+  if ('ifLease' in op) return [OP.IF_LEASE, '', undefined, 0, leaseOf(op.ifLease)];
+  throw new TypeError('an op has get, list, put, delete, deletePrefix, ifExists, ifLease, or `if` with a revision or a value');
 }
 
 function answerOf(parts) {
@@ -145,25 +145,25 @@ class Client {
 
   // ---- Keys ----
 
-  async transact(steps, options) {
-    return answerOf(await this._request(options, TRANSACT, steps.map(rowOf)));
+  async txn(ops, options) {
+    return answerOf(await this._request(options, TXN, ops.map(rowOf)));
   }
 
   async get(key, options) {
-    return (await this.transact([{ get: key }], options)).items[0];
+    return (await this.txn([{ get: key }], options)).items[0];
   }
 
   list(prefix = '', options) {
-    return this.transact([{ list: prefix }], options);
+    return this.txn([{ list: prefix }], options);
   }
 
   async put(key, value, options = {}) {
-    const steps = [...conditionOf(key, options.ifRevision), { put: key, value, lease: options.lease }];
-    return (await this.transact(steps, options)).revision;
+    const ops = [...conditionOf(key, options.ifRevision), { put: key, value, lease: options.lease }];
+    return (await this.txn(ops, options)).revision;
   }
 
   async delete(key, options = {}) {
-    return (await this.transact([...conditionOf(key, options.ifRevision), { delete: key }], options)).revision;
+    return (await this.txn([...conditionOf(key, options.ifRevision), { delete: key }], options)).revision;
   }
 
   async *watch(prefix, after, { signal } = {}) {
@@ -181,23 +181,23 @@ class Client {
     }
   }
 
-  // ---- Leases and offices ----
+  // ---- Leases and locks ----
 
   async grant(options) {
     return new Lease(this, await this._request(options, GRANT, [], whole('ttlMs', options.ttlMs), flagsOf(options)));
   }
 
-  async acquire(name, value, { ttlMs = 10_000, timeoutMs = Infinity, signal, ...terms } = {}) {
+  async acquire(name, value, { ttlMs = 10_000, timeoutMs = Infinity, signal, ...options } = {}) {
     const [rows, end] = [[[0, keyOf(name), copyOf(value)]], endOf(timeoutMs)];
-    const flags = flagsOf(terms) | (timeoutMs === 0 ? LEASE.NO_WAIT : 0);
+    const flags = flagsOf(options) | (timeoutMs === 0 ? LEASE.NO_WAIT : 0);
     const attempt = async () => {
       const ms = timeoutMs === 0 ? TIMEOUT_MS : Math.min(msUntil(end), TIMEOUT_MS);
       return new Lease(this, await this._ask(ACQUIRE, rows, whole('ttlMs', ttlMs), flags, ms));
     };
-    let unknown; // Such an attempt may still take the office, whatever a later one says.
+    let unknown; // Such an attempt may still take the lock, whatever a later one says.
     for (;;) {
       try {
-        return await abortable(signal, attempt, (office) => office.release());
+        return await abortable(signal, attempt, (lock) => lock.release());
       } catch (error) {
         const mayPass = error?.code === 'held' || error?.code === 'unavailable' || error?.outcome === 'unknown';
         if (!mayPass || signal?.aborted) throw error;

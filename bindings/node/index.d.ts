@@ -1,7 +1,7 @@
 /** A Raft consensus engine for Node.js: a state machine that several servers have in common. */
 /// <reference types="node" />
 
-import type { DigestVerdict, GroupStatus, Member, Notice, Outcome, Status } from './types';
+import type { CheckResult, GroupStatus, Member, Event, Outcome, Status } from './types';
 
 export * from './client';
 export * from './types';
@@ -18,7 +18,7 @@ export interface Command {
   revision: number;
   /** The term of the leader that appended the command. */
   term: number;
-  /** The group's own time, in nanoseconds since the group was formed. It is the same on every server. */
+  /** The group's own time, in nanoseconds since the group was bootstrapped. It is the same on every server. */
   logTime: bigint;
   /**
    * The time of day, in nanoseconds since 1970. It is the same on every server, goes back only if an operator resets it,
@@ -53,29 +53,29 @@ export interface StateMachine {
   restore(pieces: Iterable<Buffer>): void;
   /** Answers a question about the state, for `Node.query`. */
   query?(request: Buffer): Bytes;
-  /** Returns a hash of the state, at most 32 bytes, for `Node.checkDigests`. */
+  /** Returns a hash of the state, at most 32 bytes, for `Node.checkConsistency`. */
   digest?(): Bytes;
-  /** Takes a notice: the role, the members or the health of the group changed. */
-  notice?(notice: Notice): void;
+  /** Takes an event: the role, the members or the health of the group changed. */
+  event?(event: Event): void;
 }
 
 /** How to open a server. Use the same at every start. */
 export interface Config {
   /** The name that all servers share. */
   cluster: string;
-  /** This server's id, never used again for another directory. 0 is `auto`, with the settings `name` and `founders`. */
+  /** This server's id, never used again for another directory. 0 is `auto`, with the settings `name` and `initial_members`. */
   id: number;
   /** Where the log and the snapshots are. It is made if it does not exist; its parent must. */
-  directory: string;
-  /** The servers that form the group, the same on each of them: addresses as `host:port`, by id. */
+  dataDir: string;
+  /** The servers that bootstrap the group, the same on each of them: addresses as `host:port`, by id. */
   members?: Record<number, string>;
   /** The address for the other servers; by default the one in `members`. */
   listen?: string;
-  /** Addresses of members of a group that runs, to join it instead of forming one. The leader must add this server. */
+  /** Addresses of members of a group that runs, to join it instead of bootstrapping one. The leader must add this server. */
   join?: string[];
   /**
    * Settings by name, such as `election_timeout_ms` or `secret_file`. `lease_ms`, `session_expiry_ms`, `max_sessions` and
-   * `session_reply_bytes` are those of the group: they count when it is formed, and must be the same on all its members.
+   * `session_reply_bytes` are those of the group: they count when it is bootstrapped, and must be the same on all its members.
    */
   settings?: Record<string, string | number>;
   /** Gets events of the server; by default, warnings and errors go to `console.error`. */
@@ -92,8 +92,8 @@ export interface Applied {
 /** How long a request lasts. */
 export interface Limits {
   /**
-   * The library tries a request again while the group is being formed, has no leader or is overloaded. After so many milliseconds the
-   * request ends, unless the state machine has it. By default there is no limit.
+   * The library tries a request again while the group is being bootstrapped, has no leader or is overloaded. After so many
+   * milliseconds the request ends, unless the state machine has it. By default there is no limit.
    */
   timeoutMs?: number;
   /** Ends the wait: the promise then rejects with the signal's own reason, and the outcome is unknown. */
@@ -113,12 +113,12 @@ export interface ReadOptions extends Limits {
 
 /** One part of a membership change. */
 export type MemberChange =
-  | { add: number; address: string; learner?: boolean; priority?: number; context?: Bytes }
+  | { add: number; address: string; learner?: boolean; priority?: number; metadata?: Bytes }
   | { remove: number }
   | { set: number; learner: boolean }
   | { set: number; priority: number }
   | { set: number; address: string }
-  | { set: number; context: Bytes };
+  | { set: number; metadata: Bytes };
 
 /** Why a call failed. */
 export class RaftError extends Error {
@@ -128,8 +128,8 @@ export class RaftError extends Error {
   outcome: Outcome;
   /** With `not-leader`, the leader's id, if the server knows it; else 0. */
   leader: number;
-  /** With `condition`, the position of the condition among the steps, from 0. */
-  step?: number;
+  /** With `condition`, the position of the condition among the ops, from 0. */
+  op?: number;
 }
 
 /**
@@ -137,9 +137,9 @@ export class RaftError extends Error {
  * server has decided it in the same way, and to repeat the command would decide it again.
  */
 export class Rejected extends RaftError {
-  constructor(reason: string, number?: number);
+  constructor(reason: string, rejectionCode?: number);
   /** A number of yours. */
-  number: number;
+  rejectionCode: number;
 }
 
 /** Applies each command exactly once, also if the leader dies meanwhile. Use one for many commands. */
@@ -166,11 +166,11 @@ export class Node {
   /** Returns the answer of this server's `StateMachine.query`. */
   query(request?: Bytes, options?: ReadOptions): Promise<Buffer>;
   /** Waits until the state on this server is fresh enough, and returns the revision of the last command in it. */
-  read(options?: ReadOptions): Promise<number>;
+  readBarrier(options?: ReadOptions): Promise<number>;
   /** Takes a snapshot on this server, and returns the revision of the last command that it covers. */
   snapshot(): Promise<number>;
   /**
-   * Changes the members, on the leader only, and waits until the change is in force. It is given up if the new servers have not
+   * Changes the members, on the leader only, and waits until the change is in force. It is aborted if the new servers have not
    * caught up after a minute.
    */
   changeMembers(...changes: MemberChange[]): Promise<void>;
@@ -181,7 +181,7 @@ export class Node {
   /** Cancels the leadership transfer in progress, on the leader only. */
   cancelTransfer(): Promise<void>;
   /** Compares the states of all replicas, on the leader only. */
-  checkDigests(): Promise<DigestVerdict>;
+  checkConsistency(): Promise<CheckResult>;
   status(): GroupStatus;
   members(): Member[];
   /**

@@ -118,7 +118,7 @@ class Node {
     node._machine = machine;
     node._log = guarded('log', config.log ?? ((level, message) => level !== 'info' && console.error(`libraft: ${message}`)));
     node._ended = new Promise((resolve) => {
-      node._puller = native.pull(node._server, (work) => (work ? node._take(work) : resolve()));
+      node._poller = native.poll(node._server, (work) => (work ? node._take(work) : resolve()));
     });
     try {
       node._handle = startGroup(node._server, config);
@@ -191,7 +191,7 @@ class Node {
     return (await this._read(copyOf(request), options)).result;
   }
 
-  async read(options) {
+  async readBarrier(options) {
     return (await this._read(undefined, options)).revision;
   }
 
@@ -219,9 +219,9 @@ class Node {
     await this._ask(this._call('operate', 3, 0, NEVER));
   }
 
-  async checkDigests() {
+  async checkConsistency() {
     await this._ask(this._call('operate', 4, 0, TIMEOUT_MS));
-    return this.status().digestVerdict;
+    return this.status().checkResult;
   }
 
   status() {
@@ -253,7 +253,7 @@ class Node {
       }
       await this._ended;
       this._isFreed = true;
-      call('free', this._server, this._puller);
+      call('free', this._server, this._poller);
     })();
     return this._closing;
   }
@@ -265,9 +265,9 @@ class Node {
       native.done(work.handle, undefined, 0, undefined, undefined);
       return this._complete(work);
     }
-    if (work.kind === WORK.NOTICE) {
+    if (work.kind === WORK.EVENT) {
       native.done(work.handle, undefined, 0, undefined, undefined);
-      return this._notice(work);
+      return this._event(work);
     }
     if (work.kind === WORK.END) return native.done(work.handle, undefined, 0, undefined, undefined);
     const answer = { results: [], data: [], owns: [], failure: undefined };
@@ -287,7 +287,7 @@ class Node {
       const at = WORK_RESULT.WORDS * i;
       words[at + WORK_RESULT.OFFSET] = offset;
       words[at + WORK_RESULT.LENGTH] = length;
-      words[at + WORK_RESULT.REJECTION_CODE] = rejected?.number ?? 0;
+      words[at + WORK_RESULT.REJECTION_CODE] = rejected?.rejectionCode ?? 0;
       words[at + WORK_RESULT.IS_REJECTED] = rejected ? 1 : 0;
       offset += length;
     });
@@ -333,12 +333,12 @@ class Node {
     }
   }
 
-  _notice({ notice, message }) {
-    const given = types.readNotice(notice, message);
+  _event({ event, message }) {
+    const given = types.readEvent(event, message);
     const isError = ['group-stopped', 'server-stopped', 'diverged'].includes(given.kind);
     const isWarning = ['refused', 'warning'].includes(given.kind);
     this._log(isError ? 'error' : isWarning ? 'warning' : 'info', message);
-    guarded('notice', () => this._machine.notice?.(given))();
+    guarded('event', () => this._machine.event?.(given))();
   }
 
   _carryOut(work, answer) {
@@ -421,14 +421,14 @@ function consistencyOf(name, atLeast) {
   return found;
 }
 
-function changeRow({ add, remove, set, address, context, learner, priority }) {
+function changeRow({ add, remove, set, address, metadata, learner, priority }) {
   const role = learner === undefined ? 0 : learner ? MEMBER.LEARNER : MEMBER.VOTER;
-  if (add !== undefined) return [CHANGE.ADD, add, role || MEMBER.VOTER, priority ?? 1, address, context && bytes(context)];
+  if (add !== undefined) return [CHANGE.ADD, add, role || MEMBER.VOTER, priority ?? 1, address, metadata && bytes(metadata)];
   if (remove !== undefined) return [CHANGE.REMOVE, remove, 0, 0, undefined, undefined];
   if (set !== undefined && role !== 0) return [CHANGE.SET_ROLE, set, role, 0, undefined, undefined];
   if (set !== undefined && priority !== undefined) return [CHANGE.SET_PRIORITY, set, 0, priority, undefined, undefined];
   if (set !== undefined && address !== undefined) return [CHANGE.SET_ADDRESS, set, 0, 0, address, undefined];
-  if (set !== undefined && context !== undefined) return [CHANGE.SET_CONTEXT, set, 0, 0, undefined, bytes(context)];
+  if (set !== undefined && metadata !== undefined) return [CHANGE.SET_METADATA, set, 0, 0, undefined, bytes(metadata)];
   throw new TypeError('a change has `add`, `remove`, or `set` with one thing to change');
 }
 

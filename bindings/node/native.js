@@ -19,17 +19,17 @@ class RaftError extends Error {
 }
 
 class Rejected extends RaftError {
-  constructor(reason, number = 0) {
+  constructor(reason, rejectionCode = 0) {
     super(reason, ERR.REJECTED, OUTCOME.APPLIED);
     this.name = 'Rejected';
-    this.number = number;
+    this.rejectionCode = rejectionCode;
   }
 }
 
 function errorOf(message, status, outcome, leader, rejection) {
   if (status === ERR.REJECTED) return new Rejected(message, rejection);
   const error = new RaftError(message, status, outcome, leader);
-  if (status === ERR.CONDITION) error.step = rejection;
+  if (status === ERR.CONDITION) error.op = rejection;
   return error;
 }
 
@@ -60,7 +60,7 @@ function copyOf(value) {
   return ArrayBuffer.isView(value) ? Buffer.from(given) : given;
 }
 
-// Settings of a group, which its members agree on when they form it.
+// Settings of a group, which its members agree on when they bootstrap it.
 const GROUP_SETTINGS = ['lease_ms', 'session_expiry_ms', 'max_sessions', 'session_reply_bytes'];
 
 /** Returns the chosen settings: each key, and then its value. */
@@ -76,7 +76,7 @@ async function openServer(config, isChosen = () => true) {
   if (listen === undefined) throw new TypeError(`give \`listen\`, or an address for server ${config.id} in \`members\``);
   const settings = wordsOf(config.settings, (setting) => isChosen(setting) && !isOfGroup(setting));
   try {
-    return await call('open', config.cluster, config.id, config.directory, listen, settings);
+    return await call('open', config.cluster, config.id, config.dataDir, listen, settings);
   } catch (error) {
     throw translated(error);
   }
@@ -85,11 +85,11 @@ async function openServer(config, isChosen = () => true) {
 /** Returns the handle of the group; or, with settings for coordination, that of its client. */
 function startGroup(server, config, coordination = undefined) {
   const members = Object.entries(config.members ?? {});
-  const forms = members.length > 0 || config.settings?.founders !== undefined;
-  const how = config.join ? START.JOIN : forms ? START.BOOTSTRAP : START.RESTART;
+  const forms = members.length > 0 || config.settings?.initial_members !== undefined;
+  const mode = config.join ? START.JOIN : forms ? START.BOOTSTRAP : START.RESTART;
   const addresses = config.join ?? members.map(([, address]) => address);
   const shared = wordsOf(config.settings, isOfGroup);
-  return call('start', server, 1, how, members.map(([id]) => Number(id)), addresses, shared, coordination);
+  return call('start', server, 1, mode, members.map(([id]) => Number(id)), addresses, shared, coordination);
 }
 
 module.exports = { NOTHING, RaftError, Rejected, bytes, call, copyOf, errorOf, native, openServer, startGroup, translated, wordsOf };

@@ -37,8 +37,8 @@ export type Status =
   /** The group is already started on this server. */
   | 'group-exists'
   /**
-   * The group cannot start in this way: there is nothing to restart, or the directory holds a group that was formed
-   * with other arguments.
+   * The group cannot start in this way: there is nothing to restart, or the directory holds a group that was
+   * bootstrapped with other arguments.
    */
   | 'group-start'
   /**
@@ -67,8 +67,8 @@ export type Status =
    * Another request of this kind is in progress, or there is nothing to do now. Both may change, so you may try again.
    */
   | 'busy'
-  /** The group is not formed yet: its initial members have not all connected to each other. */
-  | 'forming'
+  /** The group is not bootstrapped yet: its initial members have not all connected to each other. */
+  | 'bootstrapping'
   /** The group or the server stopped because of a failure. Its status says why. */
   | 'stopped'
   /** A callback of the state machine reported a failure, or a snapshot could not be written. The message says why. */
@@ -77,7 +77,7 @@ export type Status =
    * The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open. The
    * request may be applied or not.
    */
-  | 'unknown'
+  | 'outcome-unknown'
   /** The timeout of a waiting call is over. The request continues: it may be applied or not. */
   | 'timeout'
   /** The server is closed, and all its work was taken. There will be no more. */
@@ -88,8 +88,8 @@ export type Status =
   | 'transferring'
   /** The request is impossible in the present state. The message says why, and what to do instead. */
   | 'invalid'
-  /** The request was given up at its deadline. The message says what it waited for. */
-  | 'given-up'
+  /** The request was aborted at its deadline. The message says what it waited for. */
+  | 'deadline-exceeded'
   /** The request was cancelled. */
   | 'cancelled'
   /**
@@ -127,28 +127,26 @@ export type Status =
    * answers. Ask another server, or try again later.
    */
   | 'disk-stalled'
-  /**
-   * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
-   */
+  /** A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that op. */
   | 'condition'
   /**
-   * Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered, and
+   * Another lease holds the lock. Nothing but the end of that lease changes its key. Or the group was recovered, and
    * gives no lease until `max_ttl_ms` has passed.
    */
   | 'held'
   /** The lease has ended, or was never granted to this client. Ask for a new one. */
   | 'lease-ended'
   /**
-   * The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For a
-   * watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
+   * The revision is too old: the changes after it are forgotten, or the group was bootstrapped anew or recovered since.
+   * For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
    */
-  | 'behind'
+  | 'compacted'
   /** Keys and leases take all of `state_bytes`. Delete keys, or raise the limit. */
-  | 'full'
+  | 'quota'
   /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
   | 'unavailable'
   /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
-  | 'refused';
+  | 'auth';
 
 /** What became of a request. */
 export type Outcome =
@@ -166,8 +164,8 @@ export type Outcome =
 
 /** What a server does in a group. */
 export type Role =
-  /** The group is not formed yet, or has not added this server yet. */
-  | 'forming'
+  /** The group is not bootstrapped yet, or has not added this server yet. */
+  | 'bootstrapping'
   /** The server follows a leader, or waits for one. */
   | 'follower'
   /** The server asks the others whether they would vote for it. */
@@ -192,7 +190,7 @@ export type MemberRole =
 export type Phase =
   /** There is no membership change in progress. */
   | 'none'
-  /** New voters catch up. The change can be cancelled, and is given up at its deadline. */
+  /** New voters catch up. The change can be cancelled, and is aborted at its deadline. */
   | 'learning'
   /**
    * The voters change: every decision needs a majority of the former voters and a majority of the new ones. The change
@@ -200,15 +198,15 @@ export type Phase =
    */
   | 'joint';
 
-/** What a notice is about. */
-export type NoticeKind =
-  /** The group is formed: its initial members have connected to each other. */
-  | 'formed'
+/** What an event is about. */
+export type EventKind =
+  /** The group is bootstrapped: its initial members have connected to each other. */
+  | 'bootstrapped'
   /** This server's role in the group, the term or the leader changed. */
   | 'role'
   /**
-   * The members or their roles, priorities, addresses or contexts changed, or the group's settings; `members` has them.
-   * Adding a voter gives two notices: it is a learner until it has caught up.
+   * The members or their roles, priorities, addresses or metadata changed, or the group's settings; `members` has them.
+   * Adding a voter gives two events: it is a learner until it has caught up.
    */
   | 'members'
   /** The group stopped on this server until the server is opened again; `message` says why. */
@@ -238,10 +236,10 @@ export type NoticeKind =
    */
   | 'snapshot'
   /** Requests were refused with `overloaded`, and now there is room again. */
-  | 'room';
+  | 'writable';
 
 /** The result of comparing the replicas of a group. */
-export type DigestVerdict =
+export type CheckResult =
   /** A majority agrees, and no other answer differs. */
   | 'agreed'
   /** A majority agrees, and other replicas differ. The group stops on the servers that differ. */
@@ -258,7 +256,7 @@ export interface Member {
   /** The address that the other members connect to: "host:port". */
   address: string;
   /** Bytes of yours that every member can read, such as an address for clients. The library does not interpret them. */
-  context: Buffer;
+  metadata: Buffer;
   /** Whether it votes. */
   role: MemberRole;
   /**
@@ -285,16 +283,16 @@ export interface Member {
    * second; at most a minute. 0 if it lacks none.
    */
   lagMs: number;
-  /** Set by `clientMembers`: whether the leader hears the member. */
+  /** Set by `kvMembers`: whether the leader hears the member. */
   isAlive: boolean;
 }
 
 /**
  * An event that the library reports without a request. An event of the whole server is reported to each of its groups.
  */
-export interface Notice {
-  /** What the notice is about. */
-  kind: NoticeKind;
+export interface Event {
+  /** What the event is about. */
+  kind: EventKind;
   /** With `role`, the server's role; else undefined. */
   role: Role | undefined;
   /** With `role`, the term; else 0. */
@@ -339,28 +337,28 @@ export interface GroupStatus {
   transferringTo: number;
   /**
    * The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group is
-   * formed.
+   * bootstrapped.
    */
   highestId: number;
   /** How far the membership change in progress is; `members` tells what each member becomes. */
   changePhase: Phase;
-  /** When the change is given up if it is still in `learning`, as a `logTime`; 0 without a change. */
+  /** When the change is aborted if it is still in `learning`, as a `logTime`; 0 without a change. */
   changeDeadline: bigint;
   /**
    * If the group stopped because this server's state differs from that of a majority, the entry at which they were
    * compared; else 0.
    */
   divergedIndex: number;
-  /** The entry at which the replicas were last compared; 0 before the first comparison. */
+  /** The entry at which the replicas were last compared; 0 before the first consistency check. */
   digestIndex: number;
-  /** The verdict of that comparison; undefined before the first. */
-  digestVerdict: DigestVerdict | undefined;
+  /** The result of that check; undefined before the first. */
+  checkResult: CheckResult | undefined;
   /** The first entry that the log still holds. Earlier entries are only in the snapshot. */
   firstIndex: number;
   /** The revision of the last command that the state machine has applied. */
   appliedRevision: number;
-  /** With `forming`, why the group is not formed here yet; else empty. */
-  notFormedReason: string;
+  /** With `bootstrapping`, why the group is not bootstrapped here yet; else empty. */
+  notBootstrappedReason: string;
   /**
    * For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one, since
    * the server was opened.
@@ -383,10 +381,10 @@ export interface Item {
   revision: number;
   /** The revision at which it began to exist. */
   created: number;
-  /** The lease that it belongs to, or 0. For an office, this is the fencing token. */
+  /** The lease that it belongs to, or 0. For a lock, this is the fencing token. */
   lease: number;
-  /** Whether it is the key of an office. */
-  isOffice: boolean;
+  /** Whether it is the key of a lock. */
+  isLock: boolean;
   /** Whether this change deleted it. */
   isDeleted: boolean;
 }

@@ -36,16 +36,16 @@ const ERR = Object.freeze({
   TOO_LARGE: -18,
   DISK_FULL: -19,
   BUSY: -20,
-  FORMING: -21,
+  BOOTSTRAPPING: -21,
   STOPPED: -22,
   CALLBACK: -23,
-  UNKNOWN: -24,
+  OUTCOME_UNKNOWN: -24,
   TIMEOUT: -25,
   END: -26,
   INTERNAL: -27,
   TRANSFERRING: -28,
   INVALID: -29,
-  GIVEN_UP: -30,
+  DEADLINE_EXCEEDED: -30,
   CANCELLED: -31,
   SESSION_EXPIRED: -32,
   REPLY_FORGOTTEN: -33,
@@ -58,10 +58,10 @@ const ERR = Object.freeze({
   CONDITION: -40,
   HELD: -41,
   LEASE_ENDED: -42,
-  BEHIND: -43,
-  FULL: -44,
+  COMPACTED: -43,
+  QUOTA: -44,
   UNAVAILABLE: -45,
-  REFUSED: -46,
+  AUTH: -46,
 });
 exports.ERR = ERR;
 
@@ -74,7 +74,7 @@ const OUTCOME = Object.freeze({
 exports.OUTCOME = OUTCOME;
 
 const ROLE = Object.freeze({
-  FORMING: 1,
+  BOOTSTRAPPING: 1,
   FOLLOWER: 2,
   PRE_CANDIDATE: 3,
   CANDIDATE: 4,
@@ -95,8 +95,8 @@ const PHASE = Object.freeze({
 });
 exports.PHASE = PHASE;
 
-const NOTICE = Object.freeze({
-  FORMED: 1,
+const EVENT = Object.freeze({
+  BOOTSTRAPPED: 1,
   ROLE: 2,
   MEMBERS: 3,
   GROUP_STOPPED: 4,
@@ -106,17 +106,17 @@ const NOTICE = Object.freeze({
   REMOVED: 8,
   DIVERGED: 9,
   SNAPSHOT: 10,
-  ROOM: 11,
+  WRITABLE: 11,
 });
-exports.NOTICE = NOTICE;
+exports.EVENT = EVENT;
 
-const VERDICT = Object.freeze({
+const CHECK = Object.freeze({
   AGREED: 1,
   DIVERGED: 2,
   SPLIT: 3,
   UNDECIDED: 4,
 });
-exports.VERDICT = VERDICT;
+exports.CHECK = CHECK;
 
 const READ = Object.freeze({
   LINEARIZABLE: 1,
@@ -139,7 +139,7 @@ const CHANGE = Object.freeze({
   SET_ROLE: 3,
   SET_PRIORITY: 4,
   SET_ADDRESS: 5,
-  SET_CONTEXT: 6,
+  SET_METADATA: 6,
   SET_SETTINGS: 7,
   RESET_WALL_TIME: 8,
 });
@@ -152,12 +152,12 @@ const WORK = Object.freeze({
   RESTORE: 4,
   DIGEST: 5,
   COMPLETIONS: 6,
-  NOTICE: 7,
+  EVENT: 7,
   END: 8,
 });
 exports.WORK = WORK;
 
-const STEP = Object.freeze({
+const OP = Object.freeze({
   GET: 1,
   LIST: 2,
   PUT: 3,
@@ -168,7 +168,7 @@ const STEP = Object.freeze({
   IF_VALUE: 8,
   IF_LEASE: 9,
 });
-exports.STEP = STEP;
+exports.OP = OP;
 
 const LEASE = Object.freeze({
   MANUAL: 1,
@@ -204,10 +204,10 @@ exports.WORK_RESULT = Object.freeze({
   WORDS: 6,
 });
 
-exports.readMember = (from, address, context) => ({
+exports.readMember = (from, address, metadata) => ({
   id: read64(from, 0),
   address,
-  context,
+  metadata,
   role: nameOf(MEMBER, from.readUInt32LE(32)),
   priority: from.readInt32LE(36),
   becomes: nameOf(MEMBER, from.readUInt32LE(40)),
@@ -217,8 +217,8 @@ exports.readMember = (from, address, context) => ({
   isAlive: from.readUInt32LE(64) !== 0,
 });
 
-exports.readNotice = (from, message) => ({
-  kind: nameOf(NOTICE, from.readUInt32LE(8)),
+exports.readEvent = (from, message) => ({
+  kind: nameOf(EVENT, from.readUInt32LE(8)),
   role: nameOf(ROLE, from.readUInt32LE(12)),
   term: read64(from, 16),
   leader: read64(from, 24),
@@ -246,10 +246,10 @@ exports.readGroupStatus = (from) => ({
   changeDeadline: from.readBigUInt64LE(368),
   divergedIndex: read64(from, 376),
   digestIndex: read64(from, 384),
-  digestVerdict: nameOf(VERDICT, from.readUInt32LE(392)),
+  checkResult: nameOf(CHECK, from.readUInt32LE(392)),
   firstIndex: read64(from, 400),
   appliedRevision: read64(from, 408),
-  notFormedReason: readText(from, 416),
+  notBootstrappedReason: readText(from, 416),
   leaderSilenceMs: read64(from, 672),
   damage: readText(from, 680),
 });
@@ -260,6 +260,6 @@ exports.readItem = (from, key, value) => ({
   revision: read64(from, 24),
   created: read64(from, 32),
   lease: read64(from, 40),
-  isOffice: from.readUInt32LE(48) !== 0,
+  isLock: from.readUInt32LE(48) !== 0,
   isDeleted: from.readUInt32LE(52) !== 0,
 });

@@ -128,7 +128,7 @@ class Life:
         until("all replicas agree", lambda: any(is_agreed(pod.call("RAFT.DIGEST")) for pod in self.pods))
 
     def lose_the_majority(self):
-        """Two empty servers reach each other and the third one. They form no group, and replace no member."""
+        """Two empty servers reach each other and the third one. They bootstrap no group, and replace no member."""
         for pod in self.pods[:2]:
             pod.kill()
         for pod in self.pods[:2]:
@@ -139,7 +139,7 @@ class Life:
             log = self.cluster.folder / f"{pod.name}.log"
             reasons = ("has the place of", "had the group and no leader")
             until(f"{pod.name} says why it waits", lambda: any(reason in log.read_text() for reason in reasons))
-            assert pod.status()["role"] == "forming" and pod.is_alive() and not pod.is_ready()
+            assert pod.status()["role"] == "bootstrapping" and pod.is_alive() and not pod.is_ready()
         assert len(self.pods[2].call("RAFT.MEMBERS")) == 3
 
 

@@ -35,7 +35,7 @@ spec:
             --raft, "0.0.0.0:7000",
             --resp, "0.0.0.0:6379",
             --config, name=$(POD_NAME),
-            --config, "founders=shop-0=shop-0.shop:7000/shop-0.shop:6379,shop-1=shop-1.shop:7000/shop-1.shop:6379,shop-2=shop-2.shop:7000/shop-2.shop:6379",
+            --config, "initial_members=shop-0=shop-0.shop:7000/shop-0.shop:6379,shop-1=shop-1.shop:7000/shop-1.shop:6379,shop-2=shop-2.shop:7000/shop-2.shop:6379",
             --config, secret_file=/etc/shop/secret,
             --config, forwarding=on,
           ]

@@ -125,7 +125,7 @@ void reply_not_leader(const struct server *server, uint64_t leader, struct buffe
     const raft_member *member = leader == server_id(server) ? NULL : raft_members_find(members, leader);
     struct bytes host;
     int64_t port;
-    if (member != NULL && address_split((struct bytes){member->context, member->context_length}, &host, &port)) {
+    if (member != NULL && address_split((struct bytes){member->metadata, member->metadata_length}, &host, &port)) {
         resp_error(reply, "MOVED 0 %.*s:%" PRId64, (int)host.length, (const char *)host.data, port);
     } else {
         resp_error(reply, "CLUSTERDOWN no leader is known: there is an election, or no majority is connected");
@@ -153,7 +153,7 @@ static void cluster(const struct call *call) {
             struct bytes host;
             int64_t port;
             if ((member->id != leader) != others ||
-                !address_split((struct bytes){member->context, member->context_length}, &host, &port)) {
+                !address_split((struct bytes){member->metadata, member->metadata_length}, &host, &port)) {
                 continue;
             }
             node_count++;
@@ -224,7 +224,7 @@ static void members(const struct call *call) {
         resp_text(call->reply, "raft");
         resp_text(call->reply, "%s", member->address);
         resp_text(call->reply, "resp");
-        resp_string(call->reply, (struct bytes){member->context, member->context_length});
+        resp_string(call->reply, (struct bytes){member->metadata, member->metadata_length});
         resp_text(call->reply, "role");
         resp_text(call->reply, "%s", raft_name(RAFT_ENUM_MEMBER, member->role));
         resp_text(call->reply, "becomes");
@@ -254,15 +254,15 @@ static void reply_session(struct request *request, const raft_completion *comple
     resp_integer(&request->bytes, id);
 }
 
-/* The entry, the verdict, and for each server its id, its answer and its digest as in RAFT.STATUS. */
+/* The entry, the check result, and for each server its id, its answer and its digest as in RAFT.STATUS. */
 static void reply_digests(struct request *request, const raft_completion *completion) {
-    raft_digest_check *check = NULL;
-    raft_group_last_digest_check(request->client->server->group, &check, NULL);
-    resp_array(&request->bytes, 2 + raft_digest_check_count(check));
+    raft_consistency_check *check = NULL;
+    raft_group_last_consistency_check(request->client->server->group, &check, NULL);
+    resp_array(&request->bytes, 2 + raft_consistency_check_count(check));
     resp_integer(&request->bytes, (int64_t)completion->index);
-    resp_text(&request->bytes, "%s", raft_name(RAFT_ENUM_VERDICT, raft_digest_check_verdict(check)));
-    for (size_t at = 0; at < raft_digest_check_count(check); at++) {
-        const raft_replica_digest *replica = raft_digest_check_at(check, at);
+    resp_text(&request->bytes, "%s", raft_name(RAFT_ENUM_CHECK, raft_consistency_check_result(check)));
+    for (size_t at = 0; at < raft_consistency_check_count(check); at++) {
+        const raft_replica_digest *replica = raft_consistency_check_at(check, at);
         const char *answer = replica->differs != 0                   ? "differs"
                              : replica->answer == RAFT_ANSWER_GIVEN  ? "given"
                              : replica->answer == RAFT_ANSWER_UNABLE ? "unable"
@@ -276,7 +276,7 @@ static void reply_digests(struct request *request, const raft_completion *comple
         resp_text(&request->bytes, "%s", answer);
         resp_text(&request->bytes, "%016" PRIx64, digest);
     }
-    raft_digest_check_free(check);
+    raft_consistency_check_free(check);
 }
 
 /* Takes what the library has returned when the request was submitted. */
@@ -321,8 +321,8 @@ static void add(const struct call *call) {
                                                .role = learns ? RAFT_MEMBER_LEARNER : RAFT_MEMBER_VOTER,
                                                .id = id,
                                                .address = address,
-                                               .context = for_clients.data,
-                                               .context_length = for_clients.length});
+                                               .metadata = for_clients.data,
+                                               .metadata_length = for_clients.length});
 }
 
 static void remove_member(const struct call *call) {
@@ -351,7 +351,7 @@ static void transfer(const struct call *call) {
 static void ping_engine(const struct call *call) {
     raft_error *error;
     raft_read read = {.tag = call->tag, .consistency = RAFT_READ_STALE};
-    submitted(call, raft_group_read_submit(server_of(call)->group, &read, 1, sizeof(raft_read), -1, &error), &error, reply_ok);
+    submitted(call, raft_group_read_barrier_submit(server_of(call)->group, &read, 1, sizeof(raft_read), -1, &error), &error, reply_ok);
 }
 
 static void snapshot(const struct call *call) {
@@ -361,7 +361,7 @@ static void snapshot(const struct call *call) {
 
 static void digest(const struct call *call) {
     raft_error *error;
-    submitted(call, raft_group_check_digests_submit(server_of(call)->group, call->tag, DIGEST_MS, &error), &error,
+    submitted(call, raft_group_check_consistency_submit(server_of(call)->group, call->tag, DIGEST_MS, &error), &error,
               reply_digests);
 }
 

@@ -111,7 +111,7 @@ static void request_complete(struct request *request, const raft_completion *com
     buffer_free(&request->bytes);
     if (completion->status == RAFT_OK) {
         request->reply(request, completion);
-    } else if (completion->status == RAFT_ERR_NOT_LEADER || completion->status == RAFT_ERR_FORMING) {
+    } else if (completion->status == RAFT_ERR_NOT_LEADER || completion->status == RAFT_ERR_BOOTSTRAPPING) {
         reply_not_leader(request->client->server, completion->leader, &request->bytes);
     } else {
         resp_error(&request->bytes, "%s %.*s", error_code(request, completion), (int)completion->result_length,
@@ -343,7 +343,7 @@ bool submit_batch(struct server *server) {
     bool is_full = batch->write_count == BATCH_MAX || batch->read_count == BATCH_MAX;
     size_t refused = submit_writes(server->group, batch->writes, batch->write_count);
     raft_error *error;
-    if (raft_group_read_submit(server->group, batch->reads, batch->read_count, sizeof(raft_read), -1, &error) != RAFT_OK) {
+    if (raft_group_read_barrier_submit(server->group, batch->reads, batch->read_count, sizeof(raft_read), -1, &error) != RAFT_OK) {
         for (size_t at = 0; at < batch->read_count; at++) {
             request_refuse(request_of(batch->reads[at].tag), error);
         }

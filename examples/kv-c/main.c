@@ -24,7 +24,7 @@ static const char USAGE[] =
     "          --member ID=RAFT_HOST:PORT/RESP_HOST:PORT ... | --join HOST:PORT ...\n"
     "          [--config KEY=VALUE ...]\n"
     "       kv --cluster NAME --id auto --data DIR --raft HOST:PORT --resp HOST:PORT\n"
-    "          --config name=NAME --config founders=NAME=RAFT_HOST:PORT/RESP_HOST:PORT,...\n"
+    "          --config name=NAME --config initial_members=NAME=RAFT_HOST:PORT/RESP_HOST:PORT,...\n"
     "\n"
     "  --cluster NAME   the name that all servers of the cluster share\n"
     "  --id N           this server's id, never used before for another directory;\n"
@@ -68,15 +68,15 @@ struct options {
 
 /* ID=RAFT_HOST:PORT/RESP_HOST:PORT */
 static raft_member to_member(char *text) {
-    char *address = strchr(text, '='), *context = strchr(text, '/');
-    if (address == NULL || context == NULL || context < address) {
+    char *address = strchr(text, '='), *metadata = strchr(text, '/');
+    if (address == NULL || metadata == NULL || metadata < address) {
         fail(2, "--member %s: it must be ID=RAFT_HOST:PORT/RESP_HOST:PORT", text);
     }
-    *address++ = *context++ = '\0';
+    *address++ = *metadata++ = '\0';
     return (raft_member){.id = strtoull(text, NULL, 10),
                          .address = address,
-                         .context = (const uint8_t *)context,
-                         .context_length = strlen(context)};
+                         .metadata = (const uint8_t *)metadata,
+                         .metadata_length = strlen(metadata)};
 }
 
 static struct options parse(int count, char **words) {
@@ -146,37 +146,37 @@ static void finish(struct server *server, int exit_code) {
     server->exit_code |= exit_code;
 }
 
-static void notice(void *user, const raft_notice *notice) {
+static void on_event(void *user, const raft_event *event) {
     struct server *server = user;
-    switch (notice->kind) {
-    case RAFT_NOTICE_ROLE:
-        printf("role %s term=%" PRIu64 " leader=%" PRIu64 "\n", raft_name(RAFT_ENUM_ROLE, notice->role), notice->term,
-               notice->leader);
+    switch (event->kind) {
+    case RAFT_EVENT_ROLE:
+        printf("role %s term=%" PRIu64 " leader=%" PRIu64 "\n", raft_name(RAFT_ENUM_ROLE, event->role), event->term,
+               event->leader);
         fflush(stdout);
         return;
-    case RAFT_NOTICE_REMOVED:
+    case RAFT_EVENT_REMOVED:
         finish(server, 0);
         break;
-    case RAFT_NOTICE_GROUP_STOPPED:
-    case RAFT_NOTICE_SERVER_STOPPED:
+    case RAFT_EVENT_GROUP_STOPPED:
+    case RAFT_EVENT_SERVER_STOPPED:
         finish(server, 1);
         break;
-    case RAFT_NOTICE_DIVERGED:
-    case RAFT_NOTICE_REFUSED:
-    case RAFT_NOTICE_WARNING:
+    case RAFT_EVENT_DIVERGED:
+    case RAFT_EVENT_REFUSED:
+    case RAFT_EVENT_WARNING:
         break;
     default:
         return;
     }
-    fprintf(stderr, "kv: %s\n", notice->message);
+    fprintf(stderr, "kv: %s\n", event->message);
 }
 
 /* ---- The start ---- */
 
 static void start_group(struct server *server, const struct options *options) {
-    raft_start start = {RAFT_START_INIT,
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT,
                         .group = GROUP,
-                        .how = options->contact_count > 0  ? RAFT_START_JOIN
+                        .mode = options->contact_count > 0  ? RAFT_START_JOIN
                                : options->member_count > 0 ? RAFT_START_BOOTSTRAP
                                                            : RAFT_START_RESTART,
                         .members = options->member_count > 0 ? options->members : NULL,
@@ -184,7 +184,7 @@ static void start_group(struct server *server, const struct options *options) {
                         .contacts = options->contact_count > 0 ? options->contacts : NULL,
                         .contact_count = options->contact_count};
     raft_state_machine callbacks = {
-        RAFT_STATE_MACHINE_INIT, .user = server, .completed = requests_completed, .notice = notice};
+        RAFT_STATE_MACHINE_INIT, .user = server, .completed = requests_completed, .event = on_event};
     machine_callbacks(&callbacks);
     raft_error *error;
     check(raft_server_start_group(server->raft, &start, &callbacks, &server->group, &error), &error, "the group");

@@ -92,8 +92,8 @@ static int32_t restore_or_die(void *user, raft_snapshot_reader *reader) {
     return status;
 }
 
-static void print_notice(void *user, const raft_notice *notice) {
-    printf("# %s\n", notice->message);
+static void print_event(void *user, const raft_event *event) {
+    printf("# %s\n", event->message);
 }
 
 // Prints the last revision, the number of words and a hash of all pages.
@@ -109,7 +109,7 @@ static void print_state(const struct words *words) {
 static void serve(raft_group *group, const struct words *words, const char *line) {
     if (strcmp(line, "state") == 0) {
         // The leader may die meanwhile.
-        while (raft_group_read(group, RAFT_READ_LINEARIZABLE, 0, 1000, NULL, NULL) != RAFT_OK) usleep(10000);
+        while (raft_group_read_barrier(group, RAFT_READ_LINEARIZABLE, 0, 1000, NULL, NULL) != RAFT_OK) usleep(10000);
         print_state(words);
         return;
     }
@@ -143,12 +143,12 @@ int main(int argc, char **argv) {
     raft_server *server;
     raft_group *group;
     const raft_member voter = {.id = 1, .address = argv[3]};
-    raft_start start = {RAFT_START_INIT, .group = 1, .applied = (uint64_t)applied};
-    if (id == 1) start.how = RAFT_START_BOOTSTRAP, start.members = &voter, start.member_count = 1;
-    else start.how = RAFT_START_JOIN, start.contacts = &voter.address, start.contact_count = 1;
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .applied = (uint64_t)applied};
+    if (id == 1) start.mode = RAFT_START_BOOTSTRAP, start.members = &voter, start.member_count = 1;
+    else start.mode = RAFT_START_JOIN, start.contacts = &voter.address, start.contact_count = 1;
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &words, .apply = apply_sql, .restore = restore_or_die,
                                   .snapshot_begin = snapshot_begin, .snapshot_files = snapshot_files,
-                                  .snapshot_release = snapshot_release, .notice = print_notice};
+                                  .snapshot_release = snapshot_release, .event = print_event};
     must(raft_config_new("words", (uint64_t)id, directory, argv[2], &config, &error));
     must(raft_config_set(config, "segment_bytes", "1048576", &error));
     must(raft_server_open(config, &server, &error));

@@ -79,19 +79,19 @@ class Server:
     def start(self, die_in=None, die_after=0):
         """Kill the process if there is one, and start another. Return the state that it finds."""
         self.kill()
-        self.lines, self.notices = queue.Queue(), []
+        self.lines, self.events = queue.Queue(), []
         death = {"DIE_IN": die_in, "DIE_AFTER": str(die_after)} if die_in else {}
         self.program = Program(self.folder, self.words, self.told, **death)
         return self.answer()
 
     def told(self, line):
-        (self.notices.append if line and line.startswith("#") else self.lines.put)(line)
+        (self.events.append if line and line.startswith("#") else self.lines.put)(line)
 
     def answer(self):
         try:
             return self.lines.get(timeout=SECONDS)
         except queue.Empty:
-            raise AssertionError(f"no answer after {self.notices}") from None
+            raise AssertionError(f"no answer after {self.events}") from None
 
     def ask(self, line):
         """Return the answer; None if the process has died."""
@@ -123,7 +123,7 @@ class FilesTest(unittest.TestCase):
             print(f"{time.monotonic() - self.began:6.1f} s  {text}", flush=True)
 
     def do(self, line):
-        self.assertEqual(self.leader.ask(line), "ok", self.leader.notices)
+        self.assertEqual(self.leader.ask(line), "ok", self.leader.events)
 
     def sent(self):
         return sum(relay.bytes for relay in self.relays)
@@ -133,7 +133,7 @@ class FilesTest(unittest.TestCase):
         self.do(f"INSERT INTO words VALUES ('word {self.words}', 1)")
 
     def assert_dies(self, server, line, stage):
-        self.assertIsNone(server.ask(line), f"{stage}: {server.notices}")
+        self.assertIsNone(server.ask(line), f"{stage}: {server.events}")
         self.assertEqual(server.program.end(), -signal.SIGKILL, stage)
         self.note(f"killed {stage}")
 

@@ -231,12 +231,12 @@ static void end(request *asker, uint32_t outcome, int32_t status) {
         if (asker->client && status == RAFT_OK) run(READS, asker->bytes, asker->length, 0, asker);
         if (asker->client == NULL) continue;
         Context *client = vk.GetThreadSafeContext(asker->client);
-        raft_digest_check *check = NULL;
+        raft_consistency_check *check = NULL;
         const char *code = outcome == RAFT_OUTCOME_NOT_APPLIED ? "TRYAGAIN" : "UNKNOWN";
-        if (status == RAFT_OK) status = raft_group_last_digest_check(group, &check, NULL);
-        if (status == RAFT_OK) vk.ReplyWithSimpleString(client, raft_name(RAFT_ENUM_VERDICT, raft_digest_check_verdict(check)));
+        if (status == RAFT_OK) status = raft_group_last_consistency_check(group, &check, NULL);
+        if (status == RAFT_OK) vk.ReplyWithSimpleString(client, raft_name(RAFT_ENUM_CHECK, raft_consistency_check_result(check)));
         else vk.ReplyWithErrorFormat(client, "%s %s", code, raft_name(RAFT_ENUM_STATUS, status));
-        raft_digest_check_free(check);
+        raft_consistency_check_free(check);
         end_answer(asker, client);
     }
 }
@@ -245,9 +245,9 @@ static void completed(void *user, const raft_completion *ends, size_t count) {
     for (size_t i = 0; i < count; i++) end((request *)ends[i].tag, ends[i].outcome, ends[i].status);
 }
 
-static void notice(void *user, const raft_notice *event) {
-    if (event->kind == RAFT_NOTICE_ROLE) is_leader = event->role == RAFT_ROLE_LEADER;
-    vk.Log(data, event->kind == RAFT_NOTICE_ROLE ? "notice" : "warning", "%s", event->message);
+static void on_event(void *user, const raft_event *event) {
+    if (event->kind == RAFT_EVENT_ROLE) is_leader = event->role == RAFT_ROLE_LEADER;
+    vk.Log(data, event->kind == RAFT_EVENT_ROLE ? "notice" : "warning", "%s", event->message);
 }
 
 /* Valkey's own digest covers both databases, and does not depend on the order of hash tables. */
@@ -331,7 +331,7 @@ static void submit(void) {
     int32_t status = write_count ? raft_group_propose_submit(group, writes, write_count, sizeof(raft_proposal), TIMEOUT_MS, NULL) : RAFT_OK;
     for (size_t i = 0; status != RAFT_OK && i < write_count; i++) end((request *)writes[i].tag, RAFT_OUTCOME_NOT_APPLIED, status);
     raft_read shared = {.tag = (uintptr_t)readers, .consistency = RAFT_READ_LINEARIZABLE};
-    status = readers ? raft_group_read_submit(group, &shared, 1, sizeof(raft_read), TIMEOUT_MS, NULL) : RAFT_OK;
+    status = readers ? raft_group_read_barrier_submit(group, &shared, 1, sizeof(raft_read), TIMEOUT_MS, NULL) : RAFT_OK;
     if (status != RAFT_OK) end(readers, RAFT_OUTCOME_NOT_APPLIED, status);
     write_count = 0;
     readers = NULL;
@@ -384,7 +384,7 @@ static int operators_command(Context *client, String **words, int count) {
     if (is(verb, " role ")) return vk.ReplyWithSimpleString(client, is_leader ? "leader" : "follower");
     if (!is(verb, " digests ")) return vk.ReplyWithErrorFormat(client, "ERR use RAFT ROLE or RAFT DIGESTS");
     request *asker = block(client, 0);
-    int32_t status = raft_group_check_digests_submit(group, (uintptr_t)asker, 60000, NULL);
+    int32_t status = raft_group_check_consistency_submit(group, (uintptr_t)asker, 60000, NULL);
     if (status != RAFT_OK) end(asker, RAFT_OUTCOME_NOT_APPLIED, status);
     return 0;
 }
@@ -426,10 +426,10 @@ static int32_t open_group(uint64_t id, String **words, int count, raft_error **e
         addresses[size] = strsep(&rest, ",");
         members[size] = (raft_member){.id = size + 1, .address = addresses[size]};
     }
-    raft_start start = {RAFT_START_INIT, .how = RAFT_START_BOOTSTRAP, .members = members, .member_count = size};
-    if (is(words[2], " join ")) start = (raft_start){RAFT_START_INIT, .how = RAFT_START_JOIN, .contacts = addresses, .contact_count = size};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .mode = RAFT_START_BOOTSTRAP, .members = members, .member_count = size};
+    if (is(words[2], " join ")) start = (raft_group_options){RAFT_GROUP_OPTIONS_INIT, .mode = RAFT_START_JOIN, .contacts = addresses, .contact_count = size};
     start.group = 1;
-    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .completed = completed, .notice = notice,
+    raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .completed = completed, .event = on_event,
                                   .digest = digest, .snapshot_begin = snapshot_begin, .snapshot_write = snapshot_write,
                                   .snapshot_release = snapshot_release, .restore = restore};
     raft_config *config = NULL;

@@ -10,7 +10,7 @@
  *       while (!client.wait_lost(token, 1s)) work(token);
  *   }
  *
- * Each function does what raft_client_... of the same name does in raft.h, which is the manual. Errors are as in
+ * Each function does what raft_kv_... of the same name does in raft.h, which is the manual. Errors are as in
  * raft.hpp. docs/coordination.md has a guide.
  */
 #ifndef RAFT_COORDINATION_HPP
@@ -32,7 +32,7 @@ struct item {
     std::uint64_t revision = 0;
     std::uint64_t created = 0;
     std::uint64_t lease = 0;
-    bool is_office = false;
+    bool is_lock = false;
     bool is_deleted = false;
 };
 
@@ -42,27 +42,27 @@ struct listing {
     std::vector<item> items;
 };
 
-/// One step of a transaction: a read, a write or a condition.
-class step {
+/// One op of a transaction: a read, a write or a condition.
+class op {
 public:
-    static step get(std::string key) { return {RAFT_STEP_GET, std::move(key)}; }
-    static step list(std::string prefix) { return {RAFT_STEP_LIST, std::move(prefix)}; }
-    static step put(std::string key, bytes_view value, std::uint64_t of_lease = 0) {
-        return {RAFT_STEP_PUT, std::move(key), value, 0, of_lease};
+    static op get(std::string key) { return {RAFT_OP_GET, std::move(key)}; }
+    static op list(std::string prefix) { return {RAFT_OP_LIST, std::move(prefix)}; }
+    static op put(std::string key, bytes_view value, std::uint64_t of_lease = 0) {
+        return {RAFT_OP_PUT, std::move(key), value, 0, of_lease};
     }
-    static step erase(std::string key) { return {RAFT_STEP_DELETE, std::move(key)}; }
-    static step erase_prefix(std::string prefix) { return {RAFT_STEP_DELETE_PREFIX, std::move(prefix)}; }
-    static step if_revision(std::string key, std::uint64_t revision) {
-        return {RAFT_STEP_IF_REVISION, std::move(key), {}, revision};
+    static op erase(std::string key) { return {RAFT_OP_DELETE, std::move(key)}; }
+    static op erase_prefix(std::string prefix) { return {RAFT_OP_DELETE_PREFIX, std::move(prefix)}; }
+    static op if_revision(std::string key, std::uint64_t revision) {
+        return {RAFT_OP_IF_REVISION, std::move(key), {}, revision};
     }
-    static step if_absent(std::string key) { return if_revision(std::move(key), 0); }
-    static step if_exists(std::string key) { return {RAFT_STEP_IF_EXISTS, std::move(key)}; }
-    static step if_value(std::string key, bytes_view value) { return {RAFT_STEP_IF_VALUE, std::move(key), value}; }
-    static step if_lease(std::uint64_t id) { return {RAFT_STEP_IF_LEASE, {}, {}, 0, id}; }
+    static op if_absent(std::string key) { return if_revision(std::move(key), 0); }
+    static op if_exists(std::string key) { return {RAFT_OP_IF_EXISTS, std::move(key)}; }
+    static op if_value(std::string key, bytes_view value) { return {RAFT_OP_IF_VALUE, std::move(key), value}; }
+    static op if_lease(std::uint64_t id) { return {RAFT_OP_IF_LEASE, {}, {}, 0, id}; }
 
 private:
     friend class client;
-    step(std::uint32_t kind, std::string key, bytes_view value = {}, std::uint64_t revision = 0, std::uint64_t id = 0)
+    op(std::uint32_t kind, std::string key, bytes_view value = {}, std::uint64_t revision = 0, std::uint64_t id = 0)
         : kind_(kind), key_(std::move(key)), value_(std::string_view(value)), revision_(revision), lease_(id) {}
 
     std::uint32_t kind_;
@@ -73,7 +73,7 @@ private:
 };
 
 /// How long a lease lasts, and who renews it.
-struct terms {
+struct lease_options {
     milliseconds ttl{};
     /// See RAFT_LEASE_MANUAL.
     bool is_manual = false;
@@ -91,26 +91,26 @@ public:
     static returned<client> bootstrap(server &on, std::uint64_t id, const std::vector<member> &members,
                                       const setting_list &given = {}) {
         const std::vector<raft_member> native = detail::native(members);
-        raft_start how = start_of(id, RAFT_START_BOOTSTRAP);
-        how.members = native.data();
-        how.member_count = native.size();
-        return open(given, raft_server_start_coordination, on.get(), &how);
+        raft_group_options wanted = start_of(id, RAFT_START_BOOTSTRAP);
+        wanted.members = native.data();
+        wanted.member_count = native.size();
+        return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
     /// Continues a group that the directory holds.
     static returned<client> restart(server &on, std::uint64_t id, const setting_list &given = {}) {
-        const raft_start how = start_of(id, RAFT_START_RESTART);
-        return open(given, raft_server_start_coordination, on.get(), &how);
+        const raft_group_options wanted = start_of(id, RAFT_START_RESTART);
+        return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
     /// Joins a group that runs elsewhere, when its leader adds this server.
     static returned<client> join(server &on, std::uint64_t id, const std::vector<std::string> &contacts,
                                  const setting_list &given = {}) {
         const std::vector<const char *> native = pointers(contacts);
-        raft_start how = start_of(id, RAFT_START_JOIN);
-        how.contacts = native.data();
-        how.contact_count = native.size();
-        return open(given, raft_server_start_coordination, on.get(), &how);
+        raft_group_options wanted = start_of(id, RAFT_START_JOIN);
+        wanted.contacts = native.data();
+        wanted.contact_count = native.size();
+        return open(given, raft_server_start_coordination, on.get(), &wanted);
     }
 
     /// Makes a client that is no member. `addresses` are the `client_listen` of some members.
@@ -118,99 +118,99 @@ public:
                                     const setting_list &given = {}) {
         std::string all;
         for (const std::string &address : addresses) all += (all.empty() ? "" : ",") + address;
-        return open(given, raft_client_connect, cluster.c_str(), all.c_str());
+        return open(given, raft_kv_connect, cluster.c_str(), all.c_str());
     }
 
     /// The group of a member: for its status and its membership changes.
     returned<raft::group> group() const {
         raft_group *handle = nullptr;
         raft_error *failed = nullptr;
-        if (raft_client_group(get(), &handle, &failed) != RAFT_OK) return detail::fail<raft::group>(detail::take(failed));
+        if (raft_kv_group(get(), &handle, &failed) != RAFT_OK) return detail::fail<raft::group>(detail::take(failed));
         raft::group found;
         found.handle_.reset(handle);
         return found;
     }
 
-    /// Does all steps as one, or none. With errc::condition, `rejection_code` is the position of the step.
-    returned<listing> transact(const std::vector<step> &steps, milliseconds timeout = forever) const {
-        std::vector<raft_step> native;
-        for (const step &each : steps) {
+    /// Does all ops as one, or none. With errc::condition, `rejection_code` is the position of the op.
+    returned<listing> txn(const std::vector<op> &ops, milliseconds timeout = forever) const {
+        std::vector<raft_op> native;
+        for (const op &each : ops) {
             native.push_back({each.kind_, 0, whole(each.key_), bytes_view(each.value_).data(), each.value_.size(),
                               each.revision_, each.lease_});
         }
-        return ask(listing_of, raft_client_transact, native.data(), native.size(), sizeof(raft_step), detail::limit(timeout));
+        return ask(listing_of, raft_kv_txn, native.data(), native.size(), sizeof(raft_op), detail::limit(timeout));
     }
 
     /// Waits for changes after a revision; none if the time is over. Ask next for those after the answer's `revision`.
-    returned<listing> changes(const std::string &prefix, std::uint64_t after, milliseconds timeout = forever) const {
-        return ask(listing_of, raft_client_changes, whole(prefix), after, detail::limit(timeout));
+    returned<listing> watch(const std::string &prefix, std::uint64_t after, milliseconds timeout = forever) const {
+        return ask(listing_of, raft_kv_watch, whole(prefix), after, detail::limit(timeout));
     }
 
     /// Asks for a lease, and returns its id.
-    returned<std::uint64_t> grant(const terms &wanted, milliseconds timeout = forever) const {
-        return detail::call<std::uint64_t>(raft_client_grant, get(), std::int64_t{wanted.ttl.count()}, flags(wanted),
+    returned<std::uint64_t> grant(const lease_options &wanted, milliseconds timeout = forever) const {
+        return detail::call<std::uint64_t>(raft_lease_grant, get(), std::int64_t{wanted.ttl.count()}, flags(wanted),
                                            detail::limit(timeout));
     }
 
-    /// Waits until this client holds an office, and returns the fencing token, which is also the id of its lease.
-    returned<std::uint64_t> acquire(const std::string &name, bytes_view value, const terms &wanted,
+    /// Waits until this client holds a lock, and returns the fencing token, which is also the id of its lease.
+    returned<std::uint64_t> acquire(const std::string &name, bytes_view value, const lease_options &wanted,
                                     milliseconds timeout = forever) const {
         return acquire(name, value, wanted.ttl, flags(wanted), timeout);
     }
 
-    /// As `acquire`, but fails with errc::held at once if the office has a holder.
-    returned<std::uint64_t> try_acquire(const std::string &name, bytes_view value, const terms &wanted,
+    /// As `acquire`, but fails with errc::held at once if the lock has a holder.
+    returned<std::uint64_t> try_acquire(const std::string &name, bytes_view value, const lease_options &wanted,
                                         milliseconds timeout = forever) const {
         return acquire(name, value, wanted.ttl, flags(wanted) | RAFT_LEASE_NO_WAIT, timeout);
     }
 
     returned<void> renew(std::uint64_t id, milliseconds timeout = forever) const {
-        return detail::call<void>(raft_client_renew, get(), id, detail::limit(timeout));
+        return detail::call<void>(raft_lease_renew, get(), id, detail::limit(timeout));
     }
 
     returned<void> release(std::uint64_t id, milliseconds timeout = forever) const {
-        return detail::call<void>(raft_client_release, get(), id, detail::limit(timeout));
+        return detail::call<void>(raft_lease_release, get(), id, detail::limit(timeout));
     }
 
     /// For how long this client may still rely on a lease; zero if it is lost. It asks no other server.
-    milliseconds remaining(std::uint64_t id) const { return milliseconds(raft_client_remaining_ms(get(), id)); }
+    milliseconds remaining(std::uint64_t id) const { return milliseconds(raft_lease_remaining_ms(get(), id)); }
 
     /// Waits until a lease is lost, and returns true; or false after `timeout`.
     bool wait_lost(std::uint64_t id, milliseconds timeout = forever) const {
-        return raft_client_wait_lost(get(), id, detail::limit(timeout));
+        return raft_lease_wait_lost(get(), id, detail::limit(timeout));
     }
 
     /// The members, with `id`, `address`, `role` and `is_alive`.
     returned<std::vector<member>> members(milliseconds timeout = forever) const {
-        return detail::call<std::vector<member>, raft_members *>(raft_client_members, get(), detail::limit(timeout));
+        return detail::call<std::vector<member>, raft_members *>(raft_kv_members, get(), detail::limit(timeout));
     }
 
     /// Numbers for monitoring, in the format that Prometheus reads.
     returned<std::string> metrics(milliseconds timeout = forever) const {
         const auto text = [](const raft_answer *given) { return listing_of(given).items.front().value; };
-        return ask(text, raft_client_metrics, detail::limit(timeout));
+        return ask(text, raft_kv_metrics, detail::limit(timeout));
     }
 
     /// Closes the client, as the destructor does. Another thread may call it, to end calls that wait.
-    void close() const { raft_client_free(get()); }
+    void close() const { raft_kv_free(get()); }
 
 private:
-    raft_client *get() const { return handle_.get(); }
+    raft_kv *get() const { return handle_.get(); }
 
     /// A key with a zero byte would be another key in C. The library refuses NULL.
     static const char *whole(const std::string &key) { return key.find('\0') == key.npos ? key.c_str() : nullptr; }
 
-    static std::uint32_t flags(const terms &wanted) {
+    static std::uint32_t flags(const lease_options &wanted) {
         return (wanted.is_manual ? std::uint32_t{RAFT_LEASE_MANUAL} : 0) |
                (wanted.may_end_early ? std::uint32_t{RAFT_LEASE_MAY_END_EARLY} : 0);
     }
 
-    static raft_start start_of(std::uint64_t id, std::uint32_t how) {
-        raft_start start{};
+    static raft_group_options start_of(std::uint64_t id, std::uint32_t mode) {
+        raft_group_options start{};
         start.size = sizeof start;
         start.member_stride = sizeof(raft_member);
         start.group = id;
-        start.how = how;
+        start.mode = mode;
         return start;
     }
 
@@ -223,7 +223,7 @@ private:
     template <class Function, class... Arguments>
     static returned<client> open(const setting_list &given, Function function, Arguments... arguments) {
         const detail::native_settings native(given);
-        raft_client *handle = nullptr;
+        raft_kv *handle = nullptr;
         raft_error *failed = nullptr;
         if (function(arguments..., native.all.data(), native.all.size(), &handle, &failed) != RAFT_OK) {
             return detail::fail<client>(detail::take(failed));
@@ -245,7 +245,7 @@ private:
 
     returned<std::uint64_t> acquire(const std::string &name, bytes_view value, milliseconds ttl, std::uint32_t with,
                                     milliseconds timeout) const {
-        return detail::call<std::uint64_t>(raft_client_acquire, get(), whole(name), value.data(), value.size(),
+        return detail::call<std::uint64_t>(raft_lock_acquire, get(), whole(name), value.data(), value.size(),
                                            std::int64_t{ttl.count()}, with, detail::limit(timeout));
     }
 
@@ -253,12 +253,12 @@ private:
         listing all{raft_answer_revision(given), {}};
         for (std::size_t i = 0; const raft_item *each = raft_answer_at(given, i); i++) {
             all.items.push_back({each->key, bytes(detail::text(each->value, each->value_length)), each->revision,
-                                 each->created, each->lease, each->is_office != 0, each->is_deleted != 0});
+                                 each->created, each->lease, each->is_lock != 0, each->is_deleted != 0});
         }
         return all;
     }
 
-    detail::owned<raft_client> handle_{nullptr, raft_client_free};
+    detail::owned<raft_kv> handle_{nullptr, raft_kv_free};
 };
 
 } // namespace throwing or returning

@@ -17,7 +17,7 @@
  *
  *   raft_config_new            names the cluster, the server, its data directory and its address
  *   raft_server_open           opens the data directory and recovers what it holds
- *   raft_server_start_group    takes your state machine and, to form a group, its members
+ *   raft_server_start_group    takes your state machine and, to bootstrap a group, its members
  *   raft_group_propose         proposes a command, and returns what your state machine answers
  *   raft_server_free           ends every open request and closes the server
  *
@@ -35,7 +35,7 @@
  *     RAFT_ERR_NOT_LEADER or RAFT_ERR_DISK_FULL at once.
  *   - It must not be called in a callback: there it returns RAFT_ERR_IN_CALLBACK.
  *   - With the setting `dispatch` = host, another thread must call raft_server_dispatch meanwhile. With
- *     raft_server_start_pulled_group, another thread must take the work.
+ *     raft_server_start_polled_group, another thread must take the work.
  *
  *   Submitting, as raft_group_propose_submit:
  *   - It does not block, and may be called in a callback.
@@ -50,17 +50,17 @@
  *
  *   Repeating:
  *   - You need not repeat a request yourself. Within its time, the library repeats a proposal, a read or a request
- *     about a session while the group is being formed, has no leader, transfers leadership or is overloaded, and while
- *     the leader's disk is full. It does so as soon as there is a leader. If the time ends meanwhile, the error is the
- *     last refusal.
+ *     about a session while the group is being bootstrapped, has no leader, transfers leadership or is overloaded, and
+ *     while the leader's disk is full. It does so as soon as there is a leader. If the time ends meanwhile, the error
+ *     is the last refusal.
  *   - After an attempt with an unknown outcome, it repeats only reads and commands of a session. Another command could
  *     be applied twice.
  *   - The outcome is that of all attempts together.
  *
- *   Any request may fail with RAFT_ERR_NOT_LEADER, RAFT_ERR_FORMING, RAFT_ERR_TRANSFERRING, RAFT_ERR_OVERLOADED,
- *   RAFT_ERR_DISK_FULL, RAFT_ERR_MEMORY, RAFT_ERR_UNKNOWN, RAFT_ERR_STOPPED, RAFT_ERR_CLOSED or RAFT_ERR_REMOVED. A
- *   waiting function returns the error. A submitting function returns it if it is known at once; else it is the
- *   completion's `status`.
+ *   Any request may fail with RAFT_ERR_NOT_LEADER, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_TRANSFERRING, RAFT_ERR_OVERLOADED,
+ *   RAFT_ERR_DISK_FULL, RAFT_ERR_MEMORY, RAFT_ERR_OUTCOME_UNKNOWN, RAFT_ERR_STOPPED, RAFT_ERR_CLOSED or
+ *   RAFT_ERR_REMOVED. A waiting function returns the error. A submitting function returns it if it is known at once;
+ *   else it is the completion's `status`.
  *
  * OUTCOMES
  *
@@ -89,7 +89,7 @@
  *
  *   The log consists of entries, and one entry holds many commands: everything that waits when the library writes. So
  *   single proposals are nearly as fast as arrays. An *index* is the place of an entry in the log. Membership changes,
- *   comparisons of replicas and the status have indexes, for operators. Do not compare an index with a revision.
+ *   consistency checks and the status have indexes, for operators. Do not compare an index with a revision.
  *
  * RULES FOR ALL FUNCTIONS
  *
@@ -148,7 +148,7 @@
  *       char directory[16];
  *       snprintf(directory, sizeof directory, "counter-%d", (int)id);
  *
- *       raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP,
+ *       raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP,
  *                           .members = members, .member_count = 3};
  *       raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &counter, .apply = apply};
  *       raft_config *config;
@@ -188,7 +188,7 @@
 #define RAFT_STATE_MACHINE_INIT \
     .size = sizeof(raft_state_machine), .command_stride = sizeof(raft_command), \
     .completion_stride = sizeof(raft_completion)
-#define RAFT_START_INIT .size = sizeof(raft_start), .member_stride = sizeof(raft_member)
+#define RAFT_GROUP_OPTIONS_INIT .size = sizeof(raft_group_options), .member_stride = sizeof(raft_member)
 
 #ifdef __cplusplus
 extern "C" {
@@ -254,8 +254,8 @@ enum {
     /** The group is already started on this server. */
     RAFT_ERR_GROUP_EXISTS = -14,
     /**
-     * The group cannot start in this way: there is nothing to restart, or the directory holds a group that was formed
-     * with other arguments.
+     * The group cannot start in this way: there is nothing to restart, or the directory holds a group that was
+     * bootstrapped with other arguments.
      */
     RAFT_ERR_GROUP_START = -15,
     /**
@@ -285,8 +285,8 @@ enum {
      * again.
      */
     RAFT_ERR_BUSY = -20,
-    /** The group is not formed yet: its initial members have not all connected to each other. */
-    RAFT_ERR_FORMING = -21,
+    /** The group is not bootstrapped yet: its initial members have not all connected to each other. */
+    RAFT_ERR_BOOTSTRAPPING = -21,
     /** The group or the server stopped because of a failure. Its status says why. */
     RAFT_ERR_STOPPED = -22,
     /** A callback of the state machine reported a failure, or a snapshot could not be written. The message says why. */
@@ -295,7 +295,7 @@ enum {
      * The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open. The
      * request may be applied or not.
      */
-    RAFT_ERR_UNKNOWN = -24,
+    RAFT_ERR_OUTCOME_UNKNOWN = -24,
     /** The timeout of a waiting call is over. The request continues: it may be applied or not. */
     RAFT_ERR_TIMEOUT = -25,
     /** The server is closed, and all its work was taken. There will be no more. */
@@ -306,8 +306,8 @@ enum {
     RAFT_ERR_TRANSFERRING = -28,
     /** The request is impossible in the present state. The message says why, and what to do instead. */
     RAFT_ERR_INVALID = -29,
-    /** The request was given up at its deadline. The message says what it waited for. */
-    RAFT_ERR_GIVEN_UP = -30,
+    /** The request was aborted at its deadline. The message says what it waited for. */
+    RAFT_ERR_DEADLINE_EXCEEDED = -30,
     /** The request was cancelled. */
     RAFT_ERR_CANCELLED = -31,
     /**
@@ -346,27 +346,27 @@ enum {
      */
     RAFT_ERR_DISK_STALLED = -39,
     /**
-     * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
+     * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that op.
      */
     RAFT_ERR_CONDITION = -40,
     /**
-     * Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
-     * and gives no lease until `max_ttl_ms` has passed.
+     * Another lease holds the lock. Nothing but the end of that lease changes its key. Or the group was recovered, and
+     * gives no lease until `max_ttl_ms` has passed.
      */
     RAFT_ERR_HELD = -41,
     /** The lease has ended, or was never granted to this client. Ask for a new one. */
     RAFT_ERR_LEASE_ENDED = -42,
     /**
-     * The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For
-     * a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
+     * The revision is too old: the changes after it are forgotten, or the group was bootstrapped anew or recovered
+     * since. For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
      */
-    RAFT_ERR_BEHIND = -43,
+    RAFT_ERR_COMPACTED = -43,
     /** Keys and leases take all of `state_bytes`. Delete keys, or raise the limit. */
-    RAFT_ERR_FULL = -44,
+    RAFT_ERR_QUOTA = -44,
     /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
     RAFT_ERR_UNAVAILABLE = -45,
     /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
-    RAFT_ERR_REFUSED = -46,
+    RAFT_ERR_AUTH = -46,
 };
 
 enum {
@@ -414,7 +414,7 @@ uint32_t raft_error_outcome(const raft_error *error);
 /** With RAFT_ERR_NOT_LEADER, the leader if it is known; else 0. */
 uint64_t raft_error_leader(const raft_error *error);
 
-/** With RAFT_ERR_REJECTED, the code that the state machine gave; with RAFT_ERR_CONDITION, the step; else 0. */
+/** With RAFT_ERR_REJECTED, the code that the state machine gave; with RAFT_ERR_CONDITION, the op; else 0. */
 int32_t raft_error_rejection_code(const raft_error *error);
 
 /** Releases an error. NULL is allowed. */
@@ -433,10 +433,10 @@ enum {
     RAFT_ENUM_MEMBER = 4,
     /** RAFT_PHASE_... */
     RAFT_ENUM_PHASE = 5,
-    /** RAFT_NOTICE_... */
-    RAFT_ENUM_NOTICE = 6,
-    /** RAFT_VERDICT_... */
-    RAFT_ENUM_VERDICT = 7,
+    /** RAFT_EVENT_... */
+    RAFT_ENUM_EVENT = 6,
+    /** RAFT_CHECK_... */
+    RAFT_ENUM_CHECK = 7,
     /** RAFT_ANSWER_... */
     RAFT_ENUM_ANSWER = 8,
     /** RAFT_DISK_... */
@@ -481,7 +481,7 @@ typedef struct raft_setting {
  *   Servers of another cluster are refused.
  * - `id`: the server's id in the cluster. Never use an id again for another data directory. 0 is "auto": the
  *   directory draws an id, which raft_server_status tells, and the server needs the setting `name`.
- * - `directory`: where the server keeps its log and snapshots. It is made if it does not exist; its parent
+ * - `data_dir`: where the server keeps its log and snapshots. It is made if it does not exist; its parent
  *   must exist. An open server holds the directory itself, not its name: the directory may be renamed.
  * - `listen`: the address that other servers connect to, as "host:port". Port 0 takes a free port, which
  *   raft_server_status tells.
@@ -489,7 +489,7 @@ typedef struct raft_setting {
  */
 int32_t raft_config_new(const char *cluster,
                         uint64_t id,
-                        const char *directory,
+                        const char *data_dir,
                         const char *listen,
                         raft_config **out,
                         raft_error **error);
@@ -523,7 +523,7 @@ int32_t raft_config_new(const char *cluster,
  * | forward_bytes             | 8388608    | proposals sent to the leader and not answered yet; more are refused     |
  * | id                        |            | replaces the id of raft_config_new: a number, or "auto"                 |
  * | name                      |            | with the id "auto": the name of this server, such as shop-2             |
- * | founders                  |            | NAME=host:port[/context],...: they form a group (RAFT_START_RESTART)    |
+ * | initial_members           |            | NAME=host:port[/metadata],...: they bootstrap a group                   |
  * | replace_after_ms          | 30000      | an empty server replaces its namesake that is silent so long; or "off"  |
  * | secret                    |            | from raft_secret_generate; several are separated by commas              |
  * | secret_file               |            | a file with secrets, one in a line; # begins a comment                  |
@@ -606,7 +606,7 @@ int32_t raft_server_dispatch(raft_server *server,
 
 /**
  * A file descriptor for your event loop: poll(2), select(2) or epoll(7). It is readable (POLLIN) while there is work
- * for raft_server_dispatch or raft_server_next, and after the server is closed. Only wait on it: do not read it, and
+ * for raft_server_dispatch or raft_server_poll, and after the server is closed. Only wait on it: do not read it, and
  * do not close it.
  *
  * - `out`: receives the descriptor, which is valid until raft_server_free.
@@ -692,10 +692,10 @@ typedef struct raft_member {
      * Bytes of yours that every member can read, such as an address for clients. The library does not interpret them.
      * NULL if there are none.
      */
-    const uint8_t *context;
-    /** The length of `context` in bytes; at most 1,024. */
-    size_t context_length;
-    /** Whether it votes, RAFT_MEMBER_...; to form a group, 0 or RAFT_MEMBER_VOTER. */
+    const uint8_t *metadata;
+    /** The length of `metadata` in bytes; at most 1,024. */
+    size_t metadata_length;
+    /** Whether it votes, RAFT_MEMBER_...; to bootstrap a group, 0 or RAFT_MEMBER_VOTER. */
     uint32_t role;
     /**
      * How much this voter is preferred as the leader: 1 to 255, -1 for the last choice, or 0 for the default, which
@@ -722,7 +722,7 @@ typedef struct raft_member {
      * a tenth of a second; at most a minute. 0 if it lacks none.
      */
     uint64_t lag_ms;
-    /** Set by raft_client_members: 1 if the leader hears the member; else 0. */
+    /** Set by raft_kv_members: 1 if the leader hears the member; else 0. */
     uint32_t is_alive;
     /** Zero. */
     uint32_t reserved0;
@@ -733,7 +733,7 @@ typedef struct raft_member {
  *
  * - `out`: receives the members. Release them with raft_members_free.
  *
- * Errors: RAFT_ERR_FORMING.
+ * Errors: RAFT_ERR_BOOTSTRAPPING.
  */
 int32_t raft_group_members(raft_group *group, raft_members **out, raft_error **error);
 
@@ -768,44 +768,44 @@ enum {
 };
 
 enum {
-    /** The group is formed: its initial members have connected to each other. */
-    RAFT_NOTICE_FORMED = 1,
+    /** The group is bootstrapped: its initial members have connected to each other. */
+    RAFT_EVENT_BOOTSTRAPPED = 1,
     /** This server's role in the group, the term or the leader changed. */
-    RAFT_NOTICE_ROLE = 2,
+    RAFT_EVENT_ROLE = 2,
     /**
-     * The members or their roles, priorities, addresses or contexts changed, or the group's settings;
-     * raft_group_members has them. Adding a voter gives two notices: it is a learner until it has caught up.
+     * The members or their roles, priorities, addresses or metadata changed, or the group's settings;
+     * raft_group_members has them. Adding a voter gives two events: it is a learner until it has caught up.
      */
-    RAFT_NOTICE_MEMBERS = 3,
+    RAFT_EVENT_MEMBERS = 3,
     /** The group stopped on this server until the server is opened again; `message` says why. */
-    RAFT_NOTICE_GROUP_STOPPED = 4,
+    RAFT_EVENT_GROUP_STOPPED = 4,
     /** The server stopped: its log failed, or it may not take part. `message` says why. */
-    RAFT_NOTICE_SERVER_STOPPED = 5,
+    RAFT_EVENT_SERVER_STOPPED = 5,
     /**
      * This server refused a peer, or a peer refused this server. `server` is the peer's id, if it is known; `message`
      * has the reason and the remedy.
      */
-    RAFT_NOTICE_REFUSED = 6,
+    RAFT_EVENT_REFUSED = 6,
     /** Something needs attention, and does no harm yet; `message` says what. */
-    RAFT_NOTICE_WARNING = 7,
+    RAFT_EVENT_WARNING = 7,
     /**
      * A committed entry, which `message` names, removed this server from the group. From now on its role is
      * RAFT_ROLE_FOLLOWER. If the server only has the word of other members for it, it asks them now and then whether
      * that is still true.
      */
-    RAFT_NOTICE_REMOVED = 8,
+    RAFT_EVENT_REMOVED = 8,
     /**
      * The states of the replicas differ at the entry `index`, and `message` names the servers. If a majority agrees,
      * the group stops next on the servers that differ.
      */
-    RAFT_NOTICE_DIVERGED = 9,
+    RAFT_EVENT_DIVERGED = 9,
     /**
      * This server has a snapshot: taken here, received from the leader, or found at the start. `message` names its last
      * command.
      */
-    RAFT_NOTICE_SNAPSHOT = 10,
+    RAFT_EVENT_SNAPSHOT = 10,
     /** Requests were refused with RAFT_ERR_OVERLOADED, and now there is room again. */
-    RAFT_NOTICE_ROOM = 11,
+    RAFT_EVENT_WRITABLE = 11,
 };
 
 /** Where `query` stores its answer, and `save` the state. Lives until the callback returns. */
@@ -831,8 +831,8 @@ typedef struct raft_command {
     /** The term of the leader that appended the command. */
     uint64_t term;
     /**
-     * The group's time, in nanoseconds since the group was formed. It is the same on every server and never goes
-     * back. It also passes while nothing is proposed and while there is no leader, but not while all servers are
+     * The group's time, in nanoseconds since the group was bootstrapped. It is the same on every server and never
+     * goes back. It also passes while nothing is proposed and while there is no leader, but not while all servers are
      * stopped. Time without a leader counts for at most 200 days. Use it for durations, such as leases. A state
      * machine may look at no clock but this one and `wall_time`.
      */
@@ -922,27 +922,27 @@ typedef struct raft_completion {
  * An event that the library reports without a request. An event of the whole server is reported to each of its
  * groups.
  */
-typedef struct raft_notice {
+typedef struct raft_event {
     /**
      * The size of the struct that the library passes. A program that runs with an older library must not read
      * beyond it.
      */
     size_t size;
-    /** What the notice is about: RAFT_NOTICE_... */
+    /** What the event is about: RAFT_EVENT_... */
     uint32_t kind;
-    /** With RAFT_NOTICE_ROLE, the server's role, RAFT_ROLE_...; else 0. */
+    /** With RAFT_EVENT_ROLE, the server's role, RAFT_ROLE_...; else 0. */
     uint32_t role;
-    /** With RAFT_NOTICE_ROLE, the term; else 0. */
+    /** With RAFT_EVENT_ROLE, the term; else 0. */
     uint64_t term;
-    /** With RAFT_NOTICE_ROLE, the leader, if it is known; else 0. */
+    /** With RAFT_EVENT_ROLE, the leader, if it is known; else 0. */
     uint64_t leader;
-    /** With RAFT_NOTICE_REFUSED, the peer's id, if it is known; else 0. */
+    /** With RAFT_EVENT_REFUSED, the peer's id, if it is known; else 0. */
     uint64_t server;
-    /** A sentence for people, in UTF-8; never NULL. It lives until `notice` returns. */
+    /** A sentence for people, in UTF-8; never NULL. It lives until `event` returns. */
     const char *message;
-    /** With RAFT_NOTICE_DIVERGED, the entry at which the replicas were compared; else 0. */
+    /** With RAFT_EVENT_DIVERGED, the entry at which the replicas were compared; else 0. */
     uint64_t index;
-} raft_notice;
+} raft_event;
 
 /**
  * Your state machine: a table of callbacks. Begin with RAFT_STATE_MACHINE_INIT, and set `apply` and what else you need.
@@ -951,7 +951,7 @@ typedef struct raft_notice {
  * Which thread that is can change from one call to the next. The exceptions are:
  * - `snapshot_write`, `snapshot_files` and `snapshot_release` run on the thread "raft-snapshot", at the same time as
  *   the others. Protect what they share with `apply`, such as a reference count.
- * - `completed`, `notice` and `destroy` also run on the thread that calls raft_server_close. If that interrupts a
+ * - `completed`, `event` and `destroy` also run on the thread that calls raft_server_close. If that interrupts a
  *   snapshot, `destroy` runs on "raft-snapshot".
  *
  * If the setting `dispatch` is host, all of them run in raft_server_dispatch and raft_server_close, one at a time.
@@ -1045,9 +1045,9 @@ typedef struct raft_state_machine {
      */
     void (*completed)(void *user, const raft_completion *completions, size_t count);
     /** Receives events that the library reports without a request. May be NULL. */
-    void (*notice)(void *user, const raft_notice *notice);
+    void (*event)(void *user, const raft_event *event);
     /**
-     * Computes a digest of the state, for raft_group_check_digests. Equal states must give equal digests, and
+     * Computes a digest of the state, for raft_group_check_consistency. Equal states must give equal digests, and
      * different states should give different ones. Called between two batches, after the same command on every
      * server. `digest` has RAFT_DIGEST_BYTES bytes, all zero; write as many as you need. Returns 0, or another
      * number if there is no digest now. It may be slow: commands wait, and heartbeats do not. If it is NULL, this
@@ -1101,7 +1101,7 @@ int32_t raft_results_reject(raft_results *results,
 
 /**
  * Stores the reason why a callback is about to report a failure, and returns 1: `return raft_fail("no memory");`, or in
- * `apply`, `raft_fail("no memory"); return i;`. The reason appears in the group's status, in notices and in errors. No
+ * `apply`, `raft_fail("no memory"); return i;`. The reason appears in the group's status, in events and in errors. No
  * text is refused, as in raft_results_reject. NULL: there is no reason.
  *
  * Only in a callback, on its thread.
@@ -1171,43 +1171,44 @@ uint64_t raft_snapshot_reader_length(const raft_snapshot_reader *reader);
 
 enum {
     /**
-     * Form a new group. All initial members start it with the same members and settings; each of them is a voter. If
-     * the directory holds the group already, formed with the same arguments, continue it: so a program can use the same
-     * arguments at every start.
+     * Bootstrap a new group. All initial members start it with the same members and settings; each of them is a voter.
+     * If the directory holds the group already, bootstrapped with the same arguments, continue it: so a program can use
+     * the same arguments at every start.
      *
-     * If the directory was lost, the start succeeds too, but the server stays in RAFT_ROLE_FORMING: the other members
-     * refuse it (RAFT_NOTICE_REFUSED). Add a server with a new id instead, or give the servers names.
+     * If the directory was lost, the start succeeds too, but the server stays in RAFT_ROLE_BOOTSTRAPPING: the other
+     * members refuse it (RAFT_EVENT_REFUSED). Add a server with a new id instead, or give the servers names.
      */
     RAFT_START_BOOTSTRAP = 1,
     /**
      * Continue a group that the directory holds.
      *
-     * A server with the settings `name` and `founders` starts its groups so. If the directory lacks the group, the
-     * server forms it with the other founders if all of them lack it. Otherwise it takes the place of the member with
-     * its name, or waits to be added (docs/operations.md). RAFT_START_BOOTSTRAP without members does the same, and
-     * takes settings for the group.
+     * A server with the settings `name` and `initial_members` starts its groups so. If the directory lacks the group,
+     * the server bootstraps it with the other initial members if all of them lack it. Otherwise it takes the place of
+     * the member with its name, or waits to be added (docs/operations.md). RAFT_START_BOOTSTRAP without members does
+     * the same, and takes settings for the group.
      */
     RAFT_START_RESTART = 2,
     /**
      * Join a group that runs elsewhere: wait until its leader adds this server by raft_group_change_members. Until then
-     * the server's role is RAFT_ROLE_FORMING. The server's id must be one that the group has never used. If the
+     * the server's role is RAFT_ROLE_BOOTSTRAPPING. The server's id must be one that the group has never used. If the
      * directory holds the group already, continue it.
      */
     RAFT_START_JOIN = 3,
 };
 
-/** Which group to start, and how. Begin with RAFT_START_INIT. */
-typedef struct raft_start {
-    /** sizeof(raft_start). */
+/** Which group to start, and how. Begin with RAFT_GROUP_OPTIONS_INIT. */
+typedef struct raft_group_options {
+    /** sizeof(raft_group_options). */
     size_t size;
     /** The group's id, the same on every server; not 0. */
     uint64_t group;
     /** RAFT_START_... */
-    uint32_t how;
+    uint32_t mode;
     /** Zero. */
     uint32_t reserved0;
     /**
-     * With RAFT_START_BOOTSTRAP, all initial members, with this server among them, unless it has `founders`; else NULL.
+     * With RAFT_START_BOOTSTRAP, all initial members, with this server among them, unless it has `initial_members`;
+     * else NULL.
      */
     const raft_member *members;
     /** How many members there are. */
@@ -1234,7 +1235,7 @@ typedef struct raft_start {
     const char *const *contacts;
     /** How many addresses there are. */
     size_t contact_count;
-} raft_start;
+} raft_group_options;
 
 /**
  * Starts a group on a server.
@@ -1244,13 +1245,13 @@ typedef struct raft_start {
  *   call fails, before it returns: give each call a `user` of its own.
  * - `out`: receives the group, which belongs to the server.
  *
- * Returns before the group is formed or has a leader; `notice` and raft_group_status tell when. Callbacks may run
- * before it returns. Blocks for some milliseconds. Not in a callback.
+ * Returns before the group is bootstrapped or has a leader; `event` and raft_group_status tell when. Callbacks may
+ * run before it returns. Blocks for some milliseconds. Not in a callback.
  * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_STOPPED,
  * RAFT_ERR_OVERLOADED (too many requests of other groups wait: try again, with a new state machine).
  */
 int32_t raft_server_start_group(raft_server *server,
-                                const raft_start *start,
+                                const raft_group_options *start,
                                 const raft_state_machine *state_machine,
                                 raft_group **out,
                                 raft_error **error);
@@ -1261,13 +1262,13 @@ int32_t raft_server_start_group(raft_server *server,
  *
  * - `leader`: receives the leader's id. May be NULL.
  *
- * If the time ends, the error is the reason why there is no leader: RAFT_ERR_FORMING or RAFT_ERR_NOT_LEADER.
+ * If the time ends, the error is the reason why there is no leader: RAFT_ERR_BOOTSTRAPPING or RAFT_ERR_NOT_LEADER.
  * Errors: RAFT_ERR_REMOVED.
  */
-int32_t raft_group_wait_leader(raft_group *group,
-                               int64_t timeout_ms,
-                               uint64_t *leader,
-                               raft_error **error);
+int32_t raft_group_wait_for_leader(raft_group *group,
+                                   int64_t timeout_ms,
+                                   uint64_t *leader,
+                                   raft_error **error);
 
 /* ---- Proposing --------------------------------------------------------------------------------------------------- */
 
@@ -1508,8 +1509,8 @@ enum {
     /**
      * The state covers every command up to a given revision; the read waits for it at this server, however long that
      * takes. Give the revision of your last write to read your own writes, or that of your last read to never read an
-     * older state. The read fails with RAFT_ERR_BEHIND if the group was formed anew or recovered since it gave that
-     * revision.
+     * older state. The read fails with RAFT_ERR_COMPACTED if the group was bootstrapped anew or recovered since it gave
+     * that revision.
      */
     RAFT_READ_AT_LEAST = 2,
     /** The present state of this server, whatever it covers. */
@@ -1578,25 +1579,25 @@ int32_t raft_group_query_submit(raft_group *group,
  * - `consistency`, `revision`: as in raft_group_query.
  * - `out`: receives the revision of the last command that is applied. May be NULL.
  */
-int32_t raft_group_read(raft_group *group,
-                        uint32_t consistency,
-                        uint64_t revision,
-                        int64_t timeout_ms,
-                        uint64_t *out,
-                        raft_error **error);
+int32_t raft_group_read_barrier(raft_group *group,
+                                uint32_t consistency,
+                                uint64_t revision,
+                                int64_t timeout_ms,
+                                uint64_t *out,
+                                raft_error **error);
 
 /**
- * Submitting. As raft_group_read, for many reads. Their `data` is NULL. The `revision` of each completion is that of
- * the last command that is applied.
+ * Submitting. As raft_group_read_barrier, for many reads. Their `data` is NULL. The `revision` of each completion is
+ * that of the last command that is applied.
  *
  * - `reads`, `count`, `stride`: the reads. A count of 0 does nothing.
  */
-int32_t raft_group_read_submit(raft_group *group,
-                               const raft_read *reads,
-                               size_t count,
-                               size_t stride,
-                               int64_t timeout_ms,
-                               raft_error **error);
+int32_t raft_group_read_barrier_submit(raft_group *group,
+                                       const raft_read *reads,
+                                       size_t count,
+                                       size_t stride,
+                                       int64_t timeout_ms,
+                                       raft_error **error);
 
 /* ---- Snapshots --------------------------------------------------------------------------------------------------- */
 
@@ -1657,7 +1658,7 @@ int32_t raft_snapshot_reader_folder(raft_snapshot_reader *reader,
 enum {
     /**
      * Add a server, under an id that the group has never used. Fields: `id`, `address`, `role` (0 is
-     * RAFT_MEMBER_VOTER), `priority`, `context`.
+     * RAFT_MEMBER_VOTER), `priority`, `metadata`.
      */
     RAFT_CHANGE_ADD = 1,
     /** Remove a member. Fields: `id`. */
@@ -1668,8 +1669,8 @@ enum {
     RAFT_CHANGE_SET_PRIORITY = 4,
     /** Change a member's address. Fields: `id`, `address`. */
     RAFT_CHANGE_SET_ADDRESS = 5,
-    /** Change a member's context. Fields: `id`, `context`, `context_length`. */
-    RAFT_CHANGE_SET_CONTEXT = 6,
+    /** Change a member's metadata. Fields: `id`, `metadata`, `metadata_length`. */
+    RAFT_CHANGE_SET_METADATA = 6,
     /** Replace the group's settings. Fields: `settings`, `setting_count`. */
     RAFT_CHANGE_SET_SETTINGS = 7,
     /**
@@ -1694,10 +1695,10 @@ typedef struct raft_member_change {
     uint64_t id;
     /** The address that the other members connect to: "host:port". */
     const char *address;
-    /** As raft_member.context. */
-    const uint8_t *context;
-    /** The length of `context` in bytes; at most 1,024. */
-    size_t context_length;
+    /** As raft_member.metadata. */
+    const uint8_t *metadata;
+    /** The length of `metadata` in bytes; at most 1,024. */
+    size_t metadata_length;
     /** The new settings: see raft_group_setting. The others get their defaults. */
     const raft_setting *settings;
     /** How many settings there are. */
@@ -1705,20 +1706,20 @@ typedef struct raft_member_change {
 } raft_member_change;
 
 /**
- * Tells one of the settings that all members of a group share. They are part of its log: give them when it is formed
- * (raft_start), and change them with RAFT_CHANGE_SET_SETTINGS.
+ * Tells one of the settings that all members of a group share. They are part of its log: give them when it is
+ * bootstrapped (raft_group_options), and change them with RAFT_CHANGE_SET_SETTINGS.
  *
  * | key                 | default | meaning                                                                          |
  * |---------------------|---------|----------------------------------------------------------------------------------|
  * | lease_ms            | 0       | a follower promises so long not to vote for another leader: see RAFT_READ_LEASE. |
- * |                     |         | 0: no leases. A group is not formed with more than election_timeout_ms           |
+ * |                     |         | 0: no leases. At most election_timeout_ms                                        |
  * | session_expiry_ms   | 3600000 | a session expires that is not used for so much of the group's time; at least 100 |
  * | max_sessions        | 4096    | opening one more ends the session that was used least recently; at least 1       |
  * | session_reply_bytes | 65536   | results that one session keeps for retries                                       |
  *
  * - `out`: receives the present value, as text without a NUL. Release it with raft_result_free.
  *
- * Errors: RAFT_ERR_SETTING, RAFT_ERR_FORMING.
+ * Errors: RAFT_ERR_SETTING, RAFT_ERR_BOOTSTRAPPING.
  */
 int32_t raft_group_setting(raft_group *group,
                            const char *key,
@@ -1738,13 +1739,13 @@ int32_t raft_group_setting(raft_group *group,
  * - `changes`, `count`, `stride`: the parts of the change.
  * - `timeout_ms`: shortly before it is over (a quarter of it, at most a second), the change is aborted if a new voter
  *   cannot be reached or has not caught up. The servers that the change added are then removed again, but new
- *   addresses, priorities, contexts and settings may stay. Once the voters have begun to change, it always completes.
+ *   addresses, priorities, metadata and settings may stay. Once the voters have begun to change, it always completes.
  * - `out`: receives the index of the entry that completed the change. May be NULL.
  *
  * If the leader loses leadership, the outcome is unknown: the next leader continues the change, and raft_group_members
  * shows the result.
- * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_INVALID, RAFT_ERR_GIVEN_UP, RAFT_ERR_CANCELLED, RAFT_ERR_BUSY (another change
- * or a leadership transfer is in progress).
+ * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_INVALID, RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_CANCELLED, RAFT_ERR_BUSY
+ * (another change or a leadership transfer is in progress).
  */
 int32_t raft_group_change_members(raft_group *group,
                                   const raft_member_change *changes,
@@ -1795,8 +1796,8 @@ int32_t raft_group_cancel_change_submit(raft_group *group,
  *   It also aborts when `to` has not answered for an election timeout, or does not take over within three of them, as
  *   with a full disk.
  *
- * Errors: RAFT_ERR_BUSY (another transfer is in progress), RAFT_ERR_GIVEN_UP, RAFT_ERR_CANCELLED, RAFT_ERR_INVALID
- * (`to` leads already, does not vote or does not answer, or no other voter can lead).
+ * Errors: RAFT_ERR_BUSY (another transfer is in progress), RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_CANCELLED,
+ * RAFT_ERR_INVALID (`to` leads already, does not vote or does not answer, or no other voter can lead).
  */
 int32_t raft_group_transfer_leadership(raft_group *group,
                                        uint64_t to,
@@ -1826,7 +1827,7 @@ int32_t raft_group_cancel_transfer_submit(raft_group *group,
                                           int64_t timeout_ms,
                                           raft_error **error);
 
-/* ---- Comparing replicas ------------------------------------------------------------------------------------------ */
+/* ---- Consistency checks ------------------------------------------------------------------------------------------ */
 
 enum {
     /** The length of a state's digest in bytes. */
@@ -1835,13 +1836,13 @@ enum {
 
 enum {
     /** A majority agrees, and no other answer differs. */
-    RAFT_VERDICT_AGREED = 1,
+    RAFT_CHECK_AGREED = 1,
     /** A majority agrees, and other replicas differ. The group stops on the servers that differ. */
-    RAFT_VERDICT_DIVERGED = 2,
+    RAFT_CHECK_DIVERGED = 2,
     /** Replicas differ, and no majority agrees. The correct state is not known, and no server stops. */
-    RAFT_VERDICT_SPLIT = 3,
+    RAFT_CHECK_SPLIT = 3,
     /** No answer differs, but fewer than a majority gave a digest. */
-    RAFT_VERDICT_UNDECIDED = 4,
+    RAFT_CHECK_UNDECIDED = 4,
 };
 
 enum {
@@ -1857,7 +1858,7 @@ enum {
 };
 
 /** The result of comparing the replicas of a group at one entry. */
-typedef struct raft_digest_check raft_digest_check;
+typedef struct raft_consistency_check raft_consistency_check;
 
 /** The answer of one replica. */
 typedef struct raft_replica_digest {
@@ -1880,62 +1881,62 @@ typedef struct raft_replica_digest {
  * state machine or in the memory.
  *
  * The leader appends an entry. Each replica computes its `digest` when it has applied everything up to that entry, and
- * the leader compares the digests. If they differ, all members are notified (RAFT_NOTICE_DIVERGED). If a majority of
+ * the leader compares the digests. If they differ, all members are notified (RAFT_EVENT_DIVERGED). If a majority of
  * the voters agrees, the group stops on every server whose state differs, and stops there again after a restart. A
  * leader whose own state differs transfers leadership first. docs/operations.md says what to do then.
  *
  * - `timeout_ms`: the leader waits for answers until shortly before it is over. It still compares answers that come
  *   later, as long as it leads.
- * - `out`: receives the result. Release it with raft_digest_check_free.
+ * - `out`: receives the result. Release it with raft_consistency_check_free.
  *
  * You may repeat the call after any outcome.
- * Errors: RAFT_ERR_BUSY (another comparison is in progress), RAFT_ERR_GIVEN_UP (this server did not apply the entry in
- * time).
+ * Errors: RAFT_ERR_BUSY (another consistency check is in progress), RAFT_ERR_DEADLINE_EXCEEDED (this server did not
+ * apply the entry in time).
  */
-int32_t raft_group_check_digests(raft_group *group,
-                                 int64_t timeout_ms,
-                                 raft_digest_check **out,
-                                 raft_error **error);
-
-/**
- * Submitting. As raft_group_check_digests. The completion's `index` is the entry; raft_group_last_digest_check then
- * has the result.
- */
-int32_t raft_group_check_digests_submit(raft_group *group,
-                                        uint64_t tag,
-                                        int64_t timeout_ms,
-                                        raft_error **error);
-
-/**
- * Copies the latest comparison that this server knows of since it was opened: one that it made as the leader, or one
- * that found a difference.
- *
- * - `out`: receives the result. Release it with raft_digest_check_free.
- *
- * Errors: RAFT_ERR_BUSY (no comparison has ended yet).
- */
-int32_t raft_group_last_digest_check(raft_group *group,
-                                     raft_digest_check **out,
+int32_t raft_group_check_consistency(raft_group *group,
+                                     int64_t timeout_ms,
+                                     raft_consistency_check **out,
                                      raft_error **error);
 
-/** The entry at which the replicas were compared; 0 for NULL. */
-uint64_t raft_digest_check_index(const raft_digest_check *check);
+/**
+ * Submitting. As raft_group_check_consistency. The completion's `index` is the entry;
+ * raft_group_last_consistency_check then has the result.
+ */
+int32_t raft_group_check_consistency_submit(raft_group *group,
+                                            uint64_t tag,
+                                            int64_t timeout_ms,
+                                            raft_error **error);
 
-/** RAFT_VERDICT_...; 0 for NULL. */
-uint32_t raft_digest_check_verdict(const raft_digest_check *check);
+/**
+ * Copies the latest consistency check that this server knows of since it was opened: one that it made as the leader,
+ * or one that found a difference.
+ *
+ * - `out`: receives the result. Release it with raft_consistency_check_free.
+ *
+ * Errors: RAFT_ERR_BUSY (no consistency check has ended yet).
+ */
+int32_t raft_group_last_consistency_check(raft_group *group,
+                                          raft_consistency_check **out,
+                                          raft_error **error);
+
+/** The entry at which the replicas were compared; 0 for NULL. */
+uint64_t raft_consistency_check_index(const raft_consistency_check *check);
+
+/** RAFT_CHECK_...; 0 for NULL. */
+uint32_t raft_consistency_check_result(const raft_consistency_check *check);
 
 /** How many replicas there are; 0 for NULL. */
-size_t raft_digest_check_count(const raft_digest_check *check);
+size_t raft_consistency_check_count(const raft_consistency_check *check);
 
 /**
  * The answer at a position, which counts from 0, in order of the servers' ids; NULL behind the last. It lives as
  * long as `check`.
  */
-const raft_replica_digest *raft_digest_check_at(const raft_digest_check *check,
-                                                size_t position);
+const raft_replica_digest *raft_consistency_check_at(const raft_consistency_check *check,
+                                                     size_t position);
 
-/** Releases a comparison. NULL is allowed. */
-void raft_digest_check_free(raft_digest_check *check);
+/** Releases a consistency check. NULL is allowed. */
+void raft_consistency_check_free(raft_consistency_check *check);
 
 /* ---- Status ------------------------------------------------------------------------------------------------------ */
 
@@ -1952,8 +1953,8 @@ enum {
 };
 
 enum {
-    /** The group is not formed yet, or has not added this server yet. */
-    RAFT_ROLE_FORMING = 1,
+    /** The group is not bootstrapped yet, or has not added this server yet. */
+    RAFT_ROLE_BOOTSTRAPPING = 1,
     /** The server follows a leader, or waits for one. */
     RAFT_ROLE_FOLLOWER = 2,
     /** The server asks the others whether they would vote for it. */
@@ -1971,7 +1972,7 @@ enum {
 enum {
     /** There is no membership change in progress. */
     RAFT_PHASE_NONE = 0,
-    /** New voters catch up. The change can be cancelled, and is given up at its deadline. */
+    /** New voters catch up. The change can be cancelled, and is aborted at its deadline. */
     RAFT_PHASE_LEARNING = 1,
     /**
      * The voters change: every decision needs a majority of the former voters and a majority of the new ones. The
@@ -2046,7 +2047,7 @@ typedef struct raft_group_info {
     uint64_t transferring_to;
     /**
      * The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the
-     * group is formed.
+     * group is bootstrapped.
      */
     uint64_t highest_id;
     /**
@@ -2056,7 +2057,7 @@ typedef struct raft_group_info {
     /** Zero. */
     uint32_t reserved0;
     /**
-     * When the change is given up if it is still in RAFT_PHASE_LEARNING, as a raft_command.log_time; 0 without a
+     * When the change is aborted if it is still in RAFT_PHASE_LEARNING, as a raft_command.log_time; 0 without a
      * change.
      */
     uint64_t change_deadline;
@@ -2065,18 +2066,18 @@ typedef struct raft_group_info {
      * compared; else 0.
      */
     uint64_t diverged_index;
-    /** The entry at which the replicas were last compared; 0 before the first comparison. */
+    /** The entry at which the replicas were last compared; 0 before the first consistency check. */
     uint64_t digest_index;
-    /** The verdict of that comparison, RAFT_VERDICT_...; 0 before the first. */
-    uint32_t digest_verdict;
+    /** The result of that check, RAFT_CHECK_...; 0 before the first. */
+    uint32_t check_result;
     /** Zero. */
     uint32_t reserved1;
     /** The first entry that the log still holds. Earlier entries are only in the snapshot. */
     uint64_t first_index;
     /** The revision of the last command that the state machine has applied. */
     uint64_t applied_revision;
-    /** With RAFT_ROLE_FORMING, why the group is not formed here yet; else empty. */
-    char not_formed_reason[RAFT_STATUS_TEXT_BYTES];
+    /** With RAFT_ROLE_BOOTSTRAPPING, why the group is not bootstrapped here yet; else empty. */
+    char not_bootstrapped_reason[RAFT_STATUS_TEXT_BYTES];
     /**
      * For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
      * since the server was opened.
@@ -2179,11 +2180,11 @@ int32_t raft_config_set_log(raft_config *config,
  * elections, members, snapshots, refused peers, warnings. Also after the group has stopped, and after
  * raft_server_close.
  *
- * - `each`: called on this thread. `unix_ms` is when the event happened, in milliseconds since 1970. The notice lives
+ * - `each`: called on this thread. `unix_ms` is when the event happened, in milliseconds since 1970. The event lives
  *   until it returns.
  */
 int32_t raft_group_events(raft_group *group,
-                          void (*each)(void *user, uint64_t unix_ms, const raft_notice *notice),
+                          void (*each)(void *user, uint64_t unix_ms, const raft_event *event),
                           void *user,
                           raft_error **error);
 
@@ -2217,12 +2218,12 @@ typedef struct raft_answer raft_answer;
  * Several threads may use it.
  *
  * Its waiting functions try again, also at other members, as long as that is safe. In place of the errors of other
- * requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_REFUSED or RAFT_ERR_CLOSED, and those that write with
- * RAFT_ERR_UNKNOWN, also if their time is over. None of them has a submitting form.
+ * requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_AUTH or RAFT_ERR_CLOSED, and those that write with
+ * RAFT_ERR_OUTCOME_UNKNOWN, also if their time is over. None of them has a submitting form.
  *
- * The handle ends with raft_client_free. Like a server's, it is a number, not an address.
+ * The handle ends with raft_kv_free. Like a server's, it is a number, not an address.
  */
-typedef struct raft_client raft_client;
+typedef struct raft_kv raft_kv;
 
 /** A key with its value, or a change of it. */
 typedef struct raft_item {
@@ -2236,10 +2237,10 @@ typedef struct raft_item {
     uint64_t revision;
     /** The revision at which it began to exist. */
     uint64_t created;
-    /** The lease that it belongs to, or 0. For an office, this is the fencing token. */
+    /** The lease that it belongs to, or 0. For a lock, this is the fencing token. */
     uint64_t lease;
-    /** 1 if it is the key of an office; else 0. */
-    uint32_t is_office;
+    /** 1 if it is the key of a lock; else 0. */
+    uint32_t is_lock;
     /** 1 if this change deleted it; else 0. */
     uint32_t is_deleted;
 } raft_item;
@@ -2250,7 +2251,7 @@ typedef struct raft_item {
  *
  * - `start`: as for raft_server_start_group, with `applied` 0.
  * - `settings`: from the table below. NULL if there are none.
- * - `out`: receives the member's own client. Release it with raft_client_free.
+ * - `out`: receives the member's own client. Release it with raft_kv_free.
  *
  * | name               | default  | meaning                                                                     |
  * |--------------------|----------|-----------------------------------------------------------------------------|
@@ -2269,10 +2270,10 @@ typedef struct raft_item {
  * Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_ADDRESS, RAFT_ERR_GROUP_START.
  */
 int32_t raft_server_start_coordination(raft_server *server,
-                                       const raft_start *start,
+                                       const raft_group_options *start,
                                        const raft_setting *settings,
                                        size_t setting_count,
-                                       raft_client **out,
+                                       raft_kv **out,
                                        raft_error **error);
 
 /**
@@ -2281,17 +2282,17 @@ int32_t raft_server_start_coordination(raft_server *server,
  * - `cluster`: the name of the members' cluster.
  * - `addresses`: the `client_listen` of some members of one group, as "host:port", separated by commas.
  * - `settings`: the credentials of the channel, as for raft_server_start_coordination.
- * - `out`: receives the client. Release it with raft_client_free.
+ * - `out`: receives the client. Release it with raft_kv_free.
  *
  * For fork(2), such a client counts as an open server. Blocks while it reads the files of the credentials.
  * Errors: RAFT_ERR_SETTING.
  */
-int32_t raft_client_connect(const char *cluster,
-                            const char *addresses,
-                            const raft_setting *settings,
-                            size_t setting_count,
-                            raft_client **out,
-                            raft_error **error);
+int32_t raft_kv_connect(const char *cluster,
+                        const char *addresses,
+                        const raft_setting *settings,
+                        size_t setting_count,
+                        raft_kv **out,
+                        raft_error **error);
 
 /**
  * The group of a member's own client: for its status, its snapshots and its membership changes. Use only waiting
@@ -2301,9 +2302,9 @@ int32_t raft_client_connect(const char *cluster,
  *
  * Errors: RAFT_ERR_MODE (the client is no member).
  */
-int32_t raft_client_group(raft_client *client,
-                          raft_group **out,
-                          raft_error **error);
+int32_t raft_kv_group(raft_kv *client,
+                      raft_group **out,
+                      raft_error **error);
 
 /**
  * Waiting. Tells the members in order of id, and whether they are alive. The group notices a death within a second, and
@@ -2311,19 +2312,19 @@ int32_t raft_client_group(raft_client *client,
  *
  * - `out`: receives the members, with `id`, `address`, `role` and `is_alive`. Release them with raft_members_free.
  */
-int32_t raft_client_members(raft_client *client,
-                            int64_t timeout_ms,
-                            raft_members **out,
-                            raft_error **error);
+int32_t raft_kv_members(raft_kv *client,
+                        int64_t timeout_ms,
+                        raft_members **out,
+                        raft_error **error);
 
 /**
  * Waiting. Tells numbers for monitoring, of the member that the client uses. The answer has one item, whose value is
  * a text in the format of Prometheus.
  */
-int32_t raft_client_metrics(raft_client *client,
-                            int64_t timeout_ms,
-                            raft_answer **out,
-                            raft_error **error);
+int32_t raft_kv_metrics(raft_kv *client,
+                        int64_t timeout_ms,
+                        raft_answer **out,
+                        raft_error **error);
 
 /**
  * Closes and releases a client. NULL is allowed. Calls in progress on other threads end with RAFT_ERR_CLOSED, or with
@@ -2332,7 +2333,7 @@ int32_t raft_client_metrics(raft_client *client,
  *
  * Blocks while a renewal is on its way.
  */
-void raft_client_free(raft_client *client);
+void raft_kv_free(raft_kv *client);
 
 /**
  * For a transaction that writes, the revision of its changes. For one that only reads, the revision of the state.
@@ -2354,28 +2355,28 @@ void raft_answer_free(raft_answer *answer);
 
 enum {
     /** Reads `key`. If it does not exist, the answer has no item for it. */
-    RAFT_STEP_GET = 1,
+    RAFT_OP_GET = 1,
     /** Reads all keys that begin with `key`, in the order of their bytes. */
-    RAFT_STEP_LIST = 2,
+    RAFT_OP_LIST = 2,
     /** Sets `key` to `value`. From now on it belongs to `lease`, and ends with it; with 0, to no lease. */
-    RAFT_STEP_PUT = 3,
+    RAFT_OP_PUT = 3,
     /** Deletes `key`, if it exists. */
-    RAFT_STEP_DELETE = 4,
+    RAFT_OP_DELETE = 4,
     /** Deletes all keys that begin with `key`. */
-    RAFT_STEP_DELETE_PREFIX = 5,
+    RAFT_OP_DELETE_PREFIX = 5,
     /** A condition: the last change of `key` has `revision`. With 0: the key does not exist. */
-    RAFT_STEP_IF_REVISION = 6,
+    RAFT_OP_IF_REVISION = 6,
     /** A condition: `key` exists. */
-    RAFT_STEP_IF_EXISTS = 7,
+    RAFT_OP_IF_EXISTS = 7,
     /** A condition: `key` has `value`. */
-    RAFT_STEP_IF_VALUE = 8,
-    /** A condition: `lease` has not ended. With the token of an office, this fences the transaction. */
-    RAFT_STEP_IF_LEASE = 9,
+    RAFT_OP_IF_VALUE = 8,
+    /** A condition: `lease` has not ended. With the token of a lock, this fences the transaction. */
+    RAFT_OP_IF_LEASE = 9,
 };
 
-/** One step of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0. */
-typedef struct raft_step {
-    /** RAFT_STEP_... */
+/** One op of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0. */
+typedef struct raft_op {
+    /** RAFT_OP_... */
     uint32_t kind;
     /** Zero. */
     uint32_t reserved0;
@@ -2389,26 +2390,26 @@ typedef struct raft_step {
     uint64_t revision;
     /** The lease. */
     uint64_t lease;
-} raft_step;
+} raft_op;
 
 /**
- * Waiting. Does all steps as one, or none of them. Conditions and reads see the state before the writes. It is
- * linearizable. If no step writes, nothing is written to the log.
+ * Waiting. Does all ops as one, or none of them. Conditions and reads see the state before the writes. It is
+ * linearizable. If no op writes, nothing is written to the log.
  *
- * - `steps`, `count`, `stride`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read
+ * - `ops`, `count`, `stride`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read
  *   only 1 MiB.
- * - `out`: receives the revision, and what the steps read, in their order. May be NULL.
+ * - `out`: receives the revision, and what the ops read, in their order. May be NULL.
  *
- * After RAFT_ERR_UNKNOWN, repeat a transaction only if a condition keeps it from being applied twice.
- * Errors: RAFT_ERR_CONDITION, RAFT_ERR_LEASE_ENDED, RAFT_ERR_HELD, RAFT_ERR_FULL, RAFT_ERR_TOO_LARGE.
+ * After RAFT_ERR_OUTCOME_UNKNOWN, repeat a transaction only if a condition keeps it from being applied twice.
+ * Errors: RAFT_ERR_CONDITION, RAFT_ERR_LEASE_ENDED, RAFT_ERR_HELD, RAFT_ERR_QUOTA, RAFT_ERR_TOO_LARGE.
  */
-int32_t raft_client_transact(raft_client *client,
-                             const raft_step *steps,
-                             size_t count,
-                             size_t stride,
-                             int64_t timeout_ms,
-                             raft_answer **out,
-                             raft_error **error);
+int32_t raft_kv_txn(raft_kv *client,
+                    const raft_op *ops,
+                    size_t count,
+                    size_t stride,
+                    int64_t timeout_ms,
+                    raft_answer **out,
+                    raft_error **error);
 
 /**
  * Waiting. Watches the keys that begin with `prefix`: waits for changes with a higher revision than `after`.
@@ -2418,20 +2419,20 @@ int32_t raft_client_transact(raft_client *client,
  * Ask next for those after raft_answer_revision: then no change is missed, and none comes twice. To begin, list the
  * keys, and take the revision of that answer. Only a member that is up to date answers without items. If the client
  * reaches none, the call fails with RAFT_ERR_UNAVAILABLE. It may take a second longer than `timeout_ms`.
- * Errors: RAFT_ERR_BEHIND.
+ * Errors: RAFT_ERR_COMPACTED.
  */
-int32_t raft_client_changes(raft_client *client,
-                            const char *prefix,
-                            uint64_t after,
-                            int64_t timeout_ms,
-                            raft_answer **out,
-                            raft_error **error);
+int32_t raft_kv_watch(raft_kv *client,
+                      const char *prefix,
+                      uint64_t after,
+                      int64_t timeout_ms,
+                      raft_answer **out,
+                      raft_error **error);
 
 /* ---- Coordination: leases, elections and locks ------------------------------------------------------------------- */
 
 enum {
     /**
-     * Only raft_client_renew renews the lease, so it ends if your program hangs. Without this flag, a thread of the
+     * Only raft_lease_renew renews the lease, so it ends if your program hangs. Without this flag, a thread of the
      * library renews it after each third of its time.
      */
     RAFT_LEASE_MANUAL = 1,
@@ -2441,7 +2442,7 @@ enum {
      * everything that the lease protects refuses older fencing tokens. It has no effect for a client that is no member.
      */
     RAFT_LEASE_MAY_END_EARLY = 2,
-    /** raft_client_acquire does not wait for another holder. */
+    /** raft_lock_acquire does not wait for another holder. */
     RAFT_LEASE_NO_WAIT = 4,
 };
 
@@ -2453,72 +2454,72 @@ enum {
  * - `flags`: 0, or some of RAFT_LEASE_...
  * - `lease`: receives its id.
  *
- * Errors: RAFT_ERR_FULL.
+ * Errors: RAFT_ERR_QUOTA.
  */
-int32_t raft_client_grant(raft_client *client,
-                          int64_t ttl_ms,
-                          uint32_t flags,
-                          int64_t timeout_ms,
-                          uint64_t *lease,
-                          raft_error **error);
+int32_t raft_lease_grant(raft_kv *client,
+                         int64_t ttl_ms,
+                         uint32_t flags,
+                         int64_t timeout_ms,
+                         uint64_t *lease,
+                         raft_error **error);
 
 /**
- * Waiting. Returns when this client holds an office, which serves as an election and as a lock.
+ * Waiting. Returns when this client holds a lock, which also serves as an election.
  *
- * - `name`, `value`: the office is a key with this name and value. Everyone can read and watch it, and no transaction
+ * - `name`, `value`: the lock is a key with this name and value. Everyone can read and watch it, and no transaction
  *   can change it.
- * - `ttl_ms`, `flags`: of the office's lease, as for raft_client_grant.
+ * - `ttl_ms`, `flags`: of the lock's lease, as for raft_lease_grant.
  * - `token`: receives the fencing token. It is higher than all earlier ones, and is also the id of the lease.
  *
  * Those who wait have no order. A second call of the holder waits, too. The call may take a second longer than
- * `timeout_ms`, or five if a member stops answering. After RAFT_ERR_UNKNOWN the client does not hold the office, which
- * may stay taken for `ttl_ms`.
- * Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_FULL, RAFT_ERR_TOO_LARGE.
+ * `timeout_ms`, or five if a member stops answering. After RAFT_ERR_OUTCOME_UNKNOWN the client does not hold the
+ * lock, which may stay taken for `ttl_ms`.
+ * Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_QUOTA, RAFT_ERR_TOO_LARGE.
  */
-int32_t raft_client_acquire(raft_client *client,
-                            const char *name,
-                            const uint8_t *value,
-                            size_t value_length,
-                            int64_t ttl_ms,
-                            uint32_t flags,
-                            int64_t timeout_ms,
-                            uint64_t *token,
-                            raft_error **error);
+int32_t raft_lock_acquire(raft_kv *client,
+                          const char *name,
+                          const uint8_t *value,
+                          size_t value_length,
+                          int64_t ttl_ms,
+                          uint32_t flags,
+                          int64_t timeout_ms,
+                          uint64_t *token,
+                          raft_error **error);
 
 /**
  * Waiting. Renews a lease of this client now.
  *
- * Errors: RAFT_ERR_LEASE_ENDED (it is lost for good). After others, it lasts as long as raft_client_remaining_ms says.
+ * Errors: RAFT_ERR_LEASE_ENDED (it is lost for good). After others, it lasts as long as raft_lease_remaining_ms says.
  */
-int32_t raft_client_renew(raft_client *client,
-                          uint64_t lease,
-                          int64_t timeout_ms,
-                          raft_error **error);
+int32_t raft_lease_renew(raft_kv *client,
+                         uint64_t lease,
+                         int64_t timeout_ms,
+                         raft_error **error);
 
 /**
- * Waiting. Ends a lease of this client, deletes its keys, and frees its office. Stop relying on it before. It counts
+ * Waiting. Ends a lease of this client, deletes its keys, and frees its lock. Stop relying on it before. It counts
  * as lost from now on, even if the call fails. If it has ended already, the call does nothing.
  */
-int32_t raft_client_release(raft_client *client,
-                            uint64_t lease,
-                            int64_t timeout_ms,
-                            raft_error **error);
+int32_t raft_lease_release(raft_kv *client,
+                           uint64_t lease,
+                           int64_t timeout_ms,
+                           raft_error **error);
 
 /**
- * For how many milliseconds this client may still rely on its lease or office, rounded up. 0 if it is lost, which is
+ * For how many milliseconds this client may still rely on its lease or lock, rounded up. 0 if it is lost, which is
  * final, and for an invalid handle. It asks no other server. The thread may be paused right after it, so fence what
  * must not happen late.
  */
-int64_t raft_client_remaining_ms(raft_client *client,
-                                 uint64_t lease);
+int64_t raft_lease_remaining_ms(raft_kv *client,
+                                uint64_t lease);
 
 /**
  * Blocks until a lease is lost, and returns true; or false after `timeout_ms`, where -1 is no limit. True also for an
  * invalid handle. In a callback it does not wait.
  */
-bool raft_client_wait_lost(raft_client *client,
-                           uint64_t lease,
-                           int64_t timeout_ms);
+bool raft_lease_wait_lost(raft_kv *client,
+                          uint64_t lease,
+                          int64_t timeout_ms);
 
 /* ---- Directories without a server -------------------------------------------------------------------------------- */
 
@@ -2739,7 +2740,7 @@ const char *raft_simulation_report_text(const raft_simulation_report *report);
 /** Releases a report. NULL is allowed. */
 void raft_simulation_report_free(raft_simulation_report *report);
 
-/* ---- Work for other languages ------------------------------------------------------------------------------------ */
+/* ---- Poll mode --------------------------------------------------------------------------------------------------- */
 
 enum {
     /** Apply the commands in `items`. Answer with a result for each. */
@@ -2760,8 +2761,8 @@ enum {
     RAFT_WORK_DIGEST = 5,
     /** Submitted requests have completed: they are in `items`. Needs no answer. */
     RAFT_WORK_COMPLETIONS = 6,
-    /** A notice, in `notice`. Needs no answer. */
-    RAFT_WORK_NOTICE = 7,
+    /** An event, in `event`. Needs no answer. */
+    RAFT_WORK_EVENT = 7,
     /**
      * The state machine of the group is not used any more. This comes once for each group that was started. Needs no
      * answer.
@@ -2831,8 +2832,8 @@ typedef struct raft_work {
     uint64_t revision;
     /** See RAFT_WORK_... */
     uint64_t log_time;
-    /** With RAFT_WORK_NOTICE, the notice; else NULL. */
-    const raft_notice *notice;
+    /** With RAFT_WORK_EVENT, the event; else NULL. */
+    const raft_event *event;
     /** With RAFT_WORK_SNAPSHOT, where the snapshot goes; else NULL. */
     raft_snapshot_writer *writer;
     /** See RAFT_WORK_... */
@@ -2881,7 +2882,7 @@ typedef struct raft_work_answer {
 } raft_work_answer;
 
 /**
- * Starts a group whose state machine is not called: its work is taken by raft_server_next. This is for languages
+ * Starts a group whose state machine is not called: its work is taken by raft_server_poll. This is for languages
  * that other threads cannot call well. Programs in C use raft_server_start_group.
  *
  * A waiting function, such as raft_group_propose, waits for that work. So a program that takes it on its only thread
@@ -2891,26 +2892,26 @@ typedef struct raft_work_answer {
  *
  * Errors: as raft_server_start_group, and RAFT_ERR_MODE.
  */
-int32_t raft_server_start_pulled_group(raft_server *server,
-                                       const raft_start *start,
+int32_t raft_server_start_polled_group(raft_server *server,
+                                       const raft_group_options *start,
                                        raft_group **out,
                                        raft_error **error);
 
 /**
- * Takes the next piece of work for the pulled groups of a server.
+ * Takes the next piece of work for the polled groups of a server.
  *
  * - `item_stride`: sizeof(raft_work_item). The library lays out `items` so.
  * - `timeout_ms`: how long to wait for one; 0: do not wait, -1: no limit.
  * - `out`: receives the work, or NULL if there was none in time. Give it back with raft_work_done.
  *
  * The server waits for the answer to one piece before it has the next, also for another group, except for
- * completions and notices. Give these back soon: they keep memory. Several threads may call this function.
+ * completions and events. Give these back soon: they keep memory. Several threads may call this function.
  *
  * Blocks for `timeout_ms`. After raft_server_close, it returns what is left: the completions of all requests, and
  * RAFT_WORK_END for each group.
  * Errors: RAFT_ERR_END (the server is closed, and all work was taken).
  */
-int32_t raft_server_next(raft_server *server,
+int32_t raft_server_poll(raft_server *server,
                          size_t item_stride,
                          int64_t timeout_ms,
                          const raft_work **out,

@@ -282,7 +282,7 @@ template <class T> using returned = T;
 // ---- State machine --------------------------------------------------------------------------------------------------
 
 /// An event of the past, as group::events returns it.
-struct event : notice {
+struct past_event : event {
     std::chrono::system_clock::time_point time{};
 };
 
@@ -297,7 +297,7 @@ struct command {
     /// Unique and ascending in the group, and the same on every server: a revision, or a fencing token.
     std::uint64_t revision = 0;
     std::uint64_t term = 0;
-    /// The group's time since it was formed, the same on every server. It also passes while the group is idle. A state
+    /// The group's time since it was bootstrapped, the same on every server. It also passes while the group is idle. A state
     /// machine may look at no clock but this one and `wall_time`.
     std::chrono::nanoseconds log_time{};
     /// The time of day: the same on every server. It follows the median of the voters' clocks, and only a reset sets it back.
@@ -491,12 +491,12 @@ public:
     /// Answers a query. If it throws, as the default does, the caller gets errc::callback with the text.
     virtual returned<bytes> query(const raft::query &query) const;
 
-    /// A digest of the state, to compare the replicas (group::check_digests). Equal states must have equal digests. By
+    /// A digest of the state, to compare the replicas (group::check_consistency). Equal states must have equal digests. By
     /// default there is no digest, and this replica is not compared. The empty state must have one, too: it decides that.
     virtual returned<std::optional<raft::digest>> digest() const { return std::optional<raft::digest>(); }
 
     /// Receives events. It must not throw.
-    virtual void notice(const raft::notice &) {}
+    virtual void event(const raft::event &) {}
 
     /// If the state machine keeps its state on disk by itself, the revision of the last command in it. Called at start.
     virtual std::uint64_t applied() const { return 0; }
@@ -545,7 +545,7 @@ public:
     static change set_role(std::uint64_t id, member_role role);
     static change set_priority(std::uint64_t id, std::int32_t priority);
     static change set_address(std::uint64_t id, std::string address);
-    static change set_context(std::uint64_t id, bytes_view context);
+    static change set_metadata(std::uint64_t id, bytes_view metadata);
     /// Replaces the group's settings. Those that are not named get their defaults.
     static change set_settings(const raft::setting_list &settings);
     /// Sets the group's wall time to that of the voters' clocks, also backwards.
@@ -561,11 +561,11 @@ private:
     }
     raft_member_change native_;
     std::string address_;
-    bytes context_;
+    bytes metadata_;
     std::shared_ptr<const detail::native_settings> settings_;
 };
 
-// ---- Comparison of replicas -----------------------------------------------------------------------------------------
+// ---- Consistency check -----------------------------------------------------------------------------------------
 
 /// The answer of one replica. raft_replica_digest in raft.h explains the fields.
 struct replica_digest {
@@ -577,9 +577,9 @@ struct replica_digest {
 };
 
 /// The result of comparing the replicas of a group at one entry.
-struct digest_check {
+struct consistency_check {
     std::uint64_t index = 0;
-    digest_verdict verdict{};
+    check_result result{};
     std::vector<replica_digest> replicas;
 };
 
@@ -683,11 +683,11 @@ public:
 
     /// Waits until this server's state is so fresh, and returns the revision of the last command in it. Then you can read
     /// the state directly, with your own lock.
-    returned<std::uint64_t> read(consistency freshness = linearizable, milliseconds timeout = forever);
+    returned<std::uint64_t> read_barrier(consistency freshness = linearizable, milliseconds timeout = forever);
     /// Ends with the revision.
     template <class Callback = use_future>
-    auto async_read(consistency freshness = linearizable, Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, std::uint64_t> = 0> auto async_read(Callback callback);
+    auto async_read_barrier(consistency freshness = linearizable, Callback callback = {});
+    template <class Callback, detail::if_callback<Callback, std::uint64_t> = 0> auto async_read_barrier(Callback callback);
 
     // ---- Operation
 
@@ -698,10 +698,10 @@ public:
     /// Numbers for monitoring. raft_metrics in raft.h explains them.
     returned<raft_metrics> metrics() const;
     /// The last 1,000 events of the group and those of its server, oldest first, also after it stopped.
-    returned<std::vector<event>> events() const;
+    returned<std::vector<past_event>> events() const;
 
     /// Waits until this server knows a leader, and returns its id. Requests wait for a leader by themselves.
-    returned<std::uint64_t> wait_leader(milliseconds timeout = forever);
+    returned<std::uint64_t> wait_for_leader(milliseconds timeout = forever);
 
     /// Takes a snapshot now, and returns the revision of the last command in it. The library also takes them by itself.
     returned<std::uint64_t> snapshot(milliseconds timeout = forever);
@@ -737,14 +737,14 @@ public:
     template <class Callback = use_future> auto async_cancel_transfer(Callback callback = {});
 
     /// Compares the states of all replicas by their digests.
-    returned<digest_check> check_digests(milliseconds timeout = forever);
-    /// Ends with the digest_check.
+    returned<consistency_check> check_consistency(milliseconds timeout = forever);
+    /// Ends with the consistency_check.
     template <class Callback = use_future>
-    auto async_check_digests(milliseconds timeout = forever, Callback callback = {});
-    template <class Callback, detail::if_callback<Callback, digest_check> = 0>
-    auto async_check_digests(Callback callback);
-    /// The latest comparison that this server knows of.
-    returned<digest_check> last_digest_check() const;
+    auto async_check_consistency(milliseconds timeout = forever, Callback callback = {});
+    template <class Callback, detail::if_callback<Callback, consistency_check> = 0>
+    auto async_check_consistency(Callback callback);
+    /// The latest consistency check that this server knows of.
+    returned<consistency_check> last_consistency_check() const;
 
     // ---- Sessions whose client numbers its commands itself, so that it can repeat them at another server
 
@@ -783,7 +783,7 @@ struct options {
     /// The server's id in the cluster. Never use an id again for another directory. A named server has 0 here.
     std::uint64_t id = 0;
     /// Where the server keeps its log and snapshots.
-    std::string directory = {};
+    std::string data_dir = {};
     /// The address that other servers connect to: "host:port".
     std::string listen = {};
     /// Keys and values of raft_config_set, such as {{"secret_file", "/etc/shop/cluster.secret"}}.
@@ -806,8 +806,8 @@ public:
     /// Opens the data directory, recovers what it holds, and listens.
     static returned<server> open(const options &options);
 
-    /// Forms a new group of these members; or continues it, if the directory holds it. So use the same arguments at
-    /// every start. A server with the settings `name` and `founders` gives no members.
+    /// Bootstraps a new group of these members; or continues it, if the directory holds it. So use the same arguments at
+    /// every start. A server with the settings `name` and `initial_members` gives no members.
     returned<group> bootstrap_group(std::uint64_t id, const std::vector<member> &members,
                                     std::unique_ptr<state_machine> machine, const raft::setting_list &settings = {});
     /// Continues a group that the directory holds.
@@ -840,7 +840,7 @@ public:
 private:
     friend class client;
     raft_server *get() const;
-    returned<group> start(raft_start start, std::unique_ptr<state_machine> machine);
+    returned<group> start(raft_group_options start, std::unique_ptr<state_machine> machine);
     std::unique_ptr<detail::open_server, detail::end_handle> opened_;
 };
 
@@ -945,10 +945,10 @@ inline answer take(raft_result *given) {
             raft_result_term(given)};
 }
 
-inline digest_check take(raft_digest_check *given) {
-    const owned<raft_digest_check> end(given, raft_digest_check_free);
-    digest_check check{raft_digest_check_index(given), static_cast<digest_verdict>(raft_digest_check_verdict(given)), {}};
-    for (std::size_t i = 0; const raft_replica_digest *each = raft_digest_check_at(given, i); i++) {
+inline consistency_check take(raft_consistency_check *given) {
+    const owned<raft_consistency_check> end(given, raft_consistency_check_free);
+    consistency_check check{raft_consistency_check_index(given), static_cast<check_result>(raft_consistency_check_result(given)), {}};
+    for (std::size_t i = 0; const raft_replica_digest *each = raft_consistency_check_at(given, i); i++) {
         replica_digest replica;
         replica.server = each->server;
         replica.answer = static_cast<digest_answer>(each->answer);
@@ -1150,8 +1150,8 @@ inline std::vector<raft_member> native(const std::vector<member> &members) {
     for (std::size_t i = 0; i < members.size(); i++) {
         native[i].id = members[i].id;
         native[i].address = members[i].address.c_str();
-        native[i].context = bytes_view(members[i].context).data();
-        native[i].context_length = members[i].context.size();
+        native[i].metadata = bytes_view(members[i].metadata).data();
+        native[i].metadata_length = members[i].metadata.size();
         native[i].role = static_cast<std::uint32_t>(members[i].role);
         native[i].priority = members[i].priority;
     }
@@ -1201,7 +1201,7 @@ struct callbacks {
         table.snapshot_release = snapshot_release;
         table.restore = restore;
         table.completed = completed;
-        table.notice = notice;
+        table.event = event;
         const auto digested = attempt<std::optional<raft::digest>>([&] { return machine->digest(); });
         if (!digested || digested->has_value()) table.digest = digest;
         table.user = machine.release();
@@ -1272,8 +1272,8 @@ struct callbacks {
         operation::complete_all(completions, count);
     }
 
-    static void notice(void *user, const raft_notice *given) noexcept {
-        machine(user).notice(from_c(*given));
+    static void event(void *user, const raft_event *given) noexcept {
+        machine(user).event(from_c(*given));
     }
 
     static std::int32_t digest(void *user, std::uint8_t *out) noexcept {
@@ -1352,7 +1352,7 @@ inline change change::add(const member &member) {
     change.native_.role = static_cast<std::uint32_t>(member.role);
     change.native_.priority = member.priority;
     change.address_ = member.address;
-    change.context_ = member.context;
+    change.metadata_ = member.metadata;
     return change;
 }
 
@@ -1374,9 +1374,9 @@ inline change change::set_address(std::uint64_t id, std::string address) {
     return change;
 }
 
-inline change change::set_context(std::uint64_t id, bytes_view context) {
-    change change(RAFT_CHANGE_SET_CONTEXT, id);
-    change.context_ = bytes(std::string_view(context));
+inline change change::set_metadata(std::uint64_t id, bytes_view metadata) {
+    change change(RAFT_CHANGE_SET_METADATA, id);
+    change.metadata_ = bytes(std::string_view(metadata));
     return change;
 }
 
@@ -1389,8 +1389,8 @@ inline change change::set_settings(const raft::setting_list &settings) {
 inline raft_member_change change::native() const {
     raft_member_change native = native_;
     if (!address_.empty()) native.address = address_.c_str();
-    native.context = bytes_view(context_).data();
-    native.context_length = context_.size();
+    native.metadata = bytes_view(metadata_).data();
+    native.metadata_length = metadata_.size();
     if (settings_) native.settings = settings_->all.data(), native.setting_count = settings_->all.size();
     return native;
 }
@@ -1459,36 +1459,36 @@ auto group::async_query(bytes_view request, Callback callback) {
     return async_query(request, linearizable, std::move(callback));
 }
 
-inline returned<std::uint64_t> group::read(consistency freshness, milliseconds timeout) {
-    return detail::call<std::uint64_t>(raft_group_read, get(), freshness.kind, freshness.revision,
+inline returned<std::uint64_t> group::read_barrier(consistency freshness, milliseconds timeout) {
+    return detail::call<std::uint64_t>(raft_group_read_barrier, get(), freshness.kind, freshness.revision,
                                        detail::limit(timeout));
 }
 
-template <class Callback> auto group::async_read(consistency freshness, Callback callback) {
+template <class Callback> auto group::async_read_barrier(consistency freshness, Callback callback) {
     return detail::submit<std::uint64_t>(std::move(callback), detail::as_revision,
                                          [&](std::uint64_t tag, raft_error **error) {
                                              const raft_read read = detail::native(tag, freshness, bytes_view());
-                                             return raft_group_read_submit(get(), &read, 1, sizeof(raft_read), detail::limit(forever), error);
+                                             return raft_group_read_barrier_submit(get(), &read, 1, sizeof(raft_read), detail::limit(forever), error);
                                          });
 }
 
-template <class Callback, detail::if_callback<Callback, std::uint64_t>> auto group::async_read(Callback callback) {
-    return async_read(linearizable, std::move(callback));
+template <class Callback, detail::if_callback<Callback, std::uint64_t>> auto group::async_read_barrier(Callback callback) {
+    return async_read_barrier(linearizable, std::move(callback));
 }
 
 inline returned<raft_metrics> group::metrics() const {
     return detail::status<raft_metrics>(raft_group_metrics, get());
 }
 
-inline returned<std::vector<event>> group::events() const {
-    const auto each = [](void *user, std::uint64_t unix_ms, const raft_notice *given) noexcept {
+inline returned<std::vector<past_event>> group::events() const {
+    const auto each = [](void *user, std::uint64_t unix_ms, const raft_event *given) noexcept {
         const std::chrono::system_clock::time_point time{milliseconds(unix_ms)};
-        static_cast<std::vector<event> *>(user)->push_back({from_c(*given), time});
+        static_cast<std::vector<past_event> *>(user)->push_back({from_c(*given), time});
     };
-    std::vector<event> events;
+    std::vector<past_event> events;
     raft_error *error = nullptr;
     if (raft_group_events(get(), each, &events, &error) != RAFT_OK) {
-        return detail::fail<std::vector<event>>(detail::take(error));
+        return detail::fail<std::vector<past_event>>(detail::take(error));
     }
     return events;
 }
@@ -1509,8 +1509,8 @@ inline returned<std::string> group::setting(const std::string &key) const {
     return std::string(detail::text(raft_result_data(value), raft_result_length(value)));
 }
 
-inline returned<std::uint64_t> group::wait_leader(milliseconds timeout) {
-    return detail::call<std::uint64_t>(raft_group_wait_leader, get(), detail::limit(timeout));
+inline returned<std::uint64_t> group::wait_for_leader(milliseconds timeout) {
+    return detail::call<std::uint64_t>(raft_group_wait_for_leader, get(), detail::limit(timeout));
 }
 
 inline returned<std::uint64_t> group::snapshot(milliseconds timeout) {
@@ -1573,29 +1573,29 @@ template <class Callback> auto group::async_cancel_transfer(Callback callback) {
                                 detail::limit(forever));
 }
 
-inline returned<digest_check> group::check_digests(milliseconds timeout) {
-    return detail::call<digest_check, raft_digest_check *>(raft_group_check_digests, get(),
+inline returned<consistency_check> group::check_consistency(milliseconds timeout) {
+    return detail::call<consistency_check, raft_consistency_check *>(raft_group_check_consistency, get(),
                                                            detail::limit(timeout));
 }
 
-template <class Callback> auto group::async_check_digests(milliseconds timeout, Callback callback) {
-    const auto last = [handle = get()](const raft_completion &) -> result<digest_check> {
-        raft_digest_check *check = nullptr;
+template <class Callback> auto group::async_check_consistency(milliseconds timeout, Callback callback) {
+    const auto last = [handle = get()](const raft_completion &) -> result<consistency_check> {
+        raft_consistency_check *check = nullptr;
         raft_error *error = nullptr;
-        if (raft_group_last_digest_check(handle, &check, &error) != RAFT_OK) return detail::take(error);
+        if (raft_group_last_consistency_check(handle, &check, &error) != RAFT_OK) return detail::take(error);
         return detail::take(check);
     };
-    return detail::submit<digest_check>(std::move(callback), last, raft_group_check_digests_submit, get(),
+    return detail::submit<consistency_check>(std::move(callback), last, raft_group_check_consistency_submit, get(),
                                         detail::limit(timeout));
 }
 
-template <class Callback, detail::if_callback<Callback, digest_check>>
-auto group::async_check_digests(Callback callback) {
-    return async_check_digests(forever, std::move(callback));
+template <class Callback, detail::if_callback<Callback, consistency_check>>
+auto group::async_check_consistency(Callback callback) {
+    return async_check_consistency(forever, std::move(callback));
 }
 
-inline returned<digest_check> group::last_digest_check() const {
-    return detail::call<digest_check, raft_digest_check *>(raft_group_last_digest_check, get());
+inline returned<consistency_check> group::last_consistency_check() const {
+    return detail::call<consistency_check, raft_consistency_check *>(raft_group_last_consistency_check, get());
 }
 
 inline returned<std::uint64_t> group::open_client_session(milliseconds timeout) {
@@ -1645,7 +1645,7 @@ inline raft_server *server::get() const { return opened_ ? opened_->handle : nul
 inline returned<server> server::open(const options &options) {
     raft_config *config = nullptr;
     raft_error *error = nullptr;
-    std::int32_t status = raft_config_new(options.cluster.c_str(), options.id, options.directory.c_str(),
+    std::int32_t status = raft_config_new(options.cluster.c_str(), options.id, options.data_dir.c_str(),
                                           options.listen.c_str(), &config, &error);
     const detail::owned<raft_config> end(config, raft_config_free);
     for (const auto &[key, value] : options.settings) {
@@ -1666,7 +1666,7 @@ inline returned<server> server::open(const options &options) {
     return server;
 }
 
-inline returned<group> server::start(raft_start start, std::unique_ptr<state_machine> machine) {
+inline returned<group> server::start(raft_group_options start, std::unique_ptr<state_machine> machine) {
     start.size = sizeof start;
     start.member_stride = sizeof(raft_member);
     const bool is_given = machine != nullptr;
@@ -1687,33 +1687,33 @@ inline returned<group> server::bootstrap_group(std::uint64_t id, const std::vect
                                                std::unique_ptr<state_machine> machine, const raft::setting_list &settings) {
     const std::vector<raft_member> native = detail::native(members);
     const detail::native_settings shared(settings);
-    raft_start how{};
-    how.group = id;
-    how.how = RAFT_START_BOOTSTRAP;
-    how.members = native.data();
-    how.member_count = native.size();
-    how.settings = shared.all.data();
-    how.setting_count = shared.all.size();
-    return start(how, std::move(machine));
+    raft_group_options wanted{};
+    wanted.group = id;
+    wanted.mode = RAFT_START_BOOTSTRAP;
+    wanted.members = native.data();
+    wanted.member_count = native.size();
+    wanted.settings = shared.all.data();
+    wanted.setting_count = shared.all.size();
+    return start(wanted, std::move(machine));
 }
 
 inline returned<group> server::restart_group(std::uint64_t id, std::unique_ptr<state_machine> machine) {
-    raft_start how{};
-    how.group = id;
-    how.how = RAFT_START_RESTART;
-    return start(how, std::move(machine));
+    raft_group_options wanted{};
+    wanted.group = id;
+    wanted.mode = RAFT_START_RESTART;
+    return start(wanted, std::move(machine));
 }
 
 inline returned<group> server::join_group(std::uint64_t id, const std::vector<std::string> &contacts,
                                           std::unique_ptr<state_machine> machine) {
     std::vector<const char *> native;
     for (const std::string &contact : contacts) native.push_back(contact.c_str());
-    raft_start how{};
-    how.group = id;
-    how.how = RAFT_START_JOIN;
-    how.contacts = native.data();
-    how.contact_count = native.size();
-    return start(how, std::move(machine));
+    raft_group_options wanted{};
+    wanted.group = id;
+    wanted.mode = RAFT_START_JOIN;
+    wanted.contacts = native.data();
+    wanted.contact_count = native.size();
+    return start(wanted, std::move(machine));
 }
 
 inline returned<std::string> server::metrics() const {

@@ -49,8 +49,8 @@ enum class errc : std::int32_t {
     address = RAFT_ERR_ADDRESS,
     /// The group is already started on this server.
     group_exists = RAFT_ERR_GROUP_EXISTS,
-    /// The group cannot start in this way: there is nothing to restart, or the directory holds a group that was formed
-    /// with other arguments.
+    /// The group cannot start in this way: there is nothing to restart, or the directory holds a group that was
+    /// bootstrapped with other arguments.
     group_start = RAFT_ERR_GROUP_START,
     /// This server does not lead the group, and could not forward the request: no leader is known or can be reached,
     /// the setting `forwarding` is off, or the request must be made at the leader. The error or the completion names
@@ -69,15 +69,15 @@ enum class errc : std::int32_t {
     /// Another request of this kind is in progress, or there is nothing to do now. Both may change, so you may try
     /// again.
     busy = RAFT_ERR_BUSY,
-    /// The group is not formed yet: its initial members have not all connected to each other.
-    forming = RAFT_ERR_FORMING,
+    /// The group is not bootstrapped yet: its initial members have not all connected to each other.
+    bootstrapping = RAFT_ERR_BOOTSTRAPPING,
     /// The group or the server stopped because of a failure. Its status says why.
     stopped = RAFT_ERR_STOPPED,
     /// A callback of the state machine reported a failure, or a snapshot could not be written. The message says why.
     callback = RAFT_ERR_CALLBACK,
     /// The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open.
     /// The request may be applied or not.
-    unknown = RAFT_ERR_UNKNOWN,
+    outcome_unknown = RAFT_ERR_OUTCOME_UNKNOWN,
     /// The timeout of a waiting call is over. The request continues: it may be applied or not.
     timeout = RAFT_ERR_TIMEOUT,
     /// The server is closed, and all its work was taken. There will be no more.
@@ -88,8 +88,8 @@ enum class errc : std::int32_t {
     transferring = RAFT_ERR_TRANSFERRING,
     /// The request is impossible in the present state. The message says why, and what to do instead.
     invalid = RAFT_ERR_INVALID,
-    /// The request was given up at its deadline. The message says what it waited for.
-    given_up = RAFT_ERR_GIVEN_UP,
+    /// The request was aborted at its deadline. The message says what it waited for.
+    deadline_exceeded = RAFT_ERR_DEADLINE_EXCEEDED,
     /// The request was cancelled.
     cancelled = RAFT_ERR_CANCELLED,
     /// The session expired, was closed, or never existed. The command was not applied now, but may have been applied
@@ -115,23 +115,23 @@ enum class errc : std::int32_t {
     /// The disk of this server has made no progress for `disk_stall_timeout_ms`, so it takes no requests until the disk
     /// answers. Ask another server, or try again later.
     disk_stalled = RAFT_ERR_DISK_STALLED,
-    /// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that
-    /// step.
+    /// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that op.
     condition = RAFT_ERR_CONDITION,
-    /// Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
-    /// and gives no lease until `max_ttl_ms` has passed.
+    /// Another lease holds the lock. Nothing but the end of that lease changes its key. Or the group was recovered, and
+    /// gives no lease until `max_ttl_ms` has passed.
     held = RAFT_ERR_HELD,
     /// The lease has ended, or was never granted to this client. Ask for a new one.
     lease_ended = RAFT_ERR_LEASE_ENDED,
-    /// The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since.
-    /// For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
-    behind = RAFT_ERR_BEHIND,
+    /// The revision is too old: the changes after it are forgotten, or the group was bootstrapped anew or recovered
+    /// since. For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable
+    /// one.
+    compacted = RAFT_ERR_COMPACTED,
     /// Keys and leases take all of `state_bytes`. Delete keys, or raise the limit.
-    full = RAFT_ERR_FULL,
+    quota = RAFT_ERR_QUOTA,
     /// No member could serve the request of a client in time. It was not applied. The message has the last reason.
     unavailable = RAFT_ERR_UNAVAILABLE,
     /// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong.
-    refused = RAFT_ERR_REFUSED,
+    auth = RAFT_ERR_AUTH,
 };
 
 /// What became of a request.
@@ -150,8 +150,8 @@ enum class outcome : std::uint32_t {
 /// What a server does in a group.
 enum class role : std::uint32_t {
     none = 0,
-    /// The group is not formed yet, or has not added this server yet.
-    forming = RAFT_ROLE_FORMING,
+    /// The group is not bootstrapped yet, or has not added this server yet.
+    bootstrapping = RAFT_ROLE_BOOTSTRAPPING,
     /// The server follows a leader, or waits for one.
     follower = RAFT_ROLE_FOLLOWER,
     /// The server asks the others whether they would vote for it.
@@ -177,60 +177,60 @@ enum class member_role : std::uint32_t {
 enum class phase : std::uint32_t {
     /// There is no membership change in progress.
     none = RAFT_PHASE_NONE,
-    /// New voters catch up. The change can be cancelled, and is given up at its deadline.
+    /// New voters catch up. The change can be cancelled, and is aborted at its deadline.
     learning = RAFT_PHASE_LEARNING,
     /// The voters change: every decision needs a majority of the former voters and a majority of the new ones. The
     /// change always completes.
     joint = RAFT_PHASE_JOINT,
 };
 
-/// What a notice is about.
-enum class notice_kind : std::uint32_t {
+/// What an event is about.
+enum class event_kind : std::uint32_t {
     none = 0,
-    /// The group is formed: its initial members have connected to each other.
-    formed = RAFT_NOTICE_FORMED,
+    /// The group is bootstrapped: its initial members have connected to each other.
+    bootstrapped = RAFT_EVENT_BOOTSTRAPPED,
     /// This server's role in the group, the term or the leader changed.
-    role = RAFT_NOTICE_ROLE,
-    /// The members or their roles, priorities, addresses or contexts changed, or the group's settings; `members` has
-    /// them. Adding a voter gives two notices: it is a learner until it has caught up.
-    members = RAFT_NOTICE_MEMBERS,
+    role = RAFT_EVENT_ROLE,
+    /// The members or their roles, priorities, addresses or metadata changed, or the group's settings; `members` has
+    /// them. Adding a voter gives two events: it is a learner until it has caught up.
+    members = RAFT_EVENT_MEMBERS,
     /// The group stopped on this server until the server is opened again; `message` says why.
-    group_stopped = RAFT_NOTICE_GROUP_STOPPED,
+    group_stopped = RAFT_EVENT_GROUP_STOPPED,
     /// The server stopped: its log failed, or it may not take part. `message` says why.
-    server_stopped = RAFT_NOTICE_SERVER_STOPPED,
+    server_stopped = RAFT_EVENT_SERVER_STOPPED,
     /// This server refused a peer, or a peer refused this server. `server` is the peer's id, if it is known; `message`
     /// has the reason and the remedy.
-    refused = RAFT_NOTICE_REFUSED,
+    refused = RAFT_EVENT_REFUSED,
     /// Something needs attention, and does no harm yet; `message` says what.
-    warning = RAFT_NOTICE_WARNING,
+    warning = RAFT_EVENT_WARNING,
     /// A committed entry, which `message` names, removed this server from the group. From now on its role is
     /// role::follower. If the server only has the word of other members for it, it asks them now and then whether that
     /// is still true.
-    removed = RAFT_NOTICE_REMOVED,
+    removed = RAFT_EVENT_REMOVED,
     /// The states of the replicas differ at the entry `index`, and `message` names the servers. If a majority agrees,
     /// the group stops next on the servers that differ.
-    diverged = RAFT_NOTICE_DIVERGED,
+    diverged = RAFT_EVENT_DIVERGED,
     /// This server has a snapshot: taken here, received from the leader, or found at the start. `message` names its
     /// last command.
-    snapshot = RAFT_NOTICE_SNAPSHOT,
+    snapshot = RAFT_EVENT_SNAPSHOT,
     /// Requests were refused with errc::overloaded, and now there is room again.
-    room = RAFT_NOTICE_ROOM,
+    writable = RAFT_EVENT_WRITABLE,
 };
 
 /// The result of comparing the replicas of a group.
-enum class digest_verdict : std::uint32_t {
+enum class check_result : std::uint32_t {
     none = 0,
     /// A majority agrees, and no other answer differs.
-    agreed = RAFT_VERDICT_AGREED,
+    agreed = RAFT_CHECK_AGREED,
     /// A majority agrees, and other replicas differ. The group stops on the servers that differ.
-    diverged = RAFT_VERDICT_DIVERGED,
+    diverged = RAFT_CHECK_DIVERGED,
     /// Replicas differ, and no majority agrees. The correct state is not known, and no server stops.
-    split = RAFT_VERDICT_SPLIT,
+    split = RAFT_CHECK_SPLIT,
     /// No answer differs, but fewer than a majority gave a digest.
-    undecided = RAFT_VERDICT_UNDECIDED,
+    undecided = RAFT_CHECK_UNDECIDED,
 };
 
-/// How a replica answered in a comparison.
+/// How a replica answered in a consistency check.
 enum class digest_answer : std::uint32_t {
     none = 0,
     /// The replica gave a digest.
@@ -277,8 +277,8 @@ inline const char *name(outcome value) { return raft_name(RAFT_ENUM_OUTCOME, sta
 inline const char *name(role value) { return raft_name(RAFT_ENUM_ROLE, static_cast<std::uint32_t>(value)); }
 inline const char *name(member_role value) { return raft_name(RAFT_ENUM_MEMBER, static_cast<std::uint32_t>(value)); }
 inline const char *name(phase value) { return raft_name(RAFT_ENUM_PHASE, static_cast<std::uint32_t>(value)); }
-inline const char *name(notice_kind value) { return raft_name(RAFT_ENUM_NOTICE, static_cast<std::uint32_t>(value)); }
-inline const char *name(digest_verdict value) { return raft_name(RAFT_ENUM_VERDICT, static_cast<std::uint32_t>(value)); }
+inline const char *name(event_kind value) { return raft_name(RAFT_ENUM_EVENT, static_cast<std::uint32_t>(value)); }
+inline const char *name(check_result value) { return raft_name(RAFT_ENUM_CHECK, static_cast<std::uint32_t>(value)); }
 inline const char *name(digest_answer value) { return raft_name(RAFT_ENUM_ANSWER, static_cast<std::uint32_t>(value)); }
 inline const char *name(disk value) { return raft_name(RAFT_ENUM_DISK, static_cast<std::uint32_t>(value)); }
 inline const char *name(difference value) { return raft_name(RAFT_ENUM_DIFFERENCE, static_cast<std::uint32_t>(value)); }
@@ -290,7 +290,7 @@ struct member {
     /// The address that the other members connect to: "host:port".
     std::string address = {};
     /// Bytes of yours that every member can read, such as an address for clients. The library does not interpret them.
-    std::string context = {};
+    std::string metadata = {};
     /// Whether it votes.
     raft::member_role role{};
     /// How much this voter is preferred as the leader: 1 to 255, -1 for the last choice, or 0 for the default, which is
@@ -308,7 +308,7 @@ struct member {
     /// Set by `members` at the leader: how old the first entry is that the member lacks, in milliseconds, to a tenth of
     /// a second; at most a minute. 0 if it lacks none.
     std::chrono::milliseconds lag{};
-    /// Set by `client_members`: whether the leader hears the member.
+    /// Set by `kv_members`: whether the leader hears the member.
     bool is_alive = false;
 };
 
@@ -316,7 +316,7 @@ inline member from_c(const raft_member &from) {
     member to;
     to.id = from.id;
     to.address = from.address;
-    to.context = std::string(reinterpret_cast<const char *>(from.context), from.context_length);
+    to.metadata = std::string(reinterpret_cast<const char *>(from.metadata), from.metadata_length);
     to.role = static_cast<raft::member_role>(from.role);
     to.priority = from.priority;
     to.becomes = static_cast<raft::member_role>(from.becomes);
@@ -328,26 +328,26 @@ inline member from_c(const raft_member &from) {
 }
 
 /// An event that the library reports without a request. An event of the whole server is reported to each of its groups.
-struct notice {
-    /// What the notice is about.
-    raft::notice_kind kind{};
-    /// With notice_kind::role, the server's role; else 0.
+struct event {
+    /// What the event is about.
+    raft::event_kind kind{};
+    /// With event_kind::role, the server's role; else 0.
     raft::role role{};
-    /// With notice_kind::role, the term; else 0.
+    /// With event_kind::role, the term; else 0.
     std::uint64_t term = 0;
-    /// With notice_kind::role, the leader, if it is known; else 0.
+    /// With event_kind::role, the leader, if it is known; else 0.
     std::uint64_t leader = 0;
-    /// With notice_kind::refused, the peer's id, if it is known; else 0.
+    /// With event_kind::refused, the peer's id, if it is known; else 0.
     std::uint64_t server = 0;
     /// A sentence for people, in UTF-8.
     std::string message = {};
-    /// With notice_kind::diverged, the entry at which the replicas were compared; else 0.
+    /// With event_kind::diverged, the entry at which the replicas were compared; else 0.
     std::uint64_t index = 0;
 };
 
-inline notice from_c(const raft_notice &from) {
-    notice to;
-    to.kind = static_cast<raft::notice_kind>(from.kind);
+inline event from_c(const raft_event &from) {
+    event to;
+    to.kind = static_cast<raft::event_kind>(from.kind);
     to.role = static_cast<raft::role>(from.role);
     to.term = from.term;
     to.leader = from.leader;
@@ -434,25 +434,25 @@ struct group_status {
     /// The server to which this leader is transferring leadership; else 0.
     std::uint64_t transferring_to = 0;
     /// The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the group
-    /// is formed.
+    /// is bootstrapped.
     std::uint64_t highest_id = 0;
     /// How far the membership change in progress is; `members` tells what each member becomes.
     raft::phase change_phase{};
-    /// When the change is given up if it is still in phase::learning, as a `log_time`; 0 without a change.
+    /// When the change is aborted if it is still in phase::learning, as a `log_time`; 0 without a change.
     std::chrono::nanoseconds change_deadline{};
     /// If the group stopped because this server's state differs from that of a majority, the entry at which they were
     /// compared; else 0.
     std::uint64_t diverged_index = 0;
-    /// The entry at which the replicas were last compared; 0 before the first comparison.
+    /// The entry at which the replicas were last compared; 0 before the first consistency check.
     std::uint64_t digest_index = 0;
-    /// The verdict of that comparison; 0 before the first.
-    raft::digest_verdict digest_verdict{};
+    /// The result of that check; 0 before the first.
+    raft::check_result check_result{};
     /// The first entry that the log still holds. Earlier entries are only in the snapshot.
     std::uint64_t first_index = 0;
     /// The revision of the last command that the state machine has applied.
     std::uint64_t applied_revision = 0;
-    /// With role::forming, why the group is not formed here yet; else empty.
-    std::string not_formed_reason = {};
+    /// With role::bootstrapping, why the group is not bootstrapped here yet; else empty.
+    std::string not_bootstrapped_reason = {};
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     std::chrono::milliseconds leader_silence{};
@@ -481,10 +481,10 @@ inline group_status from_c(const raft_group_info &from) {
     to.change_deadline = std::chrono::nanoseconds(from.change_deadline);
     to.diverged_index = from.diverged_index;
     to.digest_index = from.digest_index;
-    to.digest_verdict = static_cast<raft::digest_verdict>(from.digest_verdict);
+    to.check_result = static_cast<raft::check_result>(from.check_result);
     to.first_index = from.first_index;
     to.applied_revision = from.applied_revision;
-    to.not_formed_reason = from.not_formed_reason;
+    to.not_bootstrapped_reason = from.not_bootstrapped_reason;
     to.leader_silence = std::chrono::milliseconds(from.leader_silence_ms);
     to.damage = from.damage;
     return to;

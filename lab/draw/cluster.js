@@ -16,7 +16,7 @@ import { keyed, pressable, set, svg, termClass, write } from "./dom.js";
  *
  * @typedef {object} Server
  * @property {Id} id
- * @property {"leader" | "follower" | "candidate" | "pre-candidate" | "forming"} [role]
+ * @property {"leader" | "follower" | "candidate" | "pre-candidate" | "bootstrapping"} [role]
  * @property {number | string} [term]
  * @property {"up" | "down" | "paused" | "unreachable" | "stopped"} [state]  "up" if absent; any other replaces the role
  * @property {"voter" | "learner" | "outside"} [membership]  "voter" if absent
@@ -74,7 +74,7 @@ const shortened = (text, most) => (text.length > most ? `${text.slice(0, most - 
 const nameOf = (id) => (`${id}`.length > 3 ? `…${`${id}`.slice(-3)}` : `S${id}`);
 
 /** What a server is, in a word or two. */
-export function caption({ role = "forming", state = "up", membership = "voter" }) {
+export function caption({ role = "bootstrapping", state = "up", membership = "voter" }) {
   if (state !== "up") return state;
   if (membership === "voter" || role === "leader") return role;
   return membership === "learner" ? "learner" : "not a member";

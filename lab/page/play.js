@@ -61,7 +61,7 @@ export async function freePlay({ player, go, query }) {
   const [servers, mutant] = [Number(query.get("play")), mutantOf(query, "mutant")];
   if (!SIZES.includes(servers)) throw new Refusal(`free play has ${SIZES[0]} to ${SIZES.at(-1)} servers`);
   const run = new Run(await Engine.load(mutant), { seed: query.get("from") ?? String(Date.now()), servers });
-  while (run.scene.servers.some(({ role }) => role === "forming")) run.moveTo(run.now + 5);
+  while (run.scene.servers.some(({ role }) => role === "bootstrapping")) run.moveTo(run.now + 5);
   run.begin = run.now;
 
   const [heading, refusal] = [html("h2"), html("p", { class: "banner warn", role: "alert", hidden: true })];

@@ -51,7 +51,7 @@ const TOUR = {
     assert.doesNotMatch(end.client[0], /done/);
   },
   'A mess of logs (Figure 7)': ([first, , end]) => {
-    // As in the paper, but for entry 1, which forms the group in term 0, and for the empty entry of the new leader.
+    // As in the paper, but for entry 1, which bootstraps the group in term 0, and for the empty entry of the new leader.
     const figure = ['01144556668', '011445566', '0114', '01144556666', '011445566677', '0114444', '01122233333'];
     assert.deepEqual(column(first, 'log').map((log) => log.replace(/\D/g, '')), figure);
     assert.deepEqual(column(end, 'log'), all(7, '0 1 1 4 4 5 5 6 6 6 8'));

@@ -80,7 +80,7 @@ function drawChange({ change, allows_changes }) {
 
 function problemsList(parent) {
   const list = html("div");
-  const none = html("p", { class: "faint" }, withCommands("None was found. If servers give different answers, run `raftctl compare`."));
+  const none = html("p", { class: "faint" }, withCommands("None was found. If servers give different answers, run `raftctl check-consistency`."));
   parent.append(list, none);
   const drawList = keyed(list, ({ place }) => place, () => {
     const [cause, evidence, remedy] = [html("h3"), html("div", { class: "faint" }), html("ol")];

@@ -1,4 +1,4 @@
-"""The Python side of the engine's callbacks: the state machine, the completions of requests, and notices.
+"""The Python side of the engine's callbacks: the state machine, the completions of requests, and events.
 
 The native part calls one method at a time: on the thread `raft-dispatch`, or at close on the thread `raft-close`.
 Arguments and results are plain values, a whole batch for each call.
@@ -18,9 +18,9 @@ from . import errors
 from ._native import Command, report_unraisable
 from ._native import SnapshotReader as NativeReader
 from ._requests import Requests, Waiter, Wakeups
-from ._rows import notice_of
+from ._rows import event_of
 from .machine import SnapshotReader, StateMachine
-from .types import Applied, Member, NoticeKind
+from .types import Applied, Member, EventKind
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
@@ -91,7 +91,7 @@ def describe(error: BaseException) -> str:
 
 
 class Bridge:
-    """Takes the callbacks of one group. `members` are known before the group is formed.
+    """Takes the callbacks of one group. `members` are known before the group is bootstrapped.
 
     Attributes:
         at_end: Is called when the group is closed or has stopped. It may be called more than once.
@@ -101,7 +101,7 @@ class Bridge:
         self._machine = machine
         self._members = tuple(members)
         self._is_joining = is_joining
-        self.is_formed = False
+        self.is_bootstrapped = False
         self.has_task = False
         self._trouble: Optional[str] = None  # The latest problem, until there is a leader.
         self.requests = Requests(lambda: self.failure)
@@ -123,7 +123,7 @@ class Bridge:
                 if result is None or type(result) is bytes:
                     given = result
                 elif isinstance(result, errors.Rejected):
-                    given = (result.reason, result.code)
+                    given = (result.reason, result.rejection_code)
                 elif isinstance(result, (bytes, bytearray, memoryview)):
                     given = bytes(result)
                 else:
@@ -183,24 +183,24 @@ class Bridge:
         self.requests.completed(tags, codes, details, revisions, terms)
 
     @_callback
-    def notice(self, *row: Any) -> None:
-        notice = notice_of(row)
-        if notice.kind is NoticeKind.ROLE:
-            self.leader = notice.leader
-            if notice.leader is not None:
+    def event(self, *row: Any) -> None:
+        event = event_of(row)
+        if event.kind is EventKind.ROLE:
+            self.leader = event.leader
+            if event.leader is not None:
                 self._trouble = None
             self._wake_leader_waits()
-        elif notice.kind is NoticeKind.MEMBERS:
-            self._members, self.is_formed = notice.members, True
-        elif notice.kind is NoticeKind.REFUSED:
-            self._trouble = notice.message
-        elif notice.kind in (NoticeKind.GROUP_STOPPED, NoticeKind.SERVER_STOPPED):
-            self.end(errors.StoppedError(notice.message))
+        elif event.kind is EventKind.MEMBERS:
+            self._members, self.is_bootstrapped = event.members, True
+        elif event.kind is EventKind.REFUSED:
+            self._trouble = event.message
+        elif event.kind in (EventKind.GROUP_STOPPED, EventKind.SERVER_STOPPED):
+            self.end(errors.StoppedError(event.message))
             self.at_end()
         try:
-            self._machine.notice(notice)
+            self._machine.event(event)
         except BaseException as error:
-            report_unraisable(error, self._machine.notice)
+            report_unraisable(error, self._machine.event)
 
     # ---- Called by the group ----
 
@@ -225,7 +225,7 @@ class Bridge:
         missing = [member.id for member in self._members if member.id not in (server, *connected_peers)]
         if self._trouble is not None:
             return self._trouble
-        if self._is_joining and not self.is_formed:
+        if self._is_joining and not self.is_bootstrapped:
             return "this server waits until the leader adds it (change_members, or `raftctl add`)"
         if missing:
             return f"no connection to server {' and '.join(map(str, missing))}"

@@ -10,7 +10,7 @@ from typing import Any, Generic, Optional, TypeVar, Union
 
 from . import _native
 from ._rows import change_row, check_of, consistency_row
-from .types import Applied, Consistency, DigestCheck, MemberChange, PortableSession, SessionKey
+from .types import Applied, Consistency, ConsistencyCheck, MemberChange, PortableSession, SessionKey
 
 Bytes = Union[bytes, bytearray, memoryview]
 
@@ -80,9 +80,9 @@ class Calls:
         freshness, revision = consistency_row(consistency)
         return Call("query", lambda tag, end: self._native.query(tag, request, freshness, revision, end), _result)
 
-    def read(self, consistency: Consistency) -> Call[int]:
+    def read_barrier(self, consistency: Consistency) -> Call[int]:
         freshness, revision = consistency_row(consistency)
-        return Call("read", lambda tag, end: self._native.read(tag, freshness, revision, end), _revision)
+        return Call("read_barrier", lambda tag, end: self._native.read_barrier(tag, freshness, revision, end), _revision)
 
     def snapshot(self) -> Call[int]:
         return Call("snapshot", self._native.snapshot, _revision)
@@ -100,8 +100,8 @@ class Calls:
     def cancel_transfer(self) -> Call[None]:
         return Call("cancel_transfer", self._native.cancel_transfer, _nothing)
 
-    def check_digests(self) -> Call[DigestCheck]:
-        return Call("check_digests", self._native.check_digests, _check)
+    def check_consistency(self) -> Call[ConsistencyCheck]:
+        return Call("check_consistency", self._native.check_consistency, _check)
 
 
 def unchanged(applied: Applied) -> Applied:
@@ -126,6 +126,6 @@ def _index(applied: Applied) -> int:
     return int(index)
 
 
-def _check(applied: Applied) -> DigestCheck:
-    row: Any = applied.result  # The completion of a comparison has a row here, not bytes.
+def _check(applied: Applied) -> ConsistencyCheck:
+    row: Any = applied.result  # The completion of a consistency check has a row here, not bytes.
     return check_of(row)

@@ -11,7 +11,7 @@ class Role(enum.Enum):
     """What a server does in a group.
 
     Attributes:
-        FORMING: The group is not formed yet, or has not added this server yet.
+        BOOTSTRAPPING: The group is not bootstrapped yet, or has not added this server yet.
         FOLLOWER: The server follows a leader, or waits for one.
         PRE_CANDIDATE: The server asks the others whether they would vote for it.
         CANDIDATE: The server asks for votes.
@@ -20,7 +20,7 @@ class Role(enum.Enum):
             the leader must refuse lower terms.
     """
 
-    FORMING = "forming"
+    BOOTSTRAPPING = "bootstrapping"
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
     CANDIDATE = "candidate"
@@ -39,14 +39,14 @@ class MemberRole(enum.Enum):
     LEARNER = "learner"
 
 
-class NoticeKind(enum.Enum):
-    """What a notice is about.
+class EventKind(enum.Enum):
+    """What an event is about.
 
     Attributes:
-        FORMED: The group is formed: its initial members have connected to each other.
+        BOOTSTRAPPED: The group is bootstrapped: its initial members have connected to each other.
         ROLE: This server's role in the group, the term or the leader changed.
-        MEMBERS: The members or their roles, priorities, addresses or contexts changed, or the group's settings;
-            `members` has them. Adding a voter gives two notices: it is a learner until it has caught up.
+        MEMBERS: The members or their roles, priorities, addresses or metadata changed, or the group's settings;
+            `members` has them. Adding a voter gives two events: it is a learner until it has caught up.
         GROUP_STOPPED: The group stopped on this server until the server is opened again; `message` says why.
         SERVER_STOPPED: The server stopped: its log failed, or it may not take part. `message` says why.
         REFUSED: This server refused a peer, or a peer refused this server. `server` is the peer's id, if it is
@@ -59,10 +59,10 @@ class NoticeKind(enum.Enum):
             majority agrees, the group stops next on the servers that differ.
         SNAPSHOT: This server has a snapshot: taken here, received from the leader, or found at the start. `message`
             names its last command.
-        ROOM: Requests were refused with `OVERLOADED`, and now there is room again.
+        WRITABLE: Requests were refused with `OVERLOADED`, and now there is room again.
     """
 
-    FORMED = "formed"
+    BOOTSTRAPPED = "bootstrapped"
     ROLE = "role"
     MEMBERS = "members"
     GROUP_STOPPED = "group-stopped"
@@ -72,10 +72,10 @@ class NoticeKind(enum.Enum):
     REMOVED = "removed"
     DIVERGED = "diverged"
     SNAPSHOT = "snapshot"
-    ROOM = "room"
+    WRITABLE = "writable"
 
 
-class DigestVerdict(enum.Enum):
+class CheckResult(enum.Enum):
     """The result of comparing the replicas of a group.
 
     Attributes:
@@ -92,7 +92,7 @@ class DigestVerdict(enum.Enum):
 
 
 class DigestAnswer(enum.Enum):
-    """How a replica answered in a comparison.
+    """How a replica answered in a consistency check.
 
     Attributes:
         GIVEN: The replica gave a digest.
@@ -123,7 +123,7 @@ class GroupState:
         durable: The last entry on this server's own disk.
         snapshot: The last entry that a snapshot covers; 0 if there is none.
         stopped: Why the group stopped, if it did.
-        not_formed: Why the group is not formed yet at this server, if it is not, and has not stopped.
+        not_bootstrapped: Why the group is not bootstrapped yet at this server, if it is not, and has not stopped.
         transferring_to: The target of the leadership transfer in progress, if this server leads.
         removed: The entry that removed this server from the group, as far as it knows.
         leader_silence_ms: For how many milliseconds this server has heard from no leader; 0 at the leader. If it
@@ -145,7 +145,7 @@ class GroupState:
     durable: int
     snapshot: int
     stopped: Optional[str]
-    not_formed: Optional[str]
+    not_bootstrapped: Optional[str]
     transferring_to: Optional[int]
     removed: Optional[int]
     leader_silence_ms: int

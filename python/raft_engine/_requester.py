@@ -101,7 +101,7 @@ class Requester:
 
     def explained(self, error: errors.RequestError) -> errors.RequestError:
         """Return an exception whose message also says what is in the way, if the server knows it."""
-        if isinstance(error, (errors.FormingError, errors.NotLeaderError, errors.RequestTimeoutError)):
+        if isinstance(error, (errors.BootstrappingError, errors.NotLeaderError, errors.RequestTimeoutError)):
             server = self.server.status()
             obstacle = self.bridge.obstacle(server.id, server.connected_peers)
             if obstacle:

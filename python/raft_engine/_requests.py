@@ -35,7 +35,7 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     4: lambda _: errors.DiskFullError("the log cannot grow: the disk is full, or a warning names another cause"),
     5: lambda _: errors.ClosedError("the server is closed"),
     6: lambda _: errors.BusyError("another request of this kind is in progress, or there is nothing to do"),
-    7: lambda _: errors.FormingError("the group is not formed yet"),
+    7: lambda _: errors.BootstrappingError("the group is not bootstrapped yet"),
     8: errors.StateMachineError,
     9: lambda _: errors.LeadershipLostError("the leader changed before the command was committed"),
     10: lambda _: errors.ClosedWhilePendingError("the server was closed before it had applied the command"),
@@ -43,7 +43,7 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     12: lambda _: timeout_error(),
     13: lambda _: errors.TransferringError("a leadership transfer is in progress"),
     14: errors.InvalidRequestError,
-    15: errors.GivenUpError,
+    15: errors.DeadlineExceededError,
     16: lambda _: errors.RequestCancelledError("another request cancelled this one"),
     17: lambda _: errors.SessionExpiredError("the session has ended or never existed; the command was not applied now"),
     18: lambda _: errors.ReplyForgottenError("the command was applied before, and its reply is not kept any more"),
@@ -61,8 +61,8 @@ _FAILURES: dict[int, Callable[[Any], errors.RequestError]] = {
     26: lambda _: errors.UnknownOutcomeError(
         "the disk of this server does not answer, and the group may have applied the command"
     ),
-    27: lambda _: errors.BehindError(
-        "the revision is from before the group was formed anew or recovered: make a linearizable read"
+    27: lambda _: errors.CompactedError(
+        "the revision is from before the group was bootstrapped anew or recovered: make a linearizable read"
     ),
 }
 

@@ -12,59 +12,59 @@ from .types import (
     Change,
     Consistency,
     DigestAnswer,
-    DigestCheck,
-    DigestVerdict,
+    ConsistencyCheck,
+    CheckResult,
     Freshness,
     GroupSettings,
     GroupStatus,
     Member,
     MemberChange,
     MemberRole,
-    Notice,
-    NoticeKind,
+    Event,
+    EventKind,
     RemoveMember,
     ResetWallTime,
     ReplicaDigest,
     Role,
     SetAddress,
-    SetContext,
+    SetMetadata,
     SetPriority,
     SetRole,
     SetSettings,
 )
 
 MemberRow = tuple[int, str, bytes, str, int]
-"""A member: id, address, context, role, priority."""
+"""A member: id, address, metadata, role, priority."""
 
 CheckRow = tuple[int, str, list[tuple[int, str, Optional[bytes], int, bool]]]
-"""A comparison: index, verdict, and for each replica the fields of `ReplicaDigest`."""
+"""A consistency check: index, result, and for each replica the fields of `ReplicaDigest`."""
 
-NoticeRow = tuple[str, str, Optional[str], int, Optional[int], Optional[int], Iterable[MemberRow], Optional[CheckRow]]
-"""A notice: the fields of `Notice`."""
+EventRow = tuple[str, str, Optional[str], int, Optional[int], Optional[int], Iterable[MemberRow], Optional[CheckRow]]
+"""An event: the fields of `Event`."""
 
 
 def members_of(rows: Iterable[MemberRow]) -> tuple[Member, ...]:
     """Return the members that the rows describe."""
     return tuple(
-        Member(id, address, context, MemberRole(role), priority) for id, address, context, role, priority in rows
+        Member(id, address, metadata, MemberRole(role), priority) for id, address, metadata, role, priority in rows
     )
 
 
-def check_of(row: CheckRow) -> DigestCheck:
-    """Return the comparison that the row describes."""
-    index, verdict, replicas = row
+def check_of(row: CheckRow) -> ConsistencyCheck:
+    """Return the consistency check that the row describes."""
+    index, check_result, replicas = row
     answers = (
         ReplicaDigest(server, DigestAnswer(answer), digest, sessions, differs)
         for server, answer, digest, sessions, differs in replicas
     )
-    return DigestCheck(index, DigestVerdict(verdict), tuple(answers))
+    return ConsistencyCheck(index, CheckResult(check_result), tuple(answers))
 
 
-def notice_of(row: NoticeRow) -> Notice:
-    """Return the notice that the row describes."""
+def event_of(row: EventRow) -> Event:
+    """Return the event that the row describes."""
     kind, message, role, term, leader, peer, members, check = row
-    return Notice(
-        NoticeKind(kind),
+    return Event(
+        EventKind(kind),
         message,
         None if role is None else Role(role),
         term,
@@ -85,8 +85,8 @@ def status_of(row: dict[str, Any]) -> GroupStatus:
     if row["change"] is not None:
         target, deadline = row["change"]
         row["change"] = Change(members_of(target), deadline, bool(row["outgoing_voters"]))
-    if row["digest_check"] is not None:
-        row["digest_check"] = check_of(row["digest_check"])
+    if row["consistency_check"] is not None:
+        row["consistency_check"] = check_of(row["consistency_check"])
     return GroupStatus(**row)
 
 
@@ -105,31 +105,31 @@ def settings_row(settings: GroupSettings) -> tuple[float, float, int, int]:
 
 
 def initial_member_row(member: Member) -> tuple[int, str, bytes, int]:
-    """Return the id, address, context and priority of a member that forms a group."""
+    """Return the id, address, metadata and priority of a member that bootstraps a group."""
     if member.role is not MemberRole.VOTER:
         raise ValueError(f"member {member.id} is a learner, but the initial members of a group must be voters")
-    return member.id, member.address, member.context, member.priority
+    return member.id, member.address, member.metadata, member.priority
 
 
 def start_row(
     members: Optional[Iterable[Member]], settings: Optional[GroupSettings], join: Optional[Iterable[str]]
 ) -> tuple[Any, ...]:
-    """Return how a group starts: the members that form it, its settings, and the contacts of a server that joins."""
+    """Return how a group starts: the members that bootstrap it, its settings, and the contacts of a server that joins."""
     if members is not None and join is not None:
-        raise ConfigError("`members` forms a new group and `join` joins an existing one: give only one of them")
+        raise ConfigError("`members` bootstraps a new group and `join` joins an existing one: give only one of them")
     if settings is not None and join is not None:
         raise ConfigError("`group_settings` are for a new group: change an existing one with `SetSettings`")
     if settings is not None and members is None:
-        # A server with `founders` forms its group without a list of members.
+        # A server with `initial_members` bootstraps its group without a list of members.
         members = ()
     rows = None if members is None else [initial_member_row(member) for member in members]
     return rows, settings_row(settings or GroupSettings()), None if join is None else list(join)
 
 
 def change_row(change: MemberChange) -> tuple[Any, ...]:
-    """Return the kind, id, role, priority, address, context and settings of a change."""
+    """Return the kind, id, role, priority, address, metadata and settings of a change."""
     if isinstance(change, AddMember):
-        return "add", change.id, change.role.value, change.priority, change.address, change.context, None
+        return "add", change.id, change.role.value, change.priority, change.address, change.metadata, None
     if isinstance(change, RemoveMember):
         return "remove", change.id, "", 0, "", b"", None
     if isinstance(change, SetRole):
@@ -138,8 +138,8 @@ def change_row(change: MemberChange) -> tuple[Any, ...]:
         return "priority", change.id, "", change.priority, "", b"", None
     if isinstance(change, SetAddress):
         return "address", change.id, "", 0, change.address, b"", None
-    if isinstance(change, SetContext):
-        return "context", change.id, "", 0, "", change.context, None
+    if isinstance(change, SetMetadata):
+        return "metadata", change.id, "", 0, "", change.metadata, None
     if isinstance(change, SetSettings):
         return "settings", 0, "", 0, "", b"", settings_row(change.settings)
     if isinstance(change, ResetWallTime):

@@ -14,7 +14,7 @@ from .types import (
     Applied,
     Completion,
     Consistency,
-    DigestCheck,
+    ConsistencyCheck,
     MemberChange,
     PortableSession,
     SessionKey,
@@ -70,9 +70,9 @@ class AsyncGroup(OfOneProcess):
         """As `Group.query`."""
         return await self._requester.wait_async(self._calls.query(request, consistency), timeout)
 
-    async def read(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
-        """As `Group.read`."""
-        return await self._requester.wait_async(self._calls.read(consistency), timeout)
+    async def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
+        """As `Group.read_barrier`."""
+        return await self._requester.wait_async(self._calls.read_barrier(consistency), timeout)
 
     async def snapshot(self, timeout: Optional[float] = None) -> int:
         """As `Group.snapshot`."""
@@ -94,9 +94,9 @@ class AsyncGroup(OfOneProcess):
         """As `Group.cancel_transfer`."""
         await self._requester.wait_async(self._calls.cancel_transfer(), timeout)
 
-    async def check_digests(self, timeout: Optional[float] = 10.0) -> DigestCheck:
-        """As `Group.check_digests`."""
-        return await self._requester.wait_async(self._calls.check_digests(), timeout)
+    async def check_consistency(self, timeout: Optional[float] = 10.0) -> ConsistencyCheck:
+        """As `Group.check_consistency`."""
+        return await self._requester.wait_async(self._calls.check_consistency(), timeout)
 
     async def wait_for_leader(self, timeout: Optional[float] = None) -> int:
         """As `Group.wait_for_leader`."""

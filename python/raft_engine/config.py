@@ -23,11 +23,11 @@ class Config:
     Attributes:
         cluster: The name that all servers of the cluster share. 1 to 64 bytes without control characters.
         id: This server's id, never used again for another data directory. 0 is `auto`: the directory draws one, and
-            the server needs the settings `name` and `founders` instead of `members`. Then it comes back by itself when it
+            the server needs the settings `name` and `initial_members` instead of `members`. Then it comes back by itself when it
             has lost its directory.
         data_dir: The directory for the log and the snapshots. It is created if it does not exist, but its parent is
         not.
-        members: The servers that form the group, the same on each of them: addresses as `host:port` by id, such as
+        members: The servers that bootstrap the group, the same on each of them: addresses as `host:port` by id, such as
             `{1: "10.0.0.1:7101", 2: "10.0.0.2:7101"}`, or a list of `Member`.
         listen: The address for the other servers, as `host:port`. By default the one in `members`.
         join: Joins an existing group, instead of `members`: the addresses of one or more of its members. The server

@@ -56,10 +56,10 @@ def serve(id: int, folder: str, addresses: list[str]) -> None:
                 if verb == "set":
                     answer = notes.set(*words, timeout=_SECONDS)
                 elif verb == "get":
-                    notes.refresh(_SECONDS)
+                    notes.read_barrier(_SECONDS)
                     answer = notes.notes.get(words[0])
                 elif verb == "list":
-                    notes.refresh(_SECONDS)
+                    notes.read_barrier(_SECONDS)
                     answer = dict(notes.notes)
                 else:
                     status = notes.node.status()

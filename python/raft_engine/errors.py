@@ -14,25 +14,25 @@
      +-- RequestError
           +-- NotAppliedError            the request is not applied, and never will be
           |    +-- AbandonedError
-          |    +-- BehindError
+          |    +-- CompactedError
           |    +-- BusyError
           |    +-- ClosedError
           |    |    +-- StoppedError
           |    +-- ConditionError
           |    +-- DiskFullError
           |    +-- DiskStalledError
-          |    +-- FormingError
-          |    +-- GivenUpError
+          |    +-- BootstrappingError
+          |    +-- DeadlineExceededError
           |    +-- HeldError
           |    +-- InvalidRequestError
           |    +-- InvalidSequenceError
           |    +-- LeaseEndedError
           |    +-- NotLeaderError
           |    +-- OverloadedError
-          |    +-- RefusedError
+          |    +-- AuthError
           |    +-- RemovedError
           |    +-- RequestCancelledError
-          |    +-- StateFullError
+          |    +-- QuotaError
           |    +-- StateMachineError
           |    +-- TooLargeError
           |    +-- TransferringError
@@ -58,7 +58,7 @@ from typing import ClassVar, Optional
 
 __all__ = [
     "AbandonedError",
-    "BehindError",
+    "CompactedError",
     "BusyError",
     "ClosedError",
     "ClosedWhilePendingError",
@@ -69,8 +69,8 @@ __all__ = [
     "DiskFullError",
     "DiskStalledError",
     "ForkedError",
-    "FormingError",
-    "GivenUpError",
+    "BootstrappingError",
+    "DeadlineExceededError",
     "HeldError",
     "InCallbackError",
     "InvalidRequestError",
@@ -86,7 +86,7 @@ __all__ = [
     "OverloadedError",
     "RaftError",
     "RecoveryError",
-    "RefusedError",
+    "AuthError",
     "Rejected",
     "RemovedError",
     "ReplyForgottenError",
@@ -96,7 +96,7 @@ __all__ = [
     "ResultTooLargeError",
     "SessionExpiredError",
     "StartError",
-    "StateFullError",
+    "QuotaError",
     "StateMachineError",
     "StoppedError",
     "StoppedWhilePendingError",
@@ -232,8 +232,8 @@ class BusyError(NotAppliedError):
     retriable = True
 
 
-class FormingError(NotAppliedError):
-    """The group is not formed yet: its initial members have not all connected to each other."""
+class BootstrappingError(NotAppliedError):
+    """The group is not bootstrapped yet: its initial members have not all connected to each other."""
 
     retriable = True
 
@@ -266,8 +266,8 @@ class AbandonedError(NotAppliedError):
     """
 
 
-class GivenUpError(NotAppliedError):
-    """An operation could not finish in time, and was given up. The message says what it waited for."""
+class DeadlineExceededError(NotAppliedError):
+    """An operation could not finish in time, and was aborted. The message says what it waited for."""
 
     retriable = True
 
@@ -281,15 +281,15 @@ class StateMachineError(NotAppliedError):
 
 
 class ConditionError(NotAppliedError):
-    """A condition of a transaction does not hold. The attribute `step` is its position among the steps, from 0."""
+    """A condition of a transaction does not hold. The attribute `op` is its position among the ops, from 0."""
 
-    def __init__(self, message: str, step: int = 0) -> None:
+    def __init__(self, message: str, op: int = 0) -> None:
         super().__init__(message)
-        self.step = step
+        self.op = op
 
 
 class HeldError(NotAppliedError):
-    """Another holder kept an office for longer than the caller wanted to wait."""
+    """Another holder kept a lock for longer than the caller wanted to wait."""
 
     retriable = True
 
@@ -298,14 +298,14 @@ class LeaseEndedError(NotAppliedError):
     """The lease has ended for good. Get a new one."""
 
 
-class BehindError(NotAppliedError):
-    """The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since.
+class CompactedError(NotAppliedError):
+    """The revision is too old: the changes after it are forgotten, or the group was bootstrapped anew or recovered since.
 
     For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
     """
 
 
-class StateFullError(NotAppliedError):
+class QuotaError(NotAppliedError):
     """Keys and leases take all of the setting `state_bytes`. Delete some."""
 
 
@@ -315,7 +315,7 @@ class UnavailableError(NotAppliedError):
     retriable = True
 
 
-class RefusedError(NotAppliedError):
+class AuthError(NotAppliedError):
     """The members do not accept the cluster's name or the credentials of a coordination client."""
 
 
@@ -358,15 +358,15 @@ class Rejected(RequestError):
     """The state machine rejected the command, because the present state does not allow it.
 
     Raise it in `StateMachine.apply_command`, before you change the state. The caller who proposed the command gets it
-    with the same `reason` and `code`. Like a result, both must be the same on every server.
+    with the same `reason` and `rejection_code`. Like a result, both must be the same on every server.
     """
 
-    def __init__(self, reason: str, code: int = 0) -> None:
-        if not isinstance(reason, str) or not isinstance(code, int) or not -(1 << 31) <= code < 1 << 31:
-            raise TypeError(f"Rejected takes a text and a number of 32 bits, not {reason!r} and {code!r}")
-        super().__init__(reason, code)
+    def __init__(self, reason: str, rejection_code: int = 0) -> None:
+        if not isinstance(reason, str) or not isinstance(rejection_code, int) or not -(1 << 31) <= rejection_code < 1 << 31:
+            raise TypeError(f"Rejected takes a text and a number of 32 bits, not {reason!r} and {rejection_code!r}")
+        super().__init__(reason, rejection_code)
         self.reason = reason
-        self.code = code
+        self.rejection_code = rejection_code
 
     def __str__(self) -> str:
         return self.reason

@@ -10,7 +10,7 @@ from . import _native, errors
 from ._calls import Bytes, Calls, Keys
 from ._process import OfOneProcess
 from ._requester import Requester
-from ._rows import notice_of, status_of
+from ._rows import event_of, status_of
 from .aio import AsyncGroup
 from .session import Session
 from .types import (
@@ -18,8 +18,8 @@ from .types import (
     Applied,
     Completion,
     Consistency,
-    DigestCheck,
-    Event,
+    ConsistencyCheck,
+    PastEvent,
     GroupStatus,
     MemberChange,
     PortableSession,
@@ -58,7 +58,7 @@ class Group(OfOneProcess):
         """Propose one command, and wait until it is committed and applied on this server.
 
         If another server leads, this server forwards the proposal to the leader. If there is no leader at the moment,
-        the engine waits for one, until the timeout. `query` and `read` do the same. `OverloadedError` says that too
+        the engine waits for one, until the timeout. `query` and `read_barrier` do the same. `OverloadedError` says that too
         much is in progress: wait for the end of other requests.
 
         No command is applied after one that was proposed later at this server. One that fails gives up its place.
@@ -141,16 +141,16 @@ class Group(OfOneProcess):
         """As `query`, but return a future at once."""
         return self._requester.submit(self._calls.query(request, consistency), timeout)
 
-    def read(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
+    def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> int:
         """Wait until the state on this server is as fresh as `consistency` says. Then read your state machine directly.
 
         Return the revision of the last command that was applied then.
         """
-        return self._requester.wait(self._calls.read(consistency), timeout)
+        return self._requester.wait(self._calls.read_barrier(consistency), timeout)
 
-    def read_submit(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> Future[int]:
-        """As `read`, but return a future at once."""
-        return self._requester.submit(self._calls.read(consistency), timeout)
+    def read_barrier_submit(self, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> Future[int]:
+        """As `read_barrier`, but return a future at once."""
+        return self._requester.submit(self._calls.read_barrier(consistency), timeout)
 
     # ---- The group ----
 
@@ -174,11 +174,11 @@ class Group(OfOneProcess):
         entry that completes the change.
 
         If the new voters have not caught up shortly before the timeout, the leader gives the change up and removes
-        the added servers again. New addresses, contexts and settings remain. Once the joint consensus has begun, the
-        change cannot be given up any more.
+        the added servers again. New addresses, metadata and settings remain. Once the joint consensus has begun, the
+        change cannot be aborted any more.
 
         Raises `InvalidRequestError` if the changes are not possible, `BusyError` if another change is in progress,
-        `GivenUpError`, `RequestCancelledError` or `NotLeaderError`. After an `UnknownOutcomeError` the change may
+        `DeadlineExceededError`, `RequestCancelledError` or `NotLeaderError`. After an `UnknownOutcomeError` the change may
         continue under the next leader: see `GroupStatus.change`.
         """
         return self._requester.wait(self._calls.change_members(changes), timeout)
@@ -209,7 +209,7 @@ class Group(OfOneProcess):
         three of them.
 
         Raises `InvalidRequestError` if that server cannot lead, `BusyError` if another transfer is in progress,
-        `GivenUpError`, `RequestCancelledError` or `NotLeaderError`.
+        `DeadlineExceededError`, `RequestCancelledError` or `NotLeaderError`.
         """
         self._requester.wait(self._calls.transfer_leadership(to), timeout)
 
@@ -229,24 +229,24 @@ class Group(OfOneProcess):
         """As `cancel_transfer`, but return a future at once."""
         return self._requester.submit(self._calls.cancel_transfer(), timeout)
 
-    def check_digests(self, timeout: Optional[float] = 10.0) -> DigestCheck:
+    def check_consistency(self, timeout: Optional[float] = 10.0) -> ConsistencyCheck:
         """Compare the states of all replicas, and return the result. On the leader only.
 
         Every replica computes the digest of its state after the same entry (`StateMachine.digest`). The leader waits
         for the digests until shortly before the timeout.
 
-        If replicas differ, all servers get a notice (`NoticeKind.DIVERGED`). If a majority of the voters agrees, the
+        If replicas differ, all servers get an event (`EventKind.DIVERGED`). If a majority of the voters agrees, the
         group then stops on every server whose state differs, even if that server is the leader. If no majority agrees,
         it stops nowhere.
 
-        Raises `BusyError` if another comparison is in progress, `GivenUpError` or `NotLeaderError`. Can always be
+        Raises `BusyError` if another consistency check is in progress, `DeadlineExceededError` or `NotLeaderError`. Can always be
         repeated.
         """
-        return self._requester.wait(self._calls.check_digests(), timeout)
+        return self._requester.wait(self._calls.check_consistency(), timeout)
 
-    def check_digests_submit(self, timeout: Optional[float] = 10.0) -> Future[DigestCheck]:
-        """As `check_digests`, but return a future at once."""
-        return self._requester.submit(self._calls.check_digests(), timeout)
+    def check_consistency_submit(self, timeout: Optional[float] = 10.0) -> Future[ConsistencyCheck]:
+        """As `check_consistency`, but return a future at once."""
+        return self._requester.submit(self._calls.check_consistency(), timeout)
 
     def wait_for_leader(self, timeout: Optional[float] = None) -> int:
         """Wait until this server knows the leader, which may be this server itself. Return the leader's id."""
@@ -262,9 +262,9 @@ class Group(OfOneProcess):
             raise errors.ClosedError("the group is closed")
         return status_of(status)
 
-    def events(self) -> list[Event]:
+    def events(self) -> list[PastEvent]:
         """Return the latest events of the group, at most 1,000, oldest first. Works after a stop, too."""
-        return [Event(at, notice_of(row)) for at, row in self._native.events()]
+        return [PastEvent(at, event_of(row)) for at, row in self._native.events()]
 
     @property
     def failure(self) -> Optional[BaseException]:

@@ -9,7 +9,7 @@ from typing import Optional, Union
 from ._native import Command
 from ._native import SnapshotReader as _NativeReader
 from .errors import Rejected
-from .types import Notice
+from .types import Event
 
 __all__ = ["Command", "SnapshotReader", "StateMachine"]
 
@@ -120,7 +120,7 @@ class StateMachine:
         raise NotImplementedError(f"{type(self).__qualname__} cannot restore snapshots")
 
     def digest(self) -> Optional[bytes]:
-        """Return a hash of the state, at most 32 bytes, for `Group.check_digests`.
+        """Return a hash of the state, at most 32 bytes, for `Group.check_consistency`.
 
         Equal states must have equal digests, and different states should have different ones. So the digest must not
         depend on the order of a set, or on a cache. Every replica computes it after the same command.
@@ -129,8 +129,8 @@ class StateMachine:
         """
         return None
 
-    def notice(self, notice: Notice) -> None:
-        """Take a notice: the role, the members or the health of the group changed. The default ignores it.
+    def event(self, event: Event) -> None:
+        """Take an event: the role, the members or the health of the group changed. The default ignores it.
 
         An exception goes to `sys.unraisablehook`, and has no other effect.
         """

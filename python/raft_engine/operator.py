@@ -18,7 +18,7 @@ from ._bridge import refuse_in_callback
 from ._described import EngineStatus, GroupSummary
 from ._rows import change_row, check_of, status_of
 from .config import Settings
-from .types import DigestCheck, GroupStatus, MemberChange, Role
+from .types import ConsistencyCheck, GroupStatus, MemberChange, Role
 
 __all__ = ["GroupSummary", "Operator", "ServerReport"]
 
@@ -89,9 +89,9 @@ class Operator:
         """As `Group.cancel_transfer`."""
         self._native.cancel_transfer(group, self._timeout)
 
-    def check_digests(self, group: int = 1, timeout: Optional[float] = 10.0) -> DigestCheck:
-        """As `Group.check_digests`."""
-        return check_of(self._native.check_digests(group, timeout))
+    def check_consistency(self, group: int = 1, timeout: Optional[float] = 10.0) -> ConsistencyCheck:
+        """As `Group.check_consistency`."""
+        return check_of(self._native.check_consistency(group, timeout))
 
     def snapshot(self, group: int = 1) -> int:
         """As `Group.snapshot`, on the server of this operator."""

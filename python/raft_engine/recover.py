@@ -55,7 +55,7 @@ class Directory:
         server: The server's id.
         identity: The identity of the directory: random hexadecimal digits.
         refused: Why no server starts on the directory. `None` if it is not refused.
-        groups: The groups that were formed in it.
+        groups: The groups that were bootstrapped in it.
     """
 
     cluster: str

@@ -103,14 +103,14 @@ class Server(OfOneProcess):
         group_settings: Optional[GroupSettings] = None,
         join: Optional[Iterable[str]] = None,
     ) -> Group:
-        """Start a group on this server: form a new one, join an existing one, or continue one after a restart.
+        """Start a group on this server: bootstrap a new one, join an existing one, or continue one after a restart.
 
         Call this method with the same arguments at every start. If the data directory contains the group already, the
         group continues.
 
         Args:
             state_machine: The state that the group replicates.
-            members: Forms a new group of these members. This server is one of them, and each of them starts the group
+            members: Bootstraps a new group of these members. This server is one of them, and each of them starts the group
                 with the same list.
             group: The group's id in the cluster.
             group_settings: The settings of a new group, the same on all members.
@@ -119,9 +119,9 @@ class Server(OfOneProcess):
                 (`Group.change_members`).
 
         Without `members` and `join`, the data directory must contain the group, or the server must have the setting
-        `founders`.
+        `initial_members`.
 
-        Returns when the engine has started the group. The group may not be formed yet: see `Group.wait_for_leader`.
+        Returns when the engine has started the group. The group may not be bootstrapped yet: see `Group.wait_for_leader`.
         Raises `StartError` or `ClosedError`.
         """
         refuse_in_callback("start_group")
@@ -311,7 +311,7 @@ class Node(Group):
     def __init__(self, state_machine: StateMachine, config: Config) -> None:
         """Open the server, recover its log, and start the group. Raises `ConfigError`, `OpenError` or `StartError`.
 
-        The group may not be formed yet, because it needs all its members once. Requests wait for that.
+        The group may not be bootstrapped yet, because it needs all its members once. Requests wait for that.
         """
         if config.listen is None:
             raise ConfigError(f"give `listen`, or an address for server {config.id} in `members`")

@@ -89,7 +89,7 @@ def simulate(
     Args:
         create: Returns a new state machine or replicated object in the empty state, such as its class.
         commands: Gets what `create` returned and a `random.Random`. For a state machine, it returns the bytes of a
-            command. For a replicated object, it returns the call of a command:
+            command. For a replicated object, it calls a command:
             `lambda shop, random: shop.reserve("a", 2)`. The same
             random numbers must always give the same command. Let few keys and values occur, so that commands meet.
         queries: Makes requests for `StateMachine.query`, whose answers are then compared, too.
@@ -228,7 +228,7 @@ class _Checked(StateMachine):
             if digest is None:
                 yield result
             elif isinstance(result, Rejected):
-                yield Rejected(f"{result.reason} (state {digest.hex()[:8]})", result.code)
+                yield Rejected(f"{result.reason} (state {digest.hex()[:8]})", result.rejection_code)
             else:
                 yield (result or b"") + b" (state %s)" % digest.hex()[:8].encode()
 
@@ -275,7 +275,7 @@ def _replay(copy: pathlib.Path, machine: StateMachine) -> None:
     config = Config(found.cluster, found.server, copy, listen="127.0.0.1:0", group=group.group)
     with Node(machine, config) as node:
         try:
-            node.read()
+            node.read_barrier()
         except ClosedError as error:
             raise (error.__cause__ or error) from None
 

@@ -1,4 +1,4 @@
-"""The values that go into the engine and come out of it: members, results, statuses, notices."""
+"""The values that go into the engine and come out of it: members, results, statuses, events."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import NamedTuple, Optional, Union
 
 from ._described import (
     DigestAnswer,
-    DigestVerdict,
+    CheckResult,
     EngineStatus,
     GroupState,
     MemberRole,
-    NoticeKind,
+    EventKind,
     Role,
 )
 from .errors import RequestError
@@ -28,10 +28,10 @@ __all__ = [
     "Completion",
     "Consistency",
     "DigestAnswer",
-    "DigestCheck",
-    "DigestVerdict",
+    "ConsistencyCheck",
+    "CheckResult",
     "EngineStatus",
-    "Event",
+    "PastEvent",
     "Freshness",
     "GroupSettings",
     "GroupState",
@@ -39,8 +39,8 @@ __all__ = [
     "Member",
     "MemberChange",
     "MemberRole",
-    "Notice",
-    "NoticeKind",
+    "Event",
+    "EventKind",
     "PortableSession",
     "RemoveMember",
     "ReplicaDigest",
@@ -49,7 +49,7 @@ __all__ = [
     "ServerStatus",
     "SessionKey",
     "SetAddress",
-    "SetContext",
+    "SetMetadata",
     "SetPriority",
     "SetRole",
     "SetSettings",
@@ -64,7 +64,7 @@ class Member:
     Attributes:
         id: The server's id in the cluster. Never 0, and never used again for another data directory.
         address: Where the other members connect to it, as `host:port`.
-        context: Up to 1,024 bytes of your own that all members see, such as an address for clients.
+        metadata: Up to 1,024 bytes of your own that all members see, such as an address for clients.
         role: Whether it votes. The initial members of a group are voters.
         priority: How much it is preferred as the leader, from 0 to 255. A voter with priority 0 leads only while no
             other voter can. The priority affects nothing else.
@@ -72,7 +72,7 @@ class Member:
 
     id: int
     address: str
-    context: bytes = b""
+    metadata: bytes = b""
     role: MemberRole = MemberRole.VOTER
     priority: int = 1
 
@@ -103,14 +103,14 @@ class AddMember:
     Attributes:
         id: The server's id. One that the group has never used, such as one above `GroupStatus.highest_id`.
         address: Where the other members connect to it, as `host:port`.
-        context: As in `Member`.
+        metadata: As in `Member`.
         role: The role that it has once it has caught up.
         priority: As in `Member`.
     """
 
     id: int
     address: str
-    context: bytes = b""
+    metadata: bytes = b""
     role: MemberRole = MemberRole.VOTER
     priority: int = 1
 
@@ -147,11 +147,11 @@ class SetAddress:
 
 
 @dataclass(frozen=True)
-class SetContext:
+class SetMetadata:
     """Changes the bytes of your own that go with a member."""
 
     id: int
-    context: bytes
+    metadata: bytes
 
 
 @dataclass(frozen=True)
@@ -166,7 +166,7 @@ class ResetWallTime:
     """Sets the wall time of the group to that of the voters' clocks. Only this lets `Command.wall_time` go back."""
 
 
-MemberChange = Union[AddMember, RemoveMember, SetRole, SetPriority, SetAddress, SetContext, SetSettings, ResetWallTime]
+MemberChange = Union[AddMember, RemoveMember, SetRole, SetPriority, SetAddress, SetMetadata, SetSettings, ResetWallTime]
 """One part of a membership change, for `Group.change_members`."""
 
 
@@ -176,10 +176,10 @@ class Change:
 
     Attributes:
         target: The members after the change.
-        deadline: When the change is given up if the new voters have not caught up, as a time of the group
+        deadline: When the change is aborted if the new voters have not caught up, as a time of the group
             (`Command.log_time`).
         is_joint: Every decision needs a majority of the old voters and a majority of the new ones. The change can no
-            longer be given up or cancelled.
+            longer be aborted or cancelled.
     """
 
     target: tuple[Member, ...]
@@ -293,7 +293,7 @@ Consistency = Union[Freshness, AtLeast]
 
 @dataclass(frozen=True)
 class ReplicaDigest:
-    """The answer of one replica in a comparison.
+    """The answer of one replica in a consistency check.
 
     Attributes:
         server: The server's id.
@@ -311,17 +311,17 @@ class ReplicaDigest:
 
 
 @dataclass(frozen=True)
-class DigestCheck:
-    """A comparison of the replicas of a group.
+class ConsistencyCheck:
+    """A consistency check: a comparison of the replicas of a group.
 
     Attributes:
         index: The compared entry. Each digest is of the state right after this entry.
-        verdict: The result.
+        result: The result.
         replicas: The answers of the members, in the order of their ids.
     """
 
     index: int
-    verdict: DigestVerdict
+    result: CheckResult
     replicas: tuple[ReplicaDigest, ...]
 
 
@@ -330,15 +330,15 @@ class GroupStatus(GroupState):
     """The state of a group, as this server sees it. `GroupState` explains the other fields.
 
     Attributes:
-        members: The members in force. Empty until the group is formed.
+        members: The members in force. Empty until the group is bootstrapped.
         outgoing_voters: While a membership change is joint, the ids of the voters before the change.
         highest_id: The highest id of a member or of a removed server. Every higher one is free for a new server.
-        settings: The settings that all replicas share. None until the group is formed.
+        settings: The settings that all replicas share. None until the group is bootstrapped.
         change: The membership change in progress. None if there is none.
         followers: On the leader, the index of the last entry that each other member has on its disk, by the member's
             id.
-        digest_check: The latest comparison of the replicas that this server knows. After a start, a server knows the
-            comparisons that it made as the leader, and those in which replicas differed.
+        consistency_check: The latest consistency check that this server knows. After a start, a server knows the
+            consistency checks that it made as the leader, and those in which replicas differed.
         diverged: The index at which this server's state differed from that of the majority. The group stopped on this
             server for that reason. None if the state did not differ.
     """
@@ -349,7 +349,7 @@ class GroupStatus(GroupState):
     settings: Optional[GroupSettings]
     change: Optional[Change]
     followers: dict[int, int]
-    digest_check: Optional[DigestCheck]
+    consistency_check: Optional[ConsistencyCheck]
     diverged: Optional[int]
 
 
@@ -373,8 +373,8 @@ class ServerStatus(EngineStatus):
 
 
 @dataclass(frozen=True)
-class Notice:
-    """An event that the engine reports to `StateMachine.notice`.
+class Event:
+    """An event that the engine reports to `StateMachine.event`.
 
     Attributes:
         kind: What it is about.
@@ -384,26 +384,26 @@ class Notice:
         leader: With `ROLE`: the leader's id, or None if this server knows no leader.
         peer: With `REFUSED`: the peer's id, or None if it is not known.
         members: With `MEMBERS`: the members in force.
-        check: With `DIVERGED`: the comparison.
+        check: With `DIVERGED`: the consistency check.
     """
 
-    kind: NoticeKind
+    kind: EventKind
     message: str
     role: Optional[Role] = None
     term: int = 0
     leader: Optional[int] = None
     peer: Optional[int] = None
     members: tuple[Member, ...] = ()
-    check: Optional[DigestCheck] = None
+    check: Optional[ConsistencyCheck] = None
 
 
-class Event(NamedTuple):
+class PastEvent(NamedTuple):
     """Something that happened to a group.
 
     Attributes:
         time: When it happened: seconds since 1970, by the clock of this machine.
-        notice: What happened.
+        event: What happened.
     """
 
     time: float
-    notice: Notice
+    event: Event

@@ -9,10 +9,10 @@ use raft_engine::{GroupSettings, MemberChange, MemberRole, ServerId};
 /// The fields of `raft_engine.GroupSettings`, in their order. The first two are seconds.
 pub(crate) type SettingsRow = (f64, f64, u32, u32);
 
-/// A member's id, address, context and priority.
+/// A member's id, address, metadata and priority.
 pub(crate) type MemberRow = (u64, String, Vec<u8>, u8);
 
-/// A change's kind, id, role, priority, address, context and settings. Fields that its kind does not use are ignored.
+/// A change's kind, id, role, priority, address, metadata and settings. Fields that its kind does not use are ignored.
 pub(crate) type ChangeRow = (String, u64, String, u8, String, Vec<u8>, Option<SettingsRow>);
 
 pub(crate) fn settings((lease, expiry, max_sessions, session_reply_bytes): SettingsRow) -> PyResult<GroupSettings> {
@@ -34,16 +34,16 @@ pub(crate) fn duration(timeout: Option<f64>) -> PyResult<Duration> {
     timeout.map_or(Ok(Duration::MAX), seconds)
 }
 
-pub(crate) fn change((kind, id, role, priority, address, context, new): ChangeRow) -> PyResult<MemberChange> {
+pub(crate) fn change((kind, id, role, priority, address, metadata, new): ChangeRow) -> PyResult<MemberChange> {
     let id = ServerId(id);
     let role = if role == "learner" { MemberRole::Learner } else { MemberRole::Voter };
     Ok(match (kind.as_str(), new) {
-        ("add", _) => MemberChange::Add { id, role, priority, address, context },
+        ("add", _) => MemberChange::Add { id, role, priority, address, metadata },
         ("remove", _) => MemberChange::Remove { id },
         ("role", _) => MemberChange::SetRole { id, role },
         ("priority", _) => MemberChange::SetPriority { id, priority },
         ("address", _) => MemberChange::SetAddress { id, address },
-        ("context", _) => MemberChange::SetContext { id, context },
+        ("metadata", _) => MemberChange::SetMetadata { id, metadata },
         ("settings", Some(new)) => MemberChange::SetSettings(settings(new)?),
         ("wall time", _) => MemberChange::ResetWallTime,
         _ => return Err(PyValueError::new_err(format!("unknown membership change: {kind}"))),

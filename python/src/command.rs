@@ -12,7 +12,7 @@ pub(crate) struct Command {
     revision: u64,
     /// The term of the leader that appended the command.
     term: u64,
-    /// The group's own time when the command was appended: nanoseconds since the group was formed. It is the same on
+    /// The group's own time when the command was appended: nanoseconds since the group was bootstrapped. It is the same on
     /// all replicas, never goes back, and does not follow the wall clock.
     log_time: u64,
     /// The time of day when the command was appended, as `time.time_ns` gives it. It is the same on all replicas, never

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use raft_coordination::{Answer, Client as Engine, Error, Item, Settings, Step, Terms};
+use raft_coordination::{Answer, Client as Engine, Error, Item, LeaseOptions, Op, Settings};
 
 use crate::change::{duration, seconds};
 use crate::error;
 use crate::process::Process;
 
-/// A step's kind, key, value, and its revision or lease.
-type StepRow<'py> = (String, String, Bound<'py, PyBytes>, u64);
+/// An op's kind, key, value, and its revision or lease.
+type OpRow<'py> = (String, String, Bound<'py, PyBytes>, u64);
 
 /// A lease's time in seconds, whether it is manual, and whether it may end early.
 type TermsRow = (f64, bool, bool);
@@ -47,25 +47,20 @@ impl Client {
         py.detach(|| Engine::connect(cluster, &addresses, &settings)).map(Self::new).map_err(error::coordination)
     }
 
-    fn transact<'py>(
-        &self,
-        py: Python<'py>,
-        rows: Vec<StepRow<'py>>,
-        timeout: Option<f64>,
-    ) -> PyResult<AnswerRow<'py>> {
-        let steps = rows.into_iter().map(step).collect::<PyResult<Vec<_>>>()?;
+    fn txn<'py>(&self, py: Python<'py>, rows: Vec<OpRow<'py>>, timeout: Option<f64>) -> PyResult<AnswerRow<'py>> {
+        let ops = rows.into_iter().map(op).collect::<PyResult<Vec<_>>>()?;
         let timeout = duration(timeout)?;
-        Ok(answer(py, self.ask(py, |client| client.transact(&steps, timeout))?))
+        Ok(answer(py, self.ask(py, |client| client.txn(&ops, timeout))?))
     }
 
     fn changes<'py>(&self, py: Python<'py>, prefix: &str, after: u64, timeout: f64) -> PyResult<AnswerRow<'py>> {
         let timeout = seconds(timeout)?;
-        Ok(answer(py, self.ask(py, |client| client.changes(prefix, after, timeout))?))
+        Ok(answer(py, self.ask(py, |client| client.watch_once(prefix, after, timeout))?))
     }
 
     fn grant(&self, py: Python<'_>, row: TermsRow, timeout: Option<f64>) -> PyResult<u64> {
-        let (terms, timeout) = (terms(row)?, duration(timeout)?);
-        self.ask(py, |client| client.grant(terms, timeout))
+        let (options, timeout) = (options(row)?, duration(timeout)?);
+        self.ask(py, |client| client.grant(options, timeout))
     }
 
     fn acquire(
@@ -77,10 +72,10 @@ impl Client {
         waits: bool,
         timeout: f64,
     ) -> PyResult<u64> {
-        let (terms, timeout) = (terms(row)?, seconds(timeout)?);
+        let (options, timeout) = (options(row)?, seconds(timeout)?);
         self.ask(py, |client| match waits {
-            true => client.acquire(name, value, terms, timeout),
-            false => client.try_acquire(name, value, terms, timeout),
+            true => client.acquire(name, value, options, timeout),
+            false => client.try_acquire(name, value, options, timeout),
         })
     }
 
@@ -142,30 +137,30 @@ pub(crate) fn settings(words: &[(String, String)]) -> PyResult<Settings> {
     Ok(settings)
 }
 
-fn terms((ttl, is_manual, may_end_early): TermsRow) -> PyResult<Terms> {
-    Ok(Terms::new(seconds(ttl)?).manual(is_manual).may_end_early(may_end_early))
+fn options((ttl, is_manual, may_end_early): TermsRow) -> PyResult<LeaseOptions> {
+    Ok(LeaseOptions::new(seconds(ttl)?).manual(is_manual).may_end_early(may_end_early))
 }
 
-fn step((kind, key, value, number): StepRow<'_>) -> PyResult<Step> {
+fn op((kind, key, value, number): OpRow<'_>) -> PyResult<Op> {
     let value = Bytes::copy_from_slice(value.as_bytes());
     Ok(match kind.as_str() {
-        "get" => Step::Get { key },
-        "list" => Step::List { prefix: key },
-        "put" => Step::Put { key, value, lease: number },
-        "delete" => Step::Delete { key },
-        "delete-prefix" => Step::DeletePrefix { prefix: key },
-        "if-revision" => Step::IfRevision { key, revision: number },
-        "if-exists" => Step::IfExists { key },
-        "if-value" => Step::IfValue { key, value },
-        "if-lease" => Step::IfLease { lease: number },
-        _ => return Err(PyValueError::new_err(format!("unknown step: {kind}"))),
+        "get" => Op::Get { key },
+        "list" => Op::List { prefix: key },
+        "put" => Op::Put { key, value, lease: number },
+        "delete" => Op::Delete { key },
+        "delete-prefix" => Op::DeletePrefix { prefix: key },
+        "if-revision" => Op::IfRevision { key, revision: number },
+        "if-exists" => Op::IfExists { key },
+        "if-value" => Op::IfValue { key, value },
+        "if-lease" => Op::IfLease { lease: number },
+        _ => return Err(PyValueError::new_err(format!("unknown op: {kind}"))),
     })
 }
 
 fn answer(py: Python<'_>, answer: Answer) -> AnswerRow<'_> {
     let row = |item: Item| {
         let value = PyBytes::new(py, &item.value);
-        (item.key, value, item.revision, item.created, item.lease, item.is_office, item.is_deleted)
+        (item.key, value, item.revision, item.created, item.lease, item.is_lock, item.is_deleted)
     };
     (answer.revision, answer.items.into_iter().map(row).collect())
 }

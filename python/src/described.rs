@@ -19,7 +19,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
     fields.set_item("durable", status.durable)?;
     fields.set_item("snapshot", status.snapshot)?;
     fields.set_item("stopped", &status.stopped)?;
-    fields.set_item("not_formed", &status.not_formed)?;
+    fields.set_item("not_bootstrapped", &status.not_bootstrapped)?;
     fields.set_item("transferring_to", status.transferring_to.map(|id| id.0))?;
     fields.set_item("removed", status.removed)?;
     fields.set_item("leader_silence_ms", status.leader_silence_ms)?;

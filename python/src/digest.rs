@@ -2,16 +2,16 @@
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
-use raft_engine::{DigestAnswer, DigestCheck, DigestVerdict};
+use raft_engine::{CheckResult, ConsistencyCheck, DigestAnswer};
 
-/// Index, verdict, and a row for each replica: id, answer, digest, digest of the sessions, whether it differs.
+/// Index, check result, and a row for each replica: id, answer, digest, digest of the sessions, whether it differs.
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(crate) fn row<'py>(py: Python<'py>, check: &DigestCheck) -> PyResult<Bound<'py, PyTuple>> {
-    let verdict = match check.verdict() {
-        DigestVerdict::Agreed => "agreed",
-        DigestVerdict::Diverged => "diverged",
-        DigestVerdict::Split => "split",
-        DigestVerdict::Undecided => "undecided",
+pub(crate) fn row<'py>(py: Python<'py>, check: &ConsistencyCheck) -> PyResult<Bound<'py, PyTuple>> {
+    let check_result = match check.result() {
+        CheckResult::Agreed => "agreed",
+        CheckResult::Diverged => "diverged",
+        CheckResult::Split => "split",
+        CheckResult::Undecided => "undecided",
         _ => unreachable!("the lint finds a variant without an arm"),
     };
     let replicas = check.replicas.iter().map(|(id, answer)| {
@@ -25,5 +25,5 @@ pub(crate) fn row<'py>(py: Python<'py>, check: &DigestCheck) -> PyResult<Bound<'
         let digest = given.map(|digest| PyBytes::new(py, &digest.host.0));
         (id.0, name, digest, given.map_or(0, |digest| digest.sessions), check.differs_from_majority(*id))
     });
-    (check.index, verdict, PyList::new(py, replicas)?).into_pyobject(py)
+    (check.index, check_result, PyList::new(py, replicas)?).into_pyobject(py)
 }

@@ -13,7 +13,7 @@ use crate::outcome;
 mod class {
     #![allow(missing_docs, reason = "the macro cannot document what it defines")]
 
-    pyo3::import_exception!(raft_engine.errors, BehindError);
+    pyo3::import_exception!(raft_engine.errors, CompactedError);
     pyo3::import_exception!(raft_engine.errors, ClosedError);
     pyo3::import_exception!(raft_engine.errors, ConditionError);
     pyo3::import_exception!(raft_engine.errors, ConfigError);
@@ -28,9 +28,9 @@ mod class {
     pyo3::import_exception!(raft_engine.errors, OpenError);
     pyo3::import_exception!(raft_engine.errors, OverloadedError);
     pyo3::import_exception!(raft_engine.errors, RecoveryError);
-    pyo3::import_exception!(raft_engine.errors, RefusedError);
+    pyo3::import_exception!(raft_engine.errors, AuthError);
     pyo3::import_exception!(raft_engine.errors, StartError);
-    pyo3::import_exception!(raft_engine.errors, StateFullError);
+    pyo3::import_exception!(raft_engine.errors, QuotaError);
     pyo3::import_exception!(raft_engine.errors, StoppedError);
     pyo3::import_exception!(raft_engine.errors, TooLargeError);
     pyo3::import_exception!(raft_engine.errors, UnavailableError);
@@ -91,14 +91,14 @@ pub(crate) fn coordination(error: raft_coordination::Error) -> PyErr {
         Error::Invalid(_) => class::InvalidRequestError::new_err(message),
         Error::Setting(_) => class::ConfigError::new_err(message),
         Error::TooLarge(_) => class::TooLargeError::new_err(message),
-        Error::Condition { step, .. } => class::ConditionError::new_err((message, step)),
+        Error::Condition { op, .. } => class::ConditionError::new_err((message, op)),
         Error::Held(_) => class::HeldError::new_err(message),
         Error::LeaseEnded(_) => class::LeaseEndedError::new_err(message),
-        Error::Behind { .. } => class::BehindError::new_err(message),
-        Error::Full(_) => class::StateFullError::new_err(message),
+        Error::Compacted { .. } => class::CompactedError::new_err(message),
+        Error::Quota(_) => class::QuotaError::new_err(message),
         Error::Unavailable(_) => class::UnavailableError::new_err(message),
-        Error::Unknown(_) => class::UnknownOutcomeError::new_err(message),
-        Error::Refused(_) => class::RefusedError::new_err(message),
+        Error::OutcomeUnknown(_) => class::UnknownOutcomeError::new_err(message),
+        Error::Auth(_) => class::AuthError::new_err(message),
         Error::Listen(_) => class::OpenError::new_err(message),
         Error::Start(_) => class::StartError::new_err(message),
         Error::InCallback => class::InCallbackError::new_err(message),

@@ -12,7 +12,7 @@ use crate::change::{ChangeRow, change, duration};
 use crate::command::bytes_of;
 use crate::process::Process;
 use crate::session::Session;
-use crate::{error, notice, status};
+use crate::{error, event, status};
 
 /// The engine's group.
 #[pyclass(frozen, module = "raft_engine._native")]
@@ -61,10 +61,10 @@ impl Group {
             .map_err(|refusal| error::refused(&refusal))
     }
 
-    fn read(&self, tag: u64, freshness: &str, revision: u64, timeout: Option<f64>) -> PyResult<()> {
+    fn read_barrier(&self, tag: u64, freshness: &str, revision: u64, timeout: Option<f64>) -> PyResult<()> {
         let consistency = consistency(freshness, revision)?;
         self.group
-            .read_submit([ReadRequest::new(tag, consistency)], duration(timeout)?)
+            .read_barrier_submit([ReadRequest::new(tag, consistency)], duration(timeout)?)
             .map_err(|refusal| error::refused(&refusal))
     }
 
@@ -107,8 +107,8 @@ impl Group {
         self.group.cancel_transfer_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
     }
 
-    fn check_digests(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
-        let submitted = self.group.check_digests_submit(tag, duration(timeout)?);
+    fn check_consistency(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
+        let submitted = self.group.check_consistency_submit(tag, duration(timeout)?);
         submitted.map_err(|refusal| error::refused(&refusal))
     }
 
@@ -122,12 +122,12 @@ impl Group {
         self.group.status().map(|status| status::of_group(py, &status)).transpose()
     }
 
-    /// The latest events, oldest first: for each its time in seconds since 1970, and the arguments of `Bridge.notice`.
+    /// The latest events, oldest first: for each its time in seconds since 1970, and the arguments of `Bridge.event`.
     fn events<'py>(&self, py: Python<'py>) -> PyResult<Vec<(f64, Bound<'py, PyTuple>)>> {
         self.process.check()?;
-        let row = |event: &PastEvent| {
-            let since_1970 = event.at.duration_since(UNIX_EPOCH).unwrap_or_default();
-            Ok((since_1970.as_secs_f64(), notice::row(py, &event.notice)?))
+        let row = |past: &PastEvent| {
+            let since_1970 = past.at.duration_since(UNIX_EPOCH).unwrap_or_default();
+            Ok((since_1970.as_secs_f64(), event::row(py, &past.event)?))
         };
         self.group.events().iter().map(row).collect()
     }

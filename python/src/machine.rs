@@ -3,12 +3,12 @@
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, HostDigest, Notice, Query, Revision, SnapshotReader, SnapshotSource,
+    ApplyBatch, ApplyFailure, Completion, Event, HostDigest, Query, Revision, SnapshotReader, SnapshotSource,
     SnapshotStep, StateMachine,
 };
 
 use crate::command::Command;
-use crate::{notice, outcome, reader};
+use crate::{event, outcome, reader};
 
 /// Calls a `raft_engine._bridge.Bridge`, which calls the state machine.
 pub(crate) struct PythonMachine {
@@ -141,10 +141,10 @@ impl StateMachine for PythonMachine {
         }
     }
 
-    fn notice(&mut self, notice: &Notice) {
+    fn event(&mut self, event: &Event) {
         if let Err(message) = self.bridge.with(|bridge| {
             let py = bridge.py();
-            bridge.call_method1(pyo3::intern!(py, "notice"), notice::row(py, notice)?).map(drop)
+            bridge.call_method1(pyo3::intern!(py, "event"), event::row(py, event)?).map(drop)
         }) {
             panic!("{message}");
         }

@@ -90,9 +90,14 @@ impl Operator {
         self.ask(py, |operator| operator.cancel_transfer(GroupId(group), timeout))
     }
 
-    fn check_digests<'py>(&self, py: Python<'py>, group: u64, timeout: Option<f64>) -> PyResult<Bound<'py, PyTuple>> {
+    fn check_consistency<'py>(
+        &self,
+        py: Python<'py>,
+        group: u64,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyTuple>> {
         let timeout = duration(timeout)?;
-        let check = self.ask(py, |operator| operator.check_digests(GroupId(group), timeout))?;
+        let check = self.ask(py, |operator| operator.check_consistency(GroupId(group), timeout))?;
         digest::row(py, &check)
     }
 

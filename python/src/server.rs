@@ -8,7 +8,7 @@ use std::time::Duration;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use raft_engine::{
-    ApplyBudget, Config, Dispatch, DispatchError, GroupId, Log, LogLevel, MemberArgument, ServerId, StartHow,
+    ApplyBudget, Config, Dispatch, DispatchError, GroupId, Log, LogLevel, MemberSpec, ServerId, StartMode,
 };
 
 use crate::change::{MemberRow, SettingsRow, settings};
@@ -19,7 +19,7 @@ use crate::machine::PythonMachine;
 use crate::process::Process;
 use crate::{error, status};
 
-/// The members that form a group, its settings, and the contacts of a server that joins it.
+/// The members that bootstrap a group, its settings, and the contacts of a server that joins it.
 type StartRow = (Option<Vec<MemberRow>>, SettingsRow, Option<Vec<String>>);
 
 /// The engine's server. Dropping it closes it.
@@ -64,9 +64,9 @@ impl Server {
         applied_revision: u64,
         start: StartRow,
     ) -> PyResult<Group> {
-        let how = start_how(start)?;
+        let mode = start_mode(start)?;
         let machine = Box::new(PythonMachine::new(bridge, applied_revision));
-        let started = py.detach(|| self.server.start_group(GroupId(group), machine, how));
+        let started = py.detach(|| self.server.start_group(GroupId(group), machine, mode));
         Ok(Group::new(started.map_err(|failure| error::start(&failure))?, self.process))
     }
 
@@ -77,8 +77,8 @@ impl Server {
         start: StartRow,
         words: Vec<(String, String)>,
     ) -> PyResult<Client> {
-        let (how, settings) = (start_how(start)?, coordination::settings(&words)?);
-        let started = py.detach(|| raft_coordination::Client::start(&self.server, GroupId(group), how, &settings));
+        let (mode, settings) = (start_mode(start)?, coordination::settings(&words)?);
+        let started = py.detach(|| raft_coordination::Client::start(&self.server, GroupId(group), mode, &settings));
         started.map(Client::new).map_err(error::coordination)
     }
 
@@ -120,15 +120,15 @@ impl Server {
     }
 }
 
-fn start_how((members, group_settings, contacts): StartRow) -> PyResult<StartHow> {
+fn start_mode((members, group_settings, contacts): StartRow) -> PyResult<StartMode> {
     Ok(match (members, contacts) {
-        (_, Some(contacts)) => StartHow::Join { contacts },
-        (None, None) => StartHow::Restart,
+        (_, Some(contacts)) => StartMode::Join { contacts },
+        (None, None) => StartMode::Restart,
         (Some(members), None) => {
-            let member = |(id, address, context, priority)| {
-                MemberArgument::new(ServerId(id), address).with_priority(priority).with_context(context)
+            let member = |(id, address, metadata, priority)| {
+                MemberSpec::new(ServerId(id), address).with_priority(priority).with_metadata(metadata)
             };
-            StartHow::Bootstrap {
+            StartMode::Bootstrap {
                 members: members.into_iter().map(member).collect(),
                 settings: settings(group_settings)?,
             }

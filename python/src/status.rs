@@ -4,13 +4,13 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use raft_engine::{Change, Configuration, GroupStatus, ServerStatus};
 
-use crate::{described, digest, notice};
+use crate::{described, digest, event};
 
 pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<Bound<'py, PyDict>> {
     let fields = described::of_group(py, status)?;
     let configuration = status.configuration.as_deref();
     let members = configuration.map_or(&[][..], |configuration| &configuration.members);
-    fields.set_item("members", notice::members(py, members)?)?;
+    fields.set_item("members", event::members(py, members)?)?;
     let voters = configuration.map_or(&[][..], |configuration| &configuration.outgoing_voters);
     fields.set_item("outgoing_voters", voters.iter().map(|id| id.0).collect::<Vec<_>>())?;
     fields.set_item("highest_id", configuration.map_or(0, |configuration| configuration.highest_id().0))?;
@@ -22,8 +22,8 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
         followers.set_item(id.0, index)?;
     }
     fields.set_item("followers", followers)?;
-    let check = status.digest_check.as_deref().map(|check| digest::row(py, check)).transpose()?;
-    fields.set_item("digest_check", check)?;
+    let check = status.consistency_check.as_deref().map(|check| digest::row(py, check)).transpose()?;
+    fields.set_item("consistency_check", check)?;
     fields.set_item("diverged", status.divergence.as_ref().map(|divergence| divergence.check.index))?;
     Ok(fields)
 }
@@ -37,7 +37,7 @@ fn settings(configuration: &Configuration) -> (f64, f64, u32, u32) {
 
 /// The members after the change, and its deadline.
 fn of_change<'py>(py: Python<'py>, change: &Change) -> PyResult<(Bound<'py, PyList>, u64)> {
-    Ok((notice::members(py, &change.target)?, change.deadline.0))
+    Ok((event::members(py, &change.target)?, change.deadline.0))
 }
 
 pub(crate) fn of_server<'py>(py: Python<'py>, status: &ServerStatus) -> PyResult<Bound<'py, PyDict>> {

@@ -36,7 +36,7 @@ class Journal(raft_engine.StateMachine):
 
     def __init__(self) -> None:
         self.applied: list[bytes] = []
-        self.notices: list[raft_engine.Notice] = []
+        self.events: list[raft_engine.Event] = []
         self.batches: list[int] = []
         self.restored: list[int] = []
 
@@ -65,8 +65,8 @@ class Journal(raft_engine.StateMachine):
         self.applied = applied
         self.restored.append(reader.revision)
 
-    def notice(self, notice: raft_engine.Notice) -> None:
-        self.notices.append(notice)
+    def event(self, event: raft_engine.Event) -> None:
+        self.events.append(event)
 
 
 def free_ports(count: int) -> list[int]:
@@ -110,7 +110,7 @@ def find_leader(nodes: dict[int, raft_engine.Node]) -> int:
         for id, node in nodes.items():
             try:
                 if node.status().role is raft_engine.Role.LEADER:
-                    node.read(timeout=1)
+                    node.read_barrier(timeout=1)
                     return id
             except raft_engine.RaftError:
                 pass

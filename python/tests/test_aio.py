@@ -28,13 +28,13 @@ def calls(group: raft_engine.AsyncGroup) -> dict:
         "renew_session": lambda: group.renew_session(1),
         "close_session": lambda: group.close_session(1),
         "query": lambda: group.query(b"a"),
-        "read": lambda: group.read(),
+        "read_barrier": lambda: group.read_barrier(),
         "snapshot": lambda: group.snapshot(),
         "change_members": lambda: group.change_members([raft_engine.SetPriority(1, 2)]),
         "cancel_change": lambda: group.cancel_change(),
         "transfer_leadership": lambda: group.transfer_leadership(),
         "cancel_transfer": lambda: group.cancel_transfer(),
-        "check_digests": lambda: group.check_digests(),
+        "check_consistency": lambda: group.check_consistency(),
         "wait_for_leader": lambda: group.wait_for_leader(),
     }
 
@@ -67,7 +67,7 @@ class Aio(NodeTest):
                 self.assertEqual([completion.result for completion in completions], [b"2", b"3"])
                 self.assertEqual(await node.aio.propose_many([]), [])
                 self.assertEqual(await node.aio.query(b"a"), b"1")
-                self.assertEqual(await node.aio.read(raft_engine.at_least(first.revision)), completions[-1].revision)
+                self.assertEqual(await node.aio.read_barrier(raft_engine.at_least(first.revision)), completions[-1].revision)
                 self.assertEqual(await node.aio.snapshot(), completions[-1].revision)
 
         asyncio.run(run())
@@ -168,7 +168,7 @@ class Aio(NodeTest):
 
         async def run():
             with self.assertRaises(asyncio.TimeoutError):
-                await asyncio.wait_for(node.aio.read(NEVER), 0.01)
+                await asyncio.wait_for(node.aio.read_barrier(NEVER), 0.01)
             with self.assertRaises(asyncio.TimeoutError):
                 await asyncio.wait_for(node.aio.query(b"a", NEVER), 0.01)
             return await asyncio.wait_for(node.aio.propose(b"a"), SECONDS)
@@ -205,7 +205,7 @@ class Aio(NodeTest):
         async def run():
             node = self.node()
             await node.aio.wait_for_leader(SECONDS)
-            never = asyncio.create_task(node.aio.read(NEVER))
+            never = asyncio.create_task(node.aio.read_barrier(NEVER))
             await asyncio.sleep(0)
             await node.aio.close()
             with self.assertRaises(raft_engine.ClosedError):

@@ -24,7 +24,7 @@ class Cluster(NodeTest):
         leader = find_leader(self.nodes)
         last = self.nodes[leader].propose_many([b"%d" % number for number in range(100)], timeout=SECONDS)[-1]
         for id, node in self.nodes.items():
-            node.read(raft_engine.at_least(last.revision), SECONDS)
+            node.read_barrier(raft_engine.at_least(last.revision), SECONDS)
             self.assertEqual(self.machines[id].applied, self.machines[1].applied)
             self.assertEqual(node.status().members, tuple(self.members))
 
@@ -34,14 +34,14 @@ class Cluster(NodeTest):
         follower.wait_for_leader(SECONDS)
         applied = follower.propose(b"x", timeout=SECONDS)
         self.assertEqual(self.machines[id].applied, [b"x"], "the command is applied where it was proposed")
-        self.assertGreaterEqual(follower.read(timeout=SECONDS), applied.revision)
+        self.assertGreaterEqual(follower.read_barrier(timeout=SECONDS), applied.revision)
 
     def test_a_follower_that_does_not_forward_names_the_leader(self):
         id = find_leader(self.nodes) % 3 + 1
         self.nodes[id].close()
         follower = self.nodes[id] = self.start(id, forwarding="off")
         leader = follower.wait_for_leader(SECONDS)
-        for request in (lambda: follower.propose(b"x", timeout=SECONDS), lambda: follower.read(timeout=SECONDS)):
+        for request in (lambda: follower.propose(b"x", timeout=SECONDS), lambda: follower.read_barrier(timeout=SECONDS)):
             with self.assertRaises(raft_engine.NotLeaderError) as caught:
                 request()
             self.assertEqual(caught.exception.leader, leader)
@@ -53,7 +53,7 @@ class Cluster(NodeTest):
         second = find_leader(self.nodes)
         number = self.nodes[second].propose(b"c", timeout=SECONDS).revision
         self.nodes[first] = self.start(first)
-        self.nodes[first].read(raft_engine.at_least(number), SECONDS)
+        self.nodes[first].read_barrier(raft_engine.at_least(number), SECONDS)
         self.assertEqual(self.machines[first].applied, [b"a", b"b", b"c"])
 
 

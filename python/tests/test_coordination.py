@@ -1,4 +1,4 @@
-"""Keys, watches, leases and offices, in members and in programs that are none."""
+"""Keys, watches, leases and locks, in members and in programs that are none."""
 
 from __future__ import annotations
 
@@ -73,13 +73,13 @@ class Keys(CoordinationTest):
     def test_a_transaction_has_all_effects_or_none(self):
         client = self.member()
         lease = client.grant(LONG)
-        revision = client.transact(Put("a/1", "x"), Put("a/2", "y"), Put("b", "z"), Put("c", "")).revision
+        revision = client.txn(Put("a/1", "x"), Put("a/2", "y"), Put("b", "z"), Put("c", "")).revision
         holding = [IfRevision("a/1", revision), IfExists("b"), IfValue("a/2", "y"), IfLease(lease)]
         for failing in (IfRevision("a/1", 0), IfExists("d"), IfValue("a/2", "x"), IfLease(lease.id + 1000)):
             with self.assertRaises(raft_engine.ConditionError) as caught:
-                client.transact(*holding, failing, Delete("b"))
-            self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).step, 4)
-        answer = client.transact(*holding, Get("b"), List("a/"), DeletePrefix("a/"), Delete("b"))
+                client.txn(*holding, failing, Delete("b"))
+            self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).op, 4)
+        answer = client.txn(*holding, Get("b"), List("a/"), DeletePrefix("a/"), Delete("b"))
         self.assertEqual([item.value for item in answer.items], [b"z", b"x", b"y"])
         self.assertEqual([item.key for item in client.list().items], ["c"])
 
@@ -93,7 +93,7 @@ class Keys(CoordinationTest):
         members[1].put("jobs/old", "", timeout=SECONDS)
         client = self.connect(*members)
         changes = client.watch("jobs/")
-        members[1].transact(Put("jobs/1", "a"), Put("other", ""), Put("jobs/2", "b"))
+        members[1].txn(Put("jobs/1", "a"), Put("other", ""), Put("jobs/2", "b"))
         self.assertEqual([next(changes).key, next(changes).key], ["jobs/1", "jobs/2"])
         members[0].close()
         until(lambda: not started(lambda: members[1].delete("jobs/1")).exception(SECONDS), "the delete")
@@ -122,12 +122,12 @@ class Keys(CoordinationTest):
         first = client.put("a", "")
         for _ in range(64):
             client.put("a", bytes(200_000))
-        with self.assertRaises(raft_engine.BehindError):
+        with self.assertRaises(raft_engine.CompactedError):
             next(client.watch("a", first))
 
 
 class Leases(CoordinationTest):
-    def test_an_office_passes_on_with_a_higher_token(self):
+    def test_a_lock_passes_on_with_a_higher_token(self):
         member = self.member()
         other = self.connect(member)
         with member.acquire("primary", "a", ttl=LONG) as first:
@@ -135,14 +135,14 @@ class Leases(CoordinationTest):
             self.assertFalse(first.wait_lost(0.01))
             first.renew()
             holder = other.get("primary")
-            self.assertEqual((holder.value, holder.lease, holder.is_office), (b"a", first.token, True))
+            self.assertEqual((holder.value, holder.lease, holder.is_lock), (b"a", first.token, True))
             with self.assertRaises(raft_engine.HeldError):
                 other.acquire("primary", timeout=0)
             waiting = started(lambda: other.acquire("primary", "b", ttl=LONG))
         self.assertGreater(waiting.result(SECONDS).token, first.token)
         self.assertFalse(first.is_held())
         with self.assertRaises(raft_engine.ConditionError):
-            member.transact(IfLease(first), Put("a", ""))
+            member.txn(IfLease(first), Put("a", ""))
 
     def test_a_manual_lease_ends_with_its_keys(self):
         client = self.member()
@@ -156,23 +156,23 @@ class Leases(CoordinationTest):
         self.assertRaises(raft_engine.LeaseEndedError, client.put, "alive", "", lease=lease)
 
     def test_a_lease_keeps_its_client_open(self):
-        office = Client.connect("test", [self.member().listen_address], SECRET).acquire("a", ttl=LONG)
+        lock = Client.connect("test", [self.member().listen_address], SECRET).acquire("a", ttl=LONG)
         gc.collect()
-        self.assertTrue(office.is_held())
-        office.release()
+        self.assertTrue(lock.is_held())
+        lock.release()
 
     def test_close_ends_all_waits_and_releases_nothing(self):
         member = self.member()
         client = self.connect(member)
-        office = client.acquire("primary", ttl=LONG)
+        lock = client.acquire("primary", ttl=LONG)
         changes = client.watch("other")
         waits = [started(lambda: next(changes)), started(lambda: client.acquire("primary"))]
-        lost = started(office.wait_lost)
+        lost = started(lock.wait_lost)
         client.close()
         for wait in waits:
             self.assertIsInstance(wait.exception(SECONDS), raft_engine.ClosedError)
         self.assertTrue(lost.result(SECONDS))
-        self.assertEqual(member.get("primary").lease, office.token)
+        self.assertEqual(member.get("primary").lease, lock.token)
 
 
 class Mistakes(CoordinationTest):
@@ -183,8 +183,8 @@ class Mistakes(CoordinationTest):
             (lambda: client.put("a\0", "a"), raft_engine.InvalidRequestError),
             (lambda: client.put("a", 7), TypeError),
             (lambda: client.put("a", bytes(2 << 20)), raft_engine.TooLargeError),
-            (lambda: [client.put(f"{n}", bytes(200_000)) for n in range(6)], raft_engine.StateFullError),
-            (lambda: client.transact("a"), TypeError),
+            (lambda: [client.put(f"{n}", bytes(200_000)) for n in range(6)], raft_engine.QuotaError),
+            (lambda: client.txn("a"), TypeError),
             (lambda: client.grant(0), raft_engine.InvalidRequestError),
             (lambda: client.acquire("a", timeout=-1), ValueError),
             (lambda: Client.connect("test", "127.0.0.1:1"), TypeError),
@@ -201,7 +201,7 @@ class Mistakes(CoordinationTest):
 
     def test_a_client_with_another_secret_is_refused(self):
         stranger = self.connect(self.member(), settings={"client_secret": raft_engine.generate_secret()})
-        self.assertRaises(raft_engine.RefusedError, stranger.get, "a")
+        self.assertRaises(raft_engine.AuthError, stranger.get, "a")
 
     def test_without_a_majority_nothing_is_applied(self):
         alone = self.member(1, {1: f"127.0.0.1:{free_ports(1)[0]}", 2: "127.0.0.1:9"})
@@ -224,13 +224,13 @@ sys.stdin.read()
 
 
 class Processes(CoordinationTest):
-    def test_an_interrupted_candidate_keeps_no_office(self):
+    def test_an_interrupted_candidate_keeps_no_lock(self):
         member = self.member()
-        office = member.acquire("primary", ttl=LONG)
+        lock = member.acquire("primary", ttl=LONG)
         command = [sys.executable, "-c", INTERRUPTED, member.listen_address, SECRET["client_secret"]]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
             self.assertEqual(program.stdout.readline(), b"interrupted\n")
-            office.release()
+            lock.release()
             list(member.watch("primary", timeout=0.3))  # The abandoned attempt has time to win.
             member.acquire("primary", timeout=SECONDS)
         self.assertEqual(program.returncode, 0)
@@ -243,18 +243,18 @@ class Processes(CoordinationTest):
                 Client(native).acquire("primary", timeout=SECONDS)
 
     def test_a_forked_child_holds_nothing(self):
-        office = self.member().acquire("primary", ttl=LONG)
+        lock = self.member().acquire("primary", ttl=LONG)
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", DeprecationWarning)  # From Python 3.12, for a fork with threads.
             child = os.fork()
         if child == 0:
             signal.alarm(SECONDS)
             try:
-                office.is_held()
+                lock.is_held()
             finally:
                 os._exit(0 if sys.exc_info()[0] is raft_engine.ForkedError else 1)
         self.assertEqual(os.waitpid(child, 0)[1], 0)
-        self.assertTrue(office.is_held())
+        self.assertTrue(lock.is_held())
 
 
 if __name__ == "__main__":

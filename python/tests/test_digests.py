@@ -7,7 +7,7 @@ import hashlib
 import unittest
 
 import raft_engine
-from raft_engine import DigestAnswer, DigestVerdict
+from raft_engine import DigestAnswer, CheckResult
 from support import SECONDS, Journal, NodeTest, find_leader, free_ports, until
 
 
@@ -39,16 +39,16 @@ class Digests(NodeTest):
 
         def attempt():
             try:
-                return self.leader_node().check_digests(timeout)
+                return self.leader_node().check_consistency(timeout)
             except (raft_engine.NotLeaderError, raft_engine.BusyError, raft_engine.UnknownOutcomeError):
                 return None
 
-        return until(attempt, "a comparison")
+        return until(attempt, "a consistency check")
 
     def test_replicas_with_equal_states_agree(self):
         self.leader_node().propose(b"a", SECONDS)
         check = self.compare()
-        self.assertIs(check.verdict, DigestVerdict.AGREED)
+        self.assertIs(check.result, CheckResult.AGREED)
         self.assertGreater(check.index, 0)
         digest = hashlib.sha256(b"a").digest()
         answers = [(each.server, each.digest, each.differs) for each in check.replicas]
@@ -59,22 +59,22 @@ class Digests(NodeTest):
         wrong = find_leader(self.nodes) % 3 + 1
         self.machines[wrong].skew = b"!"
         check = self.compare()
-        self.assertIs(check.verdict, DigestVerdict.DIVERGED)
+        self.assertIs(check.result, CheckResult.DIVERGED)
         self.assertEqual([each.server for each in check.replicas if each.differs], [wrong])
         until(lambda: self.nodes[wrong].status().diverged, "the stop of the replica that differs")
         status = self.nodes[wrong].status()
-        self.assertEqual((status.diverged, status.digest_check), (check.index, check))
+        self.assertEqual((status.diverged, status.consistency_check), (check.index, check))
         self.assertIn(str(check.index), status.stopped)
         for machine in self.machines.values():
-            [notice] = until(
-                lambda: [each for each in machine.notices if each.kind is raft_engine.NoticeKind.DIVERGED], "a notice"
+            [event] = until(
+                lambda: [each for each in machine.events if each.kind is raft_engine.EventKind.DIVERGED], "an event"
             )
-            self.assertEqual(notice.check, check)
+            self.assertEqual(event.check, check)
 
         self.leader_node().propose(b"b", SECONDS)
         self.assertIsNone(self.leader_node().status().diverged)
         check = self.compare(0.1)
-        self.assertIs(check.verdict, DigestVerdict.AGREED)
+        self.assertIs(check.result, CheckResult.AGREED)
         self.assertIs(check.replicas[wrong - 1].answer, DigestAnswer.MISSING)
 
     def test_a_replica_without_a_digest_is_not_compared(self):
@@ -82,24 +82,24 @@ class Digests(NodeTest):
         self.machines[1].skew = None
         self.machines[2].skew = b"x".hex  # Not bytes. The engine warns of it.
         check = self.compare()
-        self.assertIs(check.verdict, DigestVerdict.UNDECIDED)
+        self.assertIs(check.result, CheckResult.UNDECIDED)
         self.assertEqual([each.answer for each in check.replicas[:2]], [DigestAnswer.UNABLE] * 2)
         self.assertIsNone(check.replicas[0].digest)
-        until(lambda: any("`digest` must give bytes" in each.message for each in self.machines[2].notices), "a warning")
+        until(lambda: any("`digest` must give bytes" in each.message for each in self.machines[2].events), "a warning")
 
     def test_a_negative_time_is_refused(self):
         with self.assertRaises(ValueError):
-            self.nodes[1].check_digests(-1.0)
+            self.nodes[1].check_consistency(-1.0)
 
     def test_only_the_leader_compares(self):
         leader = find_leader(self.nodes)
         follower = self.nodes[leader % 3 + 1]
 
         async def run():
-            check = await self.nodes[leader].aio.check_digests(SECONDS)
-            self.assertIs(check.verdict, DigestVerdict.AGREED)
+            check = await self.nodes[leader].aio.check_consistency(SECONDS)
+            self.assertIs(check.result, CheckResult.AGREED)
             with self.assertRaises(raft_engine.NotLeaderError):
-                await follower.aio.check_digests()
+                await follower.aio.check_consistency()
 
         asyncio.run(run())
 

@@ -67,13 +67,13 @@ class Refusals(NodeTest):
         self.assertIsInstance(caught.exception, raft_engine.NotAppliedError)
         self.assertFalse(caught.exception.retriable)
 
-    def test_a_group_that_is_forming_refuses_proposals(self):
+    def test_a_group_that_is_bootstrapping_refuses_proposals(self):
         members = [raft_engine.Member(1, "127.99.6.1:7101"), raft_engine.Member(2, "127.0.0.1:9")]
         node = self.node(members=members)
-        with self.assertRaisesRegex(raft_engine.FormingError, "no connection to server 2") as caught:
+        with self.assertRaisesRegex(raft_engine.BootstrappingError, "no connection to server 2") as caught:
             node.propose(b"a", timeout=0.2)
         self.assertTrue(caught.exception.retriable)
-        self.assertIsInstance(node.propose_submit(b"a", timeout=0).exception(SECONDS), raft_engine.FormingError)
+        self.assertIsInstance(node.propose_submit(b"a", timeout=0).exception(SECONDS), raft_engine.BootstrappingError)
         with self.assertRaises(raft_engine.RequestTimeoutError):
             node.wait_for_leader(timeout=0.01)
 

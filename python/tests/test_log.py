@@ -44,14 +44,14 @@ class Logging(NodeTest):
             nodes.append(raft_engine.Node(Journal(), config))
             self.addCleanup(nodes[-1].close)
         until(lambda: nodes[0].events(), "the refusal")
-        with self.assertRaisesRegex(raft_engine.FormingError, "members"):
+        with self.assertRaisesRegex(raft_engine.BootstrappingError, "members"):
             nodes[0].propose(b"a", timeout=0.1)
 
     def test_a_group_that_waits_for_its_members_says_so(self):
         node = self.node(members=[raft_engine.Member(1, "127.99.5.1:7101"), raft_engine.Member(2, "127.99.5.1:7102")])
         with self.assertLogs("raft_engine", logging.WARNING) as logs:
             until(lambda: logs.output, "the warning")
-        self.assertIn("not formed yet", logs.output[0])
+        self.assertIn("not bootstrapped yet", logs.output[0])
         self.assertIn("no connection to server 2", logs.output[0])
         node.close()
 
@@ -69,8 +69,8 @@ class Logging(NodeTest):
         try:
             node = self.leader()
             self.assertEqual(node.propose(b"a", SECONDS).result, b"1")
-            kinds = [event.notice.kind for event in node.events()]
-            self.assertIn(raft_engine.NoticeKind.FORMED, kinds)
+            kinds = [past.event.kind for past in node.events()]
+            self.assertIn(raft_engine.EventKind.BOOTSTRAPPED, kinds)
         finally:
             release.set()
             node.close()

@@ -11,7 +11,7 @@ import unittest
 from unittest import mock
 
 import raft_engine
-from raft_engine import NoticeKind
+from raft_engine import EventKind
 from support import SECONDS, Journal, NodeTest, until
 
 
@@ -33,7 +33,7 @@ class Apply(NodeTest):
         self.assertIn(str(first.revision + 2), reason)
         self.assertEqual(node.status().applied_revision, first.revision + 1)
         self.assertIsInstance(node.failure, ValueError)
-        until(lambda: [n for n in machine.notices if n.kind is NoticeKind.GROUP_STOPPED], "a notice")
+        until(lambda: [n for n in machine.events if n.kind is EventKind.GROUP_STOPPED], "an event")
         for call in (lambda: node.propose(b"d", timeout=SECONDS), lambda: node.query(b"a", timeout=SECONDS)):
             with self.assertRaises(raft_engine.StoppedError):
                 call()
@@ -50,7 +50,7 @@ class Apply(NodeTest):
                 return [None] * len(commands)
 
         machine = Repaired()
-        self.leader(machine).read(timeout=SECONDS)
+        self.leader(machine).read_barrier(timeout=SECONDS)
         self.assertEqual(machine.applied, [b"fail"])
 
     def check_refused(self, apply, message):
@@ -167,20 +167,20 @@ class OtherMethods(NodeTest):
                 kept.append(reader.raw._reader)
                 super().restore(reader)
 
-        self.leader(Keeping()).read(timeout=SECONDS)
+        self.leader(Keeping()).read_barrier(timeout=SECONDS)
         with self.assertRaisesRegex(ValueError, "has returned"):
             kept[0].read(1)
 
-    def test_a_failed_notice_is_reported_and_ignored(self):
+    def test_a_failed_event_is_reported_and_ignored(self):
         class Failing(Journal):
-            def notice(self, notice):
-                raise ValueError("failure in notice")
+            def event(self, event):
+                raise ValueError("failure in event")
 
         default = mock.patch("sys.unraisablehook", wraps=sys.__unraisablehook__)
         with default as hook, contextlib.redirect_stderr(io.StringIO()):
             node = self.leader(Failing())
             self.assertEqual(node.propose(b"a", timeout=SECONDS).result, b"1")
-        self.assertEqual(str(hook.call_args[0][0].exc_value), "failure in notice")
+        self.assertEqual(str(hook.call_args[0][0].exc_value), "failure in event")
 
     def test_a_callback_may_submit_but_not_wait(self):
         class Proposing(Journal):

@@ -20,18 +20,18 @@ class Members(NodeTest):
             self.start(id)
 
     def start(self, id):
-        """Start a server. Servers 1 and 2 form the group, the others join it."""
-        is_founder = id <= 2
-        founders = [raft_engine.Member(each, self.addresses[each], priority=3 - each) for each in (1, 2)]
+        """Start a server. Servers 1 and 2 bootstrap the group, the others join it."""
+        is_initial_member = id <= 2
+        initial_members = [raft_engine.Member(each, self.addresses[each], priority=3 - each) for each in (1, 2)]
         self.machines[id] = Journal()
         config = raft_engine.Config(
             cluster="test",
             id=id,
             data_dir=self.folder / str(id),
             listen=self.addresses[id],
-            members=founders if is_founder else None,
-            group_settings=raft_engine.GroupSettings(lease=0.2) if is_founder else None,
-            join=None if is_founder else ["127.0.0.1:1", self.addresses[1], self.addresses[2]],
+            members=initial_members if is_initial_member else None,
+            group_settings=raft_engine.GroupSettings(lease=0.2) if is_initial_member else None,
+            join=None if is_initial_member else ["127.0.0.1:1", self.addresses[1], self.addresses[2]],
             settings=SETTINGS | {"election_timeout_ms": 1000},
         )
         self.nodes[id] = raft_engine.Node(self.machines[id], config)
@@ -68,10 +68,10 @@ class Members(NodeTest):
     def test_a_server_joins_and_another_one_leaves(self):
         self.lead().propose_many([b"a", b"b"], timeout=SECONDS)
         self.start(3)
-        self.assertIs(self.nodes[3].status().role, raft_engine.Role.FORMING)
+        self.assertIs(self.nodes[3].status().role, raft_engine.Role.BOOTSTRAPPING)
         self.change(AddMember(3, self.addresses[3], b"third", priority=7))
         number = self.lead().propose(b"c", timeout=SECONDS).revision
-        self.nodes[3].read(raft_engine.at_least(number), SECONDS)
+        self.nodes[3].read_barrier(raft_engine.at_least(number), SECONDS)
         self.assertEqual(self.machines[3].applied, [b"a", b"b", b"c"])
         status = self.nodes[3].status()
         self.assertEqual([member.id for member in status.members], [1, 2, 3])
@@ -86,18 +86,18 @@ class Members(NodeTest):
         self.change(RemoveMember(gone))
         until(lambda: self.nodes[gone].status().removed, "the removed server to notice it")
         until(
-            lambda: any(each.kind is raft_engine.NoticeKind.REMOVED for each in self.machines[gone].notices), "a notice"
+            lambda: any(each.kind is raft_engine.EventKind.REMOVED for each in self.machines[gone].events), "an event"
         )
         self.nodes.pop(gone).close()
         number = self.lead().propose(b"d", timeout=SECONDS).revision
         for id, node in self.nodes.items():
-            node.read(raft_engine.at_least(number), SECONDS)
+            node.read_barrier(raft_engine.at_least(number), SECONDS)
             self.assertEqual(self.machines[id].applied, [b"a", b"b", b"c", b"d"])
 
         # A restart with the same arguments continues.
         self.nodes.pop(3).close()
         self.start(3)
-        self.nodes[3].read(raft_engine.at_least(number), SECONDS)
+        self.nodes[3].read_barrier(raft_engine.at_least(number), SECONDS)
         self.assertEqual(self.machines[3].applied, [b"a", b"b", b"c", b"d"])
         self.refuse(AddMember(gone, self.addresses[4]))  # An id is never used again.
 
@@ -133,7 +133,7 @@ class Members(NodeTest):
             self.lead().cancel_change(timeout=SECONDS)
 
     def test_a_change_is_given_up_if_the_new_server_is_down(self):
-        with self.assertRaises(raft_engine.GivenUpError) as caught:
+        with self.assertRaises(raft_engine.DeadlineExceededError) as caught:
             self.lead().change_members([AddMember(4, self.addresses[4])], timeout=2.0)
         self.assertTrue(caught.exception.retriable)
 
@@ -176,9 +176,9 @@ class Members(NodeTest):
 
     def test_contradicting_start_arguments_are_refused(self):
         server = self.nodes[1].server
-        founders = [raft_engine.Member(1, self.addresses[1])]
+        initial_members = [raft_engine.Member(1, self.addresses[1])]
         with self.assertRaises(ValueError):
-            server.start_group(Journal(), founders, 2, join=["127.0.0.1:1"])
+            server.start_group(Journal(), initial_members, 2, join=["127.0.0.1:1"])
         with self.assertRaises(ValueError):
             server.start_group(Journal(), group=2, group_settings=raft_engine.GroupSettings(), join=["127.0.0.1:1"])
         with self.assertRaises(ValueError):

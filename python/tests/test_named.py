@@ -10,8 +10,8 @@ from support import SECONDS, SETTINGS, Journal, NodeTest, free_ports, until
 class Named(NodeTest):
     def test_a_server_that_lost_its_directory_comes_back(self):
         addresses = {f"shop-{at}": f"127.0.0.1:{port}" for at, port in enumerate(free_ports(3))}
-        founders = ",".join(f"{name}={address}" for name, address in addresses.items())
-        shared = {**SETTINGS, "founders": founders, "secret": raft_engine.generate_secret(), "replace_after_ms": 300}
+        initial_members = ",".join(f"{name}={address}" for name, address in addresses.items())
+        shared = {**SETTINGS, "initial_members": initial_members, "secret": raft_engine.generate_secret(), "replace_after_ms": 300}
 
         def start(name, directory, machine):
             config = raft_engine.Config(
@@ -29,9 +29,9 @@ class Named(NodeTest):
         start("shop-2", "empty", machine)
         until(lambda: machine.applied == [b"kept"], "the state at the new server")
 
-    def test_founders_give_their_group_its_settings(self):
+    def test_initial_members_give_their_group_its_settings(self):
         address = f"127.0.0.1:{free_ports(1)[0]}"
-        settings = {**SETTINGS, "name": "shop", "founders": f"shop={address}"}
+        settings = {**SETTINGS, "name": "shop", "initial_members": f"shop={address}"}
         shared = raft_engine.GroupSettings(max_sessions=9)
         config = raft_engine.Config("test", 0, self.folder / "shop", listen=address, settings=settings, group_settings=shared)
         with raft_engine.Node(Journal(), config) as node:
@@ -40,7 +40,7 @@ class Named(NodeTest):
 
     def test_a_member_for_coordination_logs_its_drawn_id(self):
         address = f"127.0.0.1:{free_ports(1)[0]}"
-        settings = {**SETTINGS, "name": "shop", "founders": f"shop={address}"}
+        settings = {**SETTINGS, "name": "shop", "initial_members": f"shop={address}"}
         config = raft_engine.Config("test", 0, self.folder / "shop", listen=address, settings=settings)
         with self.assertLogs("raft_engine", "INFO") as logs, Client.open(config) as client:
             (member,) = client.members(timeout=SECONDS)

@@ -40,7 +40,7 @@ class Requests(NodeTest):
         applied = node.propose_submit(b"a").result(SECONDS)
         self.assertEqual(applied.result, b"1")
         self.assertEqual(node.query_submit(b"a").result(SECONDS), b"1")
-        self.assertEqual(node.read_submit().result(SECONDS), applied.revision)
+        self.assertEqual(node.read_barrier_submit().result(SECONDS), applied.revision)
         self.assertEqual(node.snapshot_submit().result(SECONDS), applied.revision)
         session = node.open_session_submit().result(SECONDS)
         self.assertEqual(session.next_key(), raft_engine.SessionKey(session.id, 1, 1))
@@ -48,7 +48,7 @@ class Requests(NodeTest):
         self.assertIsNone(node.close_session_submit(session.id).result(SECONDS))
         changed = node.change_members_submit([raft_engine.SetPriority(1, 2)]).result(SECONDS)
         self.assertGreater(changed, 0)
-        self.assertGreater(node.check_digests_submit().result(SECONDS).index, changed)
+        self.assertGreater(node.check_consistency_submit().result(SECONDS).index, changed)
         for refused in (node.cancel_change_submit(), node.cancel_transfer_submit(), node.transfer_leadership_submit(9)):
             self.assertIsInstance(refused.exception(SECONDS), raft_engine.InvalidRequestError)
 
@@ -91,7 +91,7 @@ class Requests(NodeTest):
         number = node.propose(b"a", timeout=SECONDS).revision
         for consistency in (LINEARIZABLE, at_least(number), STALE):
             self.assertEqual(node.query(b"a", consistency, SECONDS), b"1")
-            self.assertEqual(node.read(consistency, SECONDS), number)
+            self.assertEqual(node.read_barrier(consistency, SECONDS), number)
         with self.assertRaises(raft_engine.RequestTimeoutError):
             node.query(b"a", at_least(number + 1000), timeout=0.01)
 
@@ -107,7 +107,7 @@ class Requests(NodeTest):
         self.assertEqual((group.role, group.leader, group.term), (Role.LEADER, 1, applied.term))
         self.assertEqual((group.applied, group.applied_revision), (group.last, applied.revision))
         self.assertEqual((group.stopped, group.snapshot), (None, 0))
-        self.assertEqual(group.members, (raft_engine.Member(1, "127.0.0.1:1", b"context"),))
+        self.assertEqual(group.members, (raft_engine.Member(1, "127.0.0.1:1", b"metadata"),))
         server = node.server.status()
         self.assertEqual((server.id, server.ready, server.closed, server.stopped), (1, True, False, None))
         self.assertGreater(server.log_writes, 0)
@@ -116,9 +116,9 @@ class Requests(NodeTest):
     def test_notices_report_the_formation_and_the_role(self):
         machine = Journal()
         self.leader(machine)
-        kinds = {notice.kind for notice in machine.notices}
-        self.assertLessEqual({raft_engine.NoticeKind.FORMED, raft_engine.NoticeKind.ROLE}, kinds)
-        last = [notice for notice in machine.notices if notice.kind is raft_engine.NoticeKind.ROLE][-1]
+        kinds = {event.kind for event in machine.events}
+        self.assertLessEqual({raft_engine.EventKind.BOOTSTRAPPED, raft_engine.EventKind.ROLE}, kinds)
+        last = [event for event in machine.events if event.kind is raft_engine.EventKind.ROLE][-1]
         self.assertEqual((last.role, last.leader), (Role.LEADER, 1))
 
 
@@ -143,7 +143,7 @@ class Durability(NodeTest):
         node.close()
         machine = Journal()
         node = self.leader(machine)
-        node.read(timeout=SECONDS)
+        node.read_barrier(timeout=SECONDS)
         self.assertEqual(machine.applied, [b"a", big, b"c", b"d"])
         self.assertEqual(machine.restored, [number])
 
@@ -174,7 +174,7 @@ class Durability(NodeTest):
         machine.node = None
         node.close()
         restarted = Journal()
-        self.leader(restarted).read(timeout=SECONDS)
+        self.leader(restarted).read_barrier(timeout=SECONDS)
         self.assertEqual([len(data) for data in restarted.applied], [1 << 20, 5])
 
     def test_a_snapshot_can_be_plain_bytes(self):
@@ -195,7 +195,7 @@ class Durability(NodeTest):
         node.snapshot(SECONDS)
         node.close()
         machine = Sum()
-        self.leader(machine).read(timeout=SECONDS)
+        self.leader(machine).read_barrier(timeout=SECONDS)
         self.assertEqual(machine.total, 5)
 
 

@@ -44,13 +44,13 @@ class Processes(NodeTest):
         self.assertEqual((done.returncode, done.stdout, done.stderr), (code, expected, ""))
 
     def test_the_programs_in_the_readme_work(self):
-        shop, counter, referee = re.findall(r"```python\n(import .*?)```", README.read_text(), re.S)
+        shop, counter, coordination = re.findall(r"```python\n(import .*?)```", README.read_text(), re.S)
         self.assertLessEqual(len([line for line in counter.splitlines() if line.strip()]), 15)
         ports = free_ports(3)
         for program, outputs in (
             (shop.replace("7101", str(ports[0])), ("3 apples left\n", "6 apples left\n")),
             (counter.replace("7110", str(ports[1])), ("5\n", "10\n")),
-            (referee.replace("7111", str(ports[2])), ("active: True\n", "active: True\n")),
+            (coordination.replace("7111", str(ports[2])), ("active: True\n", "active: True\n")),
         ):
             for expected in outputs:
                 self.check(program, expected)
@@ -61,7 +61,7 @@ class Processes(NodeTest):
 
     def test_an_exit_does_not_wait_for_a_daemon_thread(self):
         done = self.run_program(
-            OPEN + "threading.Thread(target=lambda: node.read(raft_engine.at_least(1 << 53)), daemon=True).start()"
+            OPEN + "threading.Thread(target=lambda: node.read_barrier(raft_engine.at_least(1 << 53)), daemon=True).start()"
         )
         self.assertEqual(done.returncode, 0)
 
@@ -73,7 +73,7 @@ class Processes(NodeTest):
 signal.signal(signal.SIGINT, signal.default_int_handler)
 threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT)).start()
 try:
-    node.read(raft_engine.at_least(1 << 53))
+    node.read_barrier(raft_engine.at_least(1 << 53))
 except KeyboardInterrupt:
     print("interrupted")
 node.close()
@@ -95,14 +95,14 @@ def apply_command(self, command):
 def interrupt():
     try:
         while True:
-            node.read_submit()
+            node.read_barrier_submit()
             threading.Event().wait(0.01)
     except raft_engine.ClosedError:  # `close` has begun.
         os.kill(os.getpid(), signal.SIGINT)
 
 Machine.apply_command = apply_command
 node.propose_submit(b"b")
-never = node.read_submit(raft_engine.at_least(1 << 53))
+never = node.read_barrier_submit(raft_engine.at_least(1 << 53))
 is_busy.wait(60)
 threading.Thread(target=interrupt).start()
 try:
@@ -225,7 +225,7 @@ with raft_engine.open(Shop, config) as shop:
     if child == 0:
         signal.alarm(60)
         put, read, leader = lambda: shop.put("a", 2), lambda: shop.stock["a"], shop.node.wait_for_leader
-        for call in (put, read, leader, shop.stock.watch, shop.nightly.hold().__enter__, shop.refresh, shop.close):
+        for call in (put, read, leader, shop.stock.watch, shop.nightly.hold().__enter__, shop.read_barrier, shop.close):
             try:
                 call()
             except raft_engine.ForkedError:

@@ -61,8 +61,8 @@ class Recover(NodeTest):
         self.assertEqual(alone.propose(b"new", timeout=SECONDS).revision, (1 << 52) + 1)
         with self.assertRaises(errors.SessionExpiredError):
             alone.propose(b"again", timeout=SECONDS, key=session.next_key())
-        with self.assertRaises(errors.BehindError):
-            alone.read(raft_engine.at_least(old), SECONDS)
+        with self.assertRaises(errors.CompactedError):
+            alone.read_barrier(raft_engine.at_least(old), SECONDS)
 
     def test_a_new_group_begins_at_the_clock(self):
         before = time.time_ns() // 1000
@@ -71,8 +71,8 @@ class Recover(NodeTest):
         self.assertTrue(before < revision < time.time_ns() // 1000)
         node.close()
         shutil.rmtree(self.folder / "1")
-        with self.assertRaises(errors.BehindError):
-            self.node().read(raft_engine.at_least(revision), SECONDS)
+        with self.assertRaises(errors.CompactedError):
+            self.node().read_barrier(raft_engine.at_least(revision), SECONDS)
 
     def test_a_new_group_with_the_same_revisions_knows_no_old_session(self):
         sessions = []

@@ -66,7 +66,7 @@ class Shop(Replicated):
         self.sold += count
         self.latest = order
         if self.stock.get(sku, 0) < count:
-            raise Rejected("too few", code=7)
+            raise Rejected("too few", rejection_code=7)
         self.stock[sku] -= count
         return self.stock[sku]
 
@@ -198,7 +198,7 @@ class Fields(unittest.TestCase):
         before, digest = repr(shop), shop._core.machine.digest()
         with self.assertRaises(Rejected) as caught:
             shop.reserve("a", 3)
-        self.assertEqual((caught.exception.reason, caught.exception.code), ("too few", 7))
+        self.assertEqual((caught.exception.reason, caught.exception.rejection_code), ("too few", 7))
         self.assertEqual((repr(shop), shop._core.machine.digest()), (before, digest))
         self.assertEqual(shop.reserve("a", 2), 0)
         self.assertEqual((shop.sold, shop.latest, shop.visits.value), (2, Order("a", 2), 1))
@@ -291,7 +291,7 @@ class Fields(unittest.TestCase):
 
     def test_a_frozen_object_refuses_calls_that_wait(self):
         shop = Shop()
-        for call in (lambda: shop.deliver("a", 1), shop.refresh, shop.close):
+        for call in (lambda: shop.deliver("a", 1), shop.read_barrier, shop.close):
             with shop.frozen(), self.assertRaises(raft_engine.InCallbackError):
                 call()
         shop.deliver("a", 1)
@@ -410,7 +410,7 @@ class Clusters(NodeTest):
             return left
 
         self.assertEqual(sorted(asyncio.run(buy())), list(range(2600, 3000)))
-        other.refresh(SECONDS)
+        other.read_barrier(SECONDS)
         self.assertEqual((other.stock["a"], other.sold, other.visits.value), (2600, 400, 400))
         self.assertEqual(other._core.machine.digest(), follower._core.machine.digest())
 
@@ -448,7 +448,7 @@ class Clusters(NodeTest):
         before = repr(shop)
         shop.close()
         shop = self.open(Shop, self.configs[1])
-        shop.refresh(SECONDS)
+        shop.read_barrier(SECONDS)
         self.assertEqual(repr(shop), before)
         second = shop.draw(timeout=SECONDS)
         self.assertTrue(all(later > earlier for later, earlier in zip(second[:2], first[:2])), (first, second))
@@ -590,9 +590,9 @@ class Versions(Clusters):
         shops[1] = self.open(New, self.configs[1])
         # What the old version can do works, and the rest waits for the other server.
         self.assertEqual(shops[1].add(1, timeout=SECONDS), 2)
-        with self.assertRaisesRegex(raft_engine.GivenUpError, "the program of server 2 does not know it"):
+        with self.assertRaisesRegex(raft_engine.DeadlineExceededError, "the program of server 2 does not know it"):
             shops[1].add(1, "note", timeout=0.1)
-        with self.assertRaisesRegex(raft_engine.GivenUpError, "version 1 of double"):
+        with self.assertRaisesRegex(raft_engine.DeadlineExceededError, "version 1 of double"):
             shops[1].double(timeout=0.1)
         self.assertEqual(shops[2].add(1, timeout=SECONDS), 3)
         waiting = threading.Thread(target=lambda: shops[1].add(1, "note"))
@@ -601,13 +601,13 @@ class Versions(Clusters):
         shops[2] = self.open(New, self.configs[2])
         waiting.join(SECONDS)
         self.assertEqual(shops[2].double(timeout=SECONDS), 8)
-        shops[1].refresh(SECONDS)
+        shops[1].read_barrier(SECONDS)
         self.assertEqual((shops[1].total, dict(shops[1].notes)), (8, {"note": 1}))
 
     def test_named_servers_agree_on_versions_under_their_drawn_ids(self):
         addresses = {name: f"127.0.0.1:{port}" for name, port in zip("abc", free_ports(3))}
-        founders = ",".join(f"{name}={address}" for name, address in addresses.items())
-        shared = {**SETTINGS, "founders": founders, "secret": raft_engine.generate_secret(), "replace_after_ms": 300}
+        initial_members = ",".join(f"{name}={address}" for name, address in addresses.items())
+        shared = {**SETTINGS, "initial_members": initial_members, "secret": raft_engine.generate_secret(), "replace_after_ms": 300}
 
         def start(kind, name, directory):
             settings = {**shared, "name": name}
@@ -626,7 +626,7 @@ class Versions(Clusters):
         shops[1].close()
         old = self.open(Old, self.configs[1])
         with self.assertRaises(raft_engine.ClosedError) as caught:
-            old.refresh(SECONDS)
+            old.read_barrier(SECONDS)
         self.assertRegex(str(caught.exception.__cause__), "install it here")
 
 

@@ -33,8 +33,8 @@ class Scenarios(NodeTest):
         super().setUp()
         self.addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(4), 1)}
 
-    def open(self, id: int, founders: int = 3, join: bool = False, **settings: Any) -> Sums:
-        members = {each: self.addresses[each] for each in range(1, founders + 1)}
+    def open(self, id: int, initial_members: int = 3, join: bool = False, **settings: Any) -> Sums:
+        members = {each: self.addresses[each] for each in range(1, initial_members + 1)}
         config = Config(
             "sums",
             id,
@@ -57,7 +57,7 @@ class Scenarios(NodeTest):
         one, two = self.open(1, 2), self.open(2, 2)
         one.add(150, timeout=SECONDS)
         two.add(200, timeout=SECONDS)
-        one.refresh(SECONDS)
+        one.read_barrier(SECONDS)
         self.assertEqual((one.total, two.total, list(one.values)), (350, 350, [150, 200]))
 
     def test_a_lost_leader_is_replaced_and_returns(self):
@@ -69,7 +69,7 @@ class Scenarios(NodeTest):
         self.assertEqual(one.add(2, timeout=SECONDS), 3)
         self.assertNotEqual(two.node.wait_for_leader(SECONDS), lost)
         back = self.open(lost)
-        back.refresh(SECONDS)
+        back.read_barrier(SECONDS)
         self.assertEqual(back.total, 3)
 
     def test_a_long_log_is_compacted_and_restored(self):
@@ -79,7 +79,7 @@ class Scenarios(NodeTest):
         until(lambda: all[0].node.status().snapshot, "a snapshot")
         all[0].close()
         again = self.open(1, snapshot_log_bytes=1 << 20)
-        again.refresh(SECONDS)
+        again.read_barrier(SECONDS)
         self.assertEqual(sorted(again.blobs), sorted(map(str, range(12))))
 
     def test_the_journal_is_applied_after_all_servers_restart(self):
@@ -92,7 +92,7 @@ class Scenarios(NodeTest):
     def test_large_commands_are_replicated(self):
         one, two = self.open(1, 2), self.open(2, 2)
         self.assertEqual(one.store("big", bytes(5 << 20), timeout=SECONDS), 5 << 20)
-        two.refresh(SECONDS)
+        two.read_barrier(SECONDS)
         self.assertEqual(len(two.blobs["big"]), 5 << 20)
 
     def test_members_are_added_and_removed_while_commands_run(self):

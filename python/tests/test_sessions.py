@@ -127,13 +127,13 @@ class SessionObjects(NodeTest):
         futures += [session.propose_submit(command) for command in commands[1000:]]
         results = [int(future.result(SECONDS).result) for future in futures]
         self.assertEqual(sorted(results), list(range(1, 3001)))
-        nodes[other].read(timeout=SECONDS)
+        nodes[other].read_barrier(timeout=SECONDS)
         self.assertEqual(sorted(machines[other].applied, key=int), commands)
 
     def test_a_command_that_was_never_proposed_is_not_applied(self):
         # The second server is never started, so the group never opens a session.
         node = self.node(members=[raft_engine.Member(1, "127.99.4.1:7101"), raft_engine.Member(2, "127.99.4.1:7102")])
-        with self.assertRaises(raft_engine.FormingError):
+        with self.assertRaises(raft_engine.BootstrappingError):
             node.session().propose(b"a", 0.05)
         self.assertIsInstance(node.session().propose_submit(b"a", 0.05).exception(SECONDS), raft_engine.NotAppliedError)
 

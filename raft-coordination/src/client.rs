@@ -8,34 +8,34 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_engine::service::{Listener, is_in_callback, spawn};
-use raft_engine::{ConfigError, GroupId, OpenError, Refused, Server, StartError, StartHow};
+use raft_engine::{ConfigError, GroupId, OpenError, Refused, Server, StartError, StartMode};
 
 use crate::channel::{Channel, Remote};
 use crate::clock::{Deadline, lock, now};
 use crate::command::{Grant, Outcome};
 use crate::error::Error;
-use crate::keys::{Answer, Item, Step};
+use crate::keys::{Answer, Item, Op};
 use crate::lease_expirer::LeaseExpirer;
+use crate::lease_options::LeaseOptions;
 use crate::machine::{Machine, Shared};
 use crate::member::Member;
 use crate::request::{MemberState, Reply, Request};
 use crate::route::{Route, Way, unexpected};
 use crate::settings::Settings;
-use crate::terms::Terms;
 
-/// A request for an office has at least this time, even at the end of the wait. With less, its outcome would often be unknown.
+/// A request for a lock has at least this time, even at the end of the wait. With less, its outcome would often be unknown.
 const LEAST_ATTEMPT: Duration = Duration::from_secs(1);
-/// The time for withdrawing a request for an office. It is enough to leave one silent member.
+/// The time for withdrawing a request for a lock. It is enough to leave one silent member.
 const WITHDRAWAL: Duration = Duration::from_secs(4);
-/// While a recovered group gives no lease, a call that waits for an office asks again after this time.
+/// While a recovered group gives no lease, a call that waits for a lock asks again after this time.
 const RECOVERY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Keys, watches, leases and offices of one group. Any thread may use it. A clone is cheap and means the same client, which
+/// Keys, watches, leases and locks of one group. Any thread may use it. A clone is cheap and means the same client, which
 /// closes when the last clone is dropped.
 ///
 /// Calls with a `timeout` wait, and fail in a callback of a state machine. They try again, also at other members, as long as
-/// that is safe. Each of them may fail with [`Error::Unavailable`], [`Error::Refused`] or [`Error::Closed`], and each that
-/// writes with [`Error::Unknown`]. The methods name the errors that they add.
+/// that is safe. Each of them may fail with [`Error::Unavailable`], [`Error::Auth`] or [`Error::Closed`], and each that
+/// writes with [`Error::OutcomeUnknown`]. The methods name the errors that they add.
 #[derive(Clone)]
 pub struct Client(Arc<Handle>);
 
@@ -58,12 +58,12 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Setting`], [`Error::Listen`], [`Error::Start`].
-    pub fn start(server: &Server, group: GroupId, how: StartHow, settings: &Settings) -> Result<Self, Error> {
+    pub fn start(server: &Server, group: GroupId, mode: StartMode, settings: &Settings) -> Result<Self, Error> {
         let bind = |address| Listener::bind(server, address, &settings.credentials).map_err(not_listening);
         let listener = settings.listen.as_deref().map(bind).transpose()?;
         let listen_address = listener.as_ref().map(Listener::address);
         let shared = Arc::new(Shared::default());
-        let group = server.start_group(group, Box::new(Machine(shared.clone())), how).map_err(not_started)?;
+        let group = server.start_group(group, Box::new(Machine(shared.clone())), mode).map_err(not_started)?;
         let (incarnation, state_bytes) = (server.status().engine.incarnation.number, settings.state_bytes);
         let member = Arc::new(Member {
             shared: shared.clone(),
@@ -110,47 +110,48 @@ impl Client {
 
     // ---- keys ----
 
-    /// Does all steps as one, or none of them. Conditions and reads see the state before the writes. It is linearizable. If no
-    /// step writes, nothing is written to the log.
+    /// Does all ops as one, or none of them. Conditions and reads see the state before the writes. It is linearizable. If no
+    /// op writes, nothing is written to the log.
     ///
     /// # Errors
-    /// [`Error::Condition`], [`Error::LeaseEnded`], [`Error::Held`], [`Error::Full`], [`Error::TooLarge`],
-    /// [`Error::Invalid`]. After [`Error::Unknown`], repeat a transaction only if a condition keeps it from being applied twice.
-    pub fn transact(&self, steps: &[Step], timeout: Duration) -> Result<Answer, Error> {
-        self.ask(&Request::Transact(steps.to_vec()), Deadline::after(timeout))
+    /// [`Error::Condition`], [`Error::LeaseEnded`], [`Error::Held`], [`Error::Quota`], [`Error::TooLarge`],
+    /// [`Error::Invalid`]. After [`Error::OutcomeUnknown`], repeat a transaction only if a condition keeps it from being applied
+    /// twice.
+    pub fn txn(&self, ops: &[Op], timeout: Duration) -> Result<Answer, Error> {
+        self.ask(&Request::Txn(ops.to_vec()), Deadline::after(timeout))
     }
 
-    /// Reads one key. For an office, this tells the holder's value and token.
+    /// Reads one key. For a lock, this tells the holder's value and token.
     ///
     /// # Errors
-    /// As [`Client::transact`].
+    /// As [`Client::txn`].
     pub fn get(&self, key: &str, timeout: Duration) -> Result<Option<Item>, Error> {
-        Ok(self.transact(&[Step::Get { key: key.into() }], timeout)?.items.pop())
+        Ok(self.txn(&[Op::Get { key: key.into() }], timeout)?.items.pop())
     }
 
     /// Reads all keys with a prefix. A watch can continue after the revision of the answer.
     ///
     /// # Errors
-    /// As [`Client::transact`].
+    /// As [`Client::txn`].
     pub fn list(&self, prefix: &str, timeout: Duration) -> Result<Answer, Error> {
-        self.transact(&[Step::List { prefix: prefix.into() }], timeout)
+        self.txn(&[Op::List { prefix: prefix.into() }], timeout)
     }
 
     /// Sets a key without a condition and without a lease, and returns its revision.
     ///
     /// # Errors
-    /// As [`Client::transact`].
+    /// As [`Client::txn`].
     pub fn put(&self, key: &str, value: &[u8], timeout: Duration) -> Result<u64, Error> {
-        let put = Step::Put { key: key.into(), value: Bytes::copy_from_slice(value), lease: 0 };
-        Ok(self.transact(&[put], timeout)?.revision)
+        let put = Op::Put { key: key.into(), value: Bytes::copy_from_slice(value), lease: 0 };
+        Ok(self.txn(&[put], timeout)?.revision)
     }
 
     /// Deletes a key, if it exists.
     ///
     /// # Errors
-    /// As [`Client::transact`].
+    /// As [`Client::txn`].
     pub fn delete(&self, key: &str, timeout: Duration) -> Result<(), Error> {
-        self.transact(&[Step::Delete { key: key.into() }], timeout).map(drop)
+        self.txn(&[Op::Delete { key: key.into() }], timeout).map(drop)
     }
 
     /// Waits for changes of keys with this prefix that have a higher revision than `after`. If none comes in time, the answer
@@ -160,8 +161,8 @@ impl Client {
     /// [`Error::Unavailable`]. It may take a second longer than `timeout`.
     ///
     /// # Errors
-    /// [`Error::Behind`].
-    pub fn changes(&self, prefix: &str, mut after: u64, timeout: Duration) -> Result<Answer, Error> {
+    /// [`Error::Compacted`].
+    pub fn watch_once(&self, prefix: &str, mut after: u64, timeout: Duration) -> Result<Answer, Error> {
         let deadline = Deadline::after(timeout);
         loop {
             let answer = self.ask(&Request::Changes { prefix: prefix.into(), after }, deadline)?;
@@ -172,41 +173,47 @@ impl Client {
         }
     }
 
-    /// A watch that calls [`Client::changes`], and remembers how far it is.
+    /// A watch that calls [`Client::watch_once`], and remembers how far it is.
     pub fn watch(&self, prefix: &str, after: u64) -> Watch {
         Watch { client: self.clone(), prefix: prefix.into(), after }
     }
 
-    // ---- leases and offices ----
+    // ---- leases and locks ----
 
     /// Asks for a lease, and returns its id. Keys that are put with it are deleted when it ends.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::Full`]. [`Error::Held`]: the group was recovered less than `max_ttl_ms` ago.
-    pub fn grant(&self, terms: Terms, timeout: Duration) -> Result<u64, Error> {
-        self.lease(None, terms, Deadline::after(timeout), false)
+    /// [`Error::Invalid`], [`Error::Quota`]. [`Error::Held`]: the group was recovered less than `max_ttl_ms` ago.
+    pub fn grant(&self, options: LeaseOptions, timeout: Duration) -> Result<u64, Error> {
+        self.lease(None, options, Deadline::after(timeout), false)
     }
 
-    /// Waits until this client holds an office, and returns the fencing token. It is higher than all earlier tokens of the
-    /// group, and is also the id of the office's lease. An office serves as an election and as a lock.
+    /// Waits until this client holds a lock, and returns the fencing token. It is higher than all earlier tokens of the
+    /// group, and is also the id of the lock's lease. A lock also serves as an election.
     ///
-    /// The office is a key with this name and value, which everyone can read and watch, and no transaction can change. Those
+    /// The lock is a key with this name and value, which everyone can read and watch, and no transaction can change. Those
     /// who wait have no order. A second call of the holder waits, too. The call may take five seconds longer than `timeout`
     /// if a member stops answering, and else one.
     ///
     /// # Errors
-    /// [`Error::Held`]: the time is over. [`Error::Invalid`], [`Error::Full`]. After [`Error::Unknown`] the client does not
-    /// hold the office, which may stay taken for `ttl`.
-    pub fn acquire(&self, name: &str, value: &[u8], terms: Terms, timeout: Duration) -> Result<u64, Error> {
-        self.lease(Some((name.into(), Bytes::copy_from_slice(value))), terms, Deadline::after(timeout), true)
+    /// [`Error::Held`]: the time is over. [`Error::Invalid`], [`Error::Quota`]. After [`Error::OutcomeUnknown`] the client does not
+    /// hold the lock, which may stay taken for `ttl`.
+    pub fn acquire(&self, name: &str, value: &[u8], options: LeaseOptions, timeout: Duration) -> Result<u64, Error> {
+        self.lease(Some((name.into(), Bytes::copy_from_slice(value))), options, Deadline::after(timeout), true)
     }
 
     /// As [`Client::acquire`], but does not wait for another holder.
     ///
     /// # Errors
     /// As [`Client::acquire`].
-    pub fn try_acquire(&self, name: &str, value: &[u8], terms: Terms, timeout: Duration) -> Result<u64, Error> {
-        self.lease(Some((name.into(), Bytes::copy_from_slice(value))), terms, Deadline::after(timeout), false)
+    pub fn try_acquire(
+        &self,
+        name: &str,
+        value: &[u8],
+        options: LeaseOptions,
+        timeout: Duration,
+    ) -> Result<u64, Error> {
+        self.lease(Some((name.into(), Bytes::copy_from_slice(value))), options, Deadline::after(timeout), false)
     }
 
     /// Renews a lease of this client now.
@@ -221,7 +228,7 @@ impl Client {
         Ok(())
     }
 
-    /// Ends a lease of this client, deletes its keys, and frees its office. Stop relying on it before. It counts as lost from
+    /// Ends a lease of this client, deletes its keys, and frees its lock. Stop relying on it before. It counts as lost from
     /// now on, even if the call fails. If it has ended already, the call does nothing.
     ///
     /// # Errors
@@ -232,7 +239,7 @@ impl Client {
         route.call(&Request::Release { lease, owner: self.0.owner }, Deadline::after(timeout)).map(drop)
     }
 
-    /// For how long this client may still rely on its lease or office; zero if it is lost, which is final. It asks nobody,
+    /// For how long this client may still rely on its lease or lock; zero if it is lost, which is final. It asks nobody,
     /// and does not wait. The thread may be paused right after it, so fence what must not happen late.
     pub fn remaining(&self, lease: u64) -> Duration {
         if self.0.is_forked() { Duration::ZERO } else { self.0.route.holding.remaining(lease) }
@@ -288,20 +295,21 @@ impl Client {
     /// Gets a lease. A failure that says *not applied* holds also for an attempt that a silent member may still propose.
     fn lease(
         &self,
-        office: Option<(String, Bytes)>,
-        terms: Terms,
+        lock: Option<(String, Bytes)>,
+        options: LeaseOptions,
         deadline: Deadline,
         waits: bool,
     ) -> Result<u64, Error> {
         let route = self.route()?;
         self.0.start_renewer()?;
         let call = self.0.grants.fetch_add(1, Ordering::Relaxed);
-        let grant = Grant { owner: self.0.owner, call, ttl: terms.ttl, office };
+        let grant = Grant { owner: self.0.owner, call, ttl: options.ttl, lock };
         let mut is_in_doubt = false;
-        match self.ask_for_lease(&grant, terms, deadline, waits, &mut is_in_doubt) {
-            Err(error) if is_in_doubt && grant.office.is_some() && !matches!(error, Error::Unknown(_)) => {
+        match self.ask_for_lease(&grant, options, deadline, waits, &mut is_in_doubt) {
+            Err(error) if is_in_doubt && grant.lock.is_some() && !matches!(error, Error::OutcomeUnknown(_)) => {
                 let withdrawn = route.call(&Request::Withdraw(grant), Deadline::after(WITHDRAWAL));
-                let unknown = |why| Error::Unknown(format!("{error}, and an attempt may still take the office: {why}"));
+                let unknown =
+                    |why| Error::OutcomeUnknown(format!("{error}, and an attempt may still take the lock: {why}"));
                 withdrawn.map_err(unknown).and(Err(error))
             }
             result => result,
@@ -312,13 +320,13 @@ impl Client {
     fn ask_for_lease(
         &self,
         grant: &Grant,
-        terms: Terms,
+        options: LeaseOptions,
         deadline: Deadline,
         waits: bool,
         is_in_doubt: &mut bool,
     ) -> Result<u64, Error> {
-        let (route, name) = (&self.0.route, grant.office.as_ref().map_or("", |(name, _)| name));
-        let request = Request::Grant { grant: grant.clone(), may_end_early: terms.may_end_early };
+        let (route, name) = (&self.0.route, grant.lock.as_ref().map_or("", |(name, _)| name));
+        let request = Request::Grant { grant: grant.clone(), may_end_early: options.may_end_early };
         loop {
             let attempt = if waits { Deadline::after(deadline.left().max(LEAST_ATTEMPT)) } else { deadline };
             let asked_at = now();
@@ -331,15 +339,15 @@ impl Client {
             };
             let error = match reply {
                 // If the answer took long, too little may be left to renew the lease. Then the same request renews it.
-                Reply::Outcome(Outcome::Granted(lease)) if now() < asked_at + terms.ttl / 2 => {
-                    route.holding.change(|holder, _| holder.granted(lease, terms, asked_at));
+                Reply::Outcome(Outcome::Granted(lease)) if now() < asked_at + options.ttl / 2 => {
+                    route.holding.change(|holder, _| holder.granted(lease, options, asked_at));
                     if route.has_ended(lease) {
                         route.holding.change(|holder, _| holder.forget(lease));
                     }
                     return Ok(lease);
                 }
                 Reply::Outcome(Outcome::Granted(_)) => {
-                    Error::Unknown("the lease was granted after half of its ttl: choose a longer one".into())
+                    Error::OutcomeUnknown("the lease was granted after half of its ttl: choose a longer one".into())
                 }
                 Reply::Outcome(Outcome::Held { token, revision }) => {
                     let held = Error::Held(format!("{name:?} is held with token {token}"));
@@ -356,13 +364,13 @@ impl Client {
         }
     }
 
-    /// Waits until an office that was held at a revision may be vacant. Returns false at the deadline.
+    /// Waits until a lock that was held at a revision may be vacant. Returns false at the deadline.
     fn wait_vacant(&self, name: &str, revision: u64, deadline: Deadline) -> Result<bool, Error> {
         let mut watch = self.watch(name, revision);
         while !deadline.is_over() {
             match watch.next(deadline.left()) {
                 Ok(changes) if changes.iter().all(|change| change.key != name) => {}
-                Ok(_) | Err(Error::Behind { .. }) => return Ok(true),
+                Ok(_) | Err(Error::Compacted { .. }) => return Ok(true),
                 Err(Error::Unavailable(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -420,9 +428,9 @@ impl Watch {
     /// Waits for the next changes; none if the time is over. After an error, the watch is where it was.
     ///
     /// # Errors
-    /// As [`Client::changes`].
+    /// As [`Client::watch_once`].
     pub fn next(&mut self, timeout: Duration) -> Result<Vec<Item>, Error> {
-        let Answer { revision, items } = self.client.changes(&self.prefix, self.after, timeout)?;
+        let Answer { revision, items } = self.client.watch_once(&self.prefix, self.after, timeout)?;
         self.after = revision;
         Ok(items)
     }

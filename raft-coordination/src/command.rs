@@ -7,8 +7,8 @@ use raft_engine::Lineage;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::keys::{Answer, Step, check_key, check_length};
-use crate::terms::check_ttl;
+use crate::keys::{Answer, Op, check_key, check_length};
+use crate::lease_options::check_ttl;
 
 /// The most leases that one command renews or ends.
 pub(crate) const MAX_LEASES: usize = 4096;
@@ -17,8 +17,8 @@ pub(crate) const MAX_LEASES: usize = 4096;
 /// replicas decide alike, even if their settings differ.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    Transact {
-        steps: Vec<Step>,
+    Txn {
+        ops: Vec<Op>,
         state_bytes: u64,
     },
     /// With `process`, the lease may end early.
@@ -40,7 +40,7 @@ pub(crate) enum Command {
     /// The leader hears all members but these.
     Silent(Vec<u64>),
     Begin(Begin),
-    /// The client has given up this request for an office, of which an attempt may still be on its way.
+    /// The client has given up this request for a lock, of which an attempt may still be on its way.
     Withdraw(Grant),
 }
 
@@ -58,17 +58,17 @@ pub(crate) struct Begin {
 pub(crate) struct Grant {
     /// The random number of the client.
     pub(crate) owner: u64,
-    /// Which call of that client this is. A call that is repeated finds the office that it has got already.
+    /// Which call of that client this is. A call that is repeated finds the lock that it has got already.
     pub(crate) call: u64,
     pub(crate) ttl: Duration,
-    /// The key and the value of an office.
-    pub(crate) office: Option<(String, Bytes)>,
+    /// The key and the value of a lock.
+    pub(crate) lock: Option<(String, Bytes)>,
 }
 
 impl Grant {
     pub(crate) fn check(&self) -> Result<(), Error> {
         check_ttl(self.ttl)?;
-        let Some((name, value)) = &self.office else { return Ok(()) };
+        let Some((name, value)) = &self.lock else { return Ok(()) };
         check_key(name)?;
         check_length(name.len() + value.len())
     }
@@ -86,7 +86,7 @@ pub(crate) struct Process {
 pub(crate) enum Outcome {
     Answer(Answer),
     Granted(u64),
-    /// The lease with this token held the office at this revision.
+    /// The lease with this token held the lock at this revision.
     Held {
         token: u64,
         revision: u64,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Why a call failed. Nothing was changed, except perhaps after [`Error::Unknown`].
+/// Why a call failed. Nothing was changed, except perhaps after [`Error::OutcomeUnknown`].
 ///
 /// The variants are on the wire in this order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
@@ -17,40 +17,40 @@ pub enum Error {
     /// A condition of a transaction does not hold.
     #[error("{message}")]
     Condition {
-        /// The position of the first such step, from 0.
-        step: u32,
+        /// The position of the first such op, from 0.
+        op: u32,
         /// What the state is instead.
         message: String,
     },
-    /// Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered, and
+    /// Another lease holds the lock. Nothing but the end of that lease changes its key. Or the group was recovered, and
     /// programs may still rely on its old leases.
     #[error("{0}")]
     Held(String),
     /// The lease has ended, or is not one of this client.
     #[error("lease {0} has ended, or was never granted to this client: ask for a new one")]
     LeaseEnded(u64),
-    /// The changes that a watch needs are forgotten, or its revision is from before the group was formed anew or recovered.
+    /// The changes that a watch needs are forgotten, or its revision is from before the group was bootstrapped anew or recovered.
     #[error(
-        "the changes up to revision {oldest} are forgotten, or the group was formed anew or recovered: list the keys, and \
+        "the changes up to revision {oldest} are forgotten, or the group was bootstrapped anew or recovered: list the keys, and \
          watch from the revision of that list"
     )]
-    Behind {
+    Compacted {
         /// The lowest revision after which all changes are known.
         oldest: u64,
     },
     /// Keys and leases take all of `state_bytes`.
     #[error("{0}")]
-    Full(String),
+    Quota(String),
     /// No member could serve the request in time. It was not applied, and may be repeated.
     #[error("{0}")]
     Unavailable(String),
     /// The request may be applied, now or later, or not at all.
     #[error("{0}")]
-    Unknown(String),
+    OutcomeUnknown(String),
     /// The members and this client do not accept each other: the credentials, the cluster or the port are wrong, or the
     /// group's revisions have gone back since the client first used it. Or the group has removed these members.
     #[error("{0}")]
-    Refused(String),
+    Auth(String),
     /// There is no such setting, its value is invalid, or settings contradict each other.
     #[error("{0}")]
     Setting(String),

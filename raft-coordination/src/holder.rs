@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::command::MAX_LEASES;
-use crate::terms::Terms;
+use crate::lease_options::LeaseOptions;
 
 /// All times are readings of the client's clock.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(crate) struct Holder {
 
 #[derive(Clone, Copy, Debug)]
 struct Held {
-    terms: Terms,
+    options: LeaseOptions,
     deadline: Duration,
     /// When to renew it; for a manual lease, when to forget it.
     look_at: Duration,
@@ -35,17 +35,17 @@ pub(crate) struct Renewal {
 
 impl Holder {
     /// The group has granted a lease, for which the client asked at `asked_at` or later.
-    pub(crate) fn granted(&mut self, lease: u64, terms: Terms, asked_at: Duration) {
-        let deadline = asked_at + terms.ttl * 9 / 10;
-        let look_at = if terms.is_manual { deadline } else { asked_at + terms.ttl / 3 };
-        self.set(lease, Held { terms, deadline, look_at });
+    pub(crate) fn granted(&mut self, lease: u64, options: LeaseOptions, asked_at: Duration) {
+        let deadline = asked_at + options.ttl * 9 / 10;
+        let look_at = if options.is_manual { deadline } else { asked_at + options.ttl / 3 };
+        self.set(lease, Held { options, deadline, look_at });
     }
 
     /// The group has renewed a lease. Returns false if the answer is too late: a lease that was lost stays lost, because the
     /// program may have been told so.
     pub(crate) fn renewed(&mut self, lease: u64, asked_at: Duration, now: Duration) -> bool {
         let Some(held) = self.leases.get(&lease).copied().filter(|held| now < held.deadline) else { return false };
-        self.granted(lease, held.terms, asked_at);
+        self.granted(lease, held.options, asked_at);
         // Answers can overtake each other.
         if self.leases[&lease].deadline < held.deadline {
             self.set(lease, held);
@@ -78,7 +78,7 @@ impl Holder {
             if now >= held.deadline {
                 self.forget(lease);
             } else {
-                self.set(lease, Held { look_at: now + held.terms.ttl / 20, ..held });
+                self.set(lease, Held { look_at: now + held.options.ttl / 20, ..held });
                 renewal.leases.push(lease);
             }
         }
@@ -86,8 +86,8 @@ impl Holder {
             return None;
         }
         // While this renewal waits, no other one is made.
-        let automatic = self.leases.values().filter(|held| !held.terms.is_manual);
-        renewal.timeout = automatic.map(|held| held.terms.ttl / 4).min()?;
+        let automatic = self.leases.values().filter(|held| !held.options.is_manual);
+        renewal.timeout = automatic.map(|held| held.options.ttl / 4).min()?;
         Some(renewal)
     }
 

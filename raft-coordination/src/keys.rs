@@ -1,4 +1,4 @@
-//! Keys, the steps of a transaction, and their limits. Variants and fields are in the log and on the wire in this order.
+//! Keys, the ops of a transaction, and their limits. Variants and fields are in the log and on the wire in this order.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
-/// One step of a transaction: a read, a write or a condition. A key is a text of 1 to [`Step::MAX_KEY_BYTES`] bytes without
+/// One op of a transaction: a read, a write or a condition. A key is a text of 1 to [`Op::MAX_KEY_BYTES`] bytes without
 /// a NUL. A prefix may also be empty.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Step {
+pub enum Op {
     /// Reads a key. If it does not exist, the answer has no item for it.
     Get { key: String },
     /// Reads all keys that begin with the prefix, in the order of their bytes.
@@ -29,16 +29,16 @@ pub enum Step {
     IfExists { key: String },
     /// The key must have this value.
     IfValue { key: String, value: Bytes },
-    /// The lease must not have ended. With the token of an office, this fences the transaction.
+    /// The lease must not have ended. With the token of a lock, this fences the transaction.
     IfLease { lease: u64 },
 }
 
-impl Step {
+impl Op {
     /// The longest key, in bytes.
     pub const MAX_KEY_BYTES: usize = 1024;
-    /// The most steps of a transaction.
-    pub const MAX_STEPS: usize = 128;
-    /// The most bytes of keys and values in the steps of a transaction. One that writes may also read only so many.
+    /// The most ops of a transaction.
+    pub const MAX_OPS: usize = 128;
+    /// The most bytes of keys and values in the ops of a transaction. One that writes may also read only so many.
     pub const MAX_TRANSACTION_BYTES: usize = 1 << 20;
 
     pub(crate) fn writes(&self) -> bool {
@@ -72,10 +72,10 @@ pub struct Item {
     pub revision: u64,
     /// The revision at which it began to exist.
     pub created: u64,
-    /// The lease that it belongs to, or 0. For an office, this is the fencing token.
+    /// The lease that it belongs to, or 0. For a lock, this is the fencing token.
     pub lease: u64,
-    /// Whether it is the key of an office.
-    pub is_office: bool,
+    /// Whether it is the key of a lock.
+    pub is_lock: bool,
     /// Whether this change deleted it. Only watches get such items.
     pub is_deleted: bool,
 }
@@ -101,13 +101,13 @@ pub struct Answer {
     /// For a transaction that writes, the revision of its changes. For one that only reads, the revision of the state. For
     /// changes, the revision up to which they are complete. In each case, a watch can continue after it.
     pub revision: u64,
-    /// What the steps read, in their order; or the changes, in the order in which they happened.
+    /// What the ops read, in their order; or the changes, in the order in which they happened.
     pub items: Vec<Item>,
 }
 
 pub(crate) fn check_prefix(prefix: &str) -> Result<(), Error> {
-    if prefix.len() > Step::MAX_KEY_BYTES {
-        let (bytes, limit) = (prefix.len(), Step::MAX_KEY_BYTES);
+    if prefix.len() > Op::MAX_KEY_BYTES {
+        let (bytes, limit) = (prefix.len(), Op::MAX_KEY_BYTES);
         return Err(Error::TooLarge(format!("a key has {bytes} bytes, more than the limit of {limit}")));
     }
     if prefix.contains('\0') {
@@ -122,7 +122,7 @@ pub(crate) fn check_key(key: &str) -> Result<(), Error> {
 
 /// Checks the length of all keys and values of a request.
 pub(crate) fn check_length(bytes: usize) -> Result<(), Error> {
-    let limit = Step::MAX_TRANSACTION_BYTES;
+    let limit = Op::MAX_TRANSACTION_BYTES;
     if bytes > limit {
         return Err(Error::TooLarge(format!("the keys and values have {bytes} bytes, more than the limit of {limit}")));
     }
@@ -130,15 +130,15 @@ pub(crate) fn check_length(bytes: usize) -> Result<(), Error> {
 }
 
 /// Checks everything about a transaction that does not depend on the state.
-pub(crate) fn check_steps(steps: &[Step]) -> Result<(), Error> {
-    if steps.len() > Step::MAX_STEPS {
-        let (count, limit) = (steps.len(), Step::MAX_STEPS);
-        return Err(Error::TooLarge(format!("a transaction has {count} steps, more than the limit of {limit}")));
+pub(crate) fn check_ops(ops: &[Op]) -> Result<(), Error> {
+    if ops.len() > Op::MAX_OPS {
+        let (count, limit) = (ops.len(), Op::MAX_OPS);
+        return Err(Error::TooLarge(format!("a transaction has {count} ops, more than the limit of {limit}")));
     }
-    check_length(steps.iter().map(Step::check).sum::<Result<_, _>>()?)?;
+    check_length(ops.iter().map(Op::check).sum::<Result<_, _>>()?)?;
     let mut put = BTreeSet::new();
-    for step in steps {
-        if let Step::Put { key, .. } = step
+    for op in ops {
+        if let Op::Put { key, .. } = op
             && !put.insert(key)
         {
             return Err(Error::Invalid(format!("a transaction puts {key:?} twice: leave out the first put")));

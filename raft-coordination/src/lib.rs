@@ -1,12 +1,12 @@
-//! A referee inside your program: who leads, who is alive, and a small configuration that all agree on.
+//! A coordination inside your program: who leads, who is alive, and a small configuration that all agree on.
 //!
 //! This is for programs that copy their own data, or have none. It is a state machine for [`raft_engine`] that you need not
 //! write, and it takes the place of a separate coordination service:
 //!
-//! - **Keys** with revisions, conditions and transactions ([`Client::transact`]).
+//! - **Keys** with revisions, conditions and transactions ([`Client::txn`]).
 //! - **Watches** that miss no change and repeat none ([`Client::watch`]).
 //! - **Leases**: keys that vanish when their client is silent ([`Client::grant`]).
-//! - **Offices**, which are elections and locks: one holder at a time, with a fencing token ([`Client::acquire`]).
+//! - **Locks**, which also serve as elections: one holder at a time, with a fencing token ([`Client::acquire`]).
 //! - **Members**, and whether they are alive ([`Client::members`]).
 //!
 //! A program is a member of the group ([`Client::start`]), or connects to members ([`Client::connect`]). Both get a
@@ -15,18 +15,18 @@
 //! ```
 //! use std::time::Duration;
 //!
-//! use raft_coordination::{Client, Settings, Terms};
-//! use raft_engine::{Config, GroupId, GroupSettings, MemberArgument, Server, ServerId, StartHow};
+//! use raft_coordination::{Client, Settings, LeaseOptions};
+//! use raft_engine::{Config, GroupId, GroupSettings, MemberSpec, Server, ServerId, StartMode};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let directory = tempfile::tempdir()?;
 //! let server = Server::open(Config::new("example", 1, directory.path(), "127.0.0.1:0"))?;
-//! let members = vec![MemberArgument::new(ServerId(1), server.status().listen.to_string())];
-//! let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
+//! let members = vec![MemberSpec::new(ServerId(1), server.status().listen.to_string())];
+//! let how = StartMode::Bootstrap { members, settings: GroupSettings::default() };
 //! let client = Client::start(&server, GroupId(1), how, &Settings::default())?;
 //!
 //! let timeout = Duration::from_secs(30);
-//! let token = client.acquire("primary", b"10.0.0.1:5432", Terms::new(Duration::from_secs(30)), timeout)?;
+//! let token = client.acquire("primary", b"10.0.0.1:5432", LeaseOptions::new(Duration::from_secs(30)), timeout)?;
 //! if !client.remaining(token).is_zero() {
 //!     // Act as the primary, and send the token with everything that you do.
 //! }
@@ -46,9 +46,9 @@ mod command;
 mod error;
 mod holder;
 mod keys;
+mod lease_options;
 mod replica;
 mod state;
-mod terms;
 
 // These have the threads, the sockets and the clock.
 mod channel;
@@ -70,7 +70,7 @@ mod tests;
 
 pub use client::{Client, Watch};
 pub use error::Error;
-pub use keys::{Answer, Item, Step};
+pub use keys::{Answer, Item, Op};
+pub use lease_options::LeaseOptions;
 pub use request::MemberState;
 pub use settings::Settings;
-pub use terms::Terms;

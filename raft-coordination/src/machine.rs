@@ -7,7 +7,7 @@ use std::task::Wake;
 use std::time::Duration;
 
 use raft_engine::service::encode_into;
-use raft_engine::{ApplyBatch, ApplyFailure, HostDigest, Notice, SnapshotReader, SnapshotSource, StateMachine};
+use raft_engine::{ApplyBatch, ApplyFailure, Event, HostDigest, SnapshotReader, SnapshotSource, StateMachine};
 use sha2::{Digest, Sha256};
 
 use crate::clock::{lock, now, wait};
@@ -135,8 +135,8 @@ impl StateMachine for Machine {
         Ok(HostDigest::new(&Sha256::digest(snapshot)))
     }
 
-    fn notice(&mut self, notice: &Notice) {
-        if matches!(notice, Notice::Role { .. }) {
+    fn event(&mut self, event: &Event) {
+        if matches!(event, Event::Role { .. }) {
             self.0.bell.ring();
         }
     }

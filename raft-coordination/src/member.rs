@@ -42,7 +42,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// A server that draws its id has the final one only when its group is formed.
+    /// A server that draws its id has the final one only when its group is bootstrapped.
     pub(crate) fn process(&self) -> Process {
         Process { server: self.group.server_id().0, incarnation: self.incarnation }
     }
@@ -67,9 +67,9 @@ impl Member {
             self.find_leader(deadline)?;
         }
         let command = match request {
-            Request::Transact(steps) if writes => Command::Transact { steps, state_bytes },
+            Request::Txn(ops) if writes => Command::Txn { ops, state_bytes },
             Request::Grant { grant, may_end_early } => {
-                // A member that applies nothing would take the office, and its client would never know.
+                // A member that applies nothing would take the lock, and its client would never know.
                 self.catch_up(deadline)?;
                 lock(&self.shared.replica).state.check_grant(grant.ttl).map_err(|error| match error {
                     // The leader may be about to raise the limit.
@@ -83,14 +83,14 @@ impl Member {
             Request::Renew(leases) => Command::Renew(leases),
             Request::Release { lease, owner } => Command::Release { lease, owner },
             Request::Withdraw(grant) => Command::Withdraw(grant),
-            Request::Transact(steps) => {
+            Request::Txn(ops) => {
                 self.catch_up(deadline)?;
                 let state = &lock(&self.shared.replica).state;
-                reserve(state.check_query(&steps)?)?;
-                return Ok(Reply::Outcome(Outcome::Answer(state.read(&steps))));
+                reserve(state.check_query(&ops)?)?;
+                return Ok(Reply::Outcome(Outcome::Answer(state.read(&ops))));
             }
             Request::Changes { prefix, after } => {
-                return Ok(Reply::Outcome(Outcome::Answer(self.changes(&prefix, after, caller, deadline)?)));
+                return Ok(Reply::Outcome(Outcome::Answer(self.watch_once(&prefix, after, caller, deadline)?)));
             }
             Request::Members => return self.members(deadline),
             Request::Metrics => {
@@ -104,7 +104,7 @@ impl Member {
             Caller::Remote(_) => self.group.propose_once(encode(&command), deadline.left())?,
         };
         let outcome: Result<Outcome, Error> = decode(&applied.result)
-            .map_err(|error| Error::Unknown(format!("the result of the command cannot be read: {error}")))?;
+            .map_err(|error| Error::OutcomeUnknown(format!("the result of the command cannot be read: {error}")))?;
         outcome.map(Reply::Outcome)
     }
 
@@ -130,24 +130,28 @@ impl Member {
     }
 
     fn find_leader(&self, deadline: Deadline) -> Result<(), Error> {
-        Ok(self.group.wait_leader(deadline.left().min(LEADER_WAIT)).map(drop)?)
+        Ok(self.group.wait_for_leader(deadline.left().min(LEADER_WAIT)).map(drop)?)
     }
 
     /// Returns when the replica has every write that had ended before the call.
     fn catch_up(&self, deadline: Deadline) -> Result<(), Error> {
         self.find_leader(deadline)?;
-        self.group.read(Consistency::Linearizable, deadline.left()).map(drop).map_err(|error| match error.into() {
-            Error::Unknown(_) => Error::Unavailable("the member did not catch up with its group in time".into()),
-            other => other,
+        self.group.read_barrier(Consistency::Linearizable, deadline.left()).map(drop).map_err(|error| {
+            match error.into() {
+                Error::OutcomeUnknown(_) => {
+                    Error::Unavailable("the member did not catch up with its group in time".into())
+                }
+                other => other,
+            }
         })
     }
 
     /// A member that is cut off, or applies nothing, would show no change for ever. So it must prove that there is none.
-    fn changes(&self, prefix: &str, after: u64, caller: Caller, deadline: Deadline) -> Result<Answer, Error> {
+    fn watch_once(&self, prefix: &str, after: u64, caller: Caller, deadline: Deadline) -> Result<Answer, Error> {
         let is_ahead = || after > lock(&self.shared.replica).state.revision;
         if is_ahead() && self.catch_up(Deadline::after(CATCH_UP_WAIT)).map(|()| is_ahead())? {
             // This lineage has not given that revision.
-            return Err(Error::Behind { oldest: lock(&self.shared.replica).state.revision });
+            return Err(Error::Compacted { oldest: lock(&self.shared.replica).state.revision });
         }
         let answer = self.wait_for_changes(prefix, after, caller, deadline)?;
         if !answer.items.is_empty() {
@@ -169,7 +173,7 @@ impl Member {
             if self.shared.is_closed() || (caller == Caller::Own && self.shared.holding.is_closed()) {
                 return Err(Error::Closed);
             }
-            let answer = replica.state.changes(prefix, after)?;
+            let answer = replica.state.watch_once(prefix, after)?;
             if !answer.items.is_empty() || deadline.is_over() {
                 return Ok(answer);
             }
@@ -205,12 +209,12 @@ impl From<CallError> for Error {
                 Self::TooLarge(message)
             }
             // It never serves again, so no call may wait for it.
-            CallError::NotApplied(NotApplied::Removed) => Self::Refused(message),
+            CallError::NotApplied(NotApplied::Removed) => Self::Auth(message),
             CallError::Refused(_) | CallError::NotApplied(_) => Self::Unavailable(message),
             CallError::Unknown(_)
             | CallError::Rejected { .. }
             | CallError::ResultTooLarge
-            | CallError::ReplyForgotten => Self::Unknown(message),
+            | CallError::ReplyForgotten => Self::OutcomeUnknown(message),
             _ => unreachable!("the lint finds a variant without an arm"),
         }
     }

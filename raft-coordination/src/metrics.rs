@@ -21,8 +21,8 @@ pub(crate) fn text(group: GroupId, state: &State, state_bytes: u64, channel: &Ch
     let leases = state.leases.len() as u64 - u64::from(wait_ms > 0);
     let numbers = [
         ("revision", "The revision of the last command that this member applied.", state.revision),
-        ("keys", "Keys, with those of offices.", state.key_count() as u64),
-        ("leases", "Leases, with those of offices.", leases),
+        ("keys", "Keys, with those of locks.", state.key_count() as u64),
+        ("leases", "Leases, with those of locks.", leases),
         ("state_bytes", "What keys and leases count against their limit.", state.bytes as u64),
         ("state_limit_bytes", "The setting state_bytes of this member.", state_bytes),
         ("history_bytes", "The changes that are kept for watches.", state.history.bytes as u64),

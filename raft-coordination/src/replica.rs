@@ -31,7 +31,7 @@ const FORMAT: [u8; 4] = *b"coo1";
 pub(crate) struct View {
     pub(crate) own: Process,
     pub(crate) is_leader: bool,
-    /// `None` until the group is formed.
+    /// `None` until the group is bootstrapped.
     pub(crate) begin: Option<Begin>,
     /// The other members that this server does not hear, in order of id.
     pub(crate) unheard: Vec<u64>,

@@ -4,12 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{Grant, MAX_LEASES, Outcome};
 use crate::error::Error;
-use crate::keys::{Item, Step, check_prefix, check_steps};
+use crate::keys::{Item, Op, check_ops, check_prefix};
 
 /// Everything that a client can ask for. So this is all that the credentials of the channel allow.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    Transact(Vec<Step>),
+    Txn(Vec<Op>),
     /// Waits for changes until the timeout.
     Changes {
         prefix: String,
@@ -32,7 +32,7 @@ pub(crate) enum Request {
 impl Request {
     pub(crate) fn check(&self) -> Result<(), Error> {
         match self {
-            Self::Transact(steps) => check_steps(steps),
+            Self::Txn(ops) => check_ops(ops),
             Self::Changes { prefix, .. } => check_prefix(prefix),
             Self::Grant { grant, .. } | Self::Withdraw(grant) => grant.check(),
             Self::Renew(leases) if leases.len() > MAX_LEASES => {
@@ -45,7 +45,7 @@ impl Request {
     /// Whether it may change the state.
     pub(crate) fn writes(&self) -> bool {
         match self {
-            Self::Transact(steps) => steps.iter().any(Step::writes),
+            Self::Txn(ops) => ops.iter().any(Op::writes),
             Self::Grant { .. } | Self::Renew(_) | Self::Release { .. } | Self::Withdraw(_) => true,
             Self::Changes { .. } | Self::Members | Self::Metrics => false,
         }
@@ -53,7 +53,7 @@ impl Request {
 
     /// Whether it does no harm if it is applied twice.
     pub(crate) fn is_repeatable(&self) -> bool {
-        !(matches!(self, Self::Transact(_)) && self.writes())
+        !(matches!(self, Self::Txn(_)) && self.writes())
     }
 }
 

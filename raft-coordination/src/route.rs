@@ -48,14 +48,14 @@ impl Route {
         loop {
             let attempt = if request.is_repeatable() { Deadline::after(deadline.left().min(limit)) } else { deadline };
             let error = match self.attempt(request, attempt) {
-                Err(Error::Unknown(reason)) if !request.writes() => Error::Unavailable(reason),
-                Err(error @ Error::Unknown(_)) if request.is_repeatable() => unknown.insert(error).clone(),
-                Err(error @ (Error::Unavailable(_) | Error::Refused(_))) => error,
+                Err(Error::OutcomeUnknown(reason)) if !request.writes() => Error::Unavailable(reason),
+                Err(error @ Error::OutcomeUnknown(_)) if request.is_repeatable() => unknown.insert(error).clone(),
+                Err(error @ (Error::Unavailable(_) | Error::Auth(_))) => error,
                 Err(Error::Closed) => return Err(unknown.unwrap_or(Error::Closed)),
                 ended => return ended,
             };
             *is_in_doubt |= unknown.is_some();
-            refusals = if matches!(error, Error::Refused(_)) { refusals + 1 } else { 0 };
+            refusals = if matches!(error, Error::Auth(_)) { refusals + 1 } else { 0 };
             failures += 1;
             if failures % members == 0 {
                 self.holding.pause(PAUSE.min(deadline.left()));
@@ -105,5 +105,5 @@ impl Route {
 }
 
 pub(crate) fn unexpected() -> Error {
-    Error::Unknown("the member answered another request: it has a defect".into())
+    Error::OutcomeUnknown("the member answered another request: it has a defect".into())
 }

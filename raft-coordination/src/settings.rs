@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_engine::service::Credentials;
 
 use crate::error::Error;
-use crate::terms::Terms;
+use crate::lease_options::LeaseOptions;
 
 const NAMES: &str = "state_bytes, max_ttl_ms, client_listen, client_connections, client_bytes, client_secret, client_secret_file, \
                      client_tls_ca, client_tls_certificate, client_tls_key, client_tls_identity and client_plaintext";
@@ -26,7 +26,7 @@ impl Default for Settings {
         let credentials = Credentials::default();
         Self {
             state_bytes: 16 << 20,
-            max_ttl: Terms::DEFAULT_MAX_TTL,
+            max_ttl: LeaseOptions::DEFAULT_MAX_TTL,
             listen: None,
             connections: 256,
             channel_bytes: 64 << 20,
@@ -63,7 +63,7 @@ impl Settings {
         match name {
             "state_bytes" => self.state_bytes = number(64 << 10, 256 << 20)? as u64,
             "max_ttl_ms" => {
-                let [least, most] = [Terms::MIN_TTL, Terms::MAX_TTL].map(|ttl| ttl.as_millis() as usize);
+                let [least, most] = [LeaseOptions::MIN_TTL, LeaseOptions::MAX_TTL].map(|ttl| ttl.as_millis() as usize);
                 self.max_ttl = Duration::from_millis(number(least, most)? as u64);
             }
             "client_connections" => self.connections = number(1, 2048)?,

@@ -1,7 +1,7 @@
 //! Coordination as a workload of the engine's simulator: the real replicas and holders, on real endpoints, with crashes, power
 //! cuts, pauses, partitions and lost quorums. `RAFT_TEST_SEEDS=FIRST..END` chooses the seeds.
 //!
-//! Every process competes for two offices, and changes keys. The clocks of the processes differ by up to a tenth. Watches
+//! Every process competes for two locks, and changes keys. The clocks of the processes differ by up to a tenth. Watches
 //! wander from process to process, as those of clients that are no members do. The checks know the true time.
 
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ use raft_sim::{Call, Committed, Turn, Workload, run_workload};
 use crate::command::{Begin, Command, Grant, Outcome, Process};
 use crate::error::Error;
 use crate::holder::Holder;
-use crate::keys::{Item, Step};
+use crate::keys::{Item, Op};
+use crate::lease_options::LeaseOptions;
 use crate::replica::{Replica, View};
-use crate::terms::Terms;
 
-/// The first office ends only at its deadline. The second one may end early.
-const OFFICES: [&str; 2] = ["office/strict", "office/early"];
-const PREFIXES: [&str; 3] = ["", "office/", "key/1"];
+/// The first lock ends only at its deadline. The second one may end early.
+const LOCKS: [&str; 2] = ["lock/strict", "lock/early"];
+const PREFIXES: [&str; 3] = ["", "lock/", "key/1"];
 const STATE_BYTES: u64 = 1 << 20;
 
 /// A command, with the process that proposed it and the reading of its clock before that.
@@ -34,16 +34,16 @@ struct Program {
     rate: u32,
     replica: Replica,
     holder: Holder,
-    offices: [Office; 2],
+    locks: [Lock; 2],
     has_ended: bool,
 }
 
 #[derive(Default)]
-struct Office {
+struct Lock {
     token: Option<u64>,
     /// The latest request that the group granted or renewed, by the holder's clock.
     asked_at: Duration,
-    /// The number of the call that waits for the office, and when it tries next.
+    /// The number of the call that waits for the lock, and when it tries next.
     call: u64,
     try_at: Duration,
 }
@@ -90,7 +90,7 @@ struct Run<'a> {
     changes: Vec<(u64, String, Option<Bytes>)>,
     /// How far the watch of each prefix is.
     watches: [u64; 3],
-    /// The highest token with which each office has acted, and the one that the store has accepted.
+    /// The highest token with which each lock has acted, and the one that the store has accepted.
     acted: [u64; 2],
     accepted: [u64; 2],
     /// The leases that their holders have seen lost.
@@ -106,19 +106,19 @@ impl Program {
 }
 
 fn keys(replica: &Replica) -> BTreeMap<String, Item> {
-    let all = replica.state.read(&[Step::List { prefix: String::new() }]);
+    let all = replica.state.read(&[Op::List { prefix: String::new() }]);
     all.items.into_iter().map(|item| (item.key.clone(), item)).collect()
 }
 
-/// A write to what an office protects.
+/// A write to what a lock protects.
 fn fenced_write(token: u64, which: usize) -> Command {
-    let put = Step::Put { key: format!("resource/{which}"), value: Bytes::new(), lease: 0 };
-    Command::Transact { steps: vec![Step::IfLease { lease: token }, put], state_bytes: STATE_BYTES }
+    let put = Op::Put { key: format!("resource/{which}"), value: Bytes::new(), lease: 0 };
+    Command::Txn { ops: vec![Op::IfLease { lease: token }, put], state_bytes: STATE_BYTES }
 }
 
 impl Run<'_> {
-    fn terms(&self, office: usize) -> Terms {
-        Terms { may_end_early: office == 1, ..Terms::new(self.ttl) }
+    fn options(&self, lock: usize) -> LeaseOptions {
+        LeaseOptions { may_end_early: lock == 1, ..LeaseOptions::new(self.ttl) }
     }
 
     /// The first process applies a command: from now on, others can act on it.
@@ -133,9 +133,9 @@ impl Run<'_> {
         for gone in before.values().filter(|item| !after.contains_key(&item.key)) {
             self.changes.push((at.revision, gone.key.clone(), None));
             let relies = |it: &Program| !it.has_ended && !it.holder.remaining(gone.lease, it.clock(now)).is_zero();
-            let may_rely = gone.key == OFFICES[1] && matches!(command, Command::EndEarly(_));
+            let may_rely = gone.key == LOCKS[1] && matches!(command, Command::EndEarly(_));
             assert!(
-                !gone.is_office || may_rely || self.past.is_replaying || !self.programs.iter().any(relies),
+                !gone.is_lock || may_rely || self.past.is_replaying || !self.programs.iter().any(relies),
                 "{gone:?} ends under its holder"
             );
         }
@@ -144,10 +144,10 @@ impl Run<'_> {
             return;
         }
         if outcome == Ok(Outcome::Granted(at.revision)) {
-            self.check_grant(now, at.revision, after.get(OFFICES[0]).is_some_and(|it| it.lease == at.revision));
+            self.check_grant(now, at.revision, after.get(LOCKS[0]).is_some_and(|it| it.lease == at.revision));
         }
-        if let Command::Transact { steps, .. } = command
-            && let [Step::IfLease { lease }, Step::Put { key, .. }] = &steps[..]
+        if let Command::Txn { ops, .. } = command
+            && let [Op::IfLease { lease }, Op::Put { key, .. }] = &ops[..]
         {
             let accepted = &mut self.accepted[usize::from(key.ends_with('1'))];
             assert!(outcome.is_err() || *lease >= *accepted, "token {lease} is accepted after {accepted}");
@@ -158,42 +158,41 @@ impl Run<'_> {
         }
     }
 
-    /// The group gives a new token. A client that is no member outlives its process, and may hold an office of another lineage.
+    /// The group gives a new token. A client that is no member outlives its process, and may hold a lock of another lineage.
     fn check_grant(&mut self, now: Duration, token: u64, is_strict: bool) {
         let highest = std::mem::replace(&mut self.past.highest_token, token);
         assert!(token > highest, "token {token} is given after {highest}");
         for program in self.programs.iter().skip(1).step_by(2).filter(|_| is_strict) {
-            let held =
-                program.offices[0].token.filter(|&it| !program.holder.remaining(it, program.clock(now)).is_zero());
+            let held = program.locks[0].token.filter(|&it| !program.holder.remaining(it, program.clock(now)).is_zero());
             assert!(held.is_none(), "token {token} is given while {held:?} is held");
         }
     }
 
-    /// What a process does about one office.
+    /// What a process does about one lock.
     fn compete(&mut self, now: Duration, process: usize, which: usize) -> Option<Command> {
-        let (terms, program) = (self.terms(which), &mut self.programs[process]);
+        let (options, program) = (self.options(which), &mut self.programs[process]);
         let (clock, owner) = (program.clock(now), process as u64);
-        let office = &mut program.offices[which];
-        let Some(token) = office.token else {
-            if clock < office.try_at {
+        let lock = &mut program.locks[which];
+        let Some(token) = lock.token else {
+            if clock < lock.try_at {
                 return None;
             }
-            office.try_at = clock + self.ttl / 4;
-            let (call, name) = (2 * office.call + which as u64, OFFICES[which].to_owned());
-            let grant = Grant { owner, call, ttl: self.ttl, office: Some((name, Bytes::new())) };
-            let process = terms.may_end_early.then_some(Process { server: program.server, incarnation: owner });
+            lock.try_at = clock + self.ttl / 4;
+            let (call, name) = (2 * lock.call + which as u64, LOCKS[which].to_owned());
+            let grant = Grant { owner, call, ttl: self.ttl, lock: Some((name, Bytes::new())) };
+            let process = options.may_end_early.then_some(Process { server: program.server, incarnation: owner });
             return Some(Command::Grant { grant, process, state_bytes: STATE_BYTES });
         };
         let is_lost = program.holder.remaining(token, clock).is_zero();
         if !is_lost {
-            assert!(clock < office.asked_at + self.ttl * 9 / 10, "a check after the deadline says yes");
-            // Nothing fences what the strict office protects.
+            assert!(clock < lock.asked_at + self.ttl * 9 / 10, "a check after the deadline says yes");
+            // Nothing fences what the strict lock protects.
             assert!(which == 1 || token >= self.acted[which], "token {token} acts after {}", self.acted[which]);
             self.acted[which] = self.acted[which].max(token);
         }
         let releases = !is_lost && self.rng.u8(..100) == 0;
         if is_lost || releases {
-            (office.token, office.call) = (None, office.call + 1);
+            (lock.token, lock.call) = (None, lock.call + 1);
             self.lost.push((process, token));
             self.counts.lapses += u64::from(is_lost);
         }
@@ -222,19 +221,19 @@ impl Run<'_> {
 
     fn change_keys(&mut self) -> Command {
         let first = self.rng.u8(..4);
-        let put = |number| Step::Put { key: format!("key/{number}"), value: vec![first; 300].into(), lease: 0 };
-        let steps = match self.rng.u8(..4) {
-            0 => vec![Step::DeletePrefix { prefix: format!("key/{first}") }],
+        let put = |number| Op::Put { key: format!("key/{number}"), value: vec![first; 300].into(), lease: 0 };
+        let ops = match self.rng.u8(..4) {
+            0 => vec![Op::DeletePrefix { prefix: format!("key/{first}") }],
             _ => (0..self.rng.u8(1..4)).map(|more| put(10 * first + more)).collect(),
         };
-        Command::Transact { steps, state_bytes: STATE_BYTES }
+        Command::Txn { ops, state_bytes: STATE_BYTES }
     }
 
     /// A watch asks this process, which may be behind the one that it asked before.
     fn watch(&mut self, process: usize, which: usize) {
         let (prefix, after) = (PREFIXES[which], self.watches[which]);
-        let answer = match self.programs[process].replica.state.changes(prefix, after) {
-            Err(Error::Behind { oldest }) => {
+        let answer = match self.programs[process].replica.state.watch_once(prefix, after) {
+            Err(Error::Compacted { oldest }) => {
                 self.counts.behind += 1;
                 self.counts.void_watches += u64::from(std::mem::take(&mut self.past.void_watches[which]));
                 return self.watches[which] = oldest;
@@ -260,8 +259,8 @@ impl Run<'_> {
 impl Workload for Run<'_> {
     fn start(&mut self, _process: usize, ServerId(server): ServerId) {
         let replica = Replica::default();
-        let (rate, (holder, offices)) = ([901, 1000][self.rng.usize(..2)], Default::default());
-        self.programs.push(Program { server, rate, replica, holder, offices, has_ended: false });
+        let (rate, (holder, locks)) = ([901, 1000][self.rng.usize(..2)], Default::default());
+        self.programs.push(Program { server, rate, replica, holder, locks, has_ended: false });
     }
 
     fn apply(&mut self, now: Duration, process: usize, at: Committed, data: &[u8]) {
@@ -269,7 +268,7 @@ impl Workload for Run<'_> {
         if at.revision > self.reference.state.revision {
             self.commit(now, at, &command);
         }
-        let (terms, program) = ([self.terms(0), self.terms(1)], &mut self.programs[process]);
+        let (options, program) = ([self.options(0), self.options(1)], &mut self.programs[process]);
         let clock = program.clock(now);
         let outcome = program.replica.apply(&encode(&command), at.revision, at.log_time, clock);
         // A client that is no member does not see leases end. Half of the processes behave so.
@@ -278,10 +277,10 @@ impl Workload for Run<'_> {
             _ if proposer != process => {}
             (Command::Grant { grant, .. }, Ok(Outcome::Granted(token))) => {
                 let which = (grant.call % 2) as usize;
-                let office = &mut program.offices[which];
-                if office.token.is_none() && office.call == grant.call / 2 {
-                    program.holder.granted(token, terms[which], asked_at);
-                    (office.token, office.asked_at) = (Some(token), asked_at);
+                let lock = &mut program.locks[which];
+                if lock.token.is_none() && lock.call == grant.call / 2 {
+                    program.holder.granted(token, options[which], asked_at);
+                    (lock.token, lock.asked_at) = (Some(token), asked_at);
                     self.counts.holders += 1;
                 }
             }
@@ -289,8 +288,8 @@ impl Workload for Run<'_> {
                 ended.iter().for_each(|&lease| program.holder.forget(lease));
                 for lease in leases.into_iter().filter(|&lease| program.holder.renewed(lease, asked_at, clock)) {
                     assert!(!self.lost.contains(&(process, lease)), "lease {lease} was lost, and is held again");
-                    let offices = program.offices.iter_mut().filter(|office| office.token == Some(lease));
-                    offices.for_each(|office| office.asked_at = office.asked_at.max(asked_at));
+                    let locks = program.locks.iter_mut().filter(|lock| lock.token == Some(lease));
+                    locks.for_each(|lock| lock.asked_at = lock.asked_at.max(asked_at));
                 }
             }
             _ => {}
@@ -344,7 +343,7 @@ impl Workload for Run<'_> {
 }
 
 #[test]
-fn offices_and_watches_keep_their_promises_under_faults() {
+fn locks_and_watches_keep_their_promises_under_faults() {
     let seeds = std::env::var("RAFT_TEST_SEEDS").unwrap_or("0..40".into());
     let (first, end) = seeds.split_once("..").expect("FIRST..END");
     let (mut counts, mut faults) = (Counts::default(), [0; 3]);

@@ -7,9 +7,9 @@ use raft_engine::service::encode;
 
 use crate::command::{Command, Grant, Process};
 use crate::holder::Holder;
-use crate::keys::Step;
+use crate::keys::Op;
+use crate::lease_options::LeaseOptions;
 use crate::replica::{Replica, View};
-use crate::terms::Terms;
 
 const TTL: Duration = Duration::from_secs(10);
 const OWN: Process = Process { server: 1, incarnation: 5 };
@@ -19,7 +19,7 @@ fn at(seconds: u64) -> Duration {
 }
 
 fn grant(process: Option<Process>) -> Command {
-    Command::Grant { grant: Grant { owner: 1, call: 1, ttl: TTL, office: None }, process, state_bytes: 1 << 20 }
+    Command::Grant { grant: Grant { owner: 1, call: 1, ttl: TTL, lock: None }, process, state_bytes: 1 << 20 }
 }
 
 fn leader(unheard: &[u64], dead: &[u64]) -> View {
@@ -29,7 +29,7 @@ fn leader(unheard: &[u64], dead: &[u64]) -> View {
 #[test]
 fn a_holder_counts_nine_tenths_from_before_it_asked() {
     let mut holder = Holder::default();
-    holder.granted(1, Terms::new(TTL), at(100));
+    holder.granted(1, LeaseOptions::new(TTL), at(100));
     assert_eq!(holder.remaining(1, at(102)), at(7));
     assert!(holder.due(at(103)).is_none() && holder.due(at(104)).is_some());
     assert!(holder.renewed(1, at(104), at(108)) && holder.renewed(1, at(103), at(108)));
@@ -39,7 +39,7 @@ fn a_holder_counts_nine_tenths_from_before_it_asked() {
 #[test]
 fn a_late_renewal_brings_no_lost_lease_back() {
     let mut holder = Holder::default();
-    holder.granted(1, Terms { is_manual: true, ..Terms::new(TTL) }, at(0));
+    holder.granted(1, LeaseOptions { is_manual: true, ..LeaseOptions::new(TTL) }, at(0));
     assert!(holder.due(at(8)).is_none() && !holder.renewed(1, at(8), at(9)));
     assert!(holder.remaining(1, at(9)).is_zero() && holder.due(at(9)).is_none() && holder.next().is_none());
 }
@@ -143,12 +143,11 @@ fn a_member_is_silent_when_two_looks_miss_it() {
 
 #[test]
 fn no_changed_command_harms_the_state() {
-    let put = |key: &str, lease| Step::Put { key: key.into(), value: "v".into(), lease };
-    let steps =
-        vec![put("a", 1), put("b", 0), Step::DeletePrefix { prefix: "c".into() }, Step::List { prefix: "".into() }];
+    let put = |key: &str, lease| Op::Put { key: key.into(), value: "v".into(), lease };
+    let ops = vec![put("a", 1), put("b", 0), Op::DeletePrefix { prefix: "c".into() }, Op::List { prefix: "".into() }];
     let commands = [
         grant(Some(OWN)),
-        Command::Transact { steps, state_bytes: 1 << 16 },
+        Command::Txn { ops, state_bytes: 1 << 16 },
         Command::Renew(vec![1]),
         Command::Release { lease: 1, owner: 1 },
         Command::Expire(vec![(1, 1, Duration::ZERO)]),

@@ -11,8 +11,8 @@ use std::sync::{Arc, Condvar, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, Config, Group, GroupId, GroupSettings, MemberArgument, Outcome, Proposal,
-    Role, Server, ServerId, SnapshotReader, SnapshotSource, StartHow, StateMachine,
+    ApplyBatch, ApplyFailure, Completion, Config, Group, GroupId, GroupSettings, MemberSpec, Outcome, Proposal, Role,
+    Server, ServerId, SnapshotReader, SnapshotSource, StartMode, StateMachine,
 };
 
 const WARM_UP: Duration = Duration::from_millis(200);
@@ -205,7 +205,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let id: u64 = one("--id")?.parse()?;
     let mut members = Vec::new();
     for (id, address) in pairs("--member") {
-        members.push(MemberArgument::new(ServerId(id.parse()?), address));
+        members.push(MemberSpec::new(ServerId(id.parse()?), address));
     }
     let me = members.iter().find(|member| member.id.0 == id).ok_or("--member must name this server, too")?;
     let mut config = Config::new(one("--cluster")?, id, one("--data")?, &me.address);
@@ -214,8 +214,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let server = Server::open(config)?;
     let shared = Arc::new(Shared::default());
-    let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
-    let group = server.start_group(GroupId(1), Box::new(Machine(shared.clone())), how)?;
+    let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+    let group = server.start_group(GroupId(1), Box::new(Machine(shared.clone())), mode)?;
     shared.group.set(group).map_err(|_| "there is one group")?;
     for line in io::stdin().lock().lines() {
         let line = line?;

@@ -26,8 +26,8 @@ use std::io::{self, Cursor, Read};
 use std::time::Duration;
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Bytes, CallError, Config, Consistency, Group, GroupId, GroupSettings, MemberArgument,
-    Notice, Query, Role, Server, ServerId, SnapshotReader, SnapshotSource, StartHow, StateMachine,
+    ApplyBatch, ApplyFailure, Bytes, CallError, Config, Consistency, Event, Group, GroupId, GroupSettings, MemberSpec,
+    Query, Role, Server, ServerId, SnapshotReader, SnapshotSource, StartMode, StateMachine,
 };
 
 /// How long a request may take.
@@ -71,14 +71,14 @@ impl StateMachine for Counter {
         Ok(())
     }
 
-    fn notice(&mut self, notice: &Notice) {
-        match notice {
-            Notice::Role { role: Role::Leader, term, .. } => eprintln!("this server leads, in term {term}"),
-            Notice::Role { leader: Some(leader), term, .. } => eprintln!("server {leader} leads, in term {term}"),
-            Notice::GroupStopped { reason, .. }
-            | Notice::ServerStopped { reason }
-            | Notice::Refused { reason, .. }
-            | Notice::Warning { message: reason, .. } => eprintln!("{reason}"),
+    fn event(&mut self, event: &Event) {
+        match event {
+            Event::Role { role: Role::Leader, term, .. } => eprintln!("this server leads, in term {term}"),
+            Event::Role { leader: Some(leader), term, .. } => eprintln!("server {leader} leads, in term {term}"),
+            Event::GroupStopped { reason, .. }
+            | Event::ServerStopped { reason }
+            | Event::Refused { reason, .. }
+            | Event::Warning { message: reason, .. } => eprintln!("{reason}"),
             _ => (),
         }
     }
@@ -117,10 +117,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let server = Server::open(config)?;
 
-    // The same arguments at every start: they form the group at the first one, and continue it later.
-    let members = (1..).zip(addresses).map(|(id, address)| MemberArgument::new(ServerId(id), address)).collect();
-    let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
-    let group = server.start_group(GroupId(1), Box::new(Counter::default()), how)?;
+    // The same arguments at every start: they bootstrap the group at the first one, and continue it later.
+    let members = (1..).zip(addresses).map(|(id, address)| MemberSpec::new(ServerId(id), address)).collect();
+    let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+    let group = server.start_group(GroupId(1), Box::new(Counter::default()), mode)?;
 
     println!("type a number to add it, or press Enter to read the sum");
     for line in io::stdin().lines() {

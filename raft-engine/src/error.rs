@@ -146,7 +146,7 @@ pub enum CallError {
     #[error("rejected: {reason}")]
     Rejected {
         /// The code that the state machine gave.
-        code: i32,
+        rejection_code: i32,
         /// Its reason.
         reason: String,
         /// The revision of the command.
@@ -195,12 +195,14 @@ impl CallError {
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn result_of(completion: Completion) -> Result<Completion, CallError> {
     match completion.outcome {
-        Outcome::Applied | Outcome::Answered | Outcome::SnapshotTaken | Outcome::Done | Outcome::DigestsChecked(_) => {
-            Ok(completion)
-        }
-        Outcome::Rejected { code } => {
+        Outcome::Applied
+        | Outcome::Answered
+        | Outcome::SnapshotTaken
+        | Outcome::Done
+        | Outcome::ConsistencyChecked(_) => Ok(completion),
+        Outcome::Rejected { rejection_code: code } => {
             let reason = String::from_utf8_lossy(&completion.result).into_owned();
-            Err(CallError::Rejected { code, reason, revision: completion.revision })
+            Err(CallError::Rejected { rejection_code: code, reason, revision: completion.revision })
         }
         Outcome::ResultTooLarge => Err(CallError::ResultTooLarge),
         Outcome::ReplyForgotten => Err(CallError::ReplyForgotten),

@@ -32,8 +32,8 @@
 //! use std::time::Duration;
 //!
 //! use raft_engine::{
-//!     ApplyBatch, ApplyFailure, Config, Consistency, GroupId, GroupSettings, MemberArgument, Query, Server, ServerId,
-//!     SnapshotReader, SnapshotSource, StartHow, StateMachine,
+//!     ApplyBatch, ApplyFailure, Config, Consistency, GroupId, GroupSettings, MemberSpec, Query, Server, ServerId,
+//!     SnapshotReader, SnapshotSource, StartMode, StateMachine,
 //! };
 //!
 //! /// Counts the bytes that are proposed.
@@ -70,8 +70,8 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let directory = tempfile::tempdir()?;
 //! let server = Server::open(Config::new("example", 1, directory.path(), "127.0.0.1:0"))?;
-//! let members = vec![MemberArgument::new(ServerId(1), server.status().listen.to_string())];
-//! let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
+//! let members = vec![MemberSpec::new(ServerId(1), server.status().listen.to_string())];
+//! let how = StartMode::Bootstrap { members, settings: GroupSettings::default() };
 //! let group = server.start_group(GroupId(1), Box::new(Counter(0)), how)?;
 //!
 //! // A new group has no leader for a moment. The call waits for it.
@@ -103,12 +103,12 @@
 //! | open a server, and tune it | [`Config`], [`Settings`], [`Server`] |
 //! | write a state machine | [`StateMachine`], [`ApplyBatch`], [`SnapshotSource`], [`SnapshotFile`], [`SnapshotReader`] |
 //! | encrypt the connections between servers | [`Config::set`], [`generate_secret`], [`Server::reload_credentials`] |
-//! | start or join a group | [`Server::start_group`], [`StartHow`], [`GroupSettings`] |
+//! | start or join a group | [`Server::start_group`], [`StartMode`], [`GroupSettings`] |
 //! | propose, read, take a snapshot | [`Group`], [`Proposal`], [`Consistency`] |
 //! | handle what went wrong | [`CallError`], [`NotApplied`], [`Unknown`] |
 //! | retry safely | [`Group::session`], [`Session`] |
 //! | change members and leader | [`Group::change_members`], [`Group::transfer_leadership`] |
-//! | find a replica whose state differs | [`Group::check_digests`], [`StateMachine::digest`] |
+//! | find a replica whose state differs | [`Group::check_consistency`], [`StateMachine::digest`] |
 //! | call the state machines in your own event loop | [`Dispatch::Host`], [`Server::dispatch`], [`Server::descriptor`] |
 //! | watch a server | [`Config::log`], [`Group::events`], [`Server::metrics`] |
 //! | test a state machine in simulated clusters | [`simulate()`] |
@@ -165,7 +165,7 @@ pub use monitoring::status::ServerStatus;
 pub use net::plaintext::Plaintext;
 pub use net::tls::generate_secret;
 #[doc(inline)]
-pub use raft_proto::endpoint::{Founder, ServerStatus as EngineStatus, Settings};
+pub use raft_proto::endpoint::{InitialMember, ServerStatus as EngineStatus, Settings};
 pub use runtime::work::ApplyBudget;
 
 // A group on it, and its state machine.
@@ -178,7 +178,7 @@ pub use machine::state_machine::{
 #[doc(inline)]
 pub use raft_proto::{
     apply::Command,
-    endpoint::{MemberArgument, Notice, StartHow},
+    endpoint::{HostEvent as Event, MemberSpec, StartMode},
     types::{ElectionReason, GroupSettings, GroupStatus, Role},
 };
 
@@ -208,9 +208,9 @@ pub use monitoring::metrics::{GroupMetrics, Lag, Latencies, Metrics};
 #[doc(inline)]
 pub use raft_proto::types::LogLevel;
 
-// Comparing replicas.
+// Consistency checks.
 #[doc(inline)]
-pub use raft_proto::types::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, HostDigest, StateDigest};
+pub use raft_proto::types::{CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, StateDigest};
 
 // Your state machine in simulated clusters.
 pub use check::{

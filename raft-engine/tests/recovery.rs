@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_engine::offline::{GroupReport, OfflineError, RECOVERY_RISK, RecoveryRefusal, inspect, recover_quorum};
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Config, Consistency, Group, GroupId, GroupSettings, MemberArgument, MemberChange,
-    MemberRole, Notice, OpenError, Position, Role, Server, ServerId, SnapshotReader, SnapshotSource, SnapshotStep,
-    StartHow, StateMachine,
+    ApplyBatch, ApplyFailure, Config, Consistency, Event, Group, GroupId, GroupSettings, MemberChange, MemberRole,
+    MemberSpec, OpenError, Position, Role, Server, ServerId, SnapshotReader, SnapshotSource, SnapshotStep, StartMode,
+    StateMachine,
 };
 
 const BOUND: Duration = Duration::from_secs(60);
@@ -33,38 +33,38 @@ fn until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// The commands that a state machine has applied, and its notices.
+/// The commands that a state machine has applied, and its events.
 #[derive(Default)]
 struct Seen {
-    state: Mutex<(Vec<String>, Vec<Notice>)>,
+    state: Mutex<(Vec<String>, Vec<Event>)>,
     changed: Condvar,
 }
 
 impl Seen {
-    fn change(&self, change: impl FnOnce(&mut (Vec<String>, Vec<Notice>))) {
+    fn change(&self, change: impl FnOnce(&mut (Vec<String>, Vec<Event>))) {
         change(&mut self.state.lock().unwrap());
         self.changed.notify_all();
     }
 
     fn wait_for_items(&self, items: &[String]) {
         let state = self.state.lock().unwrap();
-        let is_short = |state: &mut (Vec<String>, Vec<Notice>)| state.0.len() < items.len();
+        let is_short = |state: &mut (Vec<String>, Vec<Event>)| state.0.len() < items.len();
         let (state, timeout) = self.changed.wait_timeout_while(state, BOUND, is_short).unwrap();
         assert!(!timeout.timed_out(), "{} of {} items applied; {:?}", state.0.len(), items.len(), state.1);
         assert_eq!(state.0, items);
     }
 
-    /// Waits for a notice that this peer refused the server, or was refused, for a reason that contains this text.
+    /// Waits for an event that this peer refused the server, or was refused, for a reason that contains this text.
     fn wait_for_refusal(&self, by: u64, text: &str) {
-        let is_missing = |state: &mut (Vec<String>, Vec<Notice>)| {
-            !state.1.iter().any(|notice| {
-                matches!(notice, Notice::Refused { peer, reason, .. }
+        let is_missing = |state: &mut (Vec<String>, Vec<Event>)| {
+            !state.1.iter().any(|event| {
+                matches!(event, Event::Refused { peer, reason, .. }
                     if *peer == Some(ServerId(by)) && reason.contains(text))
             })
         };
         let state = self.state.lock().unwrap();
         let (state, timeout) = self.changed.wait_timeout_while(state, BOUND, is_missing).unwrap();
-        assert!(!timeout.timed_out(), "no notice of server {by} contains \"{text}\": {:?}", state.1);
+        assert!(!timeout.timed_out(), "no event of server {by} contains \"{text}\": {:?}", state.1);
     }
 }
 
@@ -99,8 +99,8 @@ impl StateMachine for List {
         Ok(())
     }
 
-    fn notice(&mut self, notice: &Notice) {
-        self.seen.change(|state| state.1.push(notice.clone()));
+    fn event(&mut self, event: &Event) {
+        self.seen.change(|state| state.1.push(event.clone()));
     }
 }
 
@@ -143,11 +143,11 @@ impl Node {
         self.running = Some((server, Vec::new()));
     }
 
-    fn start(&mut self, group: GroupId, how: StartHow) {
+    fn start(&mut self, group: GroupId, mode: StartMode) {
         let (server, groups) = self.running.as_mut().unwrap();
         let seen = Arc::<Seen>::default();
         let machine = Box::new(List { items: Vec::new(), seen: seen.clone() });
-        groups.push((seen, server.start_group(group, machine, how).unwrap()));
+        groups.push((seen, server.start_group(group, machine, mode).unwrap()));
     }
 
     fn stop(&mut self) {
@@ -213,8 +213,8 @@ fn refusal<T: std::fmt::Debug>(result: Result<T, OfflineError>) -> RecoveryRefus
 fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let mut nodes: Vec<_> = (1..=3).map(|id| Node::new(&root, id)).collect();
-    let members: Vec<_> = nodes.iter().map(|node| MemberArgument::new(ServerId(node.id), &node.address)).collect();
-    let bootstrap = || StartHow::Bootstrap { members: members.clone(), settings: GroupSettings::default() };
+    let members: Vec<_> = nodes.iter().map(|node| MemberSpec::new(ServerId(node.id), &node.address)).collect();
+    let bootstrap = || StartMode::Bootstrap { members: members.clone(), settings: GroupSettings::default() };
     for node in &mut nodes {
         node.start(LOST, bootstrap());
         node.start(OTHER, bootstrap());
@@ -260,15 +260,15 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     nodes[2].start(OTHER, bootstrap());
     propose(&nodes[2..], LOST, &mut items, 10);
     nodes[2].seen(LOST).wait_for_items(&items);
-    assert!(nodes[2].group(LOST).read(Consistency::Linearizable, BOUND).unwrap() > done.position.index);
+    assert!(nodes[2].group(LOST).read_barrier(Consistency::Linearizable, BOUND).unwrap() > done.position.index);
     let term = nodes[2].group(LOST).status().unwrap().term;
     assert_eq!(term, done.position.term + 1);
 
     // The recovered group refuses the old servers when they come back. They still take part in the other group.
     for node in &mut nodes[..2] {
         node.open();
-        node.start(LOST, StartHow::Restart);
-        node.start(OTHER, StartHow::Restart);
+        node.start(LOST, StartMode::Restart);
+        node.start(OTHER, StartMode::Restart);
     }
     for old in &nodes[..2] {
         old.seen(LOST).wait_for_refusal(3, &done.lineage.to_string());
@@ -283,7 +283,7 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     // New servers join, with new ids.
     for id in [4, 5] {
         let mut node = Node::new(&root, id);
-        node.start(LOST, StartHow::Join { contacts: vec![nodes[0].address.clone()] });
+        node.start(LOST, StartMode::Join { contacts: vec![nodes[0].address.clone()] });
         nodes.push(node);
     }
     let add = |node: &Node| MemberChange::Add {
@@ -291,7 +291,7 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
         role: MemberRole::Voter,
         priority: 1,
         address: node.address.clone(),
-        context: Vec::new(),
+        metadata: Vec::new(),
     };
     let changes = nodes[1..].iter().map(add).collect();
     nodes[0].group(LOST).change_members(changes, BOUND).unwrap();
@@ -304,7 +304,7 @@ fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
     for node in &mut nodes[1..] {
         node.stop();
         node.open();
-        node.start(LOST, StartHow::Restart);
+        node.start(LOST, StartMode::Restart);
     }
     propose(&nodes[1..], LOST, &mut items, 5);
     nodes[1..].iter().for_each(|node| node.seen(LOST).wait_for_items(&items));

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_engine::{
-    ApplyBatch, ApplyFailure, CallError, Completion, Config, Group, GroupId, GroupSettings, MemberArgument, NotApplied,
+    ApplyBatch, ApplyFailure, CallError, Completion, Config, Group, GroupId, GroupSettings, MemberSpec, NotApplied,
     Outcome, PortableSession, Proposal, Refused, Role, Server, ServerId, SessionId, SessionKey, SessionKeyError,
-    SnapshotReader, SnapshotSource, StartHow, StateMachine, Unknown,
+    SnapshotReader, SnapshotSource, StartMode, StateMachine, Unknown,
 };
 
 const BOUND: Duration = Duration::from_secs(30);
@@ -143,7 +143,7 @@ impl Node {
         self.shown.show(held.0, held.1);
         let server = Self::open(id, &self.directory, &self.address);
         let machine = Box::new(Counter { sum: held.0, held, shown: self.shown.clone() });
-        let group = server.start_group(GROUP, machine, StartHow::Restart).unwrap();
+        let group = server.start_group(GROUP, machine, StartMode::Restart).unwrap();
         self.running = Some((server, group));
     }
 }
@@ -163,12 +163,12 @@ fn cluster(root: &Path, count: u64, settings: &GroupSettings) -> Vec<Node> {
         .collect();
     let members: Vec<_> = (1..)
         .zip(&servers)
-        .map(|(id, (server, _))| MemberArgument::new(ServerId(id), server.status().listen.to_string()))
+        .map(|(id, (server, _))| MemberSpec::new(ServerId(id), server.status().listen.to_string()))
         .collect();
     let start = |(server, directory): (Server, PathBuf)| {
         let shown = Arc::default();
-        let how = StartHow::Bootstrap { members: members.clone(), settings: settings.clone() };
-        let group = server.start_group(GROUP, Counter::new(&shown), how).unwrap();
+        let mode = StartMode::Bootstrap { members: members.clone(), settings: settings.clone() };
+        let group = server.start_group(GROUP, Counter::new(&shown), mode).unwrap();
         Node { directory, address: server.status().listen.to_string(), shown, running: Some((server, group)) }
     };
     servers.into_iter().map(start).collect()

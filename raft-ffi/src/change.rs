@@ -11,11 +11,11 @@ use crate::group;
 use crate::live::raft_group;
 use crate::propose::raft_result;
 use crate::request::{submit, wait, wait_for_number};
-use crate::start::{MAX_MEMBERS, context};
+use crate::start::{MAX_MEMBERS, metadata};
 use crate::stride::elements;
 
 /// Add a server, under an id that the group has never used. Fields: `id`, `address`, `role` (0 is
-/// RAFT_MEMBER_VOTER), `priority`, `context`.
+/// RAFT_MEMBER_VOTER), `priority`, `metadata`.
 pub const RAFT_CHANGE_ADD: u32 = 1;
 /// Remove a member. Fields: `id`.
 pub const RAFT_CHANGE_REMOVE: u32 = 2;
@@ -25,8 +25,8 @@ pub const RAFT_CHANGE_SET_ROLE: u32 = 3;
 pub const RAFT_CHANGE_SET_PRIORITY: u32 = 4;
 /// Change a member's address. Fields: `id`, `address`.
 pub const RAFT_CHANGE_SET_ADDRESS: u32 = 5;
-/// Change a member's context. Fields: `id`, `context`, `context_length`.
-pub const RAFT_CHANGE_SET_CONTEXT: u32 = 6;
+/// Change a member's metadata. Fields: `id`, `metadata`, `metadata_length`.
+pub const RAFT_CHANGE_SET_METADATA: u32 = 6;
 /// Replace the group's settings. Fields: `settings`, `setting_count`.
 pub const RAFT_CHANGE_SET_SETTINGS: u32 = 7;
 /// Set the group's wall time to that of the voters' clocks, however far that is. Only this lets raft_command.wall_time go
@@ -50,10 +50,10 @@ pub struct raft_member_change {
     pub id: u64,
     /// The address that the other members connect to: "host:port".
     pub address: *const c_char,
-    /// As raft_member.context.
-    pub context: *const u8,
-    /// The length of `context` in bytes; at most 1,024.
-    pub context_length: usize,
+    /// As raft_member.metadata.
+    pub metadata: *const u8,
+    /// The length of `metadata` in bytes; at most 1,024.
+    pub metadata_length: usize,
     /// The new settings: see raft_group_setting. The others get their defaults.
     pub settings: *const raft_setting,
     /// How many settings there are.
@@ -66,20 +66,20 @@ unsafe impl Growing for raft_member_change {
     const FIRST_BYTES: usize = 64;
 }
 
-/// Tells one of the settings that all members of a group share. They are part of its log: give them when it is formed
-/// (raft_start), and change them with RAFT_CHANGE_SET_SETTINGS.
+/// Tells one of the settings that all members of a group share. They are part of its log: give them when it is
+/// bootstrapped (raft_group_options), and change them with RAFT_CHANGE_SET_SETTINGS.
 ///
 /// | key                 | default | meaning                                                                          |
 /// |---------------------|---------|----------------------------------------------------------------------------------|
 /// | lease_ms            | 0       | a follower promises so long not to vote for another leader: see RAFT_READ_LEASE. |
-/// |                     |         | 0: no leases. A group is not formed with more than election_timeout_ms           |
+/// |                     |         | 0: no leases. At most election_timeout_ms                                        |
 /// | session_expiry_ms   | 3600000 | a session expires that is not used for so much of the group's time; at least 100 |
 /// | max_sessions        | 4096    | opening one more ends the session that was used least recently; at least 1       |
 /// | session_reply_bytes | 65536   | results that one session keeps for retries                                       |
 ///
 /// - `out`: receives the present value, as text without a NUL. Release it with raft_result_free.
 ///
-/// Errors: RAFT_ERR_SETTING, RAFT_ERR_FORMING.
+/// Errors: RAFT_ERR_SETTING, RAFT_ERR_BOOTSTRAPPING.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_setting(
     group: *mut raft_group,
@@ -90,7 +90,7 @@ pub unsafe extern "C" fn raft_group_setting(
     let body = || {
         // SAFETY: the pointers are as the header asks.
         let key = unsafe { clear(out, "out").and_then(|()| text(key, "key")) }?;
-        let value = group::formed(group)?.1.settings.by_name().into_iter().find(|(name, _)| *name == key);
+        let value = group::bootstrapped(group)?.1.settings.by_name().into_iter().find(|(name, _)| *name == key);
         let (_, value) = value.ok_or_else(|| Failure::new(RAFT_ERR_SETTING, "a group has no setting of this name"))?;
         // SAFETY: `clear` found that it may be written.
         unsafe { out.write(raft_result::hand_over(value.to_string().into(), 0, 0)) };
@@ -112,13 +112,13 @@ pub unsafe extern "C" fn raft_group_setting(
 /// - `changes`, `count`, `stride`: the parts of the change.
 /// - `timeout_ms`: shortly before it is over (a quarter of it, at most a second), the change is aborted if a new voter
 ///   cannot be reached or has not caught up. The servers that the change added are then removed again, but new
-///   addresses, priorities, contexts and settings may stay. Once the voters have begun to change, it always completes.
+///   addresses, priorities, metadata and settings may stay. Once the voters have begun to change, it always completes.
 /// - `out`: receives the index of the entry that completed the change. May be NULL.
 ///
 /// If the leader loses leadership, the outcome is unknown: the next leader continues the change, and raft_group_members
 /// shows the result.
-/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_INVALID, RAFT_ERR_GIVEN_UP, RAFT_ERR_CANCELLED, RAFT_ERR_BUSY (another change
-/// or a leadership transfer is in progress).
+/// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_INVALID, RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_CANCELLED, RAFT_ERR_BUSY
+/// (another change or a leadership transfer is in progress).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_change_members(
     group: *mut raft_group,
@@ -199,8 +199,8 @@ pub unsafe extern "C" fn raft_group_cancel_change_submit(
 ///   It also aborts when `to` has not answered for an election timeout, or does not take over within three of them, as
 ///   with a full disk.
 ///
-/// Errors: RAFT_ERR_BUSY (another transfer is in progress), RAFT_ERR_GIVEN_UP, RAFT_ERR_CANCELLED, RAFT_ERR_INVALID
-/// (`to` leads already, does not vote or does not answer, or no other voter can lead).
+/// Errors: RAFT_ERR_BUSY (another transfer is in progress), RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_CANCELLED,
+/// RAFT_ERR_INVALID (`to` leads already, does not vote or does not answer, or no other voter can lead).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_transfer_leadership(
     group: *mut raft_group,
@@ -284,7 +284,7 @@ struct Fields {
     role: bool,
     priority: bool,
     address: bool,
-    context: bool,
+    metadata: bool,
     settings: bool,
 }
 
@@ -299,7 +299,7 @@ unsafe fn part(position: usize, given: &raft_member_change) -> Result<MemberChan
     // SAFETY: the caller vouches for the pointers.
     let address = || unsafe { text(given.address, "address") }.map(str::to_owned);
     // SAFETY: as above.
-    let context = || unsafe { context(given.id, given.context, given.context_length) };
+    let metadata = || unsafe { metadata(given.id, given.metadata, given.metadata_length) };
     let priority = || group::priority(given.id, given.priority);
     let no_role = || argument(format!("change {position}: the role is {}; expected RAFT_MEMBER_...", given.role));
     Ok(match given.kind {
@@ -308,13 +308,13 @@ unsafe fn part(position: usize, given: &raft_member_change) -> Result<MemberChan
             role: if given.role == 0 { MemberRole::Voter } else { role.ok_or_else(no_role)? },
             priority: priority()?,
             address: address()?,
-            context: context()?,
+            metadata: metadata()?,
         },
         RAFT_CHANGE_REMOVE => MemberChange::Remove { id },
         RAFT_CHANGE_SET_ROLE => MemberChange::SetRole { id, role: role.ok_or_else(no_role)? },
         RAFT_CHANGE_SET_PRIORITY => MemberChange::SetPriority { id, priority: priority()? },
         RAFT_CHANGE_SET_ADDRESS => MemberChange::SetAddress { id, address: address()? },
-        RAFT_CHANGE_SET_CONTEXT => MemberChange::SetContext { id, context: context()? },
+        RAFT_CHANGE_SET_METADATA => MemberChange::SetMetadata { id, metadata: metadata()? },
         RAFT_CHANGE_RESET_WALL_TIME => MemberChange::ResetWallTime,
         // SAFETY: as above.
         _ => MemberChange::SetSettings(unsafe {
@@ -327,12 +327,12 @@ unsafe fn part(position: usize, given: &raft_member_change) -> Result<MemberChan
 fn refuse_unused(position: usize, given: &raft_member_change) -> Result<(), Failure> {
     let member = Fields { id: true, ..Fields::default() };
     let may = match given.kind {
-        RAFT_CHANGE_ADD => Fields { role: true, priority: true, address: true, context: true, ..member },
+        RAFT_CHANGE_ADD => Fields { role: true, priority: true, address: true, metadata: true, ..member },
         RAFT_CHANGE_REMOVE => member,
         RAFT_CHANGE_SET_ROLE => Fields { role: true, ..member },
         RAFT_CHANGE_SET_PRIORITY => Fields { priority: true, ..member },
         RAFT_CHANGE_SET_ADDRESS => Fields { address: true, ..member },
-        RAFT_CHANGE_SET_CONTEXT => Fields { context: true, ..member },
+        RAFT_CHANGE_SET_METADATA => Fields { metadata: true, ..member },
         RAFT_CHANGE_SET_SETTINGS => Fields { settings: true, ..Fields::default() },
         RAFT_CHANGE_RESET_WALL_TIME => Fields::default(),
         other => return Err(argument(format!("change {position}: the kind is {other}; expected RAFT_CHANGE_..."))),
@@ -342,7 +342,7 @@ fn refuse_unused(position: usize, given: &raft_member_change) -> Result<(), Fail
         role: given.role != 0,
         priority: given.priority != 0,
         address: !given.address.is_null(),
-        context: given.context_length != 0,
+        metadata: given.metadata_length != 0,
         settings: given.setting_count != 0,
     };
     let is_unused = |is: bool, may: bool| is && !may;
@@ -350,7 +350,7 @@ fn refuse_unused(position: usize, given: &raft_member_change) -> Result<(), Fail
         || is_unused(is.role, may.role)
         || is_unused(is.priority, may.priority)
         || is_unused(is.address, may.address)
-        || is_unused(is.context, may.context)
+        || is_unused(is.metadata, may.metadata)
         || is_unused(is.settings, may.settings);
     match () {
         () if given.reserved0 != 0 => Err(argument(format!("change {position}: reserved fields must be 0"))),

@@ -12,9 +12,9 @@ use crate::config::{raft_setting, read_settings};
 use crate::error::{self, Failure, raft_error};
 use crate::group::raft_members;
 use crate::handle::{self, Boxed, Kind};
-use crate::live::{self, LiveClient, LiveGroup, Opening, raft_client, raft_group, raft_server};
+use crate::live::{self, LiveClient, LiveGroup, Opening, raft_group, raft_kv, raft_server};
 use crate::propose::not_applied;
-use crate::start::{self, raft_start};
+use crate::start::{self, raft_group_options};
 
 /// A key with its value, or a change of it.
 #[repr(C)]
@@ -30,10 +30,10 @@ pub struct raft_item {
     pub revision: u64,
     /// The revision at which it began to exist.
     pub created: u64,
-    /// The lease that it belongs to, or 0. For an office, this is the fencing token.
+    /// The lease that it belongs to, or 0. For a lock, this is the fencing token.
     pub lease: u64,
-    /// 1 if it is the key of an office; else 0.
-    pub is_office: u32,
+    /// 1 if it is the key of a lock; else 0.
+    pub is_lock: u32,
     /// 1 if this change deleted it; else 0.
     pub is_deleted: u32,
 }
@@ -74,7 +74,7 @@ impl raft_answer {
                 revision: item.revision,
                 created: item.created,
                 lease: item.lease,
-                is_office: item.is_office.into(),
+                is_lock: item.is_lock.into(),
                 is_deleted: item.is_deleted.into(),
             });
             answer.values.push(item.value);
@@ -88,7 +88,7 @@ impl raft_answer {
 ///
 /// - `start`: as for raft_server_start_group, with `applied` 0.
 /// - `settings`: from the table below. NULL if there are none.
-/// - `out`: receives the member's own client. Release it with raft_client_free.
+/// - `out`: receives the member's own client. Release it with raft_kv_free.
 ///
 /// | name               | default  | meaning                                                                     |
 /// |--------------------|----------|-----------------------------------------------------------------------------|
@@ -108,10 +108,10 @@ impl raft_answer {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_server_start_coordination(
     server: *mut raft_server,
-    start: *const raft_start,
+    start: *const raft_group_options,
     settings: *const raft_setting,
     setting_count: usize,
-    out: *mut *mut raft_client,
+    out: *mut *mut raft_kv,
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
@@ -122,11 +122,11 @@ pub unsafe extern "C" fn raft_server_start_coordination(
         // SAFETY: the pointers are as the header asks.
         let (start, settings) = unsafe { (sized(start)?, read_settings(settings, setting_count, Settings::set)?) };
         if start.group == 0 || start.reserved0 != 0 || start.applied != 0 {
-            return Err(argument("`group` of raft_start must not be 0, and `applied` and `reserved0` must be"));
+            return Err(argument("`group` of raft_group_options must not be 0, and `applied` and `reserved0` must be"));
         }
         let id = GroupId(start.group);
         // SAFETY: as above.
-        let client = Client::start(&live.server, id, unsafe { start::how(&start) }?, &settings)?;
+        let client = Client::start(&live.server, id, unsafe { start::mode(&start) }?, &settings)?;
         let group = LiveGroup::new(live.server.group(id).ok_or(Error::Closed)?, live, false, false);
         let group = live::add_group(server, group)?.addr();
         // SAFETY: `clear` found that it may be written.
@@ -142,17 +142,17 @@ pub unsafe extern "C" fn raft_server_start_coordination(
 /// - `cluster`: the name of the members' cluster.
 /// - `addresses`: the `client_listen` of some members of one group, as "host:port", separated by commas.
 /// - `settings`: the credentials of the channel, as for raft_server_start_coordination.
-/// - `out`: receives the client. Release it with raft_client_free.
+/// - `out`: receives the client. Release it with raft_kv_free.
 ///
 /// For fork(2), such a client counts as an open server. Blocks while it reads the files of the credentials.
 /// Errors: RAFT_ERR_SETTING.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_connect(
+pub unsafe extern "C" fn raft_kv_connect(
     cluster: *const c_char,
     addresses: *const c_char,
     settings: *const raft_setting,
     setting_count: usize,
-    out: *mut *mut raft_client,
+    out: *mut *mut raft_kv,
     error: *mut *mut raft_error,
 ) -> i32 {
     silence_panics();
@@ -185,8 +185,8 @@ pub unsafe extern "C" fn raft_client_connect(
 ///
 /// Errors: RAFT_ERR_MODE (the client is no member).
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_group(
-    client: *mut raft_client,
+pub unsafe extern "C" fn raft_kv_group(
+    client: *mut raft_kv,
     out: *mut *mut raft_group,
     error: *mut *mut raft_error,
 ) -> i32 {
@@ -209,8 +209,8 @@ pub unsafe extern "C" fn raft_client_group(
 ///
 /// - `out`: receives the members, with `id`, `address`, `role` and `is_alive`. Release them with raft_members_free.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_members(
-    client: *mut raft_client,
+pub unsafe extern "C" fn raft_kv_members(
+    client: *mut raft_kv,
     timeout_ms: i64,
     out: *mut *mut raft_members,
     error: *mut *mut raft_error,
@@ -223,8 +223,8 @@ pub unsafe extern "C" fn raft_client_members(
 /// Waiting. Tells numbers for monitoring, of the member that the client uses. The answer has one item, whose value is
 /// a text in the format of Prometheus.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_metrics(
-    client: *mut raft_client,
+pub unsafe extern "C" fn raft_kv_metrics(
+    client: *mut raft_kv,
     timeout_ms: i64,
     out: *mut *mut raft_answer,
     error: *mut *mut raft_error,
@@ -244,7 +244,7 @@ pub unsafe extern "C" fn raft_client_metrics(
 ///
 /// Blocks while a renewal is on its way.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_free(client: *mut raft_client) {
+pub unsafe extern "C" fn raft_kv_free(client: *mut raft_kv) {
     accessor((), || _ = live::remove_client(client).inspect(|live| live.client.close()));
 }
 
@@ -282,7 +282,7 @@ pub unsafe extern "C" fn raft_answer_free(answer: *mut raft_answer) {
 /// # Safety
 /// `out` and `error` are each NULL or may be written.
 pub(crate) unsafe fn ask<T>(
-    client: *mut raft_client,
+    client: *mut raft_kv,
     (out, neutral): (*mut T, T),
     error: *mut *mut raft_error,
     call: impl FnOnce(&Client) -> Result<T, Failure>,
@@ -306,7 +306,7 @@ pub(crate) unsafe fn ask<T>(
 /// # Safety
 /// As for [`ask`].
 pub(crate) unsafe fn answer<T: Boxed>(
-    client: *mut raft_client,
+    client: *mut raft_kv,
     out: *mut *mut T,
     error: *mut *mut raft_error,
     call: impl FnOnce(&Client) -> Result<T, Failure>,
@@ -323,14 +323,14 @@ impl From<Error> for Failure {
         match failed {
             Error::Invalid(_) => with(error::RAFT_ERR_ARGUMENT),
             Error::TooLarge(_) => with(error::RAFT_ERR_TOO_LARGE),
-            Error::Condition { step, .. } => with(error::RAFT_ERR_CONDITION).with_rejection(step.cast_signed()),
+            Error::Condition { op, .. } => with(error::RAFT_ERR_CONDITION).with_rejection(op.cast_signed()),
             Error::Held(_) => with(error::RAFT_ERR_HELD),
             Error::LeaseEnded(_) => with(error::RAFT_ERR_LEASE_ENDED),
-            Error::Behind { .. } => with(error::RAFT_ERR_BEHIND),
-            Error::Full(_) => with(error::RAFT_ERR_FULL),
+            Error::Compacted { .. } => with(error::RAFT_ERR_COMPACTED),
+            Error::Quota(_) => with(error::RAFT_ERR_QUOTA),
             Error::Unavailable(_) => with(error::RAFT_ERR_UNAVAILABLE),
-            Error::Unknown(_) => with(error::RAFT_ERR_UNKNOWN).with_outcome(error::RAFT_OUTCOME_UNKNOWN),
-            Error::Refused(_) => with(error::RAFT_ERR_REFUSED),
+            Error::OutcomeUnknown(_) => with(error::RAFT_ERR_OUTCOME_UNKNOWN).with_outcome(error::RAFT_OUTCOME_UNKNOWN),
+            Error::Auth(_) => with(error::RAFT_ERR_AUTH),
             Error::Setting(_) => with(error::RAFT_ERR_SETTING),
             Error::Listen(_) => with(error::RAFT_ERR_ADDRESS),
             Error::Start(_) => with(error::RAFT_ERR_GROUP_START),

@@ -5,12 +5,12 @@ use std::ptr;
 use raft_engine::{CallError, Completion, NotApplied, Outcome, Refused, Unknown};
 
 use crate::error::{
-    Failure, RAFT_ERR_ABANDONED, RAFT_ERR_BEHIND, RAFT_ERR_BUSY, RAFT_ERR_CALLBACK, RAFT_ERR_CANCELLED,
-    RAFT_ERR_CLOSED, RAFT_ERR_DISK_FULL, RAFT_ERR_DISK_STALLED, RAFT_ERR_FORKED, RAFT_ERR_FORMING, RAFT_ERR_GIVEN_UP,
-    RAFT_ERR_IN_CALLBACK, RAFT_ERR_INVALID, RAFT_ERR_NOT_LEADER, RAFT_ERR_OVERLOADED, RAFT_ERR_REJECTED,
-    RAFT_ERR_REMOVED, RAFT_ERR_REPLY_FORGOTTEN, RAFT_ERR_RESULT_TOO_LARGE, RAFT_ERR_SEQUENCE, RAFT_ERR_SESSION_EXPIRED,
-    RAFT_ERR_STOPPED, RAFT_ERR_TIMEOUT, RAFT_ERR_TOO_LARGE, RAFT_ERR_TRANSFERRING, RAFT_ERR_UNKNOWN, RAFT_OK,
-    RAFT_OUTCOME_APPLIED, RAFT_OUTCOME_NOT_APPLIED, RAFT_OUTCOME_UNKNOWN,
+    Failure, RAFT_ERR_ABANDONED, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_BUSY, RAFT_ERR_CALLBACK, RAFT_ERR_CANCELLED,
+    RAFT_ERR_CLOSED, RAFT_ERR_COMPACTED, RAFT_ERR_DEADLINE_EXCEEDED, RAFT_ERR_DISK_FULL, RAFT_ERR_DISK_STALLED,
+    RAFT_ERR_FORKED, RAFT_ERR_IN_CALLBACK, RAFT_ERR_INVALID, RAFT_ERR_NOT_LEADER, RAFT_ERR_OUTCOME_UNKNOWN,
+    RAFT_ERR_OVERLOADED, RAFT_ERR_REJECTED, RAFT_ERR_REMOVED, RAFT_ERR_REPLY_FORGOTTEN, RAFT_ERR_RESULT_TOO_LARGE,
+    RAFT_ERR_SEQUENCE, RAFT_ERR_SESSION_EXPIRED, RAFT_ERR_STOPPED, RAFT_ERR_TIMEOUT, RAFT_ERR_TOO_LARGE,
+    RAFT_ERR_TRANSFERRING, RAFT_OK, RAFT_OUTCOME_APPLIED, RAFT_OUTCOME_NOT_APPLIED, RAFT_OUTCOME_UNKNOWN,
 };
 use crate::state_machine::raft_completion;
 
@@ -54,9 +54,11 @@ fn ended(completion: &Completion, (outcome, status): (u32, i32), result: &[u8]) 
 #[deny(clippy::wildcard_enum_match_arm)]
 fn translate_other(completion: &Completion, messages: &mut Vec<String>) -> raft_completion {
     let end = match &completion.outcome {
-        Outcome::Applied | Outcome::Answered | Outcome::SnapshotTaken | Outcome::Done | Outcome::DigestsChecked(_) => {
-            (RAFT_OUTCOME_APPLIED, RAFT_OK)
-        }
+        Outcome::Applied
+        | Outcome::Answered
+        | Outcome::SnapshotTaken
+        | Outcome::Done
+        | Outcome::ConsistencyChecked(_) => (RAFT_OUTCOME_APPLIED, RAFT_OK),
         Outcome::Rejected { .. } => (RAFT_OUTCOME_APPLIED, RAFT_ERR_REJECTED),
         Outcome::ResultTooLarge => (RAFT_OUTCOME_APPLIED, RAFT_ERR_RESULT_TOO_LARGE),
         Outcome::ReplyForgotten => (RAFT_OUTCOME_APPLIED, RAFT_ERR_REPLY_FORGOTTEN),
@@ -75,7 +77,7 @@ fn translate_other(completion: &Completion, messages: &mut Vec<String>) -> raft_
     };
     raft_completion {
         leader: completion.leader().map_or(0, |leader| leader.0),
-        rejection_code: if let Outcome::Rejected { code } = completion.outcome { code } else { 0 },
+        rejection_code: if let Outcome::Rejected { rejection_code: code } = completion.outcome { code } else { 0 },
         ..translated
     }
 }
@@ -94,7 +96,7 @@ fn message(outcome: &Outcome) -> Option<String> {
         | Outcome::Answered
         | Outcome::SnapshotTaken
         | Outcome::Done
-        | Outcome::DigestsChecked(_) => None,
+        | Outcome::ConsistencyChecked(_) => None,
         Outcome::ResultTooLarge => Some(CallError::ResultTooLarge.to_string()),
         Outcome::ReplyForgotten => Some(CallError::ReplyForgotten.to_string()),
         Outcome::NotApplied(reason) => Some(CallError::NotApplied(reason.clone()).to_string()),
@@ -115,14 +117,14 @@ fn not_applied_status(reason: &NotApplied) -> i32 {
         NotApplied::Closed => RAFT_ERR_CLOSED,
         NotApplied::Stopped => RAFT_ERR_STOPPED,
         NotApplied::Busy => RAFT_ERR_BUSY,
-        NotApplied::Forming => RAFT_ERR_FORMING,
+        NotApplied::Bootstrapping => RAFT_ERR_BOOTSTRAPPING,
         NotApplied::Failed(_) => RAFT_ERR_CALLBACK,
         NotApplied::Transferring => RAFT_ERR_TRANSFERRING,
         NotApplied::Invalid(_) => RAFT_ERR_INVALID,
-        NotApplied::GivenUp(_) => RAFT_ERR_GIVEN_UP,
+        NotApplied::DeadlineExceeded(_) => RAFT_ERR_DEADLINE_EXCEEDED,
         NotApplied::Cancelled => RAFT_ERR_CANCELLED,
         NotApplied::Abandoned => RAFT_ERR_ABANDONED,
-        NotApplied::Behind => RAFT_ERR_BEHIND,
+        NotApplied::Compacted => RAFT_ERR_COMPACTED,
         _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
@@ -130,7 +132,7 @@ fn not_applied_status(reason: &NotApplied) -> i32 {
 #[deny(clippy::wildcard_enum_match_arm)]
 fn unknown_status(reason: Unknown) -> i32 {
     match reason {
-        Unknown::LeadershipLost | Unknown::DiskStalled => RAFT_ERR_UNKNOWN,
+        Unknown::LeadershipLost | Unknown::DiskStalled => RAFT_ERR_OUTCOME_UNKNOWN,
         Unknown::Closed => RAFT_ERR_CLOSED,
         Unknown::Stopped => RAFT_ERR_STOPPED,
         Unknown::TimedOut => RAFT_ERR_TIMEOUT,
@@ -164,7 +166,7 @@ impl From<CallError> for Failure {
         let message = error.to_string();
         let failure = match error {
             CallError::Refused(refused) => Self::from(refused),
-            CallError::Rejected { code, reason, .. } => {
+            CallError::Rejected { rejection_code: code, reason, .. } => {
                 Self::new(RAFT_ERR_REJECTED, reason).with_outcome(RAFT_OUTCOME_APPLIED).with_rejection(code)
             }
             CallError::ResultTooLarge => {

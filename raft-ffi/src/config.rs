@@ -68,7 +68,7 @@ pub(crate) fn not_a_configuration() -> Failure {
 ///   Servers of another cluster are refused.
 /// - `id`: the server's id in the cluster. Never use an id again for another data directory. 0 is "auto": the
 ///   directory draws an id, which raft_server_status tells, and the server needs the setting `name`.
-/// - `directory`: where the server keeps its log and snapshots. It is made if it does not exist; its parent
+/// - `data_dir`: where the server keeps its log and snapshots. It is made if it does not exist; its parent
 ///   must exist. An open server holds the directory itself, not its name: the directory may be renamed.
 /// - `listen`: the address that other servers connect to, as "host:port". Port 0 takes a free port, which
 ///   raft_server_status tells.
@@ -77,7 +77,7 @@ pub(crate) fn not_a_configuration() -> Failure {
 pub unsafe extern "C" fn raft_config_new(
     cluster: *const c_char,
     id: u64,
-    directory: *const c_char,
+    data_dir: *const c_char,
     listen: *const c_char,
     out: *mut *mut raft_config,
     error: *mut *mut raft_error,
@@ -85,14 +85,14 @@ pub unsafe extern "C" fn raft_config_new(
     silence_panics();
     let body = || {
         // SAFETY: the pointers are as the header asks.
-        let (cluster, directory, listen) = unsafe {
+        let (cluster, data_dir, listen) = unsafe {
             clear(out, "out")?;
-            (text(cluster, "cluster")?, raw_text(directory, "directory")?, text(listen, "listen")?)
+            (text(cluster, "cluster")?, raw_text(data_dir, "data_dir")?, text(listen, "listen")?)
         };
         if ClusterId::new(cluster).is_none() {
             return Err(argument(format!("a cluster's name has {}", ClusterId::FORM)));
         }
-        let config = Config::new(cluster, id, OsStr::from_bytes(directory), listen);
+        let config = Config::new(cluster, id, OsStr::from_bytes(data_dir), listen);
         // SAFETY: `clear` found that it may be written.
         unsafe { out.write(handle::own(raft_config { config })) };
         Ok(())
@@ -129,7 +129,7 @@ pub unsafe extern "C" fn raft_config_new(
 /// | forward_bytes             | 8388608    | proposals sent to the leader and not answered yet; more are refused     |
 /// | id                        |            | replaces the id of raft_config_new: a number, or "auto"                 |
 /// | name                      |            | with the id "auto": the name of this server, such as shop-2             |
-/// | founders                  |            | NAME=host:port[/context],...: they form a group (RAFT_START_RESTART)    |
+/// | initial_members           |            | NAME=host:port[/metadata],...: they bootstrap a group                   |
 /// | replace_after_ms          | 30000      | an empty server replaces its namesake that is silent so long; or "off"  |
 /// | secret                    |            | from raft_secret_generate; several are separated by commas              |
 /// | secret_file               |            | a file with secrets, one in a line; # begins a comment                  |

@@ -1,8 +1,8 @@
-//! Section "Comparing replicas" of the header.
+//! Section "Consistency checks" of the header.
 
 use std::ptr;
 
-use raft_engine::{DigestAnswer, DigestCheck, DigestVerdict, Group};
+use raft_engine::{CheckResult, ConsistencyCheck, DigestAnswer, Group};
 
 use crate::call::{accessor, clear, entry, refuse_in_callback, timeout};
 use crate::error::{Failure, RAFT_ERR_BUSY, RAFT_ERR_CLOSED, raft_error};
@@ -15,13 +15,13 @@ use crate::request::submit;
 pub const RAFT_DIGEST_BYTES: usize = 32;
 
 /// A majority agrees, and no other answer differs.
-pub const RAFT_VERDICT_AGREED: u32 = 1;
+pub const RAFT_CHECK_AGREED: u32 = 1;
 /// A majority agrees, and other replicas differ. The group stops on the servers that differ.
-pub const RAFT_VERDICT_DIVERGED: u32 = 2;
+pub const RAFT_CHECK_DIVERGED: u32 = 2;
 /// Replicas differ, and no majority agrees. The correct state is not known, and no server stops.
-pub const RAFT_VERDICT_SPLIT: u32 = 3;
+pub const RAFT_CHECK_SPLIT: u32 = 3;
 /// No answer differs, but fewer than a majority gave a digest.
-pub const RAFT_VERDICT_UNDECIDED: u32 = 4;
+pub const RAFT_CHECK_UNDECIDED: u32 = 4;
 
 /// The replica gave a digest.
 pub const RAFT_ANSWER_GIVEN: u32 = 1;
@@ -52,31 +52,31 @@ pub struct raft_replica_digest {
 
 /// The result of comparing the replicas of a group at one entry.
 #[allow(non_camel_case_types)]
-pub struct raft_digest_check {
+pub struct raft_consistency_check {
     index: u64,
-    verdict: u32,
+    result: u32,
     replicas: Vec<raft_replica_digest>,
 }
 
-impl Boxed for raft_digest_check {
-    const KIND: Kind = Kind::DigestCheck;
+impl Boxed for raft_consistency_check {
+    const KIND: Kind = Kind::ConsistencyCheck;
 }
 
-/// The number of a verdict.
+/// The number of a check result.
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(crate) fn verdict_number(verdict: DigestVerdict) -> u32 {
-    match verdict {
-        DigestVerdict::Agreed => RAFT_VERDICT_AGREED,
-        DigestVerdict::Diverged => RAFT_VERDICT_DIVERGED,
-        DigestVerdict::Split => RAFT_VERDICT_SPLIT,
-        DigestVerdict::Undecided => RAFT_VERDICT_UNDECIDED,
+pub(crate) fn check_result_number(result: CheckResult) -> u32 {
+    match result {
+        CheckResult::Agreed => RAFT_CHECK_AGREED,
+        CheckResult::Diverged => RAFT_CHECK_DIVERGED,
+        CheckResult::Split => RAFT_CHECK_SPLIT,
+        CheckResult::Undecided => RAFT_CHECK_UNDECIDED,
         _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
-impl raft_digest_check {
+impl raft_consistency_check {
     #[deny(clippy::wildcard_enum_match_arm)]
-    fn hand_over(check: &DigestCheck) -> *mut Self {
+    fn hand_over(check: &ConsistencyCheck) -> *mut Self {
         let replicas = check.replicas.iter().map(|(server, answer)| {
             let given = answer.given();
             raft_replica_digest {
@@ -93,8 +93,8 @@ impl raft_digest_check {
                 reserved0: 0,
             }
         });
-        let (index, verdict) = (check.index, verdict_number(check.verdict()));
-        handle::own(Self { index, verdict, replicas: replicas.collect() })
+        let (index, result) = (check.index, check_result_number(check.result()));
+        handle::own(Self { index, result, replicas: replicas.collect() })
     }
 }
 
@@ -102,62 +102,62 @@ impl raft_digest_check {
 /// state machine or in the memory.
 ///
 /// The leader appends an entry. Each replica computes its `digest` when it has applied everything up to that entry, and
-/// the leader compares the digests. If they differ, all members are notified (RAFT_NOTICE_DIVERGED). If a majority of
+/// the leader compares the digests. If they differ, all members are notified (RAFT_EVENT_DIVERGED). If a majority of
 /// the voters agrees, the group stops on every server whose state differs, and stops there again after a restart. A
 /// leader whose own state differs transfers leadership first. docs/operations.md says what to do then.
 ///
 /// - `timeout_ms`: the leader waits for answers until shortly before it is over. It still compares answers that come
 ///   later, as long as it leads.
-/// - `out`: receives the result. Release it with raft_digest_check_free.
+/// - `out`: receives the result. Release it with raft_consistency_check_free.
 ///
 /// You may repeat the call after any outcome.
-/// Errors: RAFT_ERR_BUSY (another comparison is in progress), RAFT_ERR_GIVEN_UP (this server did not apply the entry in
-/// time).
+/// Errors: RAFT_ERR_BUSY (another consistency check is in progress), RAFT_ERR_DEADLINE_EXCEEDED (this server did not
+/// apply the entry in time).
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_group_check_digests(
+pub unsafe extern "C" fn raft_group_check_consistency(
     group: *mut raft_group,
     timeout_ms: i64,
-    out: *mut *mut raft_digest_check,
+    out: *mut *mut raft_consistency_check,
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
         // SAFETY: `out` is as the header asks.
         unsafe { clear(out, "out") }?;
         let group = live::group(group)?;
-        refuse_in_callback("raft_group_check_digests")?;
-        let check = group.group.check_digests(timeout(timeout_ms)?)?;
+        refuse_in_callback("raft_group_check_consistency")?;
+        let check = group.group.check_consistency(timeout(timeout_ms)?)?;
         // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(raft_digest_check::hand_over(&check)) };
+        unsafe { out.write(raft_consistency_check::hand_over(&check)) };
         Ok(())
     };
     // SAFETY: `error` is as the header asks.
     unsafe { entry(error, || body().map_err(not_applied)) }
 }
 
-/// Submitting. As raft_group_check_digests. The completion's `index` is the entry; raft_group_last_digest_check then
-/// has the result.
+/// Submitting. As raft_group_check_consistency. The completion's `index` is the entry;
+/// raft_group_last_consistency_check then has the result.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_group_check_digests_submit(
+pub unsafe extern "C" fn raft_group_check_consistency_submit(
     group: *mut raft_group,
     tag: u64,
     timeout_ms: i64,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let ask = |group: &Group| Ok(group.check_digests_submit(tag, timeout(timeout_ms)?)?);
+    let ask = |group: &Group| Ok(group.check_consistency_submit(tag, timeout(timeout_ms)?)?);
     // SAFETY: `error` is as the header asks.
     unsafe { submit(group, error, ask) }
 }
 
-/// Copies the latest comparison that this server knows of since it was opened: one that it made as the leader, or one
-/// that found a difference.
+/// Copies the latest consistency check that this server knows of since it was opened: one that it made as the leader,
+/// or one that found a difference.
 ///
-/// - `out`: receives the result. Release it with raft_digest_check_free.
+/// - `out`: receives the result. Release it with raft_consistency_check_free.
 ///
-/// Errors: RAFT_ERR_BUSY (no comparison has ended yet).
+/// Errors: RAFT_ERR_BUSY (no consistency check has ended yet).
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_group_last_digest_check(
+pub unsafe extern "C" fn raft_group_last_consistency_check(
     group: *mut raft_group,
-    out: *mut *mut raft_digest_check,
+    out: *mut *mut raft_consistency_check,
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
@@ -166,23 +166,23 @@ pub unsafe extern "C" fn raft_group_last_digest_check(
         let status = live::group(group)?.group.status();
         let status = status.ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
         let none = || Failure::new(RAFT_ERR_BUSY, "no replicas were compared since this server was opened");
-        let check = status.digest_check.ok_or_else(none)?;
+        let check = status.consistency_check.ok_or_else(none)?;
         // SAFETY: `clear` found that it may be written.
-        unsafe { out.write(raft_digest_check::hand_over(&check)) };
+        unsafe { out.write(raft_consistency_check::hand_over(&check)) };
         Ok(())
     };
     // SAFETY: `error` is as the header asks.
     unsafe { entry(error, body) }
 }
 
-/// One field of a comparison; `neutral` if there is no comparison.
+/// One field of a consistency check; `neutral` if there is no consistency check.
 ///
 /// # Safety
 /// `check` is as the header asks.
 unsafe fn of_check<T: Copy>(
-    check: *const raft_digest_check,
+    check: *const raft_consistency_check,
     neutral: T,
-    field: impl FnOnce(&raft_digest_check) -> T,
+    field: impl FnOnce(&raft_consistency_check) -> T,
 ) -> T {
     // SAFETY: the caller vouches for it.
     accessor(neutral, || unsafe { handle::peek(check) }.map_or(neutral, field))
@@ -190,21 +190,21 @@ unsafe fn of_check<T: Copy>(
 
 /// The entry at which the replicas were compared; 0 for NULL.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_digest_check_index(check: *const raft_digest_check) -> u64 {
+pub unsafe extern "C" fn raft_consistency_check_index(check: *const raft_consistency_check) -> u64 {
     // SAFETY: as the header asks.
     unsafe { of_check(check, 0, |check| check.index) }
 }
 
-/// RAFT_VERDICT_...; 0 for NULL.
+/// RAFT_CHECK_...; 0 for NULL.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_digest_check_verdict(check: *const raft_digest_check) -> u32 {
+pub unsafe extern "C" fn raft_consistency_check_result(check: *const raft_consistency_check) -> u32 {
     // SAFETY: as the header asks.
-    unsafe { of_check(check, 0, |check| check.verdict) }
+    unsafe { of_check(check, 0, |check| check.result) }
 }
 
 /// How many replicas there are; 0 for NULL.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_digest_check_count(check: *const raft_digest_check) -> usize {
+pub unsafe extern "C" fn raft_consistency_check_count(check: *const raft_consistency_check) -> usize {
     // SAFETY: as the header asks.
     unsafe { of_check(check, 0, |check| check.replicas.len()) }
 }
@@ -212,17 +212,17 @@ pub unsafe extern "C" fn raft_digest_check_count(check: *const raft_digest_check
 /// The answer at a position, which counts from 0, in order of the servers' ids; NULL behind the last. It lives as
 /// long as `check`.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_digest_check_at(
-    check: *const raft_digest_check,
+pub unsafe extern "C" fn raft_consistency_check_at(
+    check: *const raft_consistency_check,
     position: usize,
 ) -> *const raft_replica_digest {
     // SAFETY: as the header asks.
     unsafe { of_check(check, ptr::null(), |check| check.replicas.get(position).map_or(ptr::null(), ptr::from_ref)) }
 }
 
-/// Releases a comparison. NULL is allowed.
+/// Releases a consistency check. NULL is allowed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_digest_check_free(check: *mut raft_digest_check) {
+pub unsafe extern "C" fn raft_consistency_check_free(check: *mut raft_consistency_check) {
     // SAFETY: as the header asks.
     accessor((), || drop(unsafe { handle::release(check) }));
 }

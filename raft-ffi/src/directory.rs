@@ -181,7 +181,7 @@ impl From<OfflineError> for Failure {
             OfflineError::Refused { refusal, .. } => Self::new(
                 match refusal {
                     RecoveryRefusal::Directory(_) | RecoveryRefusal::Unreadable { .. } => RAFT_ERR_STORAGE,
-                    RecoveryRefusal::Lacking { what: Lack::Room, .. } => RAFT_ERR_DISK_FULL,
+                    RecoveryRefusal::Lacking { what: Lack::Space, .. } => RAFT_ERR_DISK_FULL,
                     RecoveryRefusal::Log(_) | RecoveryRefusal::Lacking { .. } => RAFT_ERR_IO,
                     RecoveryRefusal::NoServer
                     | RecoveryRefusal::NoGroup { .. }

@@ -37,8 +37,8 @@ pub const RAFT_ERR_STORAGE: i32 = -12;
 pub const RAFT_ERR_ADDRESS: i32 = -13;
 /// The group is already started on this server.
 pub const RAFT_ERR_GROUP_EXISTS: i32 = -14;
-/// The group cannot start in this way: there is nothing to restart, or the directory holds a group that was formed with
-/// other arguments.
+/// The group cannot start in this way: there is nothing to restart, or the directory holds a group that was
+/// bootstrapped with other arguments.
 pub const RAFT_ERR_GROUP_START: i32 = -15;
 /// This server does not lead the group, and could not forward the request: no leader is known or can be reached, the
 /// setting `forwarding` is off, or the request must be made at the leader. The error or the completion names the
@@ -55,15 +55,15 @@ pub const RAFT_ERR_TOO_LARGE: i32 = -18;
 pub const RAFT_ERR_DISK_FULL: i32 = -19;
 /// Another request of this kind is in progress, or there is nothing to do now. Both may change, so you may try again.
 pub const RAFT_ERR_BUSY: i32 = -20;
-/// The group is not formed yet: its initial members have not all connected to each other.
-pub const RAFT_ERR_FORMING: i32 = -21;
+/// The group is not bootstrapped yet: its initial members have not all connected to each other.
+pub const RAFT_ERR_BOOTSTRAPPING: i32 = -21;
 /// The group or the server stopped because of a failure. Its status says why.
 pub const RAFT_ERR_STOPPED: i32 = -22;
 /// A callback of the state machine reported a failure, or a snapshot could not be written. The message says why.
 pub const RAFT_ERR_CALLBACK: i32 = -23;
 /// The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open. The
 /// request may be applied or not.
-pub const RAFT_ERR_UNKNOWN: i32 = -24;
+pub const RAFT_ERR_OUTCOME_UNKNOWN: i32 = -24;
 /// The timeout of a waiting call is over. The request continues: it may be applied or not.
 pub const RAFT_ERR_TIMEOUT: i32 = -25;
 /// The server is closed, and all its work was taken. There will be no more.
@@ -74,8 +74,8 @@ pub const RAFT_ERR_INTERNAL: i32 = -27;
 pub const RAFT_ERR_TRANSFERRING: i32 = -28;
 /// The request is impossible in the present state. The message says why, and what to do instead.
 pub const RAFT_ERR_INVALID: i32 = -29;
-/// The request was given up at its deadline. The message says what it waited for.
-pub const RAFT_ERR_GIVEN_UP: i32 = -30;
+/// The request was aborted at its deadline. The message says what it waited for.
+pub const RAFT_ERR_DEADLINE_EXCEEDED: i32 = -30;
 /// The request was cancelled.
 pub const RAFT_ERR_CANCELLED: i32 = -31;
 /// The session expired, was closed, or never existed. The command was not applied now, but may have been applied while
@@ -101,22 +101,22 @@ pub const RAFT_ERR_RESULT_TOO_LARGE: i32 = -38;
 /// The disk of this server has made no progress for `disk_stall_timeout_ms`, so it takes no requests until the disk
 /// answers. Ask another server, or try again later.
 pub const RAFT_ERR_DISK_STALLED: i32 = -39;
-/// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
+/// A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that op.
 pub const RAFT_ERR_CONDITION: i32 = -40;
-/// Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
+/// Another lease holds the lock. Nothing but the end of that lease changes its key. Or the group was recovered,
 /// and gives no lease until `max_ttl_ms` has passed.
 pub const RAFT_ERR_HELD: i32 = -41;
 /// The lease has ended, or was never granted to this client. Ask for a new one.
 pub const RAFT_ERR_LEASE_ENDED: i32 = -42;
-/// The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For a
-/// watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
-pub const RAFT_ERR_BEHIND: i32 = -43;
+/// The revision is too old: the changes after it are forgotten, or the group was bootstrapped anew or recovered since.
+/// For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
+pub const RAFT_ERR_COMPACTED: i32 = -43;
 /// Keys and leases take all of `state_bytes`. Delete keys, or raise the limit.
-pub const RAFT_ERR_FULL: i32 = -44;
+pub const RAFT_ERR_QUOTA: i32 = -44;
 /// No member could serve the request of a client in time. It was not applied. The message has the last reason.
 pub const RAFT_ERR_UNAVAILABLE: i32 = -45;
 /// The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong.
-pub const RAFT_ERR_REFUSED: i32 = -46;
+pub const RAFT_ERR_AUTH: i32 = -46;
 
 /// The error is not about a request.
 pub const RAFT_OUTCOME_NONE: u32 = 0;
@@ -174,9 +174,9 @@ pub extern "C" fn raft_status_retriable(status: i32) -> bool {
             | RAFT_ERR_DISK_FULL
             | RAFT_ERR_DISK_STALLED
             | RAFT_ERR_BUSY
-            | RAFT_ERR_FORMING
+            | RAFT_ERR_BOOTSTRAPPING
             | RAFT_ERR_TRANSFERRING
-            | RAFT_ERR_GIVEN_UP
+            | RAFT_ERR_DEADLINE_EXCEEDED
             | RAFT_ERR_HELD
             | RAFT_ERR_UNAVAILABLE
     )
@@ -196,7 +196,7 @@ pub unsafe extern "C" fn raft_error_leader(error: *const raft_error) -> u64 {
     unsafe { handle::peek(error) }.map_or(0, |error| error.leader)
 }
 
-/// With RAFT_ERR_REJECTED, the code that the state machine gave; with RAFT_ERR_CONDITION, the step; else 0.
+/// With RAFT_ERR_REJECTED, the code that the state machine gave; with RAFT_ERR_CONDITION, the op; else 0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_error_rejection_code(error: *const raft_error) -> i32 {
     // SAFETY: as above.

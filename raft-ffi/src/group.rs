@@ -9,7 +9,7 @@ use raft_coordination::MemberState;
 use raft_engine::{Configuration, GroupStatus, Index, Lag, Member, MemberRole};
 
 use crate::call::{Growing, accessor, argument, clear, entry};
-use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_FORMING, raft_error};
+use crate::error::{Failure, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_CLOSED, raft_error};
 use crate::handle::{self, Boxed, Kind};
 use crate::live::{self, raft_group};
 
@@ -35,10 +35,10 @@ pub struct raft_member {
     pub address: *const c_char,
     /// Bytes of yours that every member can read, such as an address for clients. The library does not interpret them.
     /// NULL if there are none.
-    pub context: *const u8,
-    /// The length of `context` in bytes; at most 1,024.
-    pub context_length: usize,
-    /// Whether it votes, RAFT_MEMBER_...; to form a group, 0 or RAFT_MEMBER_VOTER.
+    pub metadata: *const u8,
+    /// The length of `metadata` in bytes; at most 1,024.
+    pub metadata_length: usize,
+    /// Whether it votes, RAFT_MEMBER_...; to bootstrap a group, 0 or RAFT_MEMBER_VOTER.
     pub role: u32,
     /// How much this voter is preferred as the leader: 1 to 255, -1 for the last choice, or 0 for the default, which
     /// is 1.
@@ -55,7 +55,7 @@ pub struct raft_member {
     /// Set by raft_group_members at the leader: how old the first entry is that the member lacks, in milliseconds, to
     /// a tenth of a second; at most a minute. 0 if it lacks none.
     pub lag_ms: u64,
-    /// Set by raft_client_members: 1 if the leader hears the member; else 0.
+    /// Set by raft_kv_members: 1 if the leader hears the member; else 0.
     pub is_alive: u32,
     /// Zero.
     pub reserved0: u32,
@@ -73,7 +73,7 @@ pub struct raft_members {
     members: Vec<raft_member>,
     // The memory that `members` points to.
     addresses: Vec<CString>,
-    contexts: Vec<Vec<u8>>,
+    all_metadata: Vec<Vec<u8>>,
 }
 
 impl Boxed for raft_members {
@@ -86,20 +86,20 @@ impl raft_members {
         let mut all = Self {
             members: Vec::with_capacity(count),
             addresses: Vec::with_capacity(count),
-            contexts: Vec::with_capacity(count),
+            all_metadata: Vec::with_capacity(count),
         };
         for member in &configuration.members {
             // An address with a NUL in it cannot be used anyway.
             let address = CString::new(member.address.as_str()).unwrap_or_default();
-            let context = member.context.clone();
+            let metadata = member.metadata.clone();
             let target = configuration.change.as_ref().map_or(&configuration.members, |change| &change.target);
             let becomes = target.iter().find(|after| after.id == member.id).map(|after| after.role);
             let lag = lags.iter().find(|lag| lag.server == member.id);
             all.members.push(raft_member {
                 id: member.id.0,
                 address: address.as_ptr(),
-                context: if context.is_empty() { ptr::null() } else { context.as_ptr() },
-                context_length: context.len(),
+                metadata: if metadata.is_empty() { ptr::null() } else { metadata.as_ptr() },
+                metadata_length: metadata.len(),
                 role: role_number(member.role),
                 priority: priority_number(member.priority),
                 becomes: becomes.map_or(0, role_number),
@@ -110,9 +110,9 @@ impl raft_members {
                 reserved0: 0,
             });
             all.addresses.push(address);
-            all.contexts.push(context);
+            all.all_metadata.push(metadata);
         }
-        assert_eq!(all.addresses.len(), all.contexts.len());
+        assert_eq!(all.addresses.len(), all.all_metadata.len());
         all
     }
 
@@ -127,7 +127,7 @@ impl raft_members {
             // SAFETY: zeros are a value of it.
             ..unsafe { std::mem::zeroed() }
         };
-        Self { members: known.iter().zip(&addresses).map(member).collect(), addresses, contexts: Vec::new() }
+        Self { members: known.iter().zip(&addresses).map(member).collect(), addresses, all_metadata: Vec::new() }
     }
 }
 
@@ -169,13 +169,13 @@ pub(crate) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The status of a group that is formed, and its configuration.
-pub(crate) fn formed(group: *mut raft_group) -> Result<(GroupStatus, Arc<Configuration>), Failure> {
+/// The status of a group that is bootstrapped, and its configuration.
+pub(crate) fn bootstrapped(group: *mut raft_group) -> Result<(GroupStatus, Arc<Configuration>), Failure> {
     let group = live::group(group)?;
     let status = group.group.status().ok_or_else(|| Failure::new(RAFT_ERR_CLOSED, "the server is closed"))?;
-    let why = "the group is not formed yet: its initial members have not all connected to each other, or this server \
+    let why = "the group is not bootstrapped yet: its initial members have not all connected to each other, or this server \
                was not added yet";
-    let configuration = status.configuration.clone().ok_or_else(|| Failure::new(RAFT_ERR_FORMING, why))?;
+    let configuration = status.configuration.clone().ok_or_else(|| Failure::new(RAFT_ERR_BOOTSTRAPPING, why))?;
     Ok((status, configuration))
 }
 
@@ -183,7 +183,7 @@ pub(crate) fn formed(group: *mut raft_group) -> Result<(GroupStatus, Arc<Configu
 ///
 /// - `out`: receives the members. Release them with raft_members_free.
 ///
-/// Errors: RAFT_ERR_FORMING.
+/// Errors: RAFT_ERR_BOOTSTRAPPING.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_members(
     group: *mut raft_group,
@@ -193,7 +193,7 @@ pub unsafe extern "C" fn raft_group_members(
     let body = || {
         // SAFETY: `out` is as the header asks.
         unsafe { clear(out, "out") }?;
-        let (status, configuration) = formed(group)?;
+        let (status, configuration) = bootstrapped(group)?;
         let lags = live::group(group)?.group.metrics().map_or_else(Vec::new, |metrics| metrics.followers);
         let members = raft_members::new(&configuration, status.last, &lags);
         // SAFETY: `clear` found that it may be written.

@@ -40,8 +40,8 @@ pub(crate) enum Kind {
     SnapshotFiles = 0x7261_6674_7c1e_94b3,
     /// `raft_simulation_report`
     SimulationReport = 0x7261_6674_93e0_c75b,
-    /// `raft_digest_check`
-    DigestCheck = 0x7261_6674_d4b1_7e3d,
+    /// `raft_consistency_check`
+    ConsistencyCheck = 0x7261_6674_d4b1_7e3d,
     /// `raft_snapshot_writer`
     SnapshotWriter = 0x7261_6674_58a7_c20f,
     /// `raft_answer`

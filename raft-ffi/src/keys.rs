@@ -3,39 +3,39 @@
 use std::ffi::c_char;
 
 use bytes::Bytes;
-use raft_coordination::{Client, Error, Step};
+use raft_coordination::{Client, Error, Op};
 
 use crate::call::{Growing, argument, array, text, timeout};
 use crate::client::{answer, raft_answer};
 use crate::error::{Failure, raft_error};
-use crate::live::raft_client;
+use crate::live::raft_kv;
 use crate::stride::elements;
 
 /// Reads `key`. If it does not exist, the answer has no item for it.
-pub const RAFT_STEP_GET: u32 = 1;
+pub const RAFT_OP_GET: u32 = 1;
 /// Reads all keys that begin with `key`, in the order of their bytes.
-pub const RAFT_STEP_LIST: u32 = 2;
+pub const RAFT_OP_LIST: u32 = 2;
 /// Sets `key` to `value`. From now on it belongs to `lease`, and ends with it; with 0, to no lease.
-pub const RAFT_STEP_PUT: u32 = 3;
+pub const RAFT_OP_PUT: u32 = 3;
 /// Deletes `key`, if it exists.
-pub const RAFT_STEP_DELETE: u32 = 4;
+pub const RAFT_OP_DELETE: u32 = 4;
 /// Deletes all keys that begin with `key`.
-pub const RAFT_STEP_DELETE_PREFIX: u32 = 5;
+pub const RAFT_OP_DELETE_PREFIX: u32 = 5;
 /// A condition: the last change of `key` has `revision`. With 0: the key does not exist.
-pub const RAFT_STEP_IF_REVISION: u32 = 6;
+pub const RAFT_OP_IF_REVISION: u32 = 6;
 /// A condition: `key` exists.
-pub const RAFT_STEP_IF_EXISTS: u32 = 7;
+pub const RAFT_OP_IF_EXISTS: u32 = 7;
 /// A condition: `key` has `value`.
-pub const RAFT_STEP_IF_VALUE: u32 = 8;
-/// A condition: `lease` has not ended. With the token of an office, this fences the transaction.
-pub const RAFT_STEP_IF_LEASE: u32 = 9;
+pub const RAFT_OP_IF_VALUE: u32 = 8;
+/// A condition: `lease` has not ended. With the token of a lock, this fences the transaction.
+pub const RAFT_OP_IF_LEASE: u32 = 9;
 
-/// One step of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0.
+/// One op of a transaction: a read, a write or a condition. Fields that its kind does not name must be 0.
 #[repr(C)]
 #[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
-pub struct raft_step {
-    /// RAFT_STEP_...
+pub struct raft_op {
+    /// RAFT_OP_...
     pub kind: u32,
     /// Zero.
     pub reserved0: u32,
@@ -52,39 +52,39 @@ pub struct raft_step {
 }
 
 // SAFETY: whole numbers and pointers, without padding.
-unsafe impl Growing for raft_step {
-    const NAME: &str = "raft_step";
+unsafe impl Growing for raft_op {
+    const NAME: &str = "raft_op";
     const FIRST_BYTES: usize = 48;
 }
 
-/// Waiting. Does all steps as one, or none of them. Conditions and reads see the state before the writes. It is
-/// linearizable. If no step writes, nothing is written to the log.
+/// Waiting. Does all ops as one, or none of them. Conditions and reads see the state before the writes. It is
+/// linearizable. If no op writes, nothing is written to the log.
 ///
-/// - `steps`, `count`, `stride`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read
+/// - `ops`, `count`, `stride`: at most 128, with 1 MiB of keys and values. A transaction that writes may also read
 ///   only 1 MiB.
-/// - `out`: receives the revision, and what the steps read, in their order. May be NULL.
+/// - `out`: receives the revision, and what the ops read, in their order. May be NULL.
 ///
-/// After RAFT_ERR_UNKNOWN, repeat a transaction only if a condition keeps it from being applied twice.
-/// Errors: RAFT_ERR_CONDITION, RAFT_ERR_LEASE_ENDED, RAFT_ERR_HELD, RAFT_ERR_FULL, RAFT_ERR_TOO_LARGE.
+/// After RAFT_ERR_OUTCOME_UNKNOWN, repeat a transaction only if a condition keeps it from being applied twice.
+/// Errors: RAFT_ERR_CONDITION, RAFT_ERR_LEASE_ENDED, RAFT_ERR_HELD, RAFT_ERR_QUOTA, RAFT_ERR_TOO_LARGE.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_transact(
-    client: *mut raft_client,
-    steps: *const raft_step,
+pub unsafe extern "C" fn raft_kv_txn(
+    client: *mut raft_kv,
+    ops: *const raft_op,
     count: usize,
     stride: usize,
     timeout_ms: i64,
     out: *mut *mut raft_answer,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let transact = |client: &Client| {
-        // SAFETY: the steps are as the header asks. One more than the limit is enough to be refused.
-        let given = unsafe { elements(steps, count.min(Step::MAX_STEPS + 1), stride, "steps") }?;
+    let txn = |client: &Client| {
+        // SAFETY: the ops are as the header asks. One more than the limit is enough to be refused.
+        let given = unsafe { elements(ops, count.min(Op::MAX_OPS + 1), stride, "ops") }?;
         // SAFETY: as above.
-        let steps = given.iter().enumerate().map(|(position, given)| unsafe { step(position, given) });
-        Ok(raft_answer::of_items(client.transact(&steps.collect::<Result<Vec<_>, _>>()?, timeout(timeout_ms)?)?))
+        let ops = given.iter().enumerate().map(|(position, given)| unsafe { op(position, given) });
+        Ok(raft_answer::of_items(client.txn(&ops.collect::<Result<Vec<_>, _>>()?, timeout(timeout_ms)?)?))
     };
     // SAFETY: `out` and `error` are as the header asks.
-    unsafe { answer(client, out, error, transact) }
+    unsafe { answer(client, out, error, txn) }
 }
 
 /// Waiting. Watches the keys that begin with `prefix`: waits for changes with a higher revision than `after`.
@@ -94,10 +94,10 @@ pub unsafe extern "C" fn raft_client_transact(
 /// Ask next for those after raft_answer_revision: then no change is missed, and none comes twice. To begin, list the
 /// keys, and take the revision of that answer. Only a member that is up to date answers without items. If the client
 /// reaches none, the call fails with RAFT_ERR_UNAVAILABLE. It may take a second longer than `timeout_ms`.
-/// Errors: RAFT_ERR_BEHIND.
+/// Errors: RAFT_ERR_COMPACTED.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_changes(
-    client: *mut raft_client,
+pub unsafe extern "C" fn raft_kv_watch(
+    client: *mut raft_kv,
     prefix: *const c_char,
     after: u64,
     timeout_ms: i64,
@@ -107,7 +107,7 @@ pub unsafe extern "C" fn raft_client_changes(
     let changes = |client: &Client| {
         // SAFETY: the prefix is as the header asks.
         let prefix = unsafe { key(prefix, "prefix") }?;
-        Ok(raft_answer::of_items(client.changes(&prefix, after, timeout(timeout_ms)?)?))
+        Ok(raft_answer::of_items(client.watch_once(&prefix, after, timeout(timeout_ms)?)?))
     };
     // SAFETY: `out` and `error` are as the header asks.
     unsafe { answer(client, out, error, changes) }
@@ -126,37 +126,36 @@ unsafe fn key(given: *const c_char, name: &str) -> Result<String, Failure> {
 
 /// # Safety
 /// The pointers in `given` are as the header asks.
-unsafe fn step(position: usize, given: &raft_step) -> Result<Step, Failure> {
-    let &raft_step { kind, revision, lease, value_length, .. } = given;
+unsafe fn op(position: usize, given: &raft_op) -> Result<Op, Failure> {
+    let &raft_op { kind, revision, lease, value_length, .. } = given;
     // A field that would be ignored is a mistake: with a revision, a put may be meant to be conditional.
     if given.reserved0 != 0
-        || (revision != 0 && kind != RAFT_STEP_IF_REVISION)
-        || (lease != 0 && ![RAFT_STEP_PUT, RAFT_STEP_IF_LEASE].contains(&kind))
-        || (value_length != 0 && ![RAFT_STEP_PUT, RAFT_STEP_IF_VALUE].contains(&kind))
+        || (revision != 0 && kind != RAFT_OP_IF_REVISION)
+        || (lease != 0 && ![RAFT_OP_PUT, RAFT_OP_IF_LEASE].contains(&kind))
+        || (value_length != 0 && ![RAFT_OP_PUT, RAFT_OP_IF_VALUE].contains(&kind))
     {
-        return Err(argument(format!("step {position} sets a field that its kind does not use")));
+        return Err(argument(format!("op {position} sets a field that its kind does not use")));
     }
-    if value_length > Step::MAX_TRANSACTION_BYTES {
-        let limit = Step::MAX_TRANSACTION_BYTES;
-        return Err(Error::TooLarge(format!(
-            "step {position} has {value_length} bytes, more than the limit of {limit}"
-        ))
-        .into());
+    if value_length > Op::MAX_TRANSACTION_BYTES {
+        let limit = Op::MAX_TRANSACTION_BYTES;
+        return Err(
+            Error::TooLarge(format!("op {position} has {value_length} bytes, more than the limit of {limit}")).into()
+        );
     }
     // SAFETY: the caller vouches for it.
     let key = || unsafe { key(given.key, "key") };
     // SAFETY: as above.
     let value = Bytes::copy_from_slice(unsafe { array(given.value, value_length, "value") }?);
     Ok(match kind {
-        RAFT_STEP_GET => Step::Get { key: key()? },
-        RAFT_STEP_LIST => Step::List { prefix: key()? },
-        RAFT_STEP_PUT => Step::Put { key: key()?, value, lease },
-        RAFT_STEP_DELETE => Step::Delete { key: key()? },
-        RAFT_STEP_DELETE_PREFIX => Step::DeletePrefix { prefix: key()? },
-        RAFT_STEP_IF_REVISION => Step::IfRevision { key: key()?, revision },
-        RAFT_STEP_IF_EXISTS => Step::IfExists { key: key()? },
-        RAFT_STEP_IF_VALUE => Step::IfValue { key: key()?, value },
-        RAFT_STEP_IF_LEASE => Step::IfLease { lease },
-        _ => return Err(argument(format!("step {position} has the kind {kind}: expected RAFT_STEP_..."))),
+        RAFT_OP_GET => Op::Get { key: key()? },
+        RAFT_OP_LIST => Op::List { prefix: key()? },
+        RAFT_OP_PUT => Op::Put { key: key()?, value, lease },
+        RAFT_OP_DELETE => Op::Delete { key: key()? },
+        RAFT_OP_DELETE_PREFIX => Op::DeletePrefix { prefix: key()? },
+        RAFT_OP_IF_REVISION => Op::IfRevision { key: key()?, revision },
+        RAFT_OP_IF_EXISTS => Op::IfExists { key: key()? },
+        RAFT_OP_IF_VALUE => Op::IfValue { key: key()?, value },
+        RAFT_OP_IF_LEASE => Op::IfLease { lease },
+        _ => return Err(argument(format!("op {position} has the kind {kind}: expected RAFT_OP_..."))),
     })
 }

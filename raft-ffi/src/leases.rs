@@ -4,21 +4,21 @@ use std::ffi::c_char;
 use std::ptr;
 use std::time::Duration;
 
-use raft_coordination::{Client, Terms};
+use raft_coordination::{Client, LeaseOptions};
 
 use crate::call::{accessor, argument, array, refuse_in_callback, text, timeout};
 use crate::client::ask;
 use crate::error::{Failure, raft_error};
-use crate::live::{self, raft_client};
+use crate::live::{self, raft_kv};
 
-/// Only raft_client_renew renews the lease, so it ends if your program hangs. Without this flag, a thread of the
+/// Only raft_lease_renew renews the lease, so it ends if your program hangs. Without this flag, a thread of the
 /// library renews it after each third of its time.
 pub const RAFT_LEASE_MANUAL: u32 = 1;
 /// The group may end the lease before its deadline, when the process of this member seems dead. A failover then takes
 /// milliseconds. But the process may be alive, and believe that it holds the lease. Choose this only if everything that
 /// the lease protects refuses older fencing tokens. It has no effect for a client that is no member.
 pub const RAFT_LEASE_MAY_END_EARLY: u32 = 2;
-/// raft_client_acquire does not wait for another holder.
+/// raft_lock_acquire does not wait for another holder.
 pub const RAFT_LEASE_NO_WAIT: u32 = 4;
 
 /// Waiting. Asks for a lease. Keys that are put with it are deleted when it ends.
@@ -28,35 +28,35 @@ pub const RAFT_LEASE_NO_WAIT: u32 = 4;
 /// - `flags`: 0, or some of RAFT_LEASE_...
 /// - `lease`: receives its id.
 ///
-/// Errors: RAFT_ERR_FULL.
+/// Errors: RAFT_ERR_QUOTA.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_grant(
-    client: *mut raft_client,
+pub unsafe extern "C" fn raft_lease_grant(
+    client: *mut raft_kv,
     ttl_ms: i64,
     flags: u32,
     timeout_ms: i64,
     lease: *mut u64,
     error: *mut *mut raft_error,
 ) -> i32 {
-    let grant = |client: &Client| Ok(client.grant(terms(ttl_ms, flags, lease)?, timeout(timeout_ms)?)?);
+    let grant = |client: &Client| Ok(client.grant(options(ttl_ms, flags, lease)?, timeout(timeout_ms)?)?);
     // SAFETY: `lease` and `error` are as the header asks.
     unsafe { ask(client, (lease, 0), error, grant) }
 }
 
-/// Waiting. Returns when this client holds an office, which serves as an election and as a lock.
+/// Waiting. Returns when this client holds a lock, which also serves as an election.
 ///
-/// - `name`, `value`: the office is a key with this name and value. Everyone can read and watch it, and no transaction
+/// - `name`, `value`: the lock is a key with this name and value. Everyone can read and watch it, and no transaction
 ///   can change it.
-/// - `ttl_ms`, `flags`: of the office's lease, as for raft_client_grant.
+/// - `ttl_ms`, `flags`: of the lock's lease, as for raft_lease_grant.
 /// - `token`: receives the fencing token. It is higher than all earlier ones, and is also the id of the lease.
 ///
 /// Those who wait have no order. A second call of the holder waits, too. The call may take a second longer than
-/// `timeout_ms`, or five if a member stops answering. After RAFT_ERR_UNKNOWN the client does not hold the office, which
-/// may stay taken for `ttl_ms`.
-/// Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_FULL, RAFT_ERR_TOO_LARGE.
+/// `timeout_ms`, or five if a member stops answering. After RAFT_ERR_OUTCOME_UNKNOWN the client does not hold the
+/// lock, which may stay taken for `ttl_ms`.
+/// Errors: RAFT_ERR_HELD (the time is over), RAFT_ERR_QUOTA, RAFT_ERR_TOO_LARGE.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_acquire(
-    client: *mut raft_client,
+pub unsafe extern "C" fn raft_lock_acquire(
+    client: *mut raft_kv,
     name: *const c_char,
     value: *const u8,
     value_length: usize,
@@ -70,7 +70,7 @@ pub unsafe extern "C" fn raft_client_acquire(
         // SAFETY: the pointers are as the header asks.
         let (name, value) = unsafe { (text(name, "name")?, array(value, value_length, "value")?) };
         let acquire = if flags & RAFT_LEASE_NO_WAIT == 0 { Client::acquire } else { Client::try_acquire };
-        Ok(acquire(client, name, value, terms(ttl_ms, flags, token)?, timeout(timeout_ms)?)?)
+        Ok(acquire(client, name, value, options(ttl_ms, flags, token)?, timeout(timeout_ms)?)?)
     };
     // SAFETY: `token` and `error` are as the header asks.
     unsafe { ask(client, (token, 0), error, acquire) }
@@ -78,10 +78,10 @@ pub unsafe extern "C" fn raft_client_acquire(
 
 /// Waiting. Renews a lease of this client now.
 ///
-/// Errors: RAFT_ERR_LEASE_ENDED (it is lost for good). After others, it lasts as long as raft_client_remaining_ms says.
+/// Errors: RAFT_ERR_LEASE_ENDED (it is lost for good). After others, it lasts as long as raft_lease_remaining_ms says.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_renew(
-    client: *mut raft_client,
+pub unsafe extern "C" fn raft_lease_renew(
+    client: *mut raft_kv,
     lease: u64,
     timeout_ms: i64,
     error: *mut *mut raft_error,
@@ -90,11 +90,11 @@ pub unsafe extern "C" fn raft_client_renew(
     unsafe { ask(client, (ptr::null_mut(), ()), error, |client| Ok(client.renew(lease, timeout(timeout_ms)?)?)) }
 }
 
-/// Waiting. Ends a lease of this client, deletes its keys, and frees its office. Stop relying on it before. It counts
+/// Waiting. Ends a lease of this client, deletes its keys, and frees its lock. Stop relying on it before. It counts
 /// as lost from now on, even if the call fails. If it has ended already, the call does nothing.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_client_release(
-    client: *mut raft_client,
+pub unsafe extern "C" fn raft_lease_release(
+    client: *mut raft_kv,
     lease: u64,
     timeout_ms: i64,
     error: *mut *mut raft_error,
@@ -103,11 +103,11 @@ pub unsafe extern "C" fn raft_client_release(
     unsafe { ask(client, (ptr::null_mut(), ()), error, |client| Ok(client.release(lease, timeout(timeout_ms)?)?)) }
 }
 
-/// For how many milliseconds this client may still rely on its lease or office, rounded up. 0 if it is lost, which is
+/// For how many milliseconds this client may still rely on its lease or lock, rounded up. 0 if it is lost, which is
 /// final, and for an invalid handle. It asks no other server. The thread may be paused right after it, so fence what
 /// must not happen late.
 #[unsafe(no_mangle)]
-pub extern "C" fn raft_client_remaining_ms(client: *mut raft_client, lease: u64) -> i64 {
+pub extern "C" fn raft_lease_remaining_ms(client: *mut raft_kv, lease: u64) -> i64 {
     let remaining = || live::client(client).map_or(Duration::ZERO, |live| live.client.remaining(lease));
     accessor(0, || remaining().as_nanos().div_ceil(1_000_000) as i64)
 }
@@ -115,12 +115,12 @@ pub extern "C" fn raft_client_remaining_ms(client: *mut raft_client, lease: u64)
 /// Blocks until a lease is lost, and returns true; or false after `timeout_ms`, where -1 is no limit. True also for an
 /// invalid handle. In a callback it does not wait.
 #[unsafe(no_mangle)]
-pub extern "C" fn raft_client_wait_lost(client: *mut raft_client, lease: u64, timeout_ms: i64) -> bool {
+pub extern "C" fn raft_lease_wait_lost(client: *mut raft_kv, lease: u64, timeout_ms: i64) -> bool {
     let timeout = refuse_in_callback("").and_then(|()| timeout(timeout_ms)).unwrap_or_default();
     accessor(true, || live::client(client).map_or(true, |live| live.client.wait_lost(lease, timeout)))
 }
 
-fn terms(ttl_ms: i64, flags: u32, out: *mut u64) -> Result<Terms, Failure> {
+fn options(ttl_ms: i64, flags: u32, out: *mut u64) -> Result<LeaseOptions, Failure> {
     if out.is_null() {
         return Err(argument("there is no place for the id of the lease"));
     }
@@ -130,5 +130,5 @@ fn terms(ttl_ms: i64, flags: u32, out: *mut u64) -> Result<Terms, Failure> {
     let ttl =
         u64::try_from(ttl_ms).map_err(|_| argument(format!("`ttl_ms` is {ttl_ms}: expected 100 to `max_ttl_ms`")))?;
     let (is_manual, may_end_early) = (flags & RAFT_LEASE_MANUAL != 0, flags & RAFT_LEASE_MAY_END_EARLY != 0);
-    Ok(Terms::new(Duration::from_millis(ttl)).manual(is_manual).may_end_early(may_end_early))
+    Ok(LeaseOptions::new(Duration::from_millis(ttl)).manual(is_manual).may_end_early(may_end_early))
 }

@@ -44,12 +44,12 @@ pub struct raft_session {}
 /// Several threads may use it.
 ///
 /// Its waiting functions try again, also at other members, as long as that is safe. In place of the errors of other
-/// requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_REFUSED or RAFT_ERR_CLOSED, and those that write with
-/// RAFT_ERR_UNKNOWN, also if their time is over. None of them has a submitting form.
+/// requests, they may fail with RAFT_ERR_UNAVAILABLE, RAFT_ERR_AUTH or RAFT_ERR_CLOSED, and those that write with
+/// RAFT_ERR_OUTCOME_UNKNOWN, also if their time is over. None of them has a submitting form.
 ///
-/// The handle ends with raft_client_free. Like a server's, it is a number, not an address.
+/// The handle ends with raft_kv_free. Like a server's, it is a number, not an address.
 #[allow(non_camel_case_types)]
-pub struct raft_client {}
+pub struct raft_kv {}
 
 /// A server that was not released yet; it may be closed.
 pub(crate) struct LiveServer {
@@ -262,7 +262,7 @@ pub(crate) fn remove_session(handle: *const raft_session) {
 }
 
 /// Gives a client its handle.
-pub(crate) fn add_client(client: LiveClient) -> *mut raft_client {
+pub(crate) fn add_client(client: LiveClient) -> *mut raft_kv {
     let mut registry = REGISTRY.write().unwrap_or_else(PoisonError::into_inner);
     let number = next(&mut registry);
     registry.clients.insert(number, Arc::new(client));
@@ -270,7 +270,7 @@ pub(crate) fn add_client(client: LiveClient) -> *mut raft_client {
 }
 
 /// The client with this handle.
-pub(crate) fn client(handle: *const raft_client) -> Result<Arc<LiveClient>, Failure> {
+pub(crate) fn client(handle: *const raft_kv) -> Result<Arc<LiveClient>, Failure> {
     refuse_forked()?;
     let registry = REGISTRY.read().unwrap_or_else(PoisonError::into_inner);
     let client = registry.clients.get(&handle.addr()).cloned();
@@ -278,7 +278,7 @@ pub(crate) fn client(handle: *const raft_client) -> Result<Arc<LiveClient>, Fail
 }
 
 /// Removes a client. Its handle is invalid from now on.
-pub(crate) fn remove_client(handle: *const raft_client) -> Option<Arc<LiveClient>> {
+pub(crate) fn remove_client(handle: *const raft_kv) -> Option<Arc<LiveClient>> {
     refuse_forked().ok()?;
     REGISTRY.write().unwrap_or_else(PoisonError::into_inner).clients.remove(&handle.addr())
 }

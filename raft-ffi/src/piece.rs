@@ -15,7 +15,7 @@ use crate::handle;
 use crate::host::c_text;
 use crate::live::refuse_forked;
 use crate::pipe::PipeSource;
-use crate::state_machine::raft_notice;
+use crate::state_machine::raft_event;
 use crate::stride::{Stride, elements};
 use crate::work::raft_work_answer;
 use crate::work_types::*;
@@ -28,8 +28,8 @@ pub(crate) struct Piece {
     /// The items for a host with another header.
     spare: Vec<u64>,
     data: Vec<u8>,
-    /// The notice, and its message.
-    notice: Option<(raft_notice, CString)>,
+    /// The event, and its message.
+    event: Option<(raft_event, CString)>,
     source: Option<PipeSource>,
     /// `None` if the piece needs no answer.
     pub(crate) task: Option<PendingTask>,
@@ -64,7 +64,7 @@ impl Piece {
             items: Vec::new(),
             spare: Vec::new(),
             data: Vec::new(),
-            notice: None,
+            event: None,
             source: None,
             task: None,
         });
@@ -77,10 +77,10 @@ impl Piece {
                 piece.copy_completions(&completions);
                 (group, RAFT_WORK_COMPLETIONS)
             }
-            Polled::Notice(group, notice) => {
-                let message = c_text(notice.to_string());
-                piece.notice = Some((raft_notice::new(&notice, &message), message));
-                (group, RAFT_WORK_NOTICE)
+            Polled::Event(group, event) => {
+                let message = c_text(event.to_string());
+                piece.event = Some((raft_event::new(&event, &message), message));
+                (group, RAFT_WORK_EVENT)
             }
             Polled::End(group) => (group, RAFT_WORK_END),
             _ => unreachable!("the engine has a kind of work that its C interface lacks"),
@@ -172,7 +172,7 @@ impl Piece {
         if !piece.data.is_empty() {
             (piece.shown.data, piece.shown.length) = (piece.data.as_ptr(), piece.data.len());
         }
-        piece.shown.notice = piece.notice.as_ref().map_or(ptr::null(), |(notice, _)| notice);
+        piece.shown.event = piece.event.as_ref().map_or(ptr::null(), |(event, _)| event);
         let work = ptr::from_mut(piece).cast_const().cast::<raft_work>();
         given_out().insert(work.addr());
         work

@@ -14,7 +14,7 @@ use crate::stride::elements;
 pub const RAFT_READ_LINEARIZABLE: u32 = 1;
 /// The state covers every command up to a given revision; the read waits for it at this server, however long that takes.
 /// Give the revision of your last write to read your own writes, or that of your last read to never read an older state.
-/// The read fails with RAFT_ERR_BEHIND if the group was formed anew or recovered since it gave that revision.
+/// The read fails with RAFT_ERR_COMPACTED if the group was bootstrapped anew or recovered since it gave that revision.
 pub const RAFT_READ_AT_LEAST: u32 = 2;
 /// The present state of this server, whatever it covers.
 pub const RAFT_READ_STALE: u32 = 3;
@@ -122,7 +122,7 @@ pub unsafe extern "C" fn raft_group_query_submit(
 /// - `consistency`, `revision`: as in raft_group_query.
 /// - `out`: receives the revision of the last command that is applied. May be NULL.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_group_read(
+pub unsafe extern "C" fn raft_group_read_barrier(
     group: *mut raft_group,
     consistency: u32,
     revision: u64,
@@ -134,8 +134,8 @@ pub unsafe extern "C" fn raft_group_read(
         // SAFETY: `out` is as the header asks.
         unsafe { store(out, 0) };
         let group = live::group(group)?;
-        refuse_in_callback("raft_group_read")?;
-        let read = group.group.read(how_fresh(consistency, revision)?, timeout(timeout_ms)?)?;
+        refuse_in_callback("raft_group_read_barrier")?;
+        let read = group.group.read_barrier(how_fresh(consistency, revision)?, timeout(timeout_ms)?)?;
         // SAFETY: as above.
         unsafe { store(out, read) };
         Ok(())
@@ -144,12 +144,12 @@ pub unsafe extern "C" fn raft_group_read(
     unsafe { entry(error, || body().map_err(not_applied)) }
 }
 
-/// Submitting. As raft_group_read, for many reads. Their `data` is NULL. The `revision` of each completion is that of
-/// the last command that is applied.
+/// Submitting. As raft_group_read_barrier, for many reads. Their `data` is NULL. The `revision` of each completion is
+/// that of the last command that is applied.
 ///
 /// - `reads`, `count`, `stride`: the reads. A count of 0 does nothing.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_group_read_submit(
+pub unsafe extern "C" fn raft_group_read_barrier_submit(
     group: *mut raft_group,
     reads: *const raft_read,
     count: usize,
@@ -167,7 +167,7 @@ pub unsafe extern "C" fn raft_group_read_submit(
             0 => Ok(ReadRequest::new(read.tag, how_fresh_in(read)?)),
             _ => Err(argument("a read has no `data`: use raft_group_query_submit to ask the state machine")),
         });
-        Ok(group.group.read_submit(requests.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
+        Ok(group.group.read_barrier_submit(requests.collect::<Result<Vec<_>, Failure>>()?, timeout)?)
     };
     // SAFETY: `error` is as the header asks.
     unsafe { entry(error, || body().map_err(not_applied)) }

@@ -85,7 +85,7 @@ pub unsafe extern "C" fn raft_server_dispatch(
 }
 
 /// A file descriptor for your event loop: poll(2), select(2) or epoll(7). It is readable (POLLIN) while there is work
-/// for raft_server_dispatch or raft_server_next, and after the server is closed. Only wait on it: do not read it, and
+/// for raft_server_dispatch or raft_server_poll, and after the server is closed. Only wait on it: do not read it, and
 /// do not close it.
 ///
 /// - `out`: receives the descriptor, which is valid until raft_server_free.

@@ -3,7 +3,7 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use raft_engine::{GroupId, GroupSettings, MemberArgument, ServerId, StartError, StartHow};
+use raft_engine::{GroupId, GroupSettings, MemberSpec, ServerId, StartError, StartMode};
 
 use crate::call::{Growing, argument, array, clear, entry, refuse_in_callback, sized, store, text, timeout};
 use crate::config::{raft_setting, read_settings};
@@ -18,42 +18,43 @@ use crate::stride::elements;
 /// More members than any group has.
 pub(crate) const MAX_MEMBERS: usize = 1024;
 
-/// The longest context of a member, in bytes.
-const MAX_CONTEXT_BYTES: usize = 1024;
+/// The longest metadata of a member, in bytes.
+const MAX_METADATA_BYTES: usize = 1024;
 
-/// Form a new group. All initial members start it with the same members and settings; each of them is a voter. If the
-/// directory holds the group already, formed with the same arguments, continue it: so a program can use the same
-/// arguments at every start.
+/// Bootstrap a new group. All initial members start it with the same members and settings; each of them is a voter. If
+/// the directory holds the group already, bootstrapped with the same arguments, continue it: so a program can use the
+/// same arguments at every start.
 ///
-/// If the directory was lost, the start succeeds too, but the server stays in RAFT_ROLE_FORMING: the other members
-/// refuse it (RAFT_NOTICE_REFUSED). Add a server with a new id instead, or give the servers names.
+/// If the directory was lost, the start succeeds too, but the server stays in RAFT_ROLE_BOOTSTRAPPING: the other
+/// members refuse it (RAFT_EVENT_REFUSED). Add a server with a new id instead, or give the servers names.
 pub const RAFT_START_BOOTSTRAP: u32 = 1;
 /// Continue a group that the directory holds.
 ///
-/// A server with the settings `name` and `founders` starts its groups so. If the directory lacks the group, the
-/// server forms it with the other founders if all of them lack it. Otherwise it takes the place of the member with its
-/// name, or waits to be added (docs/operations.md). RAFT_START_BOOTSTRAP without members does the same, and takes
-/// settings for the group.
+/// A server with the settings `name` and `initial_members` starts its groups so. If the directory lacks the group, the
+/// server bootstraps it with the other initial members if all of them lack it. Otherwise it takes the place of the
+/// member with its name, or waits to be added (docs/operations.md). RAFT_START_BOOTSTRAP without members does the
+/// same, and takes settings for the group.
 pub const RAFT_START_RESTART: u32 = 2;
 /// Join a group that runs elsewhere: wait until its leader adds this server by raft_group_change_members. Until then
-/// the server's role is RAFT_ROLE_FORMING. The server's id must be one that the group has never used. If the
+/// the server's role is RAFT_ROLE_BOOTSTRAPPING. The server's id must be one that the group has never used. If the
 /// directory holds the group already, continue it.
 pub const RAFT_START_JOIN: u32 = 3;
 
-/// Which group to start, and how. Begin with RAFT_START_INIT.
+/// Which group to start, and how. Begin with RAFT_GROUP_OPTIONS_INIT.
 #[repr(C)]
 #[allow(non_camel_case_types)]
 #[derive(Clone, Copy)]
-pub struct raft_start {
-    /// sizeof(raft_start).
+pub struct raft_group_options {
+    /// sizeof(raft_group_options).
     pub size: usize,
     /// The group's id, the same on every server; not 0.
     pub group: u64,
     /// RAFT_START_...
-    pub how: u32,
+    pub mode: u32,
     /// Zero.
     pub reserved0: u32,
-    /// With RAFT_START_BOOTSTRAP, all initial members, with this server among them, unless it has `founders`; else NULL.
+    /// With RAFT_START_BOOTSTRAP, all initial members, with this server among them, unless it has `initial_members`;
+    /// else NULL.
     pub members: *const raft_member,
     /// How many members there are.
     pub member_count: usize,
@@ -76,8 +77,8 @@ pub struct raft_start {
 }
 
 // SAFETY: whole numbers and pointers, the first of them the size, without padding.
-unsafe impl Growing for raft_start {
-    const NAME: &str = "raft_start";
+unsafe impl Growing for raft_group_options {
+    const NAME: &str = "raft_group_options";
     const FIRST_BYTES: usize = 88;
 }
 
@@ -88,14 +89,14 @@ unsafe impl Growing for raft_start {
 ///   call fails, before it returns: give each call a `user` of its own.
 /// - `out`: receives the group, which belongs to the server.
 ///
-/// Returns before the group is formed or has a leader; `notice` and raft_group_status tell when. Callbacks may run
-/// before it returns. Blocks for some milliseconds. Not in a callback.
+/// Returns before the group is bootstrapped or has a leader; `event` and raft_group_status tell when. Callbacks may
+/// run before it returns. Blocks for some milliseconds. Not in a callback.
 /// Errors: RAFT_ERR_STRUCT_SIZE, RAFT_ERR_SETTING, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_ERR_STOPPED,
 /// RAFT_ERR_OVERLOADED (too many requests of other groups wait: try again, with a new state machine).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_server_start_group(
     server: *mut raft_server,
-    start: *const raft_start,
+    start: *const raft_group_options,
     state_machine: *const raft_state_machine,
     out: *mut *mut raft_group,
     error: *mut *mut raft_error,
@@ -134,10 +135,10 @@ pub unsafe extern "C" fn raft_server_start_group(
 ///
 /// - `leader`: receives the leader's id. May be NULL.
 ///
-/// If the time ends, the error is the reason why there is no leader: RAFT_ERR_FORMING or RAFT_ERR_NOT_LEADER.
+/// If the time ends, the error is the reason why there is no leader: RAFT_ERR_BOOTSTRAPPING or RAFT_ERR_NOT_LEADER.
 /// Errors: RAFT_ERR_REMOVED.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_group_wait_leader(
+pub unsafe extern "C" fn raft_group_wait_for_leader(
     group: *mut raft_group,
     timeout_ms: i64,
     leader: *mut u64,
@@ -145,8 +146,8 @@ pub unsafe extern "C" fn raft_group_wait_leader(
 ) -> i32 {
     // SAFETY: `leader` and `error` are as the header asks.
     unsafe {
-        wait_for_number("raft_group_wait_leader", group, leader, error, |group| {
-            Ok(group.wait_leader(timeout(timeout_ms)?)?.0)
+        wait_for_number("raft_group_wait_for_leader", group, leader, error, |group| {
+            Ok(group.wait_for_leader(timeout(timeout_ms)?)?.0)
         })
     }
 }
@@ -157,22 +158,22 @@ pub unsafe extern "C" fn raft_group_wait_leader(
 /// The members in `start` are as the header asks.
 pub(crate) unsafe fn run(
     server: *mut raft_server,
-    start: &raft_start,
+    start: &raft_group_options,
     machine: Option<HostMachine>,
 ) -> Result<*mut raft_group, Failure> {
     let live = live::server(server)?;
     refuse_in_callback("raft_server_start_group")?;
     if start.group == 0 || start.reserved0 != 0 {
-        return Err(argument("`group` of raft_start must not be 0, and `reserved0` must be"));
+        return Err(argument("`group` of raft_group_options must not be 0, and `reserved0` must be"));
     }
     // SAFETY: the caller vouches for the members.
-    let how = unsafe { how(start) }?;
+    let mode = unsafe { mode(start) }?;
     let functions = machine.as_ref().map(HostMachine::functions);
     let has_completed = functions.is_none_or(|functions| functions.completed.is_some());
     let has_query = functions.is_none_or(|functions| functions.query.is_some());
     let group = match machine {
-        Some(machine) => live.server.start_group(GroupId(start.group), Box::new(machine), how)?,
-        None => live.server.start_polled_group(GroupId(start.group), start.applied, how)?,
+        Some(machine) => live.server.start_group(GroupId(start.group), Box::new(machine), mode)?,
+        None => live.server.start_polled_group(GroupId(start.group), start.applied, mode)?,
     };
     live::add_group(server, LiveGroup::new(group, live, has_completed, has_query))
 }
@@ -199,21 +200,21 @@ fn check(table: &raft_state_machine) -> Result<(), Failure> {
 ///
 /// # Safety
 /// The pointers in `start` are as the header asks.
-pub(crate) unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
-    match start.how {
+pub(crate) unsafe fn mode(start: &raft_group_options) -> Result<StartMode, Failure> {
+    match start.mode {
         RAFT_START_RESTART | RAFT_START_JOIN if start.member_count != 0 || start.setting_count != 0 => {
             Err(argument("members and settings go with RAFT_START_BOOTSTRAP: a group that exists has them"))
         }
         RAFT_START_RESTART | RAFT_START_BOOTSTRAP if start.contact_count != 0 => {
             Err(argument("contacts go with RAFT_START_JOIN"))
         }
-        RAFT_START_RESTART => Ok(StartHow::Restart),
+        RAFT_START_RESTART => Ok(StartMode::Restart),
         RAFT_START_JOIN if start.contact_count <= MAX_MEMBERS => {
             // SAFETY: the caller vouches for it.
             let contacts = unsafe { array(start.contacts, start.contact_count, "contacts") }?;
             // SAFETY: as above.
             let contacts = contacts.iter().map(|contact| unsafe { text(*contact, "contact") }.map(str::to_owned));
-            Ok(StartHow::Join { contacts: contacts.collect::<Result<_, _>>()? })
+            Ok(StartMode::Join { contacts: contacts.collect::<Result<_, _>>()? })
         }
         RAFT_START_JOIN => Err(argument(format!("a server that joins takes at most {MAX_MEMBERS} contacts"))),
         RAFT_START_BOOTSTRAP if start.member_count <= MAX_MEMBERS => {
@@ -224,10 +225,10 @@ pub(crate) unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
             let members = members.collect::<Result<_, _>>()?;
             // SAFETY: as above.
             let settings = unsafe { read_settings(start.settings, start.setting_count, GroupSettings::set) }?;
-            Ok(StartHow::Bootstrap { members, settings })
+            Ok(StartMode::Bootstrap { members, settings })
         }
-        RAFT_START_BOOTSTRAP => Err(argument(format!("a group is formed by at most {MAX_MEMBERS} members"))),
-        other => Err(argument(format!("`how` is {other}: expected RAFT_START_..."))),
+        RAFT_START_BOOTSTRAP => Err(argument(format!("a group is bootstrapped by at most {MAX_MEMBERS} members"))),
+        other => Err(argument(format!("`mode` is {other}: expected RAFT_START_..."))),
     }
 }
 
@@ -235,7 +236,7 @@ pub(crate) unsafe fn how(start: &raft_start) -> Result<StartHow, Failure> {
 ///
 /// # Safety
 /// The pointers in `given` are as the header asks.
-unsafe fn member(given: &raft_member) -> Result<MemberArgument, Failure> {
+unsafe fn member(given: &raft_member) -> Result<MemberSpec, Failure> {
     if given.id == 0 {
         return Err(argument("a member's id must not be 0"));
     }
@@ -249,23 +250,23 @@ unsafe fn member(given: &raft_member) -> Result<MemberArgument, Failure> {
     }
     let priority = group::priority(given.id, given.priority)?;
     // SAFETY: the caller vouches for them.
-    let (address, context) = unsafe {
-        let context = context(given.id, given.context, given.context_length)?;
-        (text(given.address, "address")?.to_owned(), context)
+    let (address, metadata) = unsafe {
+        let metadata = metadata(given.id, given.metadata, given.metadata_length)?;
+        (text(given.address, "address")?.to_owned(), metadata)
     };
-    Ok(MemberArgument::new(ServerId(given.id), address).with_priority(priority).with_context(context))
+    Ok(MemberSpec::new(ServerId(given.id), address).with_priority(priority).with_metadata(metadata))
 }
 
-/// A member's context, copied.
+/// A member's metadata, copied.
 ///
 /// # Safety
 /// `data` and `length` are as the header asks.
-pub(crate) unsafe fn context(id: u64, data: *const u8, length: usize) -> Result<Vec<u8>, Failure> {
-    if length > MAX_CONTEXT_BYTES {
-        return Err(argument(format!("member {id}: a context of {length} bytes is longer than {MAX_CONTEXT_BYTES}")));
+pub(crate) unsafe fn metadata(id: u64, data: *const u8, length: usize) -> Result<Vec<u8>, Failure> {
+    if length > MAX_METADATA_BYTES {
+        return Err(argument(format!("member {id}: metadata of {length} bytes is longer than {MAX_METADATA_BYTES}")));
     }
     // SAFETY: the caller vouches for it.
-    Ok(unsafe { array(data, length, "context") }?.to_vec())
+    Ok(unsafe { array(data, length, "metadata") }?.to_vec())
 }
 
 impl From<StartError> for Failure {

@@ -5,7 +5,7 @@ use std::ffi::c_char;
 use raft_engine::{Configuration, GroupStatus, Role};
 
 use crate::call::{Growing, entry, fill, struct_size};
-use crate::digest::verdict_number;
+use crate::digest::check_result_number;
 use crate::error::{Failure, RAFT_ERR_CLOSED, raft_error};
 use crate::live::{self, raft_group, raft_server};
 
@@ -104,8 +104,8 @@ pub unsafe extern "C" fn raft_server_status(
     unsafe { entry(error, body) }
 }
 
-/// The group is not formed yet, or has not added this server yet.
-pub const RAFT_ROLE_FORMING: u32 = 1;
+/// The group is not bootstrapped yet, or has not added this server yet.
+pub const RAFT_ROLE_BOOTSTRAPPING: u32 = 1;
 /// The server follows a leader, or waits for one.
 pub const RAFT_ROLE_FOLLOWER: u32 = 2;
 /// The server asks the others whether they would vote for it.
@@ -119,7 +119,7 @@ pub const RAFT_ROLE_LEADER: u32 = 5;
 
 /// There is no membership change in progress.
 pub const RAFT_PHASE_NONE: u32 = 0;
-/// New voters catch up. The change can be cancelled, and is given up at its deadline.
+/// New voters catch up. The change can be cancelled, and is aborted at its deadline.
 pub const RAFT_PHASE_LEARNING: u32 = 1;
 /// The voters change: every decision needs a majority of the former voters and a majority of the new ones. The change
 /// always completes.
@@ -159,30 +159,30 @@ pub struct raft_group_info {
     /// The server to which this leader is transferring leadership; else 0.
     pub transferring_to: u64,
     /// The highest id of a member or of a removed server. Every higher one is free for a new server. 0 before the
-    /// group is formed.
+    /// group is bootstrapped.
     pub highest_id: u64,
     /// How far the membership change in progress is, RAFT_PHASE_...; raft_group_members tells what each member becomes.
     pub change_phase: u32,
     /// Zero.
     pub reserved0: u32,
-    /// When the change is given up if it is still in RAFT_PHASE_LEARNING, as a raft_command.log_time; 0 without a
+    /// When the change is aborted if it is still in RAFT_PHASE_LEARNING, as a raft_command.log_time; 0 without a
     /// change.
     pub change_deadline: u64,
     /// If the group stopped because this server's state differs from that of a majority, the entry at which they were
     /// compared; else 0.
     pub diverged_index: u64,
-    /// The entry at which the replicas were last compared; 0 before the first comparison.
+    /// The entry at which the replicas were last compared; 0 before the first consistency check.
     pub digest_index: u64,
-    /// The verdict of that comparison, RAFT_VERDICT_...; 0 before the first.
-    pub digest_verdict: u32,
+    /// The result of that check, RAFT_CHECK_...; 0 before the first.
+    pub check_result: u32,
     /// Zero.
     pub reserved1: u32,
     /// The first entry that the log still holds. Earlier entries are only in the snapshot.
     pub first_index: u64,
     /// The revision of the last command that the state machine has applied.
     pub applied_revision: u64,
-    /// With RAFT_ROLE_FORMING, why the group is not formed here yet; else empty.
-    pub not_formed_reason: [c_char; RAFT_STATUS_TEXT_BYTES],
+    /// With RAFT_ROLE_BOOTSTRAPPING, why the group is not bootstrapped here yet; else empty.
+    pub not_bootstrapped_reason: [c_char; RAFT_STATUS_TEXT_BYTES],
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
     /// since the server was opened.
     pub leader_silence_ms: u64,
@@ -225,12 +225,12 @@ pub unsafe extern "C" fn raft_group_status(
             durable,
             snapshot,
             stopped,
-            not_formed,
+            not_bootstrapped,
             configuration,
             followers: _, // raft_group_members has them
             transferring_to,
             removed,
-            digest_check,
+            consistency_check,
             divergence,
             leader_silence_ms,
             damage,
@@ -263,12 +263,12 @@ pub unsafe extern "C" fn raft_group_status(
             reserved0: 0,
             change_deadline: change.map_or(0, |change| change.deadline.0),
             diverged_index: divergence.map_or(0, |divergence| divergence.check.index),
-            digest_index: digest_check.as_ref().map_or(0, |check| check.index),
-            digest_verdict: digest_check.as_ref().map_or(0, |check| verdict_number(check.verdict())),
+            digest_index: consistency_check.as_ref().map_or(0, |check| check.index),
+            check_result: consistency_check.as_ref().map_or(0, |check| check_result_number(check.result())),
             reserved1: 0,
             first_index: first,
             applied_revision,
-            not_formed_reason: text(not_formed.as_deref()),
+            not_bootstrapped_reason: text(not_bootstrapped.as_deref()),
             leader_silence_ms,
             damage: text(damage.as_deref()),
         };
@@ -283,7 +283,7 @@ pub unsafe extern "C" fn raft_group_status(
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn role_number(role: Role) -> u32 {
     match role {
-        Role::Forming => RAFT_ROLE_FORMING,
+        Role::Bootstrapping => RAFT_ROLE_BOOTSTRAPPING,
         Role::Follower => RAFT_ROLE_FOLLOWER,
         Role::PreCandidate => RAFT_ROLE_PRE_CANDIDATE,
         Role::Candidate => RAFT_ROLE_CANDIDATE,

@@ -13,7 +13,7 @@ use crate::handle;
 use crate::host::c_text;
 use crate::live::{self, raft_group, raft_server};
 use crate::propose::raft_result;
-use crate::state_machine::raft_notice;
+use crate::state_machine::raft_event;
 
 /// A group or the server stopped, or replicas differ: look at it now.
 pub const RAFT_LOG_ERROR: u32 = 1;
@@ -85,24 +85,24 @@ pub unsafe extern "C" fn raft_config_set_log(
 /// elections, members, snapshots, refused peers, warnings. Also after the group has stopped, and after
 /// raft_server_close.
 ///
-/// - `each`: called on this thread. `unix_ms` is when the event happened, in milliseconds since 1970. The notice lives
+/// - `each`: called on this thread. `unix_ms` is when the event happened, in milliseconds since 1970. The event lives
 ///   until it returns.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn raft_group_events(
     group: *mut raft_group,
-    each: Option<unsafe extern "C" fn(user: *mut c_void, unix_ms: u64, notice: *const raft_notice)>,
+    each: Option<unsafe extern "C" fn(user: *mut c_void, unix_ms: u64, event: *const raft_event)>,
     user: *mut c_void,
     error: *mut *mut raft_error,
 ) -> i32 {
     let body = || {
         let group = live::group(group)?;
         let each = each.ok_or_else(|| argument("`each` is NULL"))?;
-        for event in group.group.events() {
-            let message = c_text(event.notice.to_string());
-            let notice = raft_notice::new(&event.notice, &message);
-            let since = event.at.duration_since(UNIX_EPOCH).unwrap_or_default();
-            // SAFETY: the function is the host's; the notice and its message live until it returns.
-            unsafe { each(user, milliseconds(since), &raw const notice) };
+        for past in group.group.events() {
+            let message = c_text(past.event.to_string());
+            let event = raft_event::new(&past.event, &message);
+            let since = past.at.duration_since(UNIX_EPOCH).unwrap_or_default();
+            // SAFETY: the function is the host's; the event and its message live until it returns.
+            unsafe { each(user, milliseconds(since), &raw const event) };
         }
         Ok(())
     };

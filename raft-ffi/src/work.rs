@@ -1,4 +1,4 @@
-//! Section "Work for other languages" of the header: the host takes the work of its state machines out, instead of being
+//! Section "Poll mode" of the header: the host takes the work of its state machines out, instead of being
 //! called.
 //!
 //! Everything that the host can see belongs to the piece of work. So the host may keep it for as long as it likes, also
@@ -16,7 +16,7 @@ use crate::handle;
 use crate::live::{self, raft_group, raft_server, raft_session};
 use crate::piece::Piece;
 use crate::propose::not_applied;
-use crate::start::{self, raft_start};
+use crate::start::{self, raft_group_options};
 use crate::state_machine::MOST_READ_BYTES;
 use crate::stride::Stride;
 use crate::work_types::{raft_snapshot_writer, raft_work, raft_work_item, raft_work_result};
@@ -50,7 +50,7 @@ unsafe impl Growing for raft_work_answer {
     const FIRST_BYTES: usize = 56;
 }
 
-/// Starts a group whose state machine is not called: its work is taken by raft_server_next. This is for languages
+/// Starts a group whose state machine is not called: its work is taken by raft_server_poll. This is for languages
 /// that other threads cannot call well. Programs in C use raft_server_start_group.
 ///
 /// A waiting function, such as raft_group_propose, waits for that work. So a program that takes it on its only thread
@@ -60,9 +60,9 @@ unsafe impl Growing for raft_work_answer {
 ///
 /// Errors: as raft_server_start_group, and RAFT_ERR_MODE.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_server_start_pulled_group(
+pub unsafe extern "C" fn raft_server_start_polled_group(
     server: *mut raft_server,
-    start: *const raft_start,
+    start: *const raft_group_options,
     out: *mut *mut raft_group,
     error: *mut *mut raft_error,
 ) -> i32 {
@@ -73,9 +73,9 @@ pub unsafe extern "C" fn raft_server_start_pulled_group(
             sized(start)?
         };
         let live = live::server(server)?;
-        refuse_in_callback("raft_server_start_pulled_group")?;
+        refuse_in_callback("raft_server_start_polled_group")?;
         if !live.is_threaded {
-            let message = "a pulled group needs the setting `dispatch` = threaded";
+            let message = "a polled group needs the setting `dispatch` = threaded";
             return Err(Failure::new(RAFT_ERR_MODE, message));
         }
         // SAFETY: as above.
@@ -88,20 +88,20 @@ pub unsafe extern "C" fn raft_server_start_pulled_group(
     unsafe { entry(error, body) }
 }
 
-/// Takes the next piece of work for the pulled groups of a server.
+/// Takes the next piece of work for the polled groups of a server.
 ///
 /// - `item_stride`: sizeof(raft_work_item). The library lays out `items` so.
 /// - `timeout_ms`: how long to wait for one; 0: do not wait, -1: no limit.
 /// - `out`: receives the work, or NULL if there was none in time. Give it back with raft_work_done.
 ///
 /// The server waits for the answer to one piece before it has the next, also for another group, except for
-/// completions and notices. Give these back soon: they keep memory. Several threads may call this function.
+/// completions and events. Give these back soon: they keep memory. Several threads may call this function.
 ///
 /// Blocks for `timeout_ms`. After raft_server_close, it returns what is left: the completions of all requests, and
 /// RAFT_WORK_END for each group.
 /// Errors: RAFT_ERR_END (the server is closed, and all work was taken).
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn raft_server_next(
+pub unsafe extern "C" fn raft_server_poll(
     server: *mut raft_server,
     item_stride: usize,
     timeout_ms: i64,
@@ -115,7 +115,7 @@ pub unsafe extern "C" fn raft_server_next(
         // SAFETY: not NULL, and as the header asks.
         unsafe { out.write(ptr::null()) };
         let (live, timeout) = (live::server(server)?, timeout(timeout_ms)?);
-        refuse_in_callback("raft_server_next")?;
+        refuse_in_callback("raft_server_poll")?;
         let stride = Stride::of::<raft_work_item>(item_stride, "`item_stride`")?;
         loop {
             let polled = live.server.poll(timeout).map_err(|error| match error {

@@ -1,11 +1,11 @@
-//! Section "Work for other languages" of the header: what a piece of work consists of.
+//! Section "Poll mode" of the header: what a piece of work consists of.
 
 use std::sync::Arc;
 
 use crate::call::Growing;
 use crate::handle::{Boxed, Kind};
 use crate::pipe::Pipe;
-use crate::state_machine::raft_notice;
+use crate::state_machine::raft_event;
 
 /// Apply the commands in `items`. Answer with a result for each.
 pub const RAFT_WORK_APPLY: u32 = 1;
@@ -21,8 +21,8 @@ pub const RAFT_WORK_RESTORE: u32 = 4;
 pub const RAFT_WORK_DIGEST: u32 = 5;
 /// Submitted requests have completed: they are in `items`. Needs no answer.
 pub const RAFT_WORK_COMPLETIONS: u32 = 6;
-/// A notice, in `notice`. Needs no answer.
-pub const RAFT_WORK_NOTICE: u32 = 7;
+/// An event, in `event`. Needs no answer.
+pub const RAFT_WORK_EVENT: u32 = 7;
 /// The state machine of the group is not used any more. This comes once for each group that was started. Needs no
 /// answer.
 pub const RAFT_WORK_END: u32 = 8;
@@ -94,8 +94,8 @@ pub struct raft_work {
     pub revision: u64,
     /// See RAFT_WORK_...
     pub log_time: u64,
-    /// With RAFT_WORK_NOTICE, the notice; else NULL.
-    pub notice: *const raft_notice,
+    /// With RAFT_WORK_EVENT, the event; else NULL.
+    pub event: *const raft_event,
     /// With RAFT_WORK_SNAPSHOT, where the snapshot goes; else NULL.
     pub writer: *mut raft_snapshot_writer,
     /// See RAFT_WORK_...

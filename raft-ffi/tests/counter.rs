@@ -120,7 +120,7 @@ fn the_program_of_the_readme_runs_on_three_servers() {
     let mut refusals = 0;
     while refusals < 3 {
         match told.recv_timeout(BOUND).expect("a line in time") {
-            (1, Line::Error(text)) if text.contains("not formed") => refusals += 1,
+            (1, Line::Error(text)) if text.contains("not bootstrapped") => refusals += 1,
             // On a busy machine, its last try may have no answer in time.
             (1, Line::Error(text)) if text.contains("the timeout is over") => {}
             line => panic!("{line:?}"),

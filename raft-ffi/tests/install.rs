@@ -252,7 +252,7 @@ fn run_counter(program: &Path, libraries: &Path) {
     let mut running = Running::start(command.arg("1").current_dir(directory.path()).env("LD_LIBRARY_PATH", libraries));
     // On a busy machine, a try may end without an answer of the library.
     let mut lines = BufReader::new(running.0.stderr.take().unwrap()).lines().map_while(Result::ok).take(5);
-    assert!(lines.any(|line| line.contains("not formed")), "it does not say that it waits for the others");
+    assert!(lines.any(|line| line.contains("not bootstrapped")), "it does not say that it waits for the others");
 }
 
 /// A group of one server. A client writes a value and reads it.

@@ -58,7 +58,7 @@ fn mistakes_of_a_state_machine_are_found_in_simulation() {
 }
 
 #[test]
-fn a_member_and_a_client_share_keys_and_offices() {
+fn a_member_and_a_client_share_keys_and_locks() {
     support::run("coordination");
 }
 
@@ -74,7 +74,7 @@ fn a_forked_worker_keeps_no_lock_port_or_file() {
 
 #[test]
 fn a_program_can_take_its_work_instead_of_being_called() {
-    support::run("pulled");
+    support::run("polled");
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn cpp_simulates_and_recovers_directories() {
 }
 
 #[test]
-fn cpp_has_keys_and_offices() {
+fn cpp_has_keys_and_locks() {
     support::run_cpp("raft-ffi/tests/cpp/coordination.cpp", &[], &[]);
 }
 

@@ -54,14 +54,14 @@ exemptions! {
     /// The operator repeats a quorum recovery that a power cut has undone before it was reported.
     InterruptedRecovery: "operations.md",
         "If step 5 is interrupted, or if the power fails before the server has started, run the command of step 5 again.";
-    /// After a quorum recovery, founders with empty directories stay down if they could form a second group.
-    FoundersAfterRecovery: "operations.md",
-        "such servers must join: with the arguments that once formed the group, they could form a second one.";
+    /// After a quorum recovery, initial members with empty directories stay down if they could bootstrap a second group.
+    InitialMembersAfterRecovery: "operations.md",
+        "such servers must join: with the arguments that once bootstrapped the group, they could bootstrap a second one.";
 
     // ---- named servers ----
 
-    /// One founder keeps its volume, and only one loses it before all have the group.
-    AllFoundersLost: "protocol.md", "If empty servers answer under the names of *all* founders, they form a new group.";
+    /// One initial member keeps its volume, and only one loses it before all have the group.
+    AllInitialMembersLost: "protocol.md", "If empty servers answer under the names of *all* initial members, they bootstrap a new group.";
     /// The operator stops a server that still runs although its address leads to another one.
     PredecessorRuns: "operations.md",
         "While the old server of that name still runs and reaches the leader, it keeps its place: stop it.";
@@ -69,10 +69,12 @@ exemptions! {
     CloneCountedFirst: "operations.md", "member counts the clone if it has no connection with the original";
     /// A group that has lost the volumes of a majority does not converge.
     MajorityOfVolumesLost: "operations.md", "If a majority of the directories is lost, the empty servers wait until";
-    /// A group does not form after the maker has lost its volume, if no founder can know that an entry 1 is chosen.
-    MakerLostWhileForming: "operations.md",
-        "If the first founder loses its directory while the group is formed, the others may be left without a majority";
-    /// A maker that comes back with an entry 1 of its own gets no place in the group that another maker has formed.
+    /// A group does not bootstrap after the bootstrap coordinator has lost its volume, if no initial member can know that a
+    /// bootstrap entry is chosen.
+    CoordinatorLostWhileBootstrapping: "operations.md",
+        "If the first initial member loses its directory while the group is bootstrapped, the others may be left without a majority";
+    /// A bootstrap coordinator that comes back with a bootstrap entry of its own gets no place in the group that another bootstrap
+    /// coordinator has bootstrapped.
     OtherLineage: "operations.md", "gets no place and is not changed. It may have the last copy of your data.";
 
     // ---- damage ----
@@ -98,16 +100,16 @@ exemptions! {
 
     /// A server with a fixed id takes no part after its directory was wiped. No majority is wiped.
     WipedFixedId: "operations.md", "**Do not use a fixed id again** for an empty directory";
-    /// A group does not form after one of its initial members was wiped.
-    WipedWhileForming: "operations.md",
-        "If that happens before all groups are formed, some may never form: start all their members with empty directories.";
+    /// A group does not bootstrap after one of its initial members was wiped.
+    WipedWhileBootstrapping: "operations.md",
+        "If that happens before all groups are bootstrapped, some may never bootstrap: start all their members with empty directories.";
     /// A removed server does not learn of its removal, and its requests stay open.
     RemovedUnawares: "operations.md",
         "Nor does it learn that if all voters that it knows were removed, too. Its requests may then wait until you stop it.";
     /// A replica that differs from the majority stays stopped.
     DivergedReplica: "operations.md",
         "The group has stopped on that server, and tolerates one failure less until you replace it.";
-    /// A group commits nothing after comparisons have stopped half of its replicas.
+    /// A group commits nothing after consistency checks have stopped half of its replicas.
     DivergedMajority: "operations.md", "If the majority is wrong, the correct replicas stop.";
 
     // ---- a check is left out ----
@@ -131,7 +133,7 @@ exemptions! {
     /// A leader whose disk is busy may resign when a partition heals. No disk is slow while links are.
     StalledDiskDeposes: "operations.md", "A leader then transfers leadership or steps down.";
     /// Links are never so slow that a frame takes them more than a third of the election timeout. Their
-    /// rare longer delays end if a change of the leader interrupts the last comparison of replicas.
+    /// rare longer delays end if a change of the leader interrupts the last consistency check.
     VerySlowLinks: "operations.md", "On slower links, raise `election_timeout_ms`.";
     /// In runs with leases, the rates of the clocks differ by a tenth at most.
     ClockRates: "operations.md",
@@ -139,9 +141,9 @@ exemptions! {
     /// The wall time may be far behind while one clock is.
     ClockBehind: "operations.md",
         "if one of them is behind, and the right ones that answer are no quorum, the wall time cannot catch up";
-    /// The wall time may drift with the monotonic clocks, in runs with a wrong wall clock or with groups at rest.
+    /// The wall time may drift with the monotonic clocks, in runs with a wrong wall clock or with quiescent groups.
     WallTimeDrifts: "operations.md",
-        "While a group rests, or while the right clocks that answer are no quorum, it passes by the leader's monotonic clock.";
+        "While a group quiesces, or while the right clocks that answer are no quorum, it passes by the leader's monotonic clock.";
     /// Forged messages contradict what their receiver knows, or have the greatest value of a field. Only one member forges votes.
     MembersThatLie: "security.md", "nothing in Raft protects a group from a member that lies.";
     /// A server may keep `uncommitted_bytes` in memory for each leader whose entries it has.

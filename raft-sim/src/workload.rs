@@ -19,7 +19,7 @@ pub struct Turn {
     pub heard: Vec<ServerId>,
     /// The peers that seem dead to its server.
     pub dead: Vec<ServerId>,
-    /// The lineage of its group, and whether programs may rely on leases of an earlier one; `None` until the group is formed.
+    /// The lineage of its group, and whether programs may rely on leases of an earlier one; `None` until the group is bootstrapped.
     pub lineage: Option<(Lineage, bool)>,
 }
 

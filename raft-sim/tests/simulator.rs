@@ -88,19 +88,19 @@ struct Group {
 }
 
 impl Group {
-    /// A formed group: all servers have entry 1.
-    fn formed() -> Self {
+    /// A bootstrapped group: all servers have the bootstrap entry.
+    fn bootstrapped() -> Self {
         let mut group = Self::opened();
         for server in 0..3 {
             group.invariants.ready(server).unwrap();
             group.views[server].commit = 1;
             group.show(server).unwrap();
         }
-        assert!(group.invariants.is_formed());
+        assert!(group.invariants.is_bootstrapped());
         group
     }
 
-    /// All servers find entry 1 on their disks, and none is ready.
+    /// All servers find the bootstrap entry on their disks, and none is ready.
     fn opened() -> Self {
         let view = View {
             role: Role::Follower,
@@ -136,7 +136,7 @@ impl Group {
         view.last = Position { term: log.last().map_or(0, |entry| entry.0), index: log.len() as u64 };
         let entry = |index: u64| -> Option<Seen> {
             let &(term, crc) = log.get(usize::try_from(index).ok()?.checked_sub(1)?)?;
-            let kind = if index == 1 { EntryKind::EntryOne } else { EntryKind::NoOp };
+            let kind = if index == 1 { EntryKind::BootstrapEntry } else { EntryKind::NoOp };
             Some((
                 term,
                 Some(ObservedEntry { first_bytes: [0; 12], kind, payload_crc: crc, last_revision: 0, count: 0 }),
@@ -165,7 +165,7 @@ impl Group {
 
     /// Servers 0 and 1 have committed an entry of term 1, led by 0.
     fn committed() -> Self {
-        let mut group = Self::formed();
+        let mut group = Self::bootstrapped();
         group.elect(0, 1).unwrap();
         group.views[1].term = 1;
         for server in 0..2 {
@@ -198,14 +198,14 @@ fn consecutive_configurations_without_overlap_are_caught() {
 
 #[test]
 fn two_leaders_in_one_term_are_caught() {
-    let mut group = Group::formed();
+    let mut group = Group::bootstrapped();
     group.elect(0, 1).unwrap();
     broken(group.elect(1, 1), "at most one leader");
 }
 
 #[test]
 fn a_leader_without_the_votes_of_a_quorum_is_caught() {
-    let mut group = Group::formed();
+    let mut group = Group::bootstrapped();
     broken(group.lead(0, 1), "a quorum voted");
 }
 
@@ -217,7 +217,7 @@ fn a_leader_without_a_committed_entry_is_caught() {
 
 #[test]
 fn a_commit_without_a_majority_of_disks_is_caught() {
-    let mut group = Group::formed();
+    let mut group = Group::bootstrapped();
     group.elect(0, 1).unwrap();
     group.append(0, 1);
     group.append(1, 1);
@@ -229,7 +229,7 @@ fn a_commit_without_a_majority_of_disks_is_caught() {
 
 #[test]
 fn a_commit_by_counting_an_old_entry_is_caught() {
-    let mut group = Group::formed();
+    let mut group = Group::bootstrapped();
     group.elect(0, 1).unwrap();
     group.append(0, 1);
     group.show(0).unwrap();
@@ -256,7 +256,7 @@ fn a_changed_committed_entry_is_caught() {
 
 #[test]
 fn logs_that_differ_before_an_equal_entry_are_caught() {
-    let mut group = Group::formed();
+    let mut group = Group::bootstrapped();
     group.append(0, 1);
     group.append(0, 2);
     group.show(0).unwrap();
@@ -295,7 +295,7 @@ fn applying_ahead_of_the_disk_is_caught() {
 
 #[test]
 fn memory_beyond_the_budget_is_caught() {
-    let mut group = Group::formed();
+    let mut group = Group::bootstrapped();
     group.views[0].uncommitted_bytes = 1_001;
     broken(group.show(0), "budgets");
 }
@@ -321,10 +321,10 @@ fn a_restart_that_loses_durable_state_is_caught() {
 fn found_entries_count_only_when_they_are_durable() {
     let mut group = Group::opened();
     (0..3).for_each(|server| group.show(server).unwrap());
-    assert!(!group.invariants.is_formed() && !group.invariants.has_entry_one(0));
+    assert!(!group.invariants.is_bootstrapped() && !group.invariants.has_bootstrap_entry(0));
     assert_eq!((group.invariants.ready(0), group.invariants.ready(1)), (Ok(false), Ok(true)));
-    assert!(group.invariants.is_formed() && group.invariants.has_entry_one(0));
-    assert!(!group.invariants.has_entry_one(2));
+    assert!(group.invariants.is_bootstrapped() && group.invariants.has_bootstrap_entry(0));
+    assert!(!group.invariants.has_bootstrap_entry(2));
 
     // Two servers have the next entry, but on one of them a power cut can take it.
     group.elect(0, 1).unwrap();
@@ -339,7 +339,7 @@ fn found_entries_count_only_when_they_are_durable() {
 
 #[test]
 fn a_second_vote_after_a_restart_is_caught() {
-    let mut group = Group::formed();
+    let mut group = Group::bootstrapped();
     group.invariants.votes(2, 1, 0).unwrap();
     group.invariants.opened(2);
     group.views[2].term = 1;
@@ -351,7 +351,7 @@ fn a_second_vote_after_a_restart_is_caught() {
 
 #[test]
 fn a_wiped_server_that_votes_is_caught() {
-    let mut group = Group::formed();
+    let mut group = Group::bootstrapped();
     group.invariants.wiped(2);
     broken(group.invariants.votes(2, 1, 0), "only a member");
     broken(group.invariants.speaks(2, 1), "only a member");
@@ -449,7 +449,7 @@ fn seeds_with_hundreds_of_groups_pass() {
     for seed in 0..6 {
         let report = run(Options { seed, scale: Scale::ManyGroups, ..Options::default() });
         assert!(report.failure.is_none(), "{}", report.failure.unwrap());
-        assert!(report.coverage.rests > 0, "seed {seed}");
+        assert!(report.coverage.quiesces > 0, "seed {seed}");
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) struct Target {
     /// Where to ask without encryption, if the cluster has no secret
     #[arg(long, global = true, value_name = "WHERE", value_parser = ["loopback", "anywhere"])]
     pub(crate) plaintext: Option<String>,
-    /// How long a request may take. Without it: 60 for a change, 10 for a comparison, and else 2, but only a moment for a
+    /// How long a request may take. Without it: 60 for a change, 10 for a consistency check, and else 2, but only a moment for a
     /// member that its peers do not hear either
     #[arg(long, global = true, value_name = "SECONDS", value_parser = seconds)]
     pub(crate) timeout: Option<Duration>,
@@ -112,7 +112,7 @@ pub(crate) enum Command {
     Settings,
     /// Collect status, events, metrics and settings of all members for a bug report, as JSON
     ///
-    /// A bundle has names, addresses and paths. It has no secret and no data of the program: no commands, no contexts of
+    /// A bundle has names, addresses and paths. It has no secret and no data of the program: no commands, no metadata of
     /// members, no digests, and no messages that may come from the state machine.
     Bundle {
         /// A new file for it; without one, it is printed
@@ -172,7 +172,7 @@ pub(crate) enum Change {
         learner: bool,
         /// What the program keeps about each member, often its address for clients. `raftctl members` shows the others
         #[arg(long, value_name = "TEXT")]
-        context: Option<String>,
+        metadata: Option<String>,
     },
     /// Remove a member. Its id is never used again
     Remove {
@@ -200,7 +200,7 @@ pub(crate) enum Change {
     /// Take a snapshot on the server at --address
     Snapshot,
     /// Find out whether replicas differ. The group stops on those that differ from the majority
-    Compare,
+    CheckConsistency,
 }
 
 #[derive(Args)]
@@ -249,7 +249,7 @@ pub(crate) enum Keys {
     },
     /// Show who holds an election or a lock, and with which fencing token
     Holder {
-        /// The name of the office
+        /// The name of the lock
         name: String,
         #[command(flatten)]
         channel: Channel,

@@ -1,7 +1,7 @@
 //! `raftctl bundle`: everything that a bug report needs, and nothing of the user's secrets or data.
 //!
-//! Servers give operators no secrets and no commands. Three things can still hold data of the program: the contexts of members,
-//! digests, and messages of the state machine. The JSON of a status has no contexts. The other two are taken out of the survey
+//! Servers give operators no secrets and no commands. Three things can still hold data of the program: the metadata of members,
+//! digests, and messages of the state machine. The JSON of a status has no all_metadata. The other two are taken out of the survey
 //! before anything is made from it.
 
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use raft_engine::operator::EventKind;
-use raft_engine::{DigestCheck, HostDigest};
+use raft_engine::{ConsistencyCheck, HostDigest};
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
@@ -61,7 +61,7 @@ fn remove_messages(answer: &mut Answer) {
 fn remove_digests(answer: &mut Answer) {
     let mut has_diverged = false;
     if let Some(status) = &mut answer.group {
-        status.digest_check.iter_mut().for_each(|check| number_digests(Arc::make_mut(check)));
+        status.consistency_check.iter_mut().for_each(|check| number_digests(Arc::make_mut(check)));
         if let Some(divergence) = status.divergence.as_mut().map(Arc::make_mut) {
             number_digests(&mut divergence.check);
             (divergence.own, status.stopped, has_diverged) = (None, Some(LEFT_OUT.into()), true);
@@ -72,7 +72,7 @@ fn remove_digests(answer: &mut Answer) {
 }
 
 /// Replaces the digests by numbers. Equal ones stay equal.
-fn number_digests(check: &mut DigestCheck) {
+fn number_digests(check: &mut ConsistencyCheck) {
     let mut seen = Vec::new();
     let given = check.replicas.iter_mut().filter_map(|(_, answer)| match answer {
         raft_engine::DigestAnswer::Given(digest) => Some(digest),

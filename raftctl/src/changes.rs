@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_engine::operator::{Operator, OperatorError};
-use raft_engine::{DigestVerdict, GroupId, Member, MemberChange, MemberRole, NotApplied, ServerId};
+use raft_engine::{CheckResult, GroupId, Member, MemberChange, MemberRole, NotApplied, ServerId};
 use serde_json::{Value, json};
 
 use crate::arguments::{Change, Target};
@@ -24,16 +24,16 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
     };
     let finish = |(json, text): (Value, String)| output.finish(&json, &text);
     match change {
-        Change::Add { id, member_address: address, replace, learner, context } => {
+        Change::Add { id, member_address: address, replace, learner, metadata } => {
             let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
-            let (priority, context) = (Member::DEFAULT_PRIORITY, context.unwrap_or_default().into_bytes());
+            let (priority, metadata) = (Member::DEFAULT_PRIORITY, metadata.unwrap_or_default().into_bytes());
             let (id, members) = (ServerId(id), answered(target, Scope::Reachable)?.configuration);
             let present = members.and_then(|members| members.member(id).map(|member| member.role));
             let mut changes = match (present, role) {
                 (Some(MemberRole::Learner), MemberRole::Voter) => {
                     vec![MemberChange::SetRole { id, role }, MemberChange::SetAddress { id, address }]
                 }
-                _ => vec![MemberChange::Add { id, role, priority, address, context }],
+                _ => vec![MemberChange::Add { id, role, priority, address, metadata }],
             };
             changes.extend(replace.map(|old| MemberChange::Remove { id: ServerId(old) }));
             let instead = replace.map(|old| format!(", in place of server {old}")).unwrap_or_default();
@@ -59,7 +59,7 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let text = format!("the snapshot of server {id} covers every command up to revision {revision}");
             output.finish(&json!({ "server": id.0, "revision": revision }), &text)
         }
-        Change::Compare => compare(target, target.timeout.unwrap_or(CHECK_TIMEOUT), output),
+        Change::CheckConsistency => check_consistency(target, target.timeout.unwrap_or(CHECK_TIMEOUT), output),
     }
 }
 
@@ -78,17 +78,17 @@ pub(crate) fn transfer(target: &Target, to: Option<u64>, limit: Duration) -> Res
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
-fn compare(target: &Target, limit: Duration, output: Output) -> Result<Exit, Failure> {
-    let check = connect_to_leader(target)?.check_digests(GroupId(target.group), limit).map_err(explained)?;
+fn check_consistency(target: &Target, limit: Duration, output: Output) -> Result<Exit, Failure> {
+    let check = connect_to_leader(target)?.check_consistency(GroupId(target.group), limit).map_err(explained)?;
     let different = check.replicas.iter().map(|(id, _)| *id).filter(|id| check.differs_from_majority(*id));
     let different = list(different.map(|id| format!("server {id}")));
-    let (verdict, meaning) = match check.verdict() {
-        DigestVerdict::Agreed => ("agreed", "No replica that gave a digest differs.".to_owned()),
-        DigestVerdict::Diverged => {
+    let (check_result, meaning) = match check.result() {
+        CheckResult::Agreed => ("agreed", "No replica that gave a digest differs.".to_owned()),
+        CheckResult::Diverged => {
             ("diverged", format!("The group stops on {different}. `raftctl status` says what to do."))
         }
-        DigestVerdict::Split => ("split", "No state has a majority. `raftctl status` says what to do.".to_owned()),
-        DigestVerdict::Undecided => (
+        CheckResult::Split => ("split", "No state has a majority. `raftctl status` says what to do.".to_owned()),
+        CheckResult::Undecided => (
             "undecided",
             "Too few servers gave a digest. They must run, and their program must provide digests.".into(),
         ),
@@ -96,9 +96,9 @@ fn compare(target: &Target, limit: Duration, output: Output) -> Result<Exit, Fai
     };
     let replicas =
         check.replicas.iter().map(|(id, it)| json!({ "id": id.0, "digest": it.given().map(|it| it.to_string()) }));
-    let json = json!({ "verdict": verdict, "index": check.index, "replicas": replicas.collect::<Vec<_>>() });
-    output.show(&json, &format!("{verdict}: {check}\n{meaning}"))?;
-    Ok(if check.verdict() == DigestVerdict::Agreed { Exit::Done } else { Exit::Failed })
+    let json = json!({ "result": check_result, "index": check.index, "replicas": replicas.collect::<Vec<_>>() });
+    output.show(&json, &format!("{check_result}: {check}\n{meaning}"))?;
+    Ok(if check.result() == CheckResult::Agreed { Exit::Done } else { Exit::Failed })
 }
 
 /// Connects to the leader, or to the server that is most likely to find it.

@@ -242,7 +242,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     let new = recovered.recovery.configuration.highest_id().0.saturating_add(1);
     let (start, add) = match recovered.recovery.configuration.members.iter().find_map(|member| member.name) {
         Some(name) => (
-            format!("Add {name} to `founders` on every server, unless it is there. Start it"),
+            format!("Add {name} to `initial_members` on every server, unless it is there. Start it"),
             "Start the other named servers with empty directories, and add each with the id in its status: `raftctl add ID \
              HOST:PORT`"
                 .into(),
@@ -296,7 +296,7 @@ fn ahead_of_clock(revision: u64) -> String {
     match Duration::from_micros(revision).saturating_sub(clock).as_secs() / 60 {
         0 => String::new(),
         minutes => format!(
-            "\n  The revisions are {} ahead of this machine's clock: check the clock. If you form a new group in \
+            "\n  The revisions are {} ahead of this machine's clock: check the clock. If you bootstrap a new group in \
              place of this one before that time has passed, give it a `revision_floor` above the last revision.",
             humantime::format_duration(Duration::from_secs(60 * minutes))
         ),

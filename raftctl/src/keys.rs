@@ -4,7 +4,7 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use raft_coordination::{Client, Error, Item, Settings, Step};
+use raft_coordination::{Client, Error, Item, Op, Settings};
 use serde_json::{Value, json};
 
 use crate::arguments::{Channel, Keys, Target};
@@ -14,12 +14,12 @@ use crate::output::{Exit, Failure, Output, plain};
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn keys(target: &Target, command: Keys, output: Output) -> Result<Exit, Failure> {
-    let transact = |channel: &Channel, steps: &[Step]| {
-        connect(target, channel)?.transact(steps, target.timeout.unwrap_or(TIMEOUT)).map_err(failure)
+    let txn = |channel: &Channel, ops: &[Op]| {
+        connect(target, channel)?.txn(ops, target.timeout.unwrap_or(TIMEOUT)).map_err(failure)
     };
     match command {
         Keys::Get { key, prefix: true, channel } => {
-            let answer = transact(&channel, &[Step::List { prefix: key }])?;
+            let answer = txn(&channel, &[Op::List { prefix: key }])?;
             let items: Vec<_> = answer.items.iter().map(as_json).collect();
             let lines: Vec<_> =
                 answer.items.iter().map(|item| format!("{} {}", plain(&item.key), text(item))).collect();
@@ -27,33 +27,33 @@ pub(crate) fn keys(target: &Target, command: Keys, output: Output) -> Result<Exi
         }
         Keys::Get { key, prefix: false, channel } => {
             let missing = Failure::new(format_args!("{key:?} does not exist"));
-            let item = transact(&channel, &[Step::Get { key }])?.items.pop().ok_or(missing)?;
+            let item = txn(&channel, &[Op::Get { key }])?.items.pop().ok_or(missing)?;
             output.finish(&as_json(&item), &text(&item))
         }
         Keys::Holder { name, channel } => {
             let (client, timeout) = (connect(target, &channel)?, target.timeout.unwrap_or(TIMEOUT));
-            let Some(office) = client.get(&name, timeout).map_err(failure)?.filter(|item| item.is_office) else {
+            let Some(lock) = client.get(&name, timeout).map_err(failure)?.filter(|item| item.is_lock) else {
                 return Err(Failure::new(match recovery_wait(&client, timeout)? {
                     (_, 0) => format!("{name:?} has no holder"),
                     (_, wait_ms) => format!(
-                        "{name:?} has no holder. The group was recovered, and gives no office for {wait_ms} ms more at most. If \
+                        "{name:?} has no holder. The group was recovered, and gives no lock for {wait_ms} ms more at most. If \
                          no old holder runs, recover it again with `raftctl recover --holders-gone`"
                     ),
                 }));
             };
-            output.finish(&as_json(&office), &format!("{} (token {})", text(&office), office.lease))
+            output.finish(&as_json(&lock), &format!("{} (token {})", text(&lock), lock.lease))
         }
         Keys::Put { key, value, if_revision, channel } => {
             let value = value.map_or_else(standard_input, |value| Ok(value.into_bytes()))?.into();
-            let condition = if_revision.map(|revision| Step::IfRevision { key: key.clone(), revision });
-            let steps: Vec<_> = condition.into_iter().chain([Step::Put { key, value, lease: 0 }]).collect();
-            let revision = transact(&channel, &steps)?.revision;
+            let condition = if_revision.map(|revision| Op::IfRevision { key: key.clone(), revision });
+            let ops: Vec<_> = condition.into_iter().chain([Op::Put { key, value, lease: 0 }]).collect();
+            let revision = txn(&channel, &ops)?.revision;
             output.finish(&json!({ "revision": revision }), &format!("revision {revision}"))
         }
         Keys::Delete { key, if_revision, channel } => {
-            let condition = if_revision.map(|revision| Step::IfRevision { key: key.clone(), revision });
-            let steps: Vec<_> = condition.into_iter().chain([Step::Delete { key }]).collect();
-            let revision = transact(&channel, &steps)?.revision;
+            let condition = if_revision.map(|revision| Op::IfRevision { key: key.clone(), revision });
+            let ops: Vec<_> = condition.into_iter().chain([Op::Delete { key }]).collect();
+            let revision = txn(&channel, &ops)?.revision;
             output.finish(&json!({ "revision": revision }), &format!("revision {revision}"))
         }
     }
@@ -68,7 +68,7 @@ pub(crate) fn watch(
     output: Output,
 ) -> Result<Exit, Failure> {
     let (client, timeout) = (connect(target, channel)?, target.timeout.unwrap_or(TIMEOUT));
-    let present = client.transact(&[], timeout).map_err(failure)?.revision;
+    let present = client.txn(&[], timeout).map_err(failure)?.revision;
     let mut watch = client.watch(prefix, after.unwrap_or(present));
     loop {
         let changes = match watch.next(timeout) {
@@ -135,7 +135,9 @@ fn failure(error: Error) -> Failure {
     match error {
         Error::Invalid(_) | Error::Setting(_) => Failure::usage(plain(error)),
         Error::Unavailable(_) => Failure::unavailable(plain(error)),
-        Error::Unknown(_) => Failure::unknown(format_args!("the change may have been made or not: {}", plain(error))),
+        Error::OutcomeUnknown(_) => {
+            Failure::unknown(format_args!("the change may have been made or not: {}", plain(error)))
+        }
         _ => error.into(),
     }
 }
@@ -143,7 +145,7 @@ fn failure(error: Error) -> Failure {
 fn standard_input() -> io::Result<Vec<u8>> {
     let mut value = Vec::new();
     // One byte more than the limit is enough to be refused.
-    io::stdin().take(Step::MAX_TRANSACTION_BYTES as u64 + 1).read_to_end(&mut value).map(|_| value)
+    io::stdin().take(Op::MAX_TRANSACTION_BYTES as u64 + 1).read_to_end(&mut value).map(|_| value)
 }
 
 /// A value as one line that does not control the terminal.
@@ -152,10 +154,10 @@ fn text(item: &Item) -> String {
 }
 
 fn as_json(item: &Item) -> Value {
-    let Item { key, value, revision, created, lease, is_office, is_deleted, .. } = item;
+    let Item { key, value, revision, created, lease, is_lock, is_deleted, .. } = item;
     let value = str::from_utf8(value).map_or_else(|_| json!(value[..]), |text| json!(text));
     json!({
-        "key": key, "value": value, "revision": revision, "created": created, "lease": lease, "office": is_office,
+        "key": key, "value": value, "revision": revision, "created": created, "lease": lease, "lock": is_lock,
         "deleted": is_deleted,
     })
 }

@@ -1,7 +1,7 @@
 //! What the program prints, as text for people or as JSON for scripts, and how it ends.
 //!
 //! The engine's client has made every text from the network one line without control characters. Other bytes that others
-//! choose, such as contexts and names of files, pass through [`plain`].
+//! choose, such as metadata and names of files, pass through [`plain`].
 
 use std::fmt::{self, Display};
 use std::fs::OpenOptions;

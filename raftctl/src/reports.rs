@@ -18,20 +18,20 @@ const END_OF_9999_MS: u64 = 253_402_300_799_999;
 pub(crate) fn members(target: &Target, output: Output) -> Result<Exit, Failure> {
     let Some(configuration) = answered(target, Scope::Members)?.configuration else {
         return Err(Failure::new(format_args!(
-            "group {} is not formed there: `raftctl status` says why",
+            "group {} is not bootstrapped there: `raftctl status` says why",
             target.group
         )));
     };
-    let context = |member: &Member| plain(String::from_utf8_lossy(&member.context));
-    let mut rows = vec![heading("SERVER ADDRESS MEMBER PRIORITY CONTEXT")];
+    let metadata = |member: &Member| plain(String::from_utf8_lossy(&member.metadata));
+    let mut rows = vec![heading("SERVER ADDRESS MEMBER PRIORITY METADATA")];
     let mut json = Vec::new();
     for member in &configuration.members {
         let (Member { id, address, priority, .. }, role) = (member, role_of(member));
         let name = member.name.map(|name| name.to_string());
         let server = name.as_ref().map_or(id.to_string(), |name| format!("{id} ({name})"));
-        rows.push(vec![server, address.clone(), role.into(), priority.to_string(), context(member)]);
+        rows.push(vec![server, address.clone(), role.into(), priority.to_string(), metadata(member)]);
         json.push(
-            json!({ "id": id.0, "name": name, "address": address, "role": role, "priority": priority, "context": context(member) }),
+            json!({ "id": id.0, "name": name, "address": address, "role": role, "priority": priority, "metadata": metadata(member) }),
         );
     }
     let highest_id = configuration.highest_id().0;
@@ -99,7 +99,7 @@ fn level_of(event: &EventReport) -> &'static str {
 
 pub(crate) fn event_json(event: &EventReport) -> Value {
     let kind = match event.kind {
-        EventKind::Formed => "formed",
+        EventKind::Bootstrapped => "bootstrapped",
         EventKind::Role => "role",
         EventKind::Configuration => "members",
         EventKind::Removed => "removed",
@@ -109,7 +109,7 @@ pub(crate) fn event_json(event: &EventReport) -> Value {
         EventKind::ServerStopped => "server-stopped",
         EventKind::Refused => "refused",
         EventKind::Warning => "warning",
-        EventKind::Room => "room",
+        EventKind::Writable => "writable",
     };
     let (group, peer) = (event.group.map(|id| id.0), event.peer.map(|id| id.0));
     json!({ "time": time_of(event), "level": level_of(event), "kind": kind, "group": group, "peer": peer, "text": event.text })

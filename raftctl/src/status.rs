@@ -57,7 +57,7 @@ pub(crate) fn described(survey: &Survey) -> (Value, String, Verdict) {
     }
     text += &problems(&findings);
     if findings.is_empty() {
-        text += "\nNo problem was found. If servers give different answers, run `raftctl compare`.\n";
+        text += "\nNo problem was found. If servers give different answers, run `raftctl check-consistency`.\n";
         if survey.configuration.as_ref().is_some_and(|configuration| configuration.voters().count() < 3) {
             text += "With fewer than three voters, the group survives no failure. `raftctl add` adds servers.\n";
         }
@@ -185,7 +185,7 @@ fn group_json(status: &GroupStatus) -> Value {
         "durable": status.durable,
         "snapshot": status.snapshot,
         "stopped": status.stopped,
-        "not_formed": status.not_formed,
+        "not_bootstrapped": status.not_bootstrapped,
         "damage": status.damage,
         "wall_time_fault": status.wall_time_fault,
         "followers": status.followers.iter().map(|(id, durable)| json!({ "id": id.0, "durable": durable })).collect::<Value>(),

@@ -76,7 +76,7 @@ impl Answer {
 
     /// The status of the group, if the server takes part in it.
     pub(crate) fn active(&self) -> Option<&GroupStatus> {
-        let takes_part = |group: &&GroupStatus| group.stopped.is_none() && group.role != Role::Forming;
+        let takes_part = |group: &&GroupStatus| group.stopped.is_none() && group.role != Role::Bootstrapping;
         self.group.as_ref().filter(takes_part).filter(|_| self.server.ready && self.server.stopped.is_none())
     }
 
@@ -145,9 +145,9 @@ impl Survey {
 
     fn of(cluster: String, group: GroupId, scope: Scope, results: Vec<(String, Result<Answer, Absence>)>) -> Self {
         let answers = || results.iter().filter_map(|(address, result)| Some((address, result.as_ref().ok()?)));
-        let formed = answers().filter_map(|(_, answer)| Some((answer.group.as_ref()?, answer.configuration()?)));
+        let bootstrapped = answers().filter_map(|(_, answer)| Some((answer.group.as_ref()?, answer.configuration()?)));
         let latest =
-            formed.max_by_key(|(status, _)| (status.leader.is_some(), status.term, status.commit, status.last));
+            bootstrapped.max_by_key(|(status, _)| (status.leader.is_some(), status.term, status.commit, status.last));
         let configuration = latest.map(|(_, configuration)| configuration.clone()).filter(|_| scope != Scope::Named);
         let lineage = latest.and_then(|(status, _)| status.lineage).filter(|_| scope != Scope::Named);
         let members = configuration.iter().flat_map(|configuration| &configuration.members);

@@ -52,20 +52,20 @@ def address() -> str:
 class Driver:
     """A server in some language."""
 
-    def __init__(self, language: str, id: int, directory: Path, how: str, members: dict[int, str], **settings) -> None:
-        """Start a server. `how` says whether it forms a group of `members`, joins it, or was in it before.
+    def __init__(self, language: str, id: int, directory: Path, mode: str, members: dict[int, str], **settings) -> None:
+        """Start a server. `mode` says whether it bootstraps a group of `members`, joins it, or was in it before.
 
-        With "named", `members` are the founders, `id` makes only the name, and the directory draws the real id.
+        With "named", `members` are the initial_members, `id` makes only the name, and the directory draws the real id.
         """
         self.language, self.id = language, id
         self.tags = itertools.count()
         self.pending: dict[str, Future[str]] = {"ready": Future()}
         self.lock = threading.Lock()
         listen, listed = members[id], ",".join(f"{id}={address}" for id, address in members.items())
-        if how == "named":
-            settings |= {"name": f"s{id}", "founders": "s" + listed.replace(",", ",s")}
-            id, how, listed = 0, "form", ""
-        words = [*DRIVERS[language][0], str(id), directory, listen, how, listed]
+        if mode == "named":
+            settings |= {"name": f"s{id}", "initial_members": "s" + listed.replace(",", ",s")}
+            id, mode, listed = 0, "form", ""
+        words = [*DRIVERS[language][0], str(id), directory, listen, mode, listed]
         words += [str(word) for setting in (SETTINGS | settings).items() for word in setting]
         self.log = open(f"{directory}.{language}.log", "a")
         self.process = subprocess.Popen(

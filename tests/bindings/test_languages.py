@@ -70,8 +70,8 @@ class Test(unittest.TestCase):
         else:
             print(f"the logs and data directories are in {self.folder}")
 
-    def start(self, language: str, id: int, how: str, members: dict[int, str]) -> Driver:
-        self.drivers[id] = driver = Driver(language, id, self.folder / str(id), how, members)
+    def start(self, language: str, id: int, mode: str, members: dict[int, str]) -> Driver:
+        self.drivers[id] = driver = Driver(language, id, self.folder / str(id), mode, members)
         return driver
 
     def stop(self, id: int) -> None:
@@ -81,20 +81,20 @@ class Test(unittest.TestCase):
 class Alone(Test):
     def test_every_language_gives_the_same_answers(self) -> None:
         for language, how in itertools.product(LANGUAGES, ("form", "named")):
-            self.drivers[1] = driver = Driver(language, 1, self.folder / f"{language}-{how}", how, {1: address()})
+            self.drivers[1] = driver = Driver(language, 1, self.folder / f"{language}-{how}", mode, {1: address()})
             self.assertEqual(driver.wait_ready().ask("read"), "ok")
             id = driver.ask("members").removeprefix("ok ")
-            self.assertEqual(id == "1", how == "form", id)
+            self.assertEqual(id == "1", mode == "form", id)
             expected = {request.replace("ID", id): re.sub(r"\bID\b", id, answer) for request, answer in REQUESTS.items()}
-            self.assertEqual({request: driver.ask(request) for request in expected}, expected, (language, how))
+            self.assertEqual({request: driver.ask(request) for request in expected}, expected, (language, mode))
             self.stop(1)
         self.passed = True
 
     def test_every_language_restores_the_snapshots_of_the_others(self) -> None:
         """One data directory goes through all languages. Each takes a snapshot, so the next one restores it."""
-        members, how, state = {1: address()}, "form", None
+        members, mode, state = {1: address()}, "form", None
         for count, language in enumerate([*LANGUAGES, LANGUAGES[0]]):
-            driver = self.start(language, 1, how, members).wait_ready()
+            driver = self.start(language, 1, mode, members).wait_ready()
             self.assertEqual(driver.ask("read"), "ok")
             if state:
                 self.assertEqual(driver.ask("state"), state, language)
@@ -103,7 +103,7 @@ class Alone(Test):
             self.assertEqual(driver.ask("snapshot"), "ok")
             state = driver.ask("state")
             self.stop(1)
-            how = "restart"
+            mode = "restart"
         self.passed = True
 
 
@@ -142,7 +142,7 @@ class Mixed(Test):
             answer = random.choice(list(self.drivers.values())).ask(request)
             if answer.startswith("ok"):
                 return answer
-            self.assertRegex(answer, "^RAFT_ERR_(NOT_LEADER|UNKNOWN|GIVEN_UP|BUSY) ")
+            self.assertRegex(answer, "^RAFT_ERR_(NOT_LEADER|OUTCOME_UNKNOWN|DEADLINE_EXCEEDED|BUSY) ")
 
     def member_ids(self) -> list[set[str]]:
         """Return the ids of the members, as each living server knows them."""

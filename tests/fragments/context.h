@@ -18,7 +18,7 @@ extern raft_config *config;
 extern raft_group *group;
 extern raft_error *error;
 extern const raft_member *members;
-extern raft_client *client;
+extern raft_kv *client;
 extern const raft_item *item;
 extern const uint8_t *data, *value;
 extern size_t length;

@@ -229,8 +229,8 @@ class JavaScript(Test):
     language = "js"
     CONTEXT = """
         const { Client } = require('libraft');
-        const config = { cluster: 'demo', id: 1, directory: 'referee', members: { 1: '10.0.0.2:7110' } };
-        const leader = await Node.open({ ...config, directory: 'leader', members: { 1: '10.0.0.1:7110' } }, new Counter());
+        const config = { cluster: 'demo', id: 1, dataDir: 'coordination', members: { 1: '10.0.0.2:7110' } };
+        const leader = await Node.open({ ...config, dataDir: 'leader', members: { 1: '10.0.0.1:7110' } }, new Counter());
         const serve = async ({ signal }) => signal.throwIfAborted();
     """
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::process::{Command, Output};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Config, GroupId, Server, SnapshotReader, SnapshotSource, StartHow, StateMachine,
+    ApplyBatch, ApplyFailure, Config, GroupId, Server, SnapshotReader, SnapshotSource, StartMode, StateMachine,
 };
 use raft_tests::cluster::{BOUND, Cluster, Setup, in_tree, poll};
 use raft_tests::resp::{Client, Connection, Outcome, Value};
@@ -303,7 +303,7 @@ fn an_unknown_command_stops_no_server() {
     let mut cluster = Cluster::start(Setup::new(2));
     let server = Server::open(Config::new("test", 3, cluster.folder().join("newer"), "127.0.0.1:0")).expect("a server");
     let contacts = cluster.ids().into_iter().map(|id| cluster.raft_address(id).to_string()).collect();
-    let group = server.start_group(GroupId(1), Box::new(Newer), StartHow::Join { contacts }).expect("it joins");
+    let group = server.start_group(GroupId(1), Box::new(Newer), StartMode::Join { contacts }).expect("it joins");
     let mut client = Client::new(cluster.client_addresses(), 0);
     let address = server.status().listen.to_string();
     let mut until_done = |words: &[&str]| {

@@ -54,23 +54,26 @@ fn a_wiped_server_is_refused_under_its_old_id() {
         write_some(&cluster, 50, 100);
         assert_all_there(&cluster, 100);
         // The wiped server never takes part: when one of the other two is down, there is no leader.
-        let formed: Vec<u64> = cluster.ids().into_iter().filter(|&id| id != victim).collect();
-        let down = formed[0];
+        let bootstrapped: Vec<u64> = cluster.ids().into_iter().filter(|&id| id != victim).collect();
+        let down = bootstrapped[0];
         cluster.kill(down);
-        let mut client = Client::new(vec![cluster.client_address(formed[1])], 0);
-        poll("the last formed server to refuse writes", || {
+        let mut client = Client::new(vec![cluster.client_address(bootstrapped[1])], 0);
+        poll("the last bootstrapped server to refuse writes", || {
             matches!(client.call(&["SET", "k0", "0"]), Outcome::NotApplied(_)).then_some(())
         });
-        let term = cluster.status(formed[1]).expect("it answers").number("term");
+        let term = cluster.status(bootstrapped[1]).expect("it answers").number("term");
         cluster.restart(down);
         write_some(&cluster, 100, 110);
         assert_all_there(&cluster, 110);
-        let leads = poll("one of the formed servers to lead", || {
-            formed.iter().copied().find(|&id| cluster.status(id).is_some_and(|status| status.field("role") == "leader"))
+        let leads = poll("one of the bootstrapped servers to lead", || {
+            bootstrapped
+                .iter()
+                .copied()
+                .find(|&id| cluster.status(id).is_some_and(|status| status.field("role") == "leader"))
         });
-        assert!(formed.contains(&leads));
+        assert!(bootstrapped.contains(&leads));
         assert!(cluster.status(leads).expect("it answers").number("term") >= term);
-        for id in formed {
+        for id in bootstrapped {
             cluster.terminate(id);
         }
     }
@@ -88,7 +91,7 @@ fn a_different_member_list_is_refused_at_formation() {
     for id in [1, 3] {
         wait_output(&cluster, id, &["member", "arguments"]);
     }
-    // When all servers have the same list, the group is formed.
+    // When all servers have the same list, the group is bootstrapped.
     if cluster.is_running(3) {
         cluster.kill(3);
     }
@@ -101,7 +104,7 @@ fn a_different_member_list_is_refused_at_formation() {
 }
 
 #[test]
-fn a_different_member_list_is_refused_on_a_formed_server() {
+fn a_different_member_list_is_refused_on_a_bootstrapped_server() {
     let mut cluster = Cluster::start(Setup::new(3));
     write_some(&cluster, 0, 10);
     cluster.terminate(2);
@@ -140,14 +143,14 @@ fn formation_interrupted_by_kills_and_wipes_gives_one_cluster() {
     for seed in 0..4 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut cluster = Cluster::prepare(Setup::new(3));
-        // Before entry 1 exists, servers start, die and lose their disks. The group must not contain an old directory.
+        // Before the bootstrap entry exists, servers start, die and lose their disks. The group must not contain an old directory.
         cluster.launch(1);
         cluster.launch(2);
         for _ in 0..6 {
             let victim = random.u64(1..=2);
             cluster.kill(victim);
             if random.bool() {
-                // The group cannot be formed before the third server has run, so the directory may be removed.
+                // The group cannot be bootstrapped before the third server has run, so the directory may be removed.
                 let _ = fs::remove_dir_all(cluster.data(victim)); // The server may have died before it made one.
             }
             cluster.launch(victim);

@@ -9,7 +9,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
 
 int main(int argc, char **argv) {
     raft_member member = {.id = 1, .address = "127.0.0.1:1"};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply};
     raft_config *config = NULL;
     raft_server *server = NULL;

@@ -8,7 +8,7 @@ extern (C) size_t apply(void* user, const(raft_command)* commands, size_t count,
 
 void main(string[] arguments) {
     raft_member member = {id: 1, address: "127.0.0.1:1"};
-    raft_start start = {size: raft_start.sizeof, group: 1, how: RAFT_START_BOOTSTRAP, members: &member, member_count: 1,
+    raft_group_options start = {size: raft_group_options.sizeof, group: 1, mode: RAFT_START_BOOTSTRAP, members: &member, member_count: 1,
                         member_stride: raft_member.sizeof};
     raft_state_machine machine = {size: raft_state_machine.sizeof, command_stride: raft_command.sizeof, apply: &apply};
     raft_config* config;

@@ -14,7 +14,7 @@ machine.completed = function(_, ends) answer = ffi.string(ends[0].result, ends[0
 
 local config, server, group, session = out "raft_config", out "raft_server", out "raft_group", out "raft_session"
 local members = ffi.new("raft_member[1]", { { id = 1, address = "127.0.0.1:1" } })
-local start = ffi.new("raft_start", { size = ffi.sizeof("raft_start"), group = 1, how = raft.RAFT_START_BOOTSTRAP, members = members, member_count = 1 })
+local start = ffi.new("raft_group_options", { size = ffi.sizeof("raft_group_options"), group = 1, mode = raft.RAFT_START_BOOTSTRAP, members = members, member_count = 1 })
 start.member_stride = ffi.sizeof("raft_member")
 local command = ffi.new("raft_proposal[1]", { { data = ffi.new("uint8_t[5]", "hello"), length = 5 } })
 assert(raft.raft_config_new("demo", 1, arg[1], "127.0.0.1:0", config, nil) == 0)

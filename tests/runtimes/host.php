@@ -18,7 +18,7 @@ $machine->completed = function ($user, $ends) use (&$answer) { $answer = FFI::st
 [$config, $server, $group, $session] = array_map(fn($type) => $raft->new("raft_$type *"), ['config', 'server', 'group', 'session']);
 [$member, $start, $command] = array_map(fn($type) => $raft->new("raft_$type"), ['member', 'start', 'proposal']);
 [$member->id, $member->address] = [1, $raft->cast('char *', memory('127.0.0.1:1'))];
-[$start->size, $start->group, $start->how, $start->members, $start->member_count] = [FFI::sizeof($start), 1, $raft->RAFT_START_BOOTSTRAP, FFI::addr($member), 1];
+[$start->size, $start->group, $start->mode, $start->members, $start->member_count] = [FFI::sizeof($start), 1, $raft->RAFT_START_BOOTSTRAP, FFI::addr($member), 1];
 $start->member_stride = FFI::sizeof($member);
 [$command->data, $command->length] = [$raft->cast('uint8_t *', memory('hello')), 5];
 $status = $raft->raft_config_new('demo', 1, $argv[1], '127.0.0.1:0', FFI::addr($config), null)

@@ -8,7 +8,7 @@ fn apply(_: ?*anyopaque, commands: [*c]const c.raft_command, count: usize, resul
 
 pub fn main() void {
     const member = c.raft_member{ .id = 1, .address = "127.0.0.1:1" };
-    const start = c.raft_start{ .size = @sizeOf(c.raft_start), .group = 1, .how = c.RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1, .member_stride = @sizeOf(c.raft_member) };
+    const start = c.raft_group_options{ .size = @sizeOf(c.raft_group_options), .group = 1, .mode = c.RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1, .member_stride = @sizeOf(c.raft_member) };
     const machine = c.raft_state_machine{ .size = @sizeOf(c.raft_state_machine), .command_stride = @sizeOf(c.raft_command), .apply = apply };
     var config: ?*c.raft_config = null;
     var server: ?*c.raft_server = null;

@@ -77,7 +77,7 @@ func main() {
 	node, err := raft.Open(raft.Config{
 		Cluster: "example",
 		ID:      id,
-		Dir:     fmt.Sprintf("example-data-%d", id),
+		DataDir: fmt.Sprintf("example-data-%d", id),
 		Members: map[uint64]string{1: "127.0.0.1:7101", 2: "127.0.0.1:7102", 3: "127.0.0.1:7103"},
 	}, state)
 	if err != nil {
@@ -104,7 +104,7 @@ func main() {
 			}
 		case http.MethodGet:
 			// Wait until this server has every write that any server has acknowledged.
-			if _, err = node.Read(ctx, raft.Linearizable); err == nil {
+			if _, err = node.ReadBarrier(ctx, raft.Linearizable); err == nil {
 				value, ok := state.get(key)
 				if !ok {
 					http.NotFound(w, r)

@@ -93,7 +93,7 @@ public final class Store implements StateMachine {
                 answer(exchange, 200, "ok");
             } else {
                 // Wait until this server has every write that any server has acknowledged.
-                wait(node.read(Consistency.LINEARIZABLE));
+                wait(node.readBarrier(Consistency.LINEARIZABLE));
                 String value = values.get(key);
                 answer(exchange, value == null ? 404 : 200, value == null ? "not found" : value);
             }

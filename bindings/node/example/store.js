@@ -36,7 +36,7 @@ class Store {
 async function main(id) {
   const members = { 1: '127.0.0.1:7101', 2: '127.0.0.1:7102', 3: '127.0.0.1:7103' };
   const store = new Store();
-  const node = await Node.open({ cluster: 'example', id, directory: `example-data-${id}`, members }, store);
+  const node = await Node.open({ cluster: 'example', id, dataDir: `example-data-${id}`, members }, store);
   const session = node.session();
 
   const server = http.createServer(async (request, response) => {
@@ -47,7 +47,7 @@ async function main(id) {
         response.end('ok\n');
       } else {
         // Wait until this server has every write that any server has acknowledged.
-        await node.read({ signal: AbortSignal.timeout(5000) });
+        await node.readBarrier({ signal: AbortSignal.timeout(5000) });
         if (!store.values.has(key)) response.statusCode = 404;
         response.end(`${store.values.get(key) ?? 'not found'}\n`);
       }

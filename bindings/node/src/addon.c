@@ -9,11 +9,11 @@
 #include "values.h"
 
 /* The thread that takes the work of a server, and hands it to the event loop. */
-typedef struct puller {
+typedef struct poller {
     raft_server *server;
     napi_threadsafe_function loop;
     pthread_t thread;
-} puller;
+} poller;
 
 /* ---- Calls that may take a while ---- */
 
@@ -40,7 +40,7 @@ static void run_task(napi_env env, void *data) {
     task->run(task);
 }
 
-/* Node.js calls it if a worker thread ends after it opened a server, and before begin_pull. */
+/* Node.js calls it if a worker thread ends after it opened a server, and before begin_poll. */
 static void free_opened(void *server) {
     raft_server_free(server, NULL);
 }
@@ -105,14 +105,14 @@ static napi_value close_server(napi_env env, napi_callback_info info) {
     return begin_task(env, (task){.run = run_close, .server = HANDLE(raft_server, 0)});
 }
 
-static void free_puller(void *data);
+static void free_poller(void *data);
 
-/* free(server, puller); a server for coordination has no puller */
+/* free(server, poller); a server for coordination has no poller */
 static napi_value free_server(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
-    puller *puller = HANDLE(struct puller, 1);
-    void (*release)(void *) = puller != NULL ? free_puller : free_opened;
-    void *owner = puller != NULL ? (void *)puller : HANDLE(raft_server, 0);
+    poller *poller = HANDLE(struct poller, 1);
+    void (*release)(void *) = poller != NULL ? free_poller : free_opened;
+    void *owner = poller != NULL ? (void *)poller : HANDLE(raft_server, 0);
     napi_remove_env_cleanup_hook(env, release, owner);
     release(owner);
     return NULL;
@@ -143,26 +143,26 @@ static napi_value end_snapshot(napi_env env, napi_callback_info info) {
 
 /* ---- Work ---- */
 
-static void *pull(void *data) {
-    puller *puller = data;
+static void *poll(void *data) {
+    poller *poller = data;
     for (;;) {
         const raft_work *work = NULL;
-        if (raft_server_next(puller->server, sizeof(raft_work_item), -1, &work, NULL) != RAFT_OK) break;
-        if (work != NULL) napi_call_threadsafe_function(puller->loop, (void *)work, napi_tsfn_blocking);
+        if (raft_server_poll(poller->server, sizeof(raft_work_item), -1, &work, NULL) != RAFT_OK) break;
+        if (work != NULL) napi_call_threadsafe_function(poller->loop, (void *)work, napi_tsfn_blocking);
     }
-    napi_call_threadsafe_function(puller->loop, NULL, napi_tsfn_blocking);
-    napi_release_threadsafe_function(puller->loop, napi_tsfn_release);
+    napi_call_threadsafe_function(poller->loop, NULL, napi_tsfn_blocking);
+    napi_release_threadsafe_function(poller->loop, napi_tsfn_release);
     return NULL;
 }
 
 /* Closes a server, and waits for its thread. Node.js calls it, too, if a worker thread ends while its server is open: the
  * thread must not use the loop after that. */
-static void free_puller(void *data) {
-    puller *puller = data;
-    raft_server_close(puller->server, NULL);
-    pthread_join(puller->thread, NULL);
-    raft_server_free(puller->server, NULL);
-    free(puller);
+static void free_poller(void *data) {
+    poller *poller = data;
+    raft_server_close(poller->server, NULL);
+    pthread_join(poller->thread, NULL);
+    raft_server_free(poller->server, NULL);
+    free(poller);
 }
 
 /* The piece of work that the event loop of this thread is doing, until `done` gives it back. */
@@ -195,9 +195,9 @@ static void hand_over(napi_env env, napi_value function, void *context, void *da
         set(env, object, "items", copy(env, work->items, work->item_count * sizeof *work->items));
         set(env, object, "data", copy(env, work->data, work->length));
         set(env, object, "writer", number(env, (double)(intptr_t)work->writer));
-        if (work->notice != NULL) {
-            set(env, object, "notice", copy(env, work->notice, sizeof *work->notice));
-            set(env, object, "message", string(env, work->notice->message));
+        if (work->event != NULL) {
+            set(env, object, "event", copy(env, work->event, sizeof *work->event));
+            set(env, object, "message", string(env, work->event->message));
         }
     }
     in_progress = work;
@@ -205,21 +205,21 @@ static void hand_over(napi_env env, napi_value function, void *context, void *da
     if (in_progress != NULL) give_up(in_progress);
 }
 
-/* pull(server, function), which returns the puller */
-static napi_value begin_pull(napi_env env, napi_callback_info info) {
+/* poll(server, function), which returns the poller */
+static napi_value begin_poll(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
-    puller *made = malloc(sizeof *made);
+    poller *made = malloc(sizeof *made);
     made->server = HANDLE(raft_server, 0);
     napi_create_threadsafe_function(env, given.value[1], NULL, string(env, "libraft"), 0, 1, NULL, NULL, NULL, hand_over,
                                     &made->loop);
-    if (pthread_create(&made->thread, NULL, pull, made) != 0) {
+    if (pthread_create(&made->thread, NULL, poll, made) != 0) {
         napi_release_threadsafe_function(made->loop, napi_tsfn_abort);
         free(made);
         napi_throw_error(env, NULL, "the system has no more threads");
         return NULL;
     }
     napi_remove_env_cleanup_hook(env, free_opened, made->server);
-    napi_add_env_cleanup_hook(env, free_puller, made);
+    napi_add_env_cleanup_hook(env, free_poller, made);
     return number(env, (double)(intptr_t)made);
 }
 
@@ -260,27 +260,27 @@ static napi_value read_snapshot(napi_env env, napi_callback_info info) {
 
 /* ---- Requests ---- */
 
-/* start(server, group, how, ids, addresses, settings, coordination), which returns the group; or, with settings for
+/* start(server, group, mode, ids, addresses, settings, coordination), which returns the group; or, with settings for
  * coordination, its client */
 static napi_value start(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     list addresses = texts(env, given.value[4]);
-    uint32_t count = addresses.count, how = (uint32_t)INTEGER(2);
+    uint32_t count = addresses.count, mode = (uint32_t)INTEGER(2);
     raft_member *members = calloc(count + 1, sizeof *members);
-    for (uint32_t i = 0; i < count && how == RAFT_START_BOOTSTRAP; i++) {
+    for (uint32_t i = 0; i < count && mode == RAFT_START_BOOTSTRAP; i++) {
         napi_value id = NULL;
         napi_get_element(env, given.value[3], i, &id);
         members[i] = (raft_member){.id = (uint64_t)integer(env, id), .address = addresses.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
-    raft_start start = {RAFT_START_INIT, .group = (uint64_t)INTEGER(1), .how = how};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)INTEGER(1), .mode = how};
     list settings = texts(env, given.value[5]);
-    if (how == RAFT_START_BOOTSTRAP) {
+    if (mode == RAFT_START_BOOTSTRAP) {
         start.members = members, start.member_count = count;
         start.settings = SETTINGS(settings), start.setting_count = settings.count / 2;
     }
-    if (how == RAFT_START_JOIN) start.contacts = (const char *const *)addresses.texts, start.contact_count = count;
+    if (mode == RAFT_START_JOIN) start.contacts = (const char *const *)addresses.texts, start.contact_count = count;
     raft_group *group = NULL;
-    raft_client *client = NULL;
+    raft_kv *client = NULL;
     bool is_coordination = false;
     napi_is_array(env, given.value[6], &is_coordination);
     if (is_coordination) {
@@ -289,7 +289,7 @@ static napi_value start(napi_env env, napi_callback_info info) {
         if (client != NULL) napi_add_env_cleanup_hook(env, free_client, client);
         free_texts(own);
     } else {
-        TRY(raft_server_start_pulled_group(HANDLE(raft_server, 0), &start, &group, &error));
+        TRY(raft_server_start_polled_group(HANDLE(raft_server, 0), &start, &group, &error));
     }
     free_texts(settings);
     free_texts(addresses);
@@ -335,7 +335,7 @@ static napi_value read_state(napi_env env, napi_callback_info info) {
     if (is_query) {
         TRY(raft_group_query_submit(HANDLE(raft_group, 0), &read, 1, sizeof(raft_read), INTEGER(5), &error));
     } else {
-        TRY(raft_group_read_submit(HANDLE(raft_group, 0), &read, 1, sizeof(raft_read), INTEGER(5), &error));
+        TRY(raft_group_read_barrier_submit(HANDLE(raft_group, 0), &read, 1, sizeof(raft_read), INTEGER(5), &error));
     }
     return NULL;
 }
@@ -351,12 +351,12 @@ static napi_value operate(napi_env env, napi_callback_info info) {
     case 1: TRY(raft_group_cancel_change_submit(group, tag, -1, &error)); break;
     case 2: TRY(raft_group_transfer_leadership_submit(group, tag, (uint64_t)INTEGER(3), timeout_ms, &error)); break;
     case 3: TRY(raft_group_cancel_transfer_submit(group, tag, -1, &error)); break;
-    default: TRY(raft_group_check_digests_submit(group, tag, timeout_ms, &error)); break;
+    default: TRY(raft_group_check_consistency_submit(group, tag, timeout_ms, &error)); break;
     }
     return NULL;
 }
 
-/* change(group, tag, changes, timeoutMs); a change is [kind, id, role, priority, address, context] */
+/* change(group, tag, changes, timeoutMs); a change is [kind, id, role, priority, address, metadata] */
 static napi_value change(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     uint32_t count = 0;
@@ -367,7 +367,7 @@ static napi_value change(napi_env env, napi_callback_info info) {
         napi_value one = NULL, field[6];
         napi_get_element(env, given.value[2], i, &one);
         for (uint32_t j = 0; j < 6; j++) napi_get_element(env, one, j, &field[j]);
-        bytes context = buffer(env, field[5]);
+        bytes metadata = buffer(env, field[5]);
         addresses[i] = text(env, field[4]);
         changes[i] = (raft_member_change){
             .kind = (uint32_t)integer(env, field[0]),
@@ -375,8 +375,8 @@ static napi_value change(napi_env env, napi_callback_info info) {
             .role = (uint32_t)integer(env, field[2]),
             .priority = (int32_t)integer(env, field[3]),
             .address = addresses[i],
-            .context = context.data,
-            .context_length = context.length,
+            .metadata = metadata.data,
+            .metadata_length = metadata.length,
         };
     }
     TRY(raft_group_change_members_submit(HANDLE(raft_group, 0), (uint64_t)INTEGER(1), changes, count, sizeof(raft_member_change), INTEGER(3), &error));
@@ -436,7 +436,7 @@ static napi_value version(napi_env env, napi_callback_info info) {
 NAPI_MODULE_INIT() {
     const struct { const char *name; napi_callback function; } functions[] = {
         {"open", open_server},   {"close", close_server}, {"free", free_server}, {"start", start},
-        {"pull", begin_pull},    {"done", done},          {"readSnapshot", read_snapshot},
+        {"poll", begin_poll},    {"done", done},          {"readSnapshot", read_snapshot},
         {"writeSnapshot", write_snapshot}, {"endSnapshot", end_snapshot}, {"newSession", new_session},
         {"propose", propose},    {"read", read_state},    {"operate", operate},  {"change", change},
         {"status", status},      {"members", members},    {"metrics", metrics},  {"secret", secret},

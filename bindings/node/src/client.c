@@ -8,13 +8,13 @@
 #include "values.h"
 
 /* client.js has the same numbers. */
-enum { TRANSACT, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE };
+enum { TXN, CHANGES, MEMBERS, METRICS, GRANT, ACQUIRE, RENEW, RELEASE, WAIT_LOST, CLOSE };
 
-/* One call. Its texts and bytes are in `steps`: CHANGES and ACQUIRE have one step for them. */
+/* One call. Its texts and bytes are in `ops`: CHANGES and ACQUIRE have one op for them. */
 typedef struct request {
-    raft_client *client;
+    raft_kv *client;
     int64_t what, number, flags, timeout_ms;
-    raft_step *steps;
+    raft_op *ops;
     uint32_t count;
     raft_answer *answer;
     raft_members *members;
@@ -27,29 +27,29 @@ typedef struct request {
 
 /* Node.js calls it if the thread of an open client ends. */
 void free_client(void *client) {
-    raft_client_free(client);
+    raft_kv_free(client);
 }
 
 static void *run(void *data) {
     request *it = data;
-    raft_client *client = it->client;
-    const raft_step *step = it->steps;
+    raft_kv *client = it->client;
+    const raft_op *op = it->ops;
     raft_error **error = &it->error;
     uint64_t number = (uint64_t)it->number;
     uint32_t flags = (uint32_t)it->flags;
     switch (it->what) {
-    case TRANSACT: raft_client_transact(client, it->steps, it->count, sizeof(raft_step), it->timeout_ms, &it->answer, error); break;
-    case CHANGES: raft_client_changes(client, step->key, number, it->timeout_ms, &it->answer, error); break;
-    case MEMBERS: raft_client_members(client, it->timeout_ms, &it->members, error); break;
-    case METRICS: raft_client_metrics(client, it->timeout_ms, &it->answer, error); break;
-    case GRANT: raft_client_grant(client, it->number, flags, it->timeout_ms, &it->lease, error); break;
+    case TXN: raft_kv_txn(client, it->ops, it->count, sizeof(raft_op), it->timeout_ms, &it->answer, error); break;
+    case CHANGES: raft_kv_watch(client, op->key, number, it->timeout_ms, &it->answer, error); break;
+    case MEMBERS: raft_kv_members(client, it->timeout_ms, &it->members, error); break;
+    case METRICS: raft_kv_metrics(client, it->timeout_ms, &it->answer, error); break;
+    case GRANT: raft_lease_grant(client, it->number, flags, it->timeout_ms, &it->lease, error); break;
     case ACQUIRE:
-        raft_client_acquire(client, step->key, step->value, step->value_length, it->number, flags, it->timeout_ms, &it->lease, error);
+        raft_lock_acquire(client, op->key, op->value, op->value_length, it->number, flags, it->timeout_ms, &it->lease, error);
         break;
-    case RENEW: raft_client_renew(client, number, it->timeout_ms, error); break;
-    case RELEASE: raft_client_release(client, number, it->timeout_ms, error); break;
-    case WAIT_LOST: raft_client_wait_lost(client, number, -1); break;
-    default: raft_client_free(client); break;
+    case RENEW: raft_lease_renew(client, number, it->timeout_ms, error); break;
+    case RELEASE: raft_lease_release(client, number, it->timeout_ms, error); break;
+    case WAIT_LOST: raft_lease_wait_lost(client, number, -1); break;
+    default: raft_kv_free(client); break;
     }
     napi_call_threadsafe_function(it->loop, it, napi_tsfn_blocking);
     napi_release_threadsafe_function(it->loop, napi_tsfn_release);
@@ -58,10 +58,10 @@ static void *run(void *data) {
 
 static void free_request(request *it) {
     for (uint32_t i = 0; i < it->count; i++) {
-        free((void *)it->steps[i].key);
-        free((void *)it->steps[i].value);
+        free((void *)it->ops[i].key);
+        free((void *)it->ops[i].value);
     }
-    free(it->steps);
+    free(it->ops);
     raft_answer_free(it->answer);
     raft_members_free(it->members);
     raft_error_free(it->error);
@@ -71,7 +71,7 @@ static void free_request(request *it) {
 /* Node.js calls it if a thread ends while its call waits: the call must not use the loop after that. */
 static void abandon(void *data) {
     request *it = data;
-    raft_client_free(it->client);
+    raft_kv_free(it->client);
     pthread_join(it->thread, NULL);
     free_request(it);
 }
@@ -108,14 +108,14 @@ static void settle(napi_env env, napi_value function, void *context, void *data)
     free_request(it);
 }
 
-/* A step is [kind, key, value, revision, lease]. Its key and value are copied. */
-static raft_step step_of(napi_env env, napi_value row) {
+/* An op is [kind, key, value, revision, lease]. Its key and value are copied. */
+static raft_op op_of(napi_env env, napi_value row) {
     napi_value field[5] = {NULL};
     for (uint32_t i = 0; i < 5; i++) napi_get_element(env, row, i, &field[i]);
     bytes value = buffer(env, field[2]);
     uint8_t *copied = malloc(value.length + 1);
     if (value.length > 0) memcpy(copied, value.data, value.length);
-    return (raft_step){
+    return (raft_op){
         .kind = (uint32_t)integer(env, field[0]),
         .key = text(env, field[1]),
         .value = copied,
@@ -125,18 +125,18 @@ static raft_step step_of(napi_env env, napi_value row) {
     };
 }
 
-/* ask(client, what, steps, number, flags, timeoutMs), which returns a promise. The number is a revision, a ttl or a lease. */
+/* ask(client, what, ops, number, flags, timeoutMs), which returns a promise. The number is a revision, a ttl or a lease. */
 napi_value ask_client(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     request *it = malloc(sizeof *it);
     *it = (request){
-        .client = HANDLE(raft_client, 0), .what = INTEGER(1), .number = INTEGER(3), .flags = INTEGER(4), .timeout_ms = INTEGER(5)};
+        .client = HANDLE(raft_kv, 0), .what = INTEGER(1), .number = INTEGER(3), .flags = INTEGER(4), .timeout_ms = INTEGER(5)};
     napi_get_array_length(env, given.value[2], &it->count);
-    it->steps = calloc(it->count + 1, sizeof *it->steps);
+    it->ops = calloc(it->count + 1, sizeof *it->ops);
     for (uint32_t i = 0; i < it->count; i++) {
         napi_value row = NULL;
         napi_get_element(env, given.value[2], i, &row);
-        it->steps[i] = step_of(env, row);
+        it->ops[i] = op_of(env, row);
     }
     napi_value promise = NULL;
     /* Both fail while a worker thread is being terminated. */
@@ -161,8 +161,8 @@ napi_value connect_client(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
     char *cluster = text(env, given.value[0]), *addresses = text(env, given.value[1]);
     list words = texts(env, given.value[2]);
-    raft_client *client = NULL;
-    TRY(raft_client_connect(cluster, addresses, SETTINGS(words), words.count / 2, &client, &error));
+    raft_kv *client = NULL;
+    TRY(raft_kv_connect(cluster, addresses, SETTINGS(words), words.count / 2, &client, &error));
     if (client != NULL) napi_add_env_cleanup_hook(env, free_client, client);
     free_texts(words);
     free(addresses);
@@ -173,5 +173,5 @@ napi_value connect_client(napi_env env, napi_callback_info info) {
 /* remaining(client, lease) */
 napi_value remaining_ms(napi_env env, napi_callback_info info) {
     arguments given = get(env, info);
-    return number(env, (double)raft_client_remaining_ms(HANDLE(raft_client, 0), (uint64_t)INTEGER(1)));
+    return number(env, (double)raft_lease_remaining_ms(HANDLE(raft_kv, 0), (uint64_t)INTEGER(1)));
 }

@@ -129,7 +129,7 @@ napi_value connect_client(napi_env env, napi_callback_info info);
 napi_value remaining_ms(napi_env env, napi_callback_info info);
 #pragma GCC visibility pop
 
-/* For each member its struct, its address and its context. */
+/* For each member its struct, its address and its metadata. */
 static inline napi_value members_of(napi_env env, const raft_members *members) {
     napi_value all = NULL;
     napi_create_array(env, &all);
@@ -139,7 +139,7 @@ static inline napi_value members_of(napi_env env, const raft_members *members) {
         napi_create_array_with_length(env, 3, &parts);
         napi_set_element(env, parts, 0, copy(env, member, sizeof *member));
         napi_set_element(env, parts, 1, string(env, member->address));
-        napi_set_element(env, parts, 2, copy(env, member->context, member->context_length));
+        napi_set_element(env, parts, 2, copy(env, member->metadata, member->metadata_length));
         napi_set_element(env, all, (uint32_t)i, parts);
     }
     return all;

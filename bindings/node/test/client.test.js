@@ -25,11 +25,11 @@ async function configure() {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'libraft-'));
   process.once('exit', () => fs.rmSync(directory, { recursive: true }));
   const settings = { segment_bytes: 1 << 20, log_bytes: 16 << 20, client_listen: address, client_secret: generateSecret() };
-  return { cluster: 'test', id: 1, directory, members: { 1: '127.0.0.1:1' }, listen: '127.0.0.1:0', settings };
+  return { cluster: 'test', id: 1, dataDir: directory, members: { 1: '127.0.0.1:1' }, listen: '127.0.0.1:0', settings };
 }
 
 /** Returns the only member of a group, and a client that is no member. */
-async function referee(t) {
+async function coordination(t) {
   const config = await configure();
   const member = await Client.open(config);
   const client = Client.connect('test', [config.settings.client_listen], { client_secret: config.settings.client_secret });
@@ -38,27 +38,27 @@ async function referee(t) {
 }
 
 test('a transaction has all effects or none', LIMIT, async (t) => {
-  const { member, client } = await referee(t);
+  const { member, client } = await coordination(t);
   const lease = await client.grant(LONG);
   const created = await client.put('a/ключ', '', { ifRevision: 0 });
   const value = Buffer.from([0, 255]);
-  const { revision } = await client.transact([{ put: 'a/ключ', value, lease }, { put: 'b', value: 'x' }]);
-  const expected = { key: 'a/ключ', value, revision, created, lease: lease.token, isOffice: false, isDeleted: false };
+  const { revision } = await client.txn([{ put: 'a/ключ', value, lease }, { put: 'b', value: 'x' }]);
+  const expected = { key: 'a/ключ', value, revision, created, lease: lease.token, isLock: false, isDeleted: false };
   assert.deepEqual(await member.get('a/ключ'), expected);
-  const refused = client.transact([{ ifExists: 'b' }, { if: 'b', value: 'y' }, { delete: 'b' }]);
-  await assert.rejects(refused, { code: 'condition', outcome: 'not-applied', step: 1 });
-  assert.equal((await client.transact([{ ifLease: lease }, { list: '' }, { deletePrefix: 'a/' }, { delete: 'b' }])).items.length, 2);
+  const refused = client.txn([{ ifExists: 'b' }, { if: 'b', value: 'y' }, { delete: 'b' }]);
+  await assert.rejects(refused, { code: 'condition', outcome: 'not-applied', op: 1 });
+  assert.equal((await client.txn([{ ifLease: lease }, { list: '' }, { deletePrefix: 'a/' }, { delete: 'b' }])).items.length, 2);
   assert.deepEqual((await client.list()).items, []);
   const members = (await client.members()).map(({ id, address, role, isAlive }) => [id, address, role, isAlive]);
   assert.deepEqual(members, [[1, '127.0.0.1:1', 'voter', true]]);
   assert.match(await member.metrics(), /raft_/);
-  for (const step of [{ get: 'cut\0here' }, { get: 7 }, { if: 'a' }, { if: 'a', revision: '1' }, { put: 'a', value: 7 }]) {
-    await assert.rejects(client.transact([step]), TypeError);
+  for (const op of [{ get: 'cut\0here' }, { get: 7 }, { if: 'a' }, { if: 'a', revision: '1' }, { put: 'a', value: 7 }]) {
+    await assert.rejects(client.txn([op]), TypeError);
   }
 });
 
 test('a watch has every change of many requests once', LIMIT, async (t) => {
-  const { member, client } = await referee(t);
+  const { member, client } = await coordination(t);
   const changes = client.watch('jobs/', await member.put('jobs/old', ''));
   const revisions = await Promise.all(Array.from({ length: 200 }, (_, i) => member.put(`jobs/${i}`, '', { timeoutMs: Infinity })));
   await member.put('other', '');
@@ -67,36 +67,36 @@ test('a watch has every change of many requests once', LIMIT, async (t) => {
   await assert.rejects(client.watch('jobs/', revisions.at(-1), { signal: AbortSignal.timeout(20) }).next(), { name: 'TimeoutError' });
 });
 
-test('an office passes on with a higher token', LIMIT, async (t) => {
-  const { member, client } = await referee(t);
+test('a lock passes on with a higher token', LIMIT, async (t) => {
+  const { member, client } = await coordination(t);
   const first = await member.acquire('primary', 'a', LONG);
-  assert.ok(first.isHeld() && !first.signal.aborted && (await client.get('primary')).isOffice);
+  assert.ok(first.isHeld() && !first.signal.aborted && (await client.get('primary')).isLock);
   await assert.rejects(client.acquire('primary', 'b', { timeoutMs: 0 }), { code: 'held' });
   await assert.rejects(client.acquire('primary', 'b', { ...LONG, signal: AbortSignal.timeout(20) }), { name: 'TimeoutError' });
   await first.release();
   await aborted(first.signal);
-  // The abandoned attempt has time to win, and must give the office back.
+  // The abandoned attempt has time to win, and must give the lock back.
   await client.watch('primary', (await client.list()).revision, { signal: AbortSignal.timeout(300) }).next().catch(() => {});
   assert.ok((await client.acquire('primary', 'c', LONG)).token > first.token && !first.isHeld());
 });
 
 test('a manual lease ends without renewals', LIMIT, async (t) => {
-  const { client } = await referee(t);
+  const { client } = await coordination(t);
   const lease = await client.grant({ ttlMs: 1000, manual: true });
   await aborted(lease.signal);
   await assert.rejects(lease.renew(), { code: 'lease-ended' });
 });
 
 test('close ends all waits, and releases nothing', LIMIT, async (t) => {
-  const { member, client } = await referee(t);
-  const office = await client.acquire('primary', '', LONG);
-  const waits = [client.watch('other', office.token).next(), client.acquire('primary')];
-  const ends = [aborted(office.signal), ...waits.map((wait) => assert.rejects(wait, { code: 'closed' }))];
-  await office.renew();
+  const { member, client } = await coordination(t);
+  const lock = await client.acquire('primary', '', LONG);
+  const waits = [client.watch('other', lock.token).next(), client.acquire('primary')];
+  const ends = [aborted(lock.signal), ...waits.map((wait) => assert.rejects(wait, { code: 'closed' }))];
+  await lock.renew();
   await Promise.all([client.close(), ...ends]);
   await assert.rejects(client.get('primary'), { code: 'closed' });
-  assert.ok(!office.isHeld());
-  assert.equal((await member.get('primary')).lease, office.token);
+  assert.ok(!lock.isHeld());
+  assert.equal((await member.get('primary')).lease, lock.token);
 });
 
 test('a wrong setting leaves the directory free', LIMIT, async (t) => {

@@ -70,7 +70,7 @@ function opener(t) {
   });
   return async (id, members, machine, more = {}) => {
     const settings = { segment_bytes: 1 << 20, log_bytes: 16 << 20, ...more.settings };
-    const config = { cluster: 'test', id, directory: path.join(folder, String(id)), members, log() {}, ...more, settings };
+    const config = { cluster: 'test', id, dataDir: path.join(folder, String(id)), members, log() {}, ...more, settings };
     const node = await Node.open(config, machine);
     nodes.push(node);
     return node;
@@ -93,26 +93,26 @@ test('every request works', { timeout: SECONDS }, async (t) => {
   assert.deepEqual(results.map(({ result }) => result.toString()), ['2', '3', '4', '5']);
   await assert.rejects(node.propose('reject'), (error) => {
     assert.ok(error instanceof Rejected);
-    return error.message === 'on request' && error.number === 7;
+    return error.message === 'on request' && error.rejectionCode === 7;
   });
   for (const options of [{}, { consistency: 'lease' }, { consistency: 'stale' }, { atLeast: first.revision }]) {
     assert.equal((await node.query('count', options)).toString(), '5');
-    assert.ok((await node.read(options)) >= first.revision);
+    assert.ok((await node.readBarrier(options)) >= first.revision);
   }
-  assert.equal(await node.checkDigests(), 'agreed');
-  const { role, changePhase, highestId, digestVerdict, digestIndex, divergedIndex } = node.status();
-  assert.deepEqual([role, changePhase, highestId, digestVerdict, divergedIndex], ['leader', 'none', 1, 'agreed', 0]);
+  assert.equal(await node.checkConsistency(), 'agreed');
+  const { role, changePhase, highestId, checkResult, digestIndex, divergedIndex } = node.status();
+  assert.deepEqual([role, changePhase, highestId, checkResult, divergedIndex], ['leader', 'none', 1, 'agreed', 0]);
   assert.ok(digestIndex > 0);
   assert.match(node.metrics(), /raft_applied_total/);
   node.reloadCredentials();
-  await assert.rejects(node.read({ atLeast: Number.MAX_SAFE_INTEGER, signal: AbortSignal.timeout(5) }), { name: 'TimeoutError' });
+  await assert.rejects(node.readBarrier({ atLeast: Number.MAX_SAFE_INTEGER, signal: AbortSignal.timeout(5) }), { name: 'TimeoutError' });
   await assert.rejects(node.cancelTransfer(), { code: 'invalid', outcome: 'not-applied' });
   assert.ok(generateSecret().length > 60);
 });
 
-test('a founder gives its group settings', { timeout: SECONDS }, async (t) => {
+test('an initial member gives its group settings', { timeout: SECONDS }, async (t) => {
   const [open, { 1: listen }] = [opener(t), await addresses(1)];
-  const named = (lease_ms) => ({ listen, settings: { name: 'shop', founders: `shop=${listen}`, lease_ms } });
+  const named = (lease_ms) => ({ listen, settings: { name: 'shop', initial_members: `shop=${listen}`, lease_ms } });
   await assert.rejects(open(0, undefined, new Journal(), named(60_000)), /lease/);
   const node = await open(0, undefined, new Journal(), named(50));
   assert.equal((await node.propose('a')).result.toString(), '1');
@@ -135,7 +135,7 @@ test('a restart restores snapshot and log', { timeout: SECONDS }, async (t) => {
   await node.close();
   await assert.rejects(node.propose('c'), { code: 'closed' });
   const machine = new Journal();
-  await (await open(1, one, machine)).read();
+  await (await open(1, one, machine)).readBarrier();
   assert.deepEqual(machine.applied, ['a', big, 'b']);
   assert.equal(machine.restored, 1);
 });
@@ -194,10 +194,10 @@ test('an exception stops the group', { timeout: SECONDS }, async (t) => {
   await until(() => node.status().stoppedReason.includes('failure on request'));
 });
 
-test('an exception in `notice` is told and ends nothing', { timeout: SECONDS }, async (t) => {
+test('an exception in `event` is told and ends nothing', { timeout: SECONDS }, async (t) => {
   const told = t.mock.method(console, 'error', () => {});
   const machine = new Journal();
-  machine.notice = () => {
+  machine.event = () => {
     throw new Error('on request');
   };
   const node = await opener(t)(1, await addresses(1), machine);
@@ -231,7 +231,7 @@ test('each command is applied once without the leader', { timeout: SECONDS }, as
   await Promise.all(ends);
   await closing;
   const other = (leader + 2) % 3;
-  await nodes[other].read();
+  await nodes[other].readBarrier();
   assert.deepEqual([...machines[other].applied].sort(), expected);
 });
 
@@ -243,9 +243,9 @@ test('members can change', { timeout: SECONDS }, async (t) => {
   await first.changeMembers({ add: 2, address: all[2] });
   await second.propose('b');
   await first.transferLeadership(2);
-  await second.changeMembers({ set: 1, context: 'context' }, { set: 1, learner: true });
+  await second.changeMembers({ set: 1, metadata: 'metadata' }, { set: 1, learner: true });
   const [member] = second.members();
-  assert.deepEqual([member.role, member.becomes, member.votes, member.context.toString()], ['learner', 'learner', false, 'context']);
+  assert.deepEqual([member.role, member.becomes, member.votes, member.metadata.toString()], ['learner', 'learner', false, 'metadata']);
   await assert.rejects(second.changeMembers({ remove: 9 }), { code: 'invalid' });
   await assert.rejects(second.changeMembers({}), TypeError);
 });
@@ -269,7 +269,7 @@ test('mistakes are explained', { timeout: SECONDS }, async (t) => {
 const PROGRAM = `
 const { Node } = require(${JSON.stringify(path.join(__dirname, '..'))});
 const machine = { apply: () => 'ok', snapshot: () => '', restore() {} };
-const config = { cluster: 'test', id: 1, directory: process.argv.at(-1), members: { 1: '127.0.0.1:1' }, listen: '127.0.0.1:0' };
+const config = { cluster: 'test', id: 1, dataDir: process.argv.at(-1), members: { 1: '127.0.0.1:1' }, listen: '127.0.0.1:0' };
 (async () => {
   const node = await Node.open(config, machine);
   console.log((await node.propose('a')).result.toString());
@@ -299,7 +299,7 @@ test('a worker thread that is terminated closes its node', { timeout: SECONDS },
   const members = await addresses(1);
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'libraft-'));
   t.after(() => fs.rmSync(directory, { recursive: true }));
-  const config = { cluster: 'test', id: 1, directory, members, settings: { lease_ms: 50, max_sessions: 9 } };
+  const config = { cluster: 'test', id: 1, dataDir: directory, members, settings: { lease_ms: 50, max_sessions: 9 } };
   const source = `
     const { parentPort, workerData } = require('node:worker_threads');
     const { Node } = require(${JSON.stringify(path.join(__dirname, '..'))});
@@ -317,7 +317,7 @@ test('a worker thread that is terminated closes its node', { timeout: SECONDS },
   }
   const machine = new Journal();
   const node = await Node.open(config, machine);
-  await node.read();
+  await node.readBarrier();
   assert.ok(machine.applied.filter((text) => text === 'a').length === 3);
   await node.close();
 });
@@ -325,7 +325,7 @@ test('a worker thread that is terminated closes its node', { timeout: SECONDS },
 test('a worker thread that is terminated early closes its node', { timeout: SECONDS }, async (t) => {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'libraft-'));
   t.after(() => fs.rmSync(directory, { recursive: true }));
-  const config = { cluster: 'test', id: 1, directory, members: await addresses(1) };
+  const config = { cluster: 'test', id: 1, dataDir: directory, members: await addresses(1) };
   const source = `
     const { parentPort, workerData } = require('node:worker_threads');
     const { Node } = require(${JSON.stringify(path.join(__dirname, '..'))});
@@ -344,7 +344,7 @@ test('a promise is no answer', { timeout: SECONDS }, async (t) => {
   const node = await opener(t)(1, await addresses(1), machine);
   await assert.rejects(node.session().propose('a', { signal: AbortSignal.timeout(60_000) }), { outcome: 'unknown' });
   await until(() => node.status().stoppedReason.includes('must not be async'));
-  await assert.rejects(Node.open({ cluster: 'test', id: '1', directory: 'none', members: {} }, machine), /whole number/);
+  await assert.rejects(Node.open({ cluster: 'test', id: '1', dataDir: 'none', members: {} }, machine), /whole number/);
 });
 
 test('a snapshot is not restored later', { timeout: SECONDS }, async (t) => {

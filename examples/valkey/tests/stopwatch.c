@@ -41,9 +41,9 @@ static void completed(void *user, const raft_completion *completions, size_t cou
 __typeof__(raft_server_start_group) __real_raft_server_start_group;
 __typeof__(raft_server_dispatch) __real_raft_server_dispatch;
 __typeof__(raft_group_propose_submit) __real_raft_group_propose_submit;
-__typeof__(raft_group_read_submit) __real_raft_group_read_submit;
+__typeof__(raft_group_read_barrier_submit) __real_raft_group_read_barrier_submit;
 
-int32_t __wrap_raft_server_start_group(raft_server *server, const raft_start *start, const raft_state_machine *machine,
+int32_t __wrap_raft_server_start_group(raft_server *server, const raft_group_options *start, const raft_state_machine *machine,
                                        raft_group **out, raft_error **error) {
     int file = open("stopwatch", O_RDWR | O_CREAT, 0600);
     if (file < 0 || ftruncate(file, sizeof *total) != 0) abort();
@@ -64,7 +64,7 @@ int32_t __wrap_raft_group_propose_submit(raft_group *group, const raft_proposal 
     TIMED(__real_raft_group_propose_submit(group, proposals, count, stride, ms, error));
 }
 
-int32_t __wrap_raft_group_read_submit(raft_group *group, const raft_read *reads, size_t count, size_t stride, int64_t ms,
+int32_t __wrap_raft_group_read_barrier_submit(raft_group *group, const raft_read *reads, size_t count, size_t stride, int64_t ms,
                                       raft_error **error) {
-    TIMED(__real_raft_group_read_submit(group, reads, count, stride, ms, error));
+    TIMED(__real_raft_group_read_barrier_submit(group, reads, count, stride, ms, error));
 }

@@ -31,8 +31,8 @@ def draw(rng, commands, times):
 def assert_equal_replicas(test, servers):
     for server in servers:
         wait_for("a server that has caught up", lambda: isinstance(server("DBSIZE"), int))
-    verdict = wait_for("a verdict", lambda: (it := leader_of(servers)("RAFT", "DIGESTS")) and not isinstance(it, Error) and it)
-    test.assertEqual(verdict, "agreed")
+    check_result = wait_for("a check result", lambda: (it := leader_of(servers)("RAFT", "DIGESTS")) and not isinstance(it, Error) and it)
+    test.assertEqual(check_result, "agreed")
     for server in servers:
         test.assertNotIn("BUG REPORT", server.log())
 

@@ -89,16 +89,16 @@ class Store(unittest.TestCase):
 
     def test_a_write_whose_answer_is_lost_is_cleared_up(self):
         store, other = self.member(1, count=1), self.client("db2")
-        transact = store._client.transact
+        txn = store._client.txn
 
         def lose_next_answer(is_applied):
-            def once(*steps, timeout):
-                store._client.transact = transact
+            def once(*ops, timeout):
+                store._client.txn = txn
                 if is_applied:
-                    transact(*steps, timeout=timeout)
+                    txn(*ops, timeout=timeout)
                 raise raft_engine.UnknownOutcomeError("on request")
 
-            store._client.transact = once
+            store._client.txn = once
 
         for is_applied in (False, True):
             lose_next_answer(is_applied)

@@ -16,13 +16,13 @@ from .._rows import start_row
 from ..config import Config, Settings
 from ..errors import ConfigError, HeldError, RequestError, UnavailableError, UnknownOutcomeError
 from ._lease import Lease
-from ._steps import Delete, Get, IfRevision, List, Put, Step, Value, bytes_of, step_row
+from ._ops import Delete, Get, IfRevision, List, Put, Op, Value, bytes_of, op_row
 from ._values import Answer, Item, MemberState
 from ._waits import TIMEOUT, Deadline, interruptible
 
 
 class Client(OfOneProcess):
-    """Keys, watches, leases and offices of one group. Make it by `open` or `connect`, and close it by `with` or `close`.
+    """Keys, watches, leases and locks of one group. Make it by `open` or `connect`, and close it by `with` or `close`.
 
     All threads may use it. Every method waits in the calling thread; in asyncio, use `asyncio.to_thread`. Reads and
     writes are linearizable. A `timeout` is in seconds, and None waits for ever.
@@ -72,7 +72,7 @@ class Client(OfOneProcess):
             addresses: The `client_listen` of one or more members, as `host:port`.
             settings: The credentials of clients, such as `{"client_secret_file": "clients.secret"}`.
 
-        Raises `ConfigError`. If the members do not accept the credentials, requests raise `RefusedError`.
+        Raises `ConfigError`. If the members do not accept the credentials, requests raise `AuthError`.
         """
         if isinstance(addresses, str):
             raise TypeError("addresses must be a list, not a str")
@@ -80,23 +80,23 @@ class Client(OfOneProcess):
 
     # ---- Keys ----
 
-    def transact(self, *steps: Step, timeout: Optional[float] = TIMEOUT) -> Answer:
-        """Carry out up to 128 steps as one: all of them, or none.
+    def txn(self, *ops: Op, timeout: Optional[float] = TIMEOUT) -> Answer:
+        """Carry out up to 128 ops as one: all of them, or none.
 
-            client.transact(IfRevision("shards/7", seen.revision), Put("shards/7", "b"), Delete("moving/7"))
+            client.txn(IfRevision("shards/7", seen.revision), Put("shards/7", "b"), Delete("moving/7"))
 
         Raises `ConditionError` if a condition does not hold, and `LeaseEndedError` for a `Put` with a lease that has
         ended.
         """
-        return _answer(self._native.transact([step_row(step) for step in steps], timeout))
+        return _answer(self._native.txn([op_row(op) for op in ops], timeout))
 
     def get(self, key: str, *, timeout: Optional[float] = TIMEOUT) -> Optional[Item]:
-        """Return a key, or None if it does not exist. For an office, it shows the holder."""
-        return next(iter(self.transact(Get(key), timeout=timeout).items), None)
+        """Return a key, or None if it does not exist. For a lock, it shows the holder."""
+        return next(iter(self.txn(Get(key), timeout=timeout).items), None)
 
     def list(self, prefix: str = "", *, timeout: Optional[float] = TIMEOUT) -> Answer:
         """Return all keys that begin with a prefix, in ascending order, and the revision to watch from."""
-        return self.transact(List(prefix), timeout=timeout)
+        return self.txn(List(prefix), timeout=timeout)
 
     def put(
         self,
@@ -111,11 +111,11 @@ class Client(OfOneProcess):
 
         With `if_revision`, raise `ConditionError` unless the key has this revision; 0 means that it must not exist.
         """
-        return self.transact(*_condition(key, if_revision), Put(key, value, lease), timeout=timeout).revision
+        return self.txn(*_condition(key, if_revision), Put(key, value, lease), timeout=timeout).revision
 
     def delete(self, key: str, *, if_revision: Optional[int] = None, timeout: Optional[float] = TIMEOUT) -> int:
         """Delete a key if it exists, and return the revision of this request. `if_revision` is as in `put`."""
-        return self.transact(*_condition(key, if_revision), Delete(key), timeout=timeout).revision
+        return self.txn(*_condition(key, if_revision), Delete(key), timeout=timeout).revision
 
     def watch(self, prefix: str, after: Optional[int] = None, *, timeout: Optional[float] = None) -> Iterator[Item]:
         """Return the changes of the keys with a prefix, in order. None is missed, and none comes twice.
@@ -129,7 +129,7 @@ class Client(OfOneProcess):
             timeout: The iteration ends when no change has come for so many seconds. If no member is up to date then,
                 it raises `UnavailableError`.
 
-        The watch outlasts the loss of a leader or of a connection. It raises `BehindError` if the group has forgotten
+        The watch outlasts the loss of a leader or of a connection. It raises `CompactedError` if the group has forgotten
         the next change: then list the keys again.
 
         The changes of one transaction have one revision. If you stop between them, continue after that revision
@@ -142,7 +142,7 @@ class Client(OfOneProcess):
         while True:
             changes: tuple[Item, ...] = ()
             try:
-                after, changes = _answer(interruptible(lambda: self._native.changes(prefix, after, deadline.slice())))
+                after, changes = _answer(interruptible(lambda: self._native.watch_once(prefix, after, deadline.slice())))
             except UnavailableError:
                 if deadline.is_over():
                     raise
@@ -153,7 +153,7 @@ class Client(OfOneProcess):
             elif deadline.is_over():
                 return
 
-    # ---- Leases and offices ----
+    # ---- Leases and locks ----
 
     def grant(
         self, ttl: float, *, manual: bool = False, may_end_early: bool = False, timeout: Optional[float] = TIMEOUT
@@ -178,26 +178,26 @@ class Client(OfOneProcess):
         may_end_early: bool = False,
         timeout: Optional[float] = None,
     ) -> Lease:
-        """Wait until an office is free, and take it. An office is an election or a lock: it has one holder at a time.
+        """Wait until a lock is free, and take it. A lock also serves as an election.
 
         Args:
-            name: The key of the office. Others see the holder by `get` and `watch`.
+            name: The key of the lock. Others see the holder by `get` and `watch`.
             value: What they see, such as the holder's address.
             ttl, manual, may_end_early: As in `grant`.
             timeout: For how many seconds to wait for another holder, before a `HeldError`. 0: ask only once.
         """
-        data, terms, deadline = bytes_of(value), (ttl, manual, may_end_early), Deadline(timeout)
+        data, options, deadline = bytes_of(value), (ttl, manual, may_end_early), Deadline(timeout)
 
         def attempt() -> Lease:
             seconds = TIMEOUT if timeout == 0 else deadline.slice()
-            return Lease(self._native, self, self._native.acquire(name, data, terms, timeout != 0, seconds), ttl)
+            return Lease(self._native, self, self._native.acquire(name, data, options, timeout != 0, seconds), ttl)
 
         unknown: Optional[UnknownOutcomeError] = None
         while True:
             try:
                 return interruptible(attempt, undo=_give_back)
             except (HeldError, UnavailableError, UnknownOutcomeError) as error:
-                # Such an attempt may still take the office, whatever a later one says.
+                # Such an attempt may still take the lock, whatever a later one says.
                 unknown = error if isinstance(error, UnknownOutcomeError) else unknown
                 if deadline.is_over():
                     raise (unknown or error) from None
@@ -254,16 +254,16 @@ def _close(process: int, native: _native.Client, member: Optional[_Member]) -> N
             member.close()
 
 
-def _give_back(office: Lease) -> None:
+def _give_back(lock: Lease) -> None:
     with contextlib.suppress(RequestError):
-        office.release()
+        lock.release()
 
 
 def _words(settings: Settings) -> list[tuple[str, str]]:
     return [(key, str(value)) for key, value in settings.items()]
 
 
-def _condition(key: str, revision: Optional[int]) -> tuple[Step, ...]:
+def _condition(key: str, revision: Optional[int]) -> tuple[Op, ...]:
     return () if revision is None else (IfRevision(key, revision),)
 
 

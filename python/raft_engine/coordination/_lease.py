@@ -12,10 +12,10 @@ from ._waits import TIMEOUT, Deadline, interruptible
 
 
 class Lease(OfOneProcess):
-    """A lease, from `Client.grant`; or an office, from `Client.acquire`. All threads may use it.
+    """A lease, from `Client.grant`; or a lock, from `Client.acquire`. All threads may use it.
 
     The library renews it until `release`, unless it is manual. The holder counts nine tenths of the `ttl` from before the
-    last renewal, and the group counts all of it. So the holder knows of the end before the group gives the office away.
+    last renewal, and the group counts all of it. So the holder knows of the end before the group gives the lock away.
 
     A `with` block releases the lease at its end, and raises `LockLostError` if it was lost before.
 
@@ -36,7 +36,7 @@ class Lease(OfOneProcess):
 
     @property
     def token(self) -> int:
-        """The fencing token, which is the id. It is higher than that of every earlier holder of the office.
+        """The fencing token, which is the id. It is higher than that of every earlier holder of the lock.
 
         A program can be paused between `is_held` and its write. So let what you protect refuse a lower token than it has
         seen.
@@ -64,7 +64,7 @@ class Lease(OfOneProcess):
         self._native.renew(self.id, timeout)
 
     def release(self, timeout: Optional[float] = TIMEOUT) -> None:
-        """End the lease now: its keys are deleted, and its office is free. After an error, it ends with its `ttl`."""
+        """End the lease now: its keys are deleted, and its lock is free. After an error, it ends with its `ttl`."""
         self._is_released = True
         self._native.release(self.id, timeout)
 
@@ -76,4 +76,4 @@ class Lease(OfOneProcess):
         with contextlib.suppress(RequestError):
             self.release(min(self.ttl, TIMEOUT))
         if was_lost and error is None:
-            raise LockLostError(f"the lease {self.id} was lost before its block ended: another may have held its office")
+            raise LockLostError(f"the lease {self.id} was lost before its block ended: another may have held its lock")

@@ -11,8 +11,8 @@ class Item(NamedTuple):
     Attributes:
         revision: The revision of the last change of the key.
         created: The revision at which the key began to exist.
-        lease: The id of the lease with which the key ends; 0 if it has none. For an office, the holder's fencing token.
-        is_office: Whether the key is an office. Only the end of its lease removes it.
+        lease: The id of the lease with which the key ends; 0 if it has none. For a lock, the holder's fencing token.
+        is_lock: Whether the key is a lock. Only the end of its lease removes it.
         is_deleted: In a change: whether the key was deleted, or has ended with its lease.
     """
 
@@ -21,7 +21,7 @@ class Item(NamedTuple):
     revision: int
     created: int
     lease: int
-    is_office: bool
+    is_lock: bool
     is_deleted: bool
 
 
@@ -30,7 +30,7 @@ class Answer(NamedTuple):
 
     Attributes:
         revision: The revision of the write, or of the state that was read. Watch from it to miss no change.
-        items: What all reads found, in the order of the steps. A key that does not exist has no item.
+        items: What all reads found, in the order of the ops. A key that does not exist has no item.
     """
 
     revision: int

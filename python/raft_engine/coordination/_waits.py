@@ -1,4 +1,4 @@
-"""Long waits: for an office, for a change, for the end of a lease."""
+"""Long waits: for a lock, for a change, for the end of a lease."""
 
 from __future__ import annotations
 

@@ -19,8 +19,8 @@ import msgspec
 from ..errors import (
     ClosedError,
     ForkedError,
-    FormingError,
-    GivenUpError,
+    BootstrappingError,
+    DeadlineExceededError,
     NotLeaderError,
     RaftError,
     Rejected,
@@ -28,7 +28,7 @@ from ..errors import (
 )
 from ..machine import Command, SnapshotReader, StateMachine
 from ..server import Node
-from ..types import Notice, NoticeKind
+from ..types import Event, EventKind
 from ._command import BoundCommand, Version, hints_of
 from ._field import Field, Transactions, Watch
 from ._locks import Election, Lock
@@ -148,8 +148,8 @@ class Machine(StateMachine):
                 total.update(part)
         return total.digest()
 
-    def notice(self, notice: Notice) -> None:
-        if notice.kind in (NoticeKind.ROLE, NoticeKind.MEMBERS):
+    def event(self, event: Event) -> None:
+        if event.kind in (EventKind.ROLE, EventKind.MEMBERS):
             self._core.use_common_versions()
 
 
@@ -248,7 +248,7 @@ class Core:
         """Propose to use higher versions if all members know them. Only the leader does this. Never waits."""
         if self.node is None or self._session is None:
             return
-        with contextlib.suppress(RaftError):  # The server is closed, or the next notice tries again.
+        with contextlib.suppress(RaftError):  # The server is closed, or the next event tries again.
             status = self.node.status()
             common = self.versions.common(member.id for member in status.members)
             if common and status.leader == self._id:
@@ -278,12 +278,12 @@ class Core:
         assert self.node is not None, "in memory, all versions are in use"
         status = self.node.status()
         if not self.versions.in_use:
-            error = NotLeaderError(status.leader) if status.members else FormingError("the group is not formed yet")
+            error = NotLeaderError(status.leader) if status.members else BootstrappingError("the group is not bootstrapped yet")
             return self.node._requester.explained(error)
         latest = max(self.known[name])
         without = self.versions.without(name, latest, (member.id for member in status.members))
         which = " and ".join(map(str, without))
-        return GivenUpError(
+        return DeadlineExceededError(
             f"version {latest} of {name} is not in use yet: the program of server {which} does not know it"
         )
 
@@ -312,7 +312,7 @@ class Core:
                     raise self._ended()
         version, data = chosen
         if self.fails(version, data):
-            self.refresh(left())
+            self.read_barrier(left())
             self._try(version, data)
         result = self.run_here(data) if self._session is None else self._session.propose(data, left()).result
         return version.result(result)
@@ -343,7 +343,7 @@ class Core:
                 chosen = self._choose(name, args, kwargs)
                 if chosen is not None:
                     if self.fails(*chosen):
-                        await self.refresh_async()
+                        await self.read_barrier_async()
                         self._try(*chosen)
                     return chosen
             # An upgrade may take days. The other commands continue meanwhile.
@@ -356,7 +356,7 @@ class Core:
                 return self.machine.run(data, self.transactions.revision + 1, time.monotonic())
             except Rejected as rejected:
                 # As the proposer would get it from a server.
-                raise Rejected(rejected.reason, rejected.code) from None
+                raise Rejected(rejected.reason, rejected.rejection_code) from None
 
     def _try(self, version: Version, data: bytes) -> None:
         """Run a command on the state of this server, and undo it.
@@ -376,15 +376,15 @@ class Core:
             return True
         return False
 
-    def refresh(self, timeout: Optional[float]) -> None:
+    def read_barrier(self, timeout: Optional[float]) -> None:
         """Wait until the state here is as new as any."""
         if self.node is not None:
-            self.node.read(timeout=timeout)
+            self.node.read_barrier(timeout=timeout)
 
-    async def refresh_async(self) -> None:
-        """As `refresh`, in a coroutine."""
+    async def read_barrier_async(self) -> None:
+        """As `read_barrier`, in a coroutine."""
         if self.node is not None:
-            await self.node.aio.read()
+            await self.node.aio.read_barrier()
 
 
 os.register_at_fork(after_in_child=Core.forget_locks)

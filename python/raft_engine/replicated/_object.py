@@ -128,7 +128,7 @@ class Replicated(OfOneProcess):
     and plain attributes with a value to begin with. Only commands can change it. All values are immutable.
 
     Read the state directly: `shop.stock["a"]`. You see what this server has applied, always whole commands. To see
-    everything that any server has acknowledged, call `refresh` first.
+    everything that any server has acknowledged, call `read_barrier` first.
 
     `Shop()` alone is an object in memory, without servers: its commands work, which is useful in tests.
     """
@@ -193,10 +193,10 @@ class Replicated(OfOneProcess):
         """Read several things as of one moment: no command is applied here during the `with` block. Keep it short."""
         return self._core.transactions.frozen()
 
-    def refresh(self, timeout: Optional[float] = None) -> None:
+    def read_barrier(self, timeout: Optional[float] = None) -> None:
         """Wait until this server has applied everything that any server had acknowledged before this call."""
-        self._core.transactions.refuse_wait("refresh")
-        self._core.refresh(timeout)
+        self._core.transactions.refuse_wait("read_barrier")
+        self._core.read_barrier(timeout)
 
     def close(self) -> None:
         """Close the server behind this object, as `Server.close`."""
@@ -208,7 +208,7 @@ class Replicated(OfOneProcess):
 
     @property
     def aio(self) -> AsyncReplicated:
-        """`refresh` and `close` for asyncio. Each command has an `aio` of its own."""
+        """`read_barrier` and `close` for asyncio. Each command has an `aio` of its own."""
         return AsyncReplicated(self._core)
 
 
@@ -218,10 +218,10 @@ class AsyncReplicated:
     def __init__(self, core: Core) -> None:
         self._core = core
 
-    async def refresh(self) -> None:
-        """As `Replicated.refresh`."""
-        self._core.transactions.refuse_wait("refresh")
-        await self._core.refresh_async()
+    async def read_barrier(self) -> None:
+        """As `Replicated.read_barrier`."""
+        self._core.transactions.refuse_wait("read_barrier")
+        await self._core.read_barrier_async()
 
     async def close(self) -> None:
         """As `Replicated.close`."""

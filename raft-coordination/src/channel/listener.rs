@@ -15,7 +15,7 @@ use raft_engine::service::{Interrupter, Listener, StreamError, spawn};
 use super::frames::{Call, Frames, GREETING_BYTES, Hello, IDLE_TIMEOUT, PROTOCOL, Return, Welcome};
 use crate::clock::{Deadline, lock};
 use crate::error::Error;
-use crate::keys::Step;
+use crate::keys::Op;
 use crate::member::{Caller, Member};
 use crate::request::Request;
 use crate::settings::Settings;
@@ -27,9 +27,9 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two accepted connections, so that a flood leaves the processor to the group.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(1);
 /// The most time for each of these: to receive a request, to serve it, to send its answer.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+const OP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest frame of a request.
-const REQUEST_BYTES: usize = Step::MAX_TRANSACTION_BYTES + SHORT_BYTES;
+const REQUEST_BYTES: usize = Op::MAX_TRANSACTION_BYTES + SHORT_BYTES;
 /// Frames up to this length do not count against `client_bytes`. So long ones never keep a renewal out.
 const SHORT_BYTES: usize = 64 << 10;
 
@@ -124,14 +124,14 @@ impl Port {
 
     fn admit(&self, number: u64, hello: Result<Hello, StreamError>) -> Welcome {
         let hello = hello.map_err(|error| match error {
-            StreamError::Untrusted(reason) => Error::Refused(format!("the member refuses this client: {reason}")),
+            StreamError::Untrusted(reason) => Error::Auth(format!("the member refuses this client: {reason}")),
             StreamError::Broken(_) => Error::Unavailable("the greeting came too late".into()),
         })?;
         if hello.protocol != PROTOCOL {
-            return Err(Error::Refused("the member speaks another version of the protocol".into()));
+            return Err(Error::Auth("the member speaks another version of the protocol".into()));
         }
         if hello.cluster != self.listener.cluster() {
-            return Err(Error::Refused("the member belongs to a cluster with another name".into()));
+            return Err(Error::Auth("the member belongs to a cluster with another name".into()));
         }
         let mut places = lock(&self.places);
         let has_room = places.clients.len() < self.max_clients;
@@ -148,23 +148,23 @@ impl Port {
 
     /// Serves one request.
     fn serve(&self, frames: &mut Frames) -> Result<(), StreamError> {
-        let step = || Deadline::after(STEP_TIMEOUT);
+        let op = || Deadline::after(OP_TIMEOUT);
         let length = frames.length(REQUEST_BYTES, Deadline::after(IDLE_TIMEOUT))?;
         self.member.counts.requests.fetch_add(1, Ordering::Relaxed);
         let _request = match self.charge(length, false) {
             Ok(charge) => charge,
-            Err(error) => return frames.skip(length, step()).and_then(|()| frames.send(&Return::Err(error), step())),
+            Err(error) => return frames.skip(length, op()).and_then(|()| frames.send(&Return::Err(error), op())),
         };
-        let (timeout, seen, request): Call = frames.value(length, step())?;
+        let (timeout, seen, request): Call = frames.value(length, op())?;
         let _watch = match self.admit_watch(&request) {
             Ok(watch) => watch,
-            Err(error) => return frames.send(&Return::Err(error), step()),
+            Err(error) => return frames.send(&Return::Err(error), op()),
         };
         let writes = request.writes();
         let mut reserved = None;
         let reserve = |bytes| self.charge(bytes, false).map(|charge| reserved = Some(charge));
         let result =
-            self.member.serve(request, Caller::Remote(seen), Deadline::after(timeout.min(STEP_TIMEOUT)), reserve);
+            self.member.serve(request, Caller::Remote(seen), Deadline::after(timeout.min(OP_TIMEOUT)), reserve);
         // The answer to a write cannot be refused any more.
         let charged =
             result.and_then(|reply| Ok((reserved.map_or_else(|| self.charge(reply.cost_bytes(), writes), Ok)?, reply)));
@@ -173,7 +173,7 @@ impl Port {
             Err(Error::Closed) => (None, Err(Error::Unavailable("the member is closing".into()))),
             Err(error) => (None, Err(error)),
         };
-        frames.send(&result, step())
+        frames.send(&result, op())
     }
 
     /// Watches may take three quarters of the connections.

@@ -91,14 +91,16 @@ impl Remote {
             }
             Ok(reply)
         });
-        if pool.moves == moves && matches!(result, Err(Error::Unavailable(_) | Error::Unknown(_) | Error::Refused(_))) {
+        if pool.moves == moves
+            && matches!(result, Err(Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::Auth(_)))
+        {
             pool.moves += 1;
             pool.idle.clear();
         }
         result.map_err(|error| match error {
             Error::Unavailable(reason) => Error::Unavailable(format!("{address}: {reason}")),
-            Error::Unknown(reason) => Error::Unknown(format!("{address}: {reason}")),
-            Error::Refused(reason) => Error::Refused(format!("{address}: {reason}")),
+            Error::OutcomeUnknown(reason) => Error::OutcomeUnknown(format!("{address}: {reason}")),
+            Error::Auth(reason) => Error::Auth(format!("{address}: {reason}")),
             other => other,
         })
     }
@@ -123,7 +125,7 @@ impl Remote {
         match greet() {
             Ok((welcome, frames)) => welcome.map(|()| frames),
             Err(StreamError::Broken(reason)) => Err(Error::Unavailable(reason)),
-            Err(StreamError::Untrusted(reason)) => Err(Error::Refused(format!(
+            Err(StreamError::Untrusted(reason)) => Err(Error::Auth(format!(
                 "{reason}. Check that this is a member's client_listen, the name of the cluster, and that both sides have \
                  the same client_secret or authority"
             ))),
@@ -150,7 +152,7 @@ impl Remote {
         };
         let sent =
             frames.send(&(timeout, seen, request), deadline).map_err(|error| Error::Unavailable(error.to_string()));
-        let unknown = |error| Error::Unknown(format!("the request was sent, but {error}"));
+        let unknown = |error| Error::OutcomeUnknown(format!("the request was sent, but {error}"));
         let result = sent.and_then(|()| frames.receive(ANSWER_BYTES, deadline).map_err(unknown));
         lock(&self.pool).busy.remove(&number);
         result

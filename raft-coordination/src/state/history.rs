@@ -41,7 +41,7 @@ impl History {
     /// The next changes after a revision, in a state that has reached `present`. Those of one revision stay together.
     pub(super) fn after(&self, prefix: &str, after: u64, present: u64) -> Result<Answer, Error> {
         if after < self.forgotten {
-            return Err(Error::Behind { oldest: self.forgotten });
+            return Err(Error::Compacted { oldest: self.forgotten });
         }
         let first = self.changes.partition_point(|change| change.revision <= after);
         let (mut items, mut bytes) = (Vec::<Item>::new(), 0);

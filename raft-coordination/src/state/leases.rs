@@ -1,4 +1,4 @@
-//! Leases and offices, as the group sees them. A lease ends only by a command: a release, an expiry or an early end.
+//! Leases and locks, as the group sees them. A lease ends only by a command: a release, an expiry or an early end.
 
 use std::time::Duration;
 
@@ -46,17 +46,15 @@ impl State {
         time: LogTime,
     ) -> Result<Outcome, Error> {
         grant.check()?;
-        let Grant { owner, call, ttl, office } = grant;
+        let Grant { owner, call, ttl, lock } = grant;
         self.check_grant(ttl)?;
         // A member that was cut off may propose an attempt long after its client has got the lease elsewhere.
         if self.released.contains(&(owner, call)) {
             return Err(Error::Invalid("the lease of this request was released already".into()));
         }
-        if let Some((name, stored)) = office.as_ref().and_then(|(name, _)| self.keys.get_key_value(name)) {
-            if !stored.is_office {
-                return Err(Error::Invalid(format!(
-                    "{name:?} is a key and no office: delete it, or take another name"
-                )));
+        if let Some((name, stored)) = lock.as_ref().and_then(|(name, _)| self.keys.get_key_value(name)) {
+            if !stored.is_lock {
+                return Err(Error::Invalid(format!("{name:?} is a key and no lock: delete it, or take another name")));
             }
             let token = stored.lease;
             let is_repeated = self.leases.get(&token).is_some_and(|lease| (lease.owner, lease.call) == (owner, call));
@@ -69,11 +67,11 @@ impl State {
             });
         }
         let id = self.revision;
-        let office_bytes = office.as_ref().map_or(0, |(name, value)| cost_bytes(name, value, id, true));
+        let lock_bytes = lock.as_ref().map_or(0, |(name, value)| cost_bytes(name, value, id, true));
         // Keys that fill the state must not prevent a failover.
-        self.check_room(LEASE_BYTES + office_bytes, state_bytes.saturating_add(state_bytes / 8))?;
+        self.check_room(LEASE_BYTES + lock_bytes, state_bytes.saturating_add(state_bytes / 8))?;
         self.add_lease((owner, call), ttl, process, time);
-        if let Some((name, value)) = office {
+        if let Some((name, value)) = lock {
             self.put(name, value, id, true);
         }
         Ok(Outcome::Granted(id))
@@ -114,11 +112,11 @@ impl State {
         Ok(())
     }
 
-    /// Ends the office that an attempt of this request has taken, and refuses those that come later.
-    pub(super) fn withdraw(&mut self, Grant { owner, call, office, .. }: &Grant) {
+    /// Ends the lock that an attempt of this request has taken, and refuses those that come later.
+    pub(super) fn withdraw(&mut self, Grant { owner, call, lock, .. }: &Grant) {
         self.close_call((*owner, *call));
         let is_own = |id: &u64| self.leases.get(id).is_some_and(|lease| (lease.owner, lease.call) == (*owner, *call));
-        if let Some(id) = office.as_ref().and_then(|(name, _)| Some(self.keys.get(name)?.lease)).filter(is_own) {
+        if let Some(id) = lock.as_ref().and_then(|(name, _)| Some(self.keys.get(name)?.lease)).filter(is_own) {
             self.end(id);
         }
     }

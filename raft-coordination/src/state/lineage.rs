@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::State;
 use crate::command::Begin;
 use crate::error::Error;
-use crate::terms::Terms;
+use crate::lease_options::LeaseOptions;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Beginning {
@@ -24,7 +24,7 @@ pub(crate) struct Beginning {
 
 impl Default for Beginning {
     fn default() -> Self {
-        Self { lineage: None, revision: 0, max_ttl: Terms::DEFAULT_MAX_TTL }
+        Self { lineage: None, revision: 0, max_ttl: LeaseOptions::DEFAULT_MAX_TTL }
     }
 }
 
@@ -88,10 +88,10 @@ impl State {
         if seen.lineage == self.beginning.lineage || seen.revision < first {
             return Ok(());
         }
-        Err(Error::Refused(format!(
+        Err(Error::Auth(format!(
             "this client has seen revision {} of another lineage of the group, and the member's began at {first}: fencing \
              tokens have gone back. Stop the member if it is left from before a recovery. Otherwise recover the group with \
-             `raftctl recover --revision-floor`, or form it with a higher revision_floor",
+             `raftctl recover --revision-floor`, or bootstrap it with a higher revision_floor",
             seen.revision
         )))
     }

@@ -37,8 +37,8 @@ pub(crate) struct State {
     released: VecDeque<(u64, u64)>,
     /// The keys of each lease.
     owned: BTreeSet<(u64, String)>,
-    /// The keys of offices. So a transaction finds them without a walk over all keys of a prefix.
-    offices: BTreeSet<String>,
+    /// The keys of locks. So a transaction finds them without a walk over all keys of a prefix.
+    locks: BTreeSet<String>,
     pub(crate) history: History,
     pub(crate) silent: Vec<u64>,
     /// What keys and leases count against `state_bytes`.
@@ -57,19 +57,19 @@ struct Stored {
     revision: u64,
     created: u64,
     lease: u64,
-    is_office: bool,
+    is_lock: bool,
 }
 
 impl Stored {
     fn item(&self, key: &str) -> Item {
-        let Self { value, revision, created, lease, is_office } = self.clone();
-        Item { key: key.into(), value, revision, created, lease, is_office, is_deleted: false }
+        let Self { value, revision, created, lease, is_lock } = self.clone();
+        Item { key: key.into(), value, revision, created, lease, is_lock, is_deleted: false }
     }
 }
 
-/// What a key counts against `state_bytes`, with its copies in `owned` and `offices`.
-fn cost_bytes(key: &str, value: &[u8], lease: u64, is_office: bool) -> usize {
-    Item::cost_of(key, value) + (usize::from(lease != 0) + usize::from(is_office)) * (64 + key.len())
+/// What a key counts against `state_bytes`, with its copies in `owned` and `locks`.
+fn cost_bytes(key: &str, value: &[u8], lease: u64, is_lock: bool) -> usize {
+    Item::cost_of(key, value) + (usize::from(lease != 0) + usize::from(is_lock)) * (64 + key.len())
 }
 
 impl State {
@@ -77,7 +77,7 @@ impl State {
     pub(crate) fn apply(&mut self, command: Command, revision: u64, time: LogTime) -> Result<Outcome, Error> {
         self.revision = revision;
         match command {
-            Command::Transact { steps, state_bytes } => return self.transact(steps, state_bytes).map(Outcome::Answer),
+            Command::Txn { ops, state_bytes } => return self.txn(ops, state_bytes).map(Outcome::Answer),
             Command::Grant { grant, process, state_bytes } => return self.grant(grant, process, state_bytes, time),
             Command::Renew(mut leases) => {
                 leases.retain(|&lease| !self.renew(lease, time));
@@ -96,10 +96,10 @@ impl State {
     }
 
     /// The changes of keys with this prefix after a revision. `after` may be ahead of this replica.
-    pub(crate) fn changes(&self, prefix: &str, after: u64) -> Result<Answer, Error> {
+    pub(crate) fn watch_once(&self, prefix: &str, after: u64) -> Result<Answer, Error> {
         // 0 is before all changes, in any lineage.
         if (1..self.beginning.revision).contains(&after) {
-            return Err(Error::Behind { oldest: self.oldest_revision() });
+            return Err(Error::Compacted { oldest: self.oldest_revision() });
         }
         self.history.after(prefix, after, self.revision)
     }
@@ -122,23 +122,23 @@ impl State {
         if more_bytes == 0 || (self.bytes + more_bytes) as u64 <= limit_bytes {
             return Ok(());
         }
-        Err(Error::Full(format!(
+        Err(Error::Quota(format!(
             "keys and leases take {} bytes, and {more_bytes} more would pass the limit of {limit_bytes}: delete keys, or \
              raise state_bytes",
             self.bytes
         )))
     }
 
-    fn put(&mut self, key: String, value: Bytes, lease: u64, is_office: bool) {
+    fn put(&mut self, key: String, value: Bytes, lease: u64, is_lock: bool) {
         let created = self.take(&key).map_or(self.revision, |before| before.created);
-        self.bytes += cost_bytes(&key, &value, lease, is_office);
+        self.bytes += cost_bytes(&key, &value, lease, is_lock);
         if lease != 0 {
             self.owned.insert((lease, key.clone()));
         }
-        if is_office {
-            self.offices.insert(key.clone());
+        if is_lock {
+            self.locks.insert(key.clone());
         }
-        let stored = Stored { value, revision: self.revision, created, lease, is_office };
+        let stored = Stored { value, revision: self.revision, created, lease, is_lock };
         self.history.record(stored.item(&key));
         self.keys.insert(key, stored);
     }
@@ -153,8 +153,8 @@ impl State {
     /// Removes a key without a trace in the history.
     fn take(&mut self, key: &str) -> Option<Stored> {
         let (key, stored) = self.keys.remove_entry(key)?;
-        self.bytes -= cost_bytes(&key, &stored.value, stored.lease, stored.is_office);
-        self.offices.remove(&key);
+        self.bytes -= cost_bytes(&key, &stored.value, stored.lease, stored.is_lock);
+        self.locks.remove(&key);
         self.owned.remove(&(stored.lease, key));
         Some(stored)
     }

@@ -6,7 +6,7 @@ use super::history::HISTORY_BYTES;
 use super::*;
 use crate::clock::now;
 use crate::command::{Begin, Grant, Process};
-use crate::keys::Step;
+use crate::keys::Op;
 
 const TTL: Duration = Duration::from_secs(10);
 const LIMIT: u64 = 8_000;
@@ -16,9 +16,9 @@ impl State {
         self.apply(command, self.revision + 1, LogTime(seconds * 1_000_000_000))
     }
 
-    fn does(&mut self, steps: &[Step]) -> Result<Answer, Error> {
+    fn does(&mut self, ops: &[Op]) -> Result<Answer, Error> {
         let before = self.clone();
-        match self.at(0, Command::Transact { steps: steps.to_vec(), state_bytes: LIMIT }) {
+        match self.at(0, Command::Txn { ops: ops.to_vec(), state_bytes: LIMIT }) {
             Ok(Outcome::Answer(answer)) => Ok(answer),
             other => {
                 assert_eq!(State { revision: self.revision, ..before }, *self, "a failure has changed the state");
@@ -27,8 +27,8 @@ impl State {
         }
     }
 
-    fn grants(&mut self, seconds: u64, owner: u64, office: Option<&str>) -> u64 {
-        match self.at(seconds, grant(owner, office, None)) {
+    fn grants(&mut self, seconds: u64, owner: u64, lock: Option<&str>) -> u64 {
+        match self.at(seconds, grant(owner, lock, None)) {
             Ok(Outcome::Granted(lease)) => lease,
             other => panic!("{other:?}"),
         }
@@ -39,13 +39,13 @@ impl State {
     }
 }
 
-fn grant(owner: u64, office: Option<&str>, process: Option<Process>) -> Command {
-    let grant = Grant { owner, call: 0, ttl: TTL, office: office.map(|name| (name.into(), Bytes::new())) };
+fn grant(owner: u64, lock: Option<&str>, process: Option<Process>) -> Command {
+    let grant = Grant { owner, call: 0, ttl: TTL, lock: lock.map(|name| (name.into(), Bytes::new())) };
     Command::Grant { grant, process, state_bytes: LIMIT }
 }
 
-fn put(key: &str, value: impl Into<Bytes>, lease: u64) -> Step {
-    Step::Put { key: key.into(), value: value.into(), lease }
+fn put(key: &str, value: impl Into<Bytes>, lease: u64) -> Op {
+    Op::Put { key: key.into(), value: value.into(), lease }
 }
 
 fn begin(lineage: u8, max_ttl: Duration, may_have_old_holders: bool) -> Command {
@@ -53,23 +53,23 @@ fn begin(lineage: u8, max_ttl: Duration, may_have_old_holders: bool) -> Command 
 }
 
 #[test]
-fn a_late_attempt_does_not_take_a_released_office_again() {
+fn a_late_attempt_does_not_take_a_released_lock_again() {
     let mut state = State::default();
-    let lease = state.grants(0, 1, Some("office"));
+    let lease = state.grants(0, 1, Some("lock"));
     state.at(0, Command::Release { lease, owner: 1 }).unwrap();
-    assert!(state.at(0, grant(1, Some("office"), None)).is_err() && state.names().is_empty());
+    assert!(state.at(0, grant(1, Some("lock"), None)).is_err() && state.names().is_empty());
 }
 
 #[test]
-fn a_withdrawn_request_takes_no_office_in_either_order() {
+fn a_withdrawn_request_takes_no_lock_in_either_order() {
     let withdraw =
-        |owner| Command::Withdraw(Grant { owner, call: 0, ttl: TTL, office: Some(("office".into(), Bytes::new())) });
+        |owner| Command::Withdraw(Grant { owner, call: 0, ttl: TTL, lock: Some(("lock".into(), Bytes::new())) });
     let mut state = State::default();
     state.at(0, withdraw(1)).unwrap();
-    assert!(state.at(0, grant(1, Some("office"), None)).is_err() && state.names().is_empty());
-    state.grants(0, 2, Some("office"));
+    assert!(state.at(0, grant(1, Some("lock"), None)).is_err() && state.names().is_empty());
+    state.grants(0, 2, Some("lock"));
     state.at(0, withdraw(3)).unwrap();
-    assert_eq!(state.names(), ["office"], "another client holds it");
+    assert_eq!(state.names(), ["lock"], "another client holds it");
     state.at(0, withdraw(2)).unwrap();
     assert!(state.names().is_empty() && state.leases.is_empty());
 }
@@ -77,11 +77,11 @@ fn a_withdrawn_request_takes_no_office_in_either_order() {
 #[test]
 fn what_a_transaction_deletes_makes_room_once() {
     let (delete, below) =
-        (|key: &str| Step::Delete { key: key.into() }, |prefix: &str| Step::DeletePrefix { prefix: prefix.into() });
+        (|key: &str| Op::Delete { key: key.into() }, |prefix: &str| Op::DeletePrefix { prefix: prefix.into() });
     let mut state = State::default();
     state.does(&[put("a/1", vec![0; 3_000], 0), put("b", vec![0; 4_000], 0)]).unwrap();
     let twice = [delete("a/1"), delete("a/1"), below("a"), below("a/"), put("a/1", vec![0; 5_000], 0)];
-    assert!(matches!(state.does(&twice), Err(Error::Full(_))));
+    assert!(matches!(state.does(&twice), Err(Error::Quota(_))));
     state.does(&[below("a"), put("c", vec![0; 3_000], 0)]).unwrap();
     state.does(&[put("d", vec![0; 4_000], 0), delete("b")]).unwrap();
     assert_eq!(state.names(), ["c", "d"]);
@@ -91,25 +91,25 @@ fn what_a_transaction_deletes_makes_room_once() {
 fn a_recovery_ends_leases_and_watches() {
     let mut state = State::default();
     state.at(0, begin(1, TTL, false)).unwrap();
-    let token = state.grants(0, 1, Some("office"));
+    let token = state.grants(0, 1, Some("lock"));
     let old = state.does(&[put("kept", "", 0)]).unwrap().revision;
     state.at(0, begin(1, TTL, true)).unwrap();
-    assert_eq!(state.changes("", 0).unwrap().items.len(), 2, "a lineage begins once");
+    assert_eq!(state.watch_once("", 0).unwrap().items.len(), 2, "a lineage begins once");
 
     state.at(0, begin(2, TTL, false)).unwrap();
     let oldest = state.revision;
-    assert_eq!(state.changes("", old), Err(Error::Behind { oldest }));
+    assert_eq!(state.watch_once("", old), Err(Error::Compacted { oldest }));
     assert_eq!(state.at(0, Command::Renew(vec![token])), Ok(Outcome::Renewed { ended: vec![token] }));
     assert_eq!(state.names(), ["kept"]);
-    assert!(state.grants(0, 2, Some("office")) > token);
+    assert!(state.grants(0, 2, Some("lock")) > token);
 }
 
 #[test]
 fn a_new_group_takes_no_watch_of_an_earlier_one() {
     let mut state = State { revision: 99, ..State::default() };
     state.at(0, begin(1, TTL, false)).unwrap();
-    assert_eq!(state.changes("", 99), Err(Error::Behind { oldest: 100 }));
-    assert!(state.changes("", 0).is_ok() && state.changes("", 100).is_ok());
+    assert_eq!(state.watch_once("", 99), Err(Error::Compacted { oldest: 100 }));
+    assert!(state.watch_once("", 0).is_ok() && state.watch_once("", 100).is_ok());
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_client_is_refused_where_revisions_went_back() {
         state
     });
     assert_eq!([old.admit(old.seen()), later.admit(old.seen()), same.admit(Seen::default())], [Ok(()), Ok(()), Ok(())]);
-    assert!(matches!([same.admit(old.seen()), old.admit(later.seen())], [Err(Error::Refused(_)), Err(_)]));
+    assert!(matches!([same.admit(old.seen()), old.admit(later.seen())], [Err(Error::Auth(_)), Err(_)]));
 }
 
 #[test]
@@ -153,32 +153,32 @@ fn a_transaction_is_applied_whole_or_not_at_all() {
     let revision = state.does(&[put("a", "1", 0)]).unwrap().revision;
     let key = || "a".to_owned();
     let wrong = [
-        Step::IfRevision { key: key(), revision: 0 },
-        Step::IfRevision { key: key(), revision: revision + 1 },
-        Step::IfRevision { key: "b".into(), revision },
-        Step::IfExists { key: "b".into() },
-        Step::IfValue { key: key(), value: "2".into() },
-        Step::IfValue { key: "b".into(), value: "".into() },
-        Step::IfLease { lease: 1 },
+        Op::IfRevision { key: key(), revision: 0 },
+        Op::IfRevision { key: key(), revision: revision + 1 },
+        Op::IfRevision { key: "b".into(), revision },
+        Op::IfExists { key: "b".into() },
+        Op::IfValue { key: key(), value: "2".into() },
+        Op::IfValue { key: "b".into(), value: "".into() },
+        Op::IfLease { lease: 1 },
     ];
     for condition in wrong {
-        assert!(matches!(state.does(&[put("b", "", 0), condition]), Err(Error::Condition { step: 1, .. })));
+        assert!(matches!(state.does(&[put("b", "", 0), condition]), Err(Error::Condition { op: 1, .. })));
     }
     assert_eq!(state.does(&[put("b", "", 0), put("c", "", 7)]), Err(Error::LeaseEnded(7)));
-    let steps = [Step::IfRevision { key: key(), revision }, put("a", "2", 0), Step::Get { key: key() }];
-    assert_eq!(state.does(&steps).unwrap().items[0].value, "1", "reads see the state before");
+    let ops = [Op::IfRevision { key: key(), revision }, put("a", "2", 0), Op::Get { key: key() }];
+    assert_eq!(state.does(&ops).unwrap().items[0].value, "1", "reads see the state before");
     assert_eq!((state.keys["a"].created, state.keys["a"].revision), (revision, state.revision));
 }
 
 #[test]
 fn a_transaction_beyond_its_limits_is_refused() {
     let mut state = State::default();
-    for steps in [vec![put("", "", 0)], vec![put("a\0", "", 0)], vec![put("a", "", 0), put("a", "", 0)]] {
-        assert!(matches!(state.does(&steps), Err(Error::Invalid(_))));
+    for ops in [vec![put("", "", 0)], vec![put("a\0", "", 0)], vec![put("a", "", 0), put("a", "", 0)]] {
+        assert!(matches!(state.does(&ops), Err(Error::Invalid(_))));
     }
-    let many = vec![Step::IfLease { lease: 1 }; Step::MAX_STEPS + 1];
-    for steps in [vec![put(&"k".repeat(1025), "", 0)], vec![put("k", vec![0; 1 << 20], 0)], many] {
-        assert!(matches!(state.does(&steps), Err(Error::TooLarge(_))));
+    let many = vec![Op::IfLease { lease: 1 }; Op::MAX_OPS + 1];
+    for ops in [vec![put(&"k".repeat(1025), "", 0)], vec![put("k", vec![0; 1 << 20], 0)], many] {
+        assert!(matches!(state.does(&ops), Err(Error::TooLarge(_))));
     }
 }
 
@@ -186,16 +186,15 @@ fn a_transaction_beyond_its_limits_is_refused() {
 fn a_refused_transaction_does_not_walk_over_the_keys() {
     let mut state = State::default();
     (0..100_000).for_each(|number| state.put(format!("k/{number}"), Bytes::new(), 0, false));
-    state.put("k/office".into(), Bytes::new(), 1, true);
+    state.put("k/lock".into(), Bytes::new(), 1, true);
     // The fastest of some runs does not depend on the load of the machine.
     let fastest = |run: &mut dyn FnMut()| (0..9).map(|_| (now(), run(), now())).map(|(from, (), to)| to - from).min();
     let walk = fastest(&mut || assert_eq!(state.with_prefix("k/").count(), 100_001));
-    let (delete, list) =
-        (|prefix: &str| Step::DeletePrefix { prefix: prefix.into() }, Step::List { prefix: "k".into() });
+    let (delete, list) = (|prefix: &str| Op::DeletePrefix { prefix: prefix.into() }, Op::List { prefix: "k".into() });
     let repeated = [vec![delete("k/1"); 20], vec![put("x", "", 7)]].concat();
-    for steps in [repeated, vec![delete("k/")], vec![list.clone(), put("x", "", 7)], vec![list, delete("x")]] {
-        let refusal = fastest(&mut || assert!(state.transact(steps.clone(), u64::MAX).is_err()));
-        assert!(refusal < walk.map(|walk| walk / 2), "{refusal:?} against {walk:?} for {steps:?}");
+    for ops in [repeated, vec![delete("k/")], vec![list.clone(), put("x", "", 7)], vec![list, delete("x")]] {
+        let refusal = fastest(&mut || assert!(state.txn(ops.clone(), u64::MAX).is_err()));
+        assert!(refusal < walk.map(|walk| walk / 2), "{refusal:?} against {walk:?} for {ops:?}");
     }
 }
 
@@ -203,8 +202,8 @@ fn a_refused_transaction_does_not_walk_over_the_keys() {
 fn a_query_lists_all_keys_but_not_many_times() {
     let mut state = State::default();
     (0..4).for_each(|number| state.put(number.to_string(), vec![0; 500_000].into(), 0, false));
-    let list = Step::List { prefix: String::new() };
-    assert!(state.check_query(&[list.clone(), Step::Get { key: "1".into() }]).is_ok_and(|bytes| bytes > state.bytes));
+    let list = Op::List { prefix: String::new() };
+    assert!(state.check_query(&[list.clone(), Op::Get { key: "1".into() }]).is_ok_and(|bytes| bytes > state.bytes));
     assert!(matches!(state.check_query(&[list.clone(), list]), Err(Error::TooLarge(_))));
 }
 
@@ -212,13 +211,13 @@ fn a_query_lists_all_keys_but_not_many_times() {
 fn a_full_state_still_shrinks_and_elects() {
     let mut state = State::default();
     state.does(&[put("a", vec![0; LIMIT as usize - 193], 0)]).unwrap();
-    assert!(matches!(state.does(&[put("b", "", 0)]), Err(Error::Full(_))));
+    assert!(matches!(state.does(&[put("b", "", 0)]), Err(Error::Quota(_))));
     let token = state.grants(0, 1, Some("boss"));
     state.does(&[put("a", vec![0; LIMIT as usize - 194], 0)]).unwrap();
-    assert!(matches!(state.at(0, grant(2, None, None)), Err(Error::Full(_))));
+    assert!(matches!(state.at(0, grant(2, None, None)), Err(Error::Quota(_))));
     state.at(0, Command::Release { lease: token, owner: 1 }).unwrap();
-    state.does(&[Step::DeletePrefix { prefix: String::new() }]).unwrap();
-    assert_eq!((state.bytes, state.owned.len(), state.offices.len()), (0, 0, 0));
+    state.does(&[Op::DeletePrefix { prefix: String::new() }]).unwrap();
+    assert_eq!((state.bytes, state.owned.len(), state.locks.len()), (0, 0, 0));
 }
 
 #[test]
@@ -247,11 +246,11 @@ fn a_lease_lasts_its_whole_time_from_the_last_renewal() {
 }
 
 #[test]
-fn only_its_holder_ends_an_office_before_the_deadline() {
+fn only_its_holder_ends_a_lock_before_the_deadline() {
     let mut state = State::default();
     let token = state.grants(0, 1, Some("boss"));
-    for step in [put("boss", "", 0), Step::Delete { key: "boss".into() }, Step::DeletePrefix { prefix: "b".into() }] {
-        assert!(matches!(state.does(&[step]), Err(Error::Held(_))));
+    for op in [put("boss", "", 0), Op::Delete { key: "boss".into() }, Op::DeletePrefix { prefix: "b".into() }] {
+        assert!(matches!(state.does(&[op]), Err(Error::Held(_))));
     }
     assert!(state.at(0, Command::Release { lease: token, owner: 2 }).is_err());
     state.at(0, Command::EndEarly(vec![token])).unwrap();
@@ -263,11 +262,11 @@ fn only_its_holder_ends_an_office_before_the_deadline() {
     let later = state.revision;
     state.at(99, Command::EndEarly(vec![later])).unwrap();
     assert!(state.grants(99, 3, Some("boss")) > later);
-    assert!(matches!(state.does(&[Step::IfLease { lease: later }]), Err(Error::Condition { .. })));
+    assert!(matches!(state.does(&[Op::IfLease { lease: later }]), Err(Error::Condition { .. })));
 }
 
 #[test]
-fn a_repeated_request_finds_its_office_and_renews_it() {
+fn a_repeated_request_finds_its_lock_and_renews_it() {
     let mut state = State::default();
     let token = state.grants(0, 1, Some("boss"));
     assert_eq!(state.grants(9, 1, Some("boss")), token);
@@ -281,18 +280,18 @@ fn a_watch_gets_whole_revisions_or_is_told_that_it_is_behind() {
     for _ in 0..5 {
         state.does(&triple).unwrap();
     }
-    let first = state.changes("a/", 0).unwrap();
+    let first = state.watch_once("a/", 0).unwrap();
     assert_eq!((first.revision, first.items.len()), (2, 4));
-    assert_eq!(state.changes("a/", 4).unwrap().items.len(), 2);
-    assert_eq!(state.changes("c", 0), Ok(Answer { revision: 5, items: vec![] }));
-    assert_eq!(state.changes("a/", 9).unwrap().revision, 9, "a replica that lags does not set a watch back");
+    assert_eq!(state.watch_once("a/", 4).unwrap().items.len(), 2);
+    assert_eq!(state.watch_once("c", 0), Ok(Answer { revision: 5, items: vec![] }));
+    assert_eq!(state.watch_once("a/", 9).unwrap().revision, 9, "a replica that lags does not set a watch back");
     while state.history.forgotten == 0 {
         state.does(&triple).unwrap();
     }
     assert!(state.history.bytes <= HISTORY_BYTES);
     let oldest = state.history.forgotten;
-    assert_eq!(state.changes("a/", oldest - 1), Err(Error::Behind { oldest }));
-    assert_eq!(state.changes("a/", oldest).unwrap().items[0].key, "a/1");
+    assert_eq!(state.watch_once("a/", oldest - 1), Err(Error::Compacted { oldest }));
+    assert_eq!(state.watch_once("a/", oldest).unwrap().items[0].key, "a/1");
 }
 
 /// Logs and snapshots outlive programs. A change here needs a new format (docs/coordination.md).
@@ -300,20 +299,20 @@ fn a_watch_gets_whole_revisions_or_is_told_that_it_is_behind() {
 fn commands_and_snapshots_keep_their_bytes() {
     use sha2::{Digest, Sha256};
     let key = || "k".to_owned();
-    let steps = vec![
-        Step::Get { key: key() },
-        Step::List { prefix: key() },
+    let ops = vec![
+        Op::Get { key: key() },
+        Op::List { prefix: key() },
         put("k", "v", 1),
-        Step::Delete { key: key() },
-        Step::DeletePrefix { prefix: key() },
-        Step::IfRevision { key: key(), revision: 2 },
-        Step::IfExists { key: key() },
-        Step::IfValue { key: key(), value: "v".into() },
-        Step::IfLease { lease: 3 },
+        Op::Delete { key: key() },
+        Op::DeletePrefix { prefix: key() },
+        Op::IfRevision { key: key(), revision: 2 },
+        Op::IfExists { key: key() },
+        Op::IfValue { key: key(), value: "v".into() },
+        Op::IfLease { lease: 3 },
     ];
     let commands = [
         grant(4, Some("boss"), Some(Process { server: 5, incarnation: 6 })),
-        Command::Transact { steps, state_bytes: 7 },
+        Command::Txn { ops, state_bytes: 7 },
         Command::Renew(vec![1]),
         Command::Release { lease: 8, owner: 9 },
         Command::Expire(vec![(10, 11, Duration::ZERO)]),

@@ -8,34 +8,34 @@ use std::ops::Bound;
 
 use super::{State, Stored, cost_bytes};
 use crate::error::Error;
-use crate::keys::{Answer, Item, Step, check_steps};
+use crate::keys::{Answer, Item, Op, check_ops};
 
-/// What a transaction that writes may read: the longest value, whose item costs more than the step that put it.
-const READ_BYTES: usize = Step::MAX_TRANSACTION_BYTES + Item::cost_of("", &[]);
+/// What a transaction that writes may read: the longest value, whose item costs more than the op that put it.
+const READ_BYTES: usize = Op::MAX_TRANSACTION_BYTES + Item::cost_of("", &[]);
 
 impl State {
     /// Checks a transaction that only reads, and returns the bytes of its answer. It can list all keys, but not many times.
-    pub(crate) fn check_query(&self, steps: &[Step]) -> Result<usize, Error> {
-        self.check_conditions(steps)?;
-        self.check_reads(steps, self.bytes + READ_BYTES)
+    pub(crate) fn check_query(&self, ops: &[Op]) -> Result<usize, Error> {
+        self.check_conditions(ops)?;
+        self.check_reads(ops, self.bytes + READ_BYTES)
     }
 
     /// Does the reads of a transaction that has passed its checks.
-    pub(crate) fn read(&self, steps: &[Step]) -> Answer {
-        Answer { revision: self.revision, items: self.found(steps).map(|(key, stored)| stored.item(key)).collect() }
+    pub(crate) fn read(&self, ops: &[Op]) -> Answer {
+        Answer { revision: self.revision, items: self.found(ops).map(|(key, stored)| stored.item(key)).collect() }
     }
 
-    pub(super) fn transact(&mut self, steps: Vec<Step>, state_bytes: u64) -> Result<Answer, Error> {
-        check_steps(&steps)?;
-        self.check_conditions(&steps)?;
-        self.check_writes(&steps, state_bytes)?;
-        self.check_reads(&steps, READ_BYTES)?;
-        let answer = self.read(&steps);
-        for step in steps {
-            match step {
-                Step::Put { key, value, lease } => self.put(key, value, lease, false),
-                Step::Delete { key } => self.delete(&key),
-                Step::DeletePrefix { prefix } => {
+    pub(super) fn txn(&mut self, ops: Vec<Op>, state_bytes: u64) -> Result<Answer, Error> {
+        check_ops(&ops)?;
+        self.check_conditions(&ops)?;
+        self.check_writes(&ops, state_bytes)?;
+        self.check_reads(&ops, READ_BYTES)?;
+        let answer = self.read(&ops);
+        for op in ops {
+            match op {
+                Op::Put { key, value, lease } => self.put(key, value, lease, false),
+                Op::Delete { key } => self.delete(&key),
+                Op::DeletePrefix { prefix } => {
                     let keys: Vec<_> = self.with_prefix(&prefix).map(|(key, _)| key.clone()).collect();
                     keys.iter().for_each(|key| self.delete(key));
                 }
@@ -45,78 +45,77 @@ impl State {
         Ok(answer)
     }
 
-    /// The keys that the steps read.
-    fn found<'a>(&'a self, steps: &'a [Step]) -> impl Iterator<Item = (&'a String, &'a Stored)> {
-        steps.iter().flat_map(|step| {
-            let (one, many) = match step {
-                Step::Get { key } => (self.keys.get_key_value(key), None),
-                Step::List { prefix } => (None, Some(self.with_prefix(prefix))),
+    /// The keys that the ops read.
+    fn found<'a>(&'a self, ops: &'a [Op]) -> impl Iterator<Item = (&'a String, &'a Stored)> {
+        ops.iter().flat_map(|op| {
+            let (one, many) = match op {
+                Op::Get { key } => (self.keys.get_key_value(key), None),
+                Op::List { prefix } => (None, Some(self.with_prefix(prefix))),
                 _ => (None, None),
             };
             one.into_iter().chain(many.into_iter().flatten())
         })
     }
 
-    fn check_reads(&self, steps: &[Step], limit_bytes: usize) -> Result<usize, Error> {
-        let mut costs = self.found(steps).map(|(key, stored)| Item::cost_of(key, &stored.value));
+    fn check_reads(&self, ops: &[Op], limit_bytes: usize) -> Result<usize, Error> {
+        let mut costs = self.found(ops).map(|(key, stored)| Item::cost_of(key, &stored.value));
         let bytes = costs.try_fold(0, |sum, cost| Some(sum + cost).filter(|sum| *sum <= limit_bytes));
         bytes.ok_or_else(|| Error::TooLarge(format!("the transaction reads more than {limit_bytes} bytes: read less")))
     }
 
-    fn check_conditions(&self, steps: &[Step]) -> Result<(), Error> {
-        let failed = (0..).zip(steps).find_map(|(position, step)| Some((position, self.objection(step)?)));
-        failed.map_or(Ok(()), |(step, message)| Err(Error::Condition { step, message }))
+    fn check_conditions(&self, ops: &[Op]) -> Result<(), Error> {
+        let failed = (0..).zip(ops).find_map(|(position, op)| Some((position, self.objection(op)?)));
+        failed.map_or(Ok(()), |(op, message)| Err(Error::Condition { op, message }))
     }
 
-    /// Why this step is a condition that does not hold.
-    fn objection(&self, step: &Step) -> Option<String> {
+    /// Why this op is a condition that does not hold.
+    fn objection(&self, op: &Op) -> Option<String> {
         let missing = |key| Some(format!("{key:?} does not exist"));
-        match step {
-            Step::IfRevision { key, revision } => match self.keys.get(key) {
+        match op {
+            Op::IfRevision { key, revision } => match self.keys.get(key) {
                 None if *revision == 0 => None,
                 None => missing(key),
                 Some(stored) if stored.revision == *revision => None,
                 Some(stored) if *revision == 0 => Some(format!("{key:?} exists, with revision {}", stored.revision)),
                 Some(stored) => Some(format!("{key:?} has revision {}, and not {revision}", stored.revision)),
             },
-            Step::IfExists { key } | Step::IfValue { key, .. } if !self.keys.contains_key(key) => missing(key),
-            Step::IfValue { key, value } if self.keys[key].value != value => Some(format!("{key:?} has another value")),
-            Step::IfLease { lease } if !self.leases.contains_key(lease) => Some(format!("lease {lease} has ended")),
+            Op::IfExists { key } | Op::IfValue { key, .. } if !self.keys.contains_key(key) => missing(key),
+            Op::IfValue { key, value } if self.keys[key].value != value => Some(format!("{key:?} has another value")),
+            Op::IfLease { lease } if !self.leases.contains_key(lease) => Some(format!("lease {lease} has ended")),
             _ => None,
         }
     }
 
-    fn check_writes(&self, steps: &[Step], state_bytes: u64) -> Result<(), Error> {
+    fn check_writes(&self, ops: &[Op], state_bytes: u64) -> Result<(), Error> {
         let mut added_bytes = 0;
-        for step in steps {
-            match step {
-                Step::Put { key, value, lease } => {
+        for op in ops {
+            match op {
+                Op::Put { key, value, lease } => {
                     if *lease != 0 && !self.leases.contains_key(lease) {
                         return Err(Error::LeaseEnded(*lease));
                     }
                     added_bytes += cost_bytes(key, value, *lease, false);
-                    self.keys.get_key_value(key).into_iter().try_for_each(refuse_office)?;
+                    self.keys.get_key_value(key).into_iter().try_for_each(refuse_lock)?;
                 }
-                Step::Delete { key } => self.keys.get_key_value(key).into_iter().try_for_each(refuse_office)?,
-                Step::DeletePrefix { prefix } => {
-                    let next =
-                        self.offices.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded)).next();
-                    let office = next.filter(|name| name.starts_with(prefix));
-                    office.into_iter().try_for_each(|name| refuse_office((name, &self.keys[name])))?;
+                Op::Delete { key } => self.keys.get_key_value(key).into_iter().try_for_each(refuse_lock)?,
+                Op::DeletePrefix { prefix } => {
+                    let next = self.locks.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded)).next();
+                    let lock = next.filter(|name| name.starts_with(prefix));
+                    lock.into_iter().try_for_each(|name| refuse_lock((name, &self.keys[name])))?;
                 }
                 _ => {}
             }
         }
-        self.check_room(self.growth(steps, added_bytes), state_bytes)
+        self.check_room(self.growth(ops, added_bytes), state_bytes)
     }
 
-    /// What the steps add beyond the keys that they replace or delete. It visits no more keys than make up for `added_bytes`.
-    fn growth(&self, steps: &[Step], added_bytes: usize) -> usize {
+    /// What the ops add beyond the keys that they replace or delete. It visits no more keys than make up for `added_bytes`.
+    fn growth(&self, ops: &[Op], added_bytes: usize) -> usize {
         let (mut prefixes, mut keys) = (BTreeSet::new(), BTreeSet::new());
-        for step in steps {
-            match step {
-                Step::Put { key, .. } | Step::Delete { key } => keys.insert(key.as_str()),
-                Step::DeletePrefix { prefix } => prefixes.insert(prefix.as_str()),
+        for op in ops {
+            match op {
+                Op::Put { key, .. } | Op::Delete { key } => keys.insert(key.as_str()),
+                Op::DeletePrefix { prefix } => prefixes.insert(prefix.as_str()),
                 _ => continue,
             };
         }
@@ -131,11 +130,11 @@ impl State {
     }
 }
 
-/// The holder of an office relies on it until its deadline. So no transaction changes its key.
-fn refuse_office((key, stored): (&String, &Stored)) -> Result<(), Error> {
-    if !stored.is_office {
+/// The holder of a lock relies on it until its deadline. So no transaction changes its key.
+fn refuse_lock((key, stored): (&String, &Stored)) -> Result<(), Error> {
+    if !stored.is_lock {
         return Ok(());
     }
     let token = stored.lease;
-    Err(Error::Held(format!("{key:?} is an office, held with token {token}: only the end of that lease changes it")))
+    Err(Error::Held(format!("{key:?} is a lock, held with token {token}: only the end of that lease changes it")))
 }

@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use raft_coordination::{Client, Error, Settings, Step};
+use raft_coordination::{Client, Error, Op, Settings};
 use raft_engine::operator::{Credentials, Operator};
-use raft_engine::{GroupId, Server, StartHow, generate_secret};
+use raft_engine::{GroupId, Server, StartMode, generate_secret};
 
 use crate::cluster::{BOUND, Cluster, LONG, put, settings, until};
 
@@ -26,7 +26,7 @@ fn only_the_credentials_of_the_channel_open_it() {
         first_call("test", plain.channel(1), &[("client_secret", &secret)]),
         first_call("other", plain.channel(1), &[]),
     ];
-    assert!(wrong.iter().all(|result| matches!(result, Err(Error::Refused(_)))), "{wrong:#?}");
+    assert!(wrong.iter().all(|result| matches!(result, Err(Error::Auth(_)))), "{wrong:#?}");
     assert_eq!(secured.metric(1, "client_requests_total"), 1);
 }
 
@@ -39,7 +39,7 @@ fn a_certificate_opens_only_the_port_of_its_role() {
     config.set("secret", &secret).unwrap();
     let server = Server::open(config).unwrap();
     let own = settings(&[("client_secret", &secret), ("client_listen", "127.0.0.1:0")]);
-    let channel = Client::start(&server, GroupId(1), StartHow::Restart, &own).unwrap().listen_address().unwrap();
+    let channel = Client::start(&server, GroupId(1), StartMode::Restart, &own).unwrap().listen_address().unwrap();
     let mut credentials = Credentials::new("test");
     credentials.set("secret", &secret).unwrap();
     assert!(Operator::connect(cluster.address(1), &credentials, BOUND).is_ok());
@@ -67,7 +67,7 @@ fn a_secret_that_is_removed_ends_its_connections() {
     let current = cluster.remote();
     put(&old, "k", b"");
     std::fs::write(&file, generate_secret().unwrap()).unwrap();
-    assert!(matches!(until(|| old.get("k", BOUND).err()), Error::Refused(_)));
+    assert!(matches!(until(|| old.get("k", BOUND).err()), Error::Auth(_)));
     until(|| current.get("k", BOUND).ok());
 }
 
@@ -76,7 +76,7 @@ fn the_channel_is_not_opened_to_other_machines_unencrypted() {
     let mut cluster = Cluster::start(1, &[]);
     cluster.stop(1);
     let server = Server::open(cluster.config(1)).unwrap();
-    let started = Client::start(&server, GroupId(1), StartHow::Restart, &settings(&[("client_listen", "0.0.0.0:0")]));
+    let started = Client::start(&server, GroupId(1), StartMode::Restart, &settings(&[("client_listen", "0.0.0.0:0")]));
     assert!(matches!(started, Err(Error::Setting(message)) if message.contains("client_secret_file")));
 }
 
@@ -116,16 +116,16 @@ fn watches_leave_a_place_for_other_requests() {
     let (first, second) = (cluster.remote(), cluster.remote());
     let after = put(&cluster.own(1), "k", b"");
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| first.changes("k", after, BOUND));
+        let waiting = scope.spawn(|| first.watch_once("k", after, BOUND));
         let is_refused = |result| matches!(result, Err(Error::Unavailable(why)) if why.contains("serves 1 watches"));
-        until(|| is_refused(second.changes("k", after, Duration::ZERO)).then_some(()));
+        until(|| is_refused(second.watch_once("k", after, Duration::ZERO)).then_some(()));
         let revision = put(&second, "k", b"");
         assert_eq!(waiting.join().unwrap().unwrap().revision, revision);
     });
 }
 
 #[test]
-fn an_attempt_that_comes_after_a_failed_call_takes_no_office() {
+fn an_attempt_that_comes_after_a_failed_call_takes_no_lock() {
     let cluster = Cluster::start(1, &[]);
     let (holder, slow) = (cluster.own(1), TcpListener::bind("127.0.0.1:0").unwrap());
     let token = holder.acquire("boss", b"", LONG, BOUND).unwrap();
@@ -161,14 +161,14 @@ fn long_values_meet_their_limits() {
     let secret = generate_secret().unwrap();
     let cluster =
         Cluster::start(1, &[("client_bytes", "8388608"), ("state_bytes", "6000000"), ("client_secret", &secret)]);
-    let (client, value) = (cluster.remote(), vec![7; Step::MAX_TRANSACTION_BYTES - 1]);
+    let (client, value) = (cluster.remote(), vec![7; Op::MAX_TRANSACTION_BYTES - 1]);
     for key in ["1", "2", "3", "4", "5"] {
         put(&client, key, &value);
     }
-    assert!(matches!(client.put("6", &value, BOUND), Err(Error::Full(_))));
+    assert!(matches!(client.put("6", &value, BOUND), Err(Error::Quota(_))));
     assert!(matches!(client.list("", BOUND), Err(Error::TooLarge(message)) if message.contains("client_bytes")));
     assert_eq!(cluster.own(1).list("", BOUND).unwrap().items.len(), 5);
-    assert!(matches!(client.changes("", 0, BOUND), Err(Error::Behind { .. })));
-    let taken = client.transact(&[Step::Get { key: "1".into() }, Step::Delete { key: "1".into() }], BOUND).unwrap();
+    assert!(matches!(client.watch_once("", 0, BOUND), Err(Error::Compacted { .. })));
+    let taken = client.txn(&[Op::Get { key: "1".into() }, Op::Delete { key: "1".into() }], BOUND).unwrap();
     assert_eq!(taken.items[0].value, value);
 }

@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use raft_coordination::{Client, Error, Settings, Terms};
-use raft_engine::{Config, Dispatch, Group, GroupId, GroupSettings, MemberArgument, Server, ServerId, StartHow};
+use raft_coordination::{Client, Error, LeaseOptions, Settings};
+use raft_engine::{Config, Dispatch, Group, GroupId, GroupSettings, MemberSpec, Server, ServerId, StartMode};
 
 /// The longest time that a test waits for anything.
 pub(crate) const BOUND: Duration = Duration::from_secs(60);
 /// No lease of this time runs out during a test.
-pub(crate) const LONG: Terms = Terms::new(Terms::DEFAULT_MAX_TTL);
+pub(crate) const LONG: LeaseOptions = LeaseOptions::new(LeaseOptions::DEFAULT_MAX_TTL);
 
 pub(crate) struct Cluster {
     running: Vec<Option<(Server, Client)>>,
@@ -40,7 +40,10 @@ pub(crate) fn until<T>(mut value: impl FnMut() -> Option<T>) -> T {
 /// Puts a key that may be put twice, although the leader may change meanwhile.
 pub(crate) fn put(client: &Client, key: &str, value: &[u8]) -> u64 {
     until(|| {
-        client.put(key, value, BOUND).inspect_err(|error| assert!(matches!(error, Error::Unknown(_)), "{error}")).ok()
+        client
+            .put(key, value, BOUND)
+            .inspect_err(|error| assert!(matches!(error, Error::OutcomeUnknown(_)), "{error}"))
+            .ok()
     })
 }
 
@@ -56,7 +59,7 @@ impl Cluster {
             revision_floor: 0,
         };
         (1..=size).for_each(|id| cluster.open(id));
-        (1..=size).for_each(|id| _ = cluster.group(id).wait_leader(BOUND).unwrap());
+        (1..=size).for_each(|id| _ = cluster.group(id).wait_for_leader(BOUND).unwrap());
         cluster
     }
 
@@ -89,16 +92,16 @@ impl Cluster {
         let mut config = self.config(id);
         config.dispatch = Dispatch::Host;
         self.open_with(id, config);
-        self.group(id).wait_leader(BOUND).unwrap();
+        self.group(id).wait_for_leader(BOUND).unwrap();
     }
 
     fn open_with(&mut self, id: usize, config: Config) {
         let server = Server::open(config).unwrap();
-        let members = (1..=self.running.len()).map(|id| MemberArgument::new(ServerId(id as u64), self.address(id)));
-        let how = StartHow::Bootstrap { members: members.collect(), settings: GroupSettings::default() };
+        let members = (1..=self.running.len()).map(|id| MemberSpec::new(ServerId(id as u64), self.address(id)));
+        let mode = StartMode::Bootstrap { members: members.collect(), settings: GroupSettings::default() };
         let mut settings = self.settings.clone();
         settings.set("client_listen", &self.channel(id)).unwrap();
-        let client = Client::start(&server, GroupId(1), how, &settings).unwrap();
+        let client = Client::start(&server, GroupId(1), mode, &settings).unwrap();
         self.running[id - 1] = Some((server, client));
     }
 

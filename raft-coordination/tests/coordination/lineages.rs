@@ -1,8 +1,8 @@
-//! Clients that run on while their group is recovered, or formed anew.
+//! Clients that run on while their group is recovered, or bootstrapped anew.
 
 use std::time::{Duration, Instant};
 
-use raft_coordination::{Error, Step, Terms};
+use raft_coordination::{Error, LeaseOptions, Op};
 use raft_engine::GroupId;
 use raft_engine::offline::{RecoveryOptions, inspect, recover_quorum};
 
@@ -32,15 +32,15 @@ fn leases_and_watches_end_with_their_lineage() {
     for size in [1, 2] {
         let mut cluster = Cluster::start(size, &[]);
         let client = cluster.remote();
-        let old = client.acquire("office", b"", LONG, BOUND).unwrap();
+        let old = client.acquire("lock", b"", LONG, BOUND).unwrap();
         if size == 1 {
             cluster.form_anew()
         } else {
             cluster.recover(true)
         }
-        assert!(cluster.own(1).try_acquire("office", b"", LONG, BOUND).unwrap() > old);
-        assert!(matches!(client.changes("", old, BOUND), Err(Error::Behind { .. })));
-        assert!(matches!(client.transact(&[Step::IfLease { lease: old }], BOUND), Err(Error::Condition { .. })));
+        assert!(cluster.own(1).try_acquire("lock", b"", LONG, BOUND).unwrap() > old);
+        assert!(matches!(client.watch_once("", old, BOUND), Err(Error::Compacted { .. })));
+        assert!(matches!(client.txn(&[Op::IfLease { lease: old }], BOUND), Err(Error::Condition { .. })));
         assert_eq!(client.renew(old, BOUND), Err(Error::LeaseEnded(old)));
     }
 }
@@ -53,7 +53,7 @@ fn a_recovered_group_waits_for_the_old_holders() {
     assert!(matches!(cluster.own(1).grant(LONG, BOUND), Err(Error::Invalid(why)) if why.contains("3000 ms")));
     let lost_at = Instant::now();
     cluster.recover(false);
-    cluster.remote().acquire("office", b"", Terms::new(ttl), BOUND).unwrap();
+    cluster.remote().acquire("lock", b"", LeaseOptions::new(ttl), BOUND).unwrap();
     assert!(lost_at.elapsed() >= ttl);
 }
 
@@ -73,10 +73,10 @@ fn a_client_refuses_a_group_whose_revisions_went_back() {
     cluster.revision_floor = 1 << 52;
     cluster.form_anew();
     let client = cluster.remote();
-    let old = client.acquire("office", b"", LONG, BOUND).unwrap();
+    let old = client.acquire("lock", b"", LONG, BOUND).unwrap();
     cluster.form_anew();
-    cluster.own(1).acquire("office", b"", LONG, BOUND).unwrap();
-    assert!(matches!(client.renew(old, BOUND), Err(Error::Refused(why)) if why.contains("revision_floor")));
+    cluster.own(1).acquire("lock", b"", LONG, BOUND).unwrap();
+    assert!(matches!(client.renew(old, BOUND), Err(Error::Auth(why)) if why.contains("revision_floor")));
     // Another process knows only the number.
-    assert!(matches!(cluster.remote().changes("", old + 1000, BOUND), Err(Error::Behind { .. })));
+    assert!(matches!(cluster.remote().watch_once("", old + 1000, BOUND), Err(Error::Compacted { .. })));
 }

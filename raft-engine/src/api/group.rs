@@ -11,7 +11,7 @@ use bytes::Bytes;
 use raft_proto::apply::{Completion, Outcome, Unknown};
 use raft_proto::endpoint::{Consistency, GroupStatus, Request};
 use raft_proto::types::{
-    CommandsBuilder, DigestCheck, GroupId, Index, MemberChange, NewEntry, Revision, ServerId, Term, Time,
+    CommandsBuilder, ConsistencyCheck, GroupId, Index, MemberChange, NewEntry, Revision, ServerId, Term, Time,
 };
 
 use crate::error::{CallError, Refused, result_of};
@@ -74,7 +74,7 @@ impl QueryRequest {
     }
 }
 
-/// A read without a query, for [`Group::read_submit`].
+/// A read without a query, for [`Group::read_barrier_submit`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct ReadRequest {
@@ -109,7 +109,7 @@ impl ReadRequest {
 /// begun. Completions wait while the state machine works, and so does a submitted request that the state machine has.
 ///
 /// A proposal, a read or a request about a session is tried again until its `timeout` is over: while
-/// the group is being formed, has no leader, transfers leadership or is overloaded. If it was never begun until then, it
+/// the group is being bootstrapped, has no leader, transfers leadership or is overloaded. If it was never begun until then, it
 /// ends with the last refusal, and nothing was done. After an attempt with an unknown end, only reads and commands of
 /// sessions are tried again, since another command could be applied twice.
 ///
@@ -298,16 +298,20 @@ impl Group {
     ///
     /// # Errors
     /// The state did not become fresh enough; the read may be repeated.
-    pub fn read(&self, consistency: Consistency, timeout: Duration) -> Result<Revision, CallError> {
+    pub fn read_barrier(&self, consistency: Consistency, timeout: Duration) -> Result<Revision, CallError> {
         Ok(self.wait_for(|| RequestKind::Read, Request::Read { consistency }, 0, timeout)?.revision)
     }
 
-    /// As [`Group::read`], but submits many reads. All of them are accepted or none, and each has a completion of its
+    /// As [`Group::read_barrier`], but submits many reads. All of them are accepted or none, and each has a completion of its
     /// own.
     ///
     /// # Errors
     /// The reads were not accepted.
-    pub fn read_submit(&self, reads: impl IntoIterator<Item = ReadRequest>, timeout: Duration) -> Result<(), Refused> {
+    pub fn read_barrier_submit(
+        &self,
+        reads: impl IntoIterator<Item = ReadRequest>,
+        timeout: Duration,
+    ) -> Result<(), Refused> {
         let open = |ReadRequest { tag, consistency }| (tag, consistency, 0, RequestKind::Read);
         self.submit_reads(reads.into_iter().map(open), timeout)
     }
@@ -333,17 +337,17 @@ impl Group {
     /// Changes the members of the group, and returns the index of the entry that completed the change. To be called at
     /// the leader. All parts of `changes` are one change: the voters change together or not at all. Waits.
     ///
-    /// A server that is added must run already, started with [`StartHow::Join`](crate::StartHow::Join). The leader
+    /// A server that is added must run already, started with [`StartMode::Join`](crate::StartMode::Join). The leader
     /// connects to it, sends it the log, and promotes it when it has caught up. Then the voters change by joint
     /// consensus (§6).
     ///
     /// The change is aborted if a new voter cannot be reached or has not caught up shortly before the `timeout`: a quarter
     /// of it before, and at most a second. The servers that it added are then removed again, but new addresses, priorities,
-    /// contexts and settings may stay. Once the voters have begun to change, it always completes.
+    /// metadata and settings may stay. Once the voters have begun to change, it always completes.
     ///
     /// # Errors
     /// [`NotApplied::Invalid`](crate::NotApplied::Invalid) says what is impossible, and
-    /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp) what the change waited for.
+    /// [`NotApplied::DeadlineExceeded`](crate::NotApplied::DeadlineExceeded) what the change waited for.
     /// [`NotApplied::Busy`](crate::NotApplied::Busy): another change or a leadership transfer is in progress. If the
     /// outcome is unknown, the next leader continues the change, and [`Group::status`] shows the result.
     pub fn change_members(&self, changes: Vec<MemberChange>, timeout: Duration) -> Result<Index, CallError> {
@@ -387,7 +391,7 @@ impl Group {
     /// timeout; or when it does not take over within three of them. This server then continues to lead.
     ///
     /// # Errors
-    /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp): the target did not take over.
+    /// [`NotApplied::DeadlineExceeded`](crate::NotApplied::DeadlineExceeded): the target did not take over.
     /// [`NotApplied::Cancelled`](crate::NotApplied::Cancelled): see [`Group::cancel_transfer`].
     /// [`NotApplied::Invalid`](crate::NotApplied::Invalid): the target cannot lead. The outcome is unknown if no leader
     /// is known now.
@@ -431,26 +435,26 @@ impl Group {
     /// You may repeat the call after any outcome.
     ///
     /// # Errors
-    /// [`NotApplied::Busy`](crate::NotApplied::Busy): another comparison is in progress.
-    /// [`NotApplied::GivenUp`](crate::NotApplied::GivenUp): this server did not apply the entry in time.
-    pub fn check_digests(&self, timeout: Duration) -> Result<Arc<DigestCheck>, CallError> {
-        match self.operate(Request::CheckDigests, timeout)?.outcome {
-            Outcome::DigestsChecked(check) => Ok(check),
-            other => unreachable!("a comparison of replicas ended as {other:?}"),
+    /// [`NotApplied::Busy`](crate::NotApplied::Busy): another consistency check is in progress.
+    /// [`NotApplied::DeadlineExceeded`](crate::NotApplied::DeadlineExceeded): this server did not apply the entry in time.
+    pub fn check_consistency(&self, timeout: Duration) -> Result<Arc<ConsistencyCheck>, CallError> {
+        match self.operate(Request::CheckConsistency, timeout)?.outcome {
+            Outcome::ConsistencyChecked(check) => Ok(check),
+            other => unreachable!("a consistency check ended as {other:?}"),
         }
     }
 
-    /// As [`Group::check_digests`], but submits.
+    /// As [`Group::check_consistency`], but submits.
     ///
     /// # Errors
     /// The request was not accepted.
-    pub fn check_digests_submit(&self, tag: u64, timeout: Duration) -> Result<(), Refused> {
-        self.operate_submit(tag, Request::CheckDigests, timeout)
+    pub fn check_consistency_submit(&self, tag: u64, timeout: Duration) -> Result<(), Refused> {
+        self.operate_submit(tag, Request::CheckConsistency, timeout)
     }
 
     /// The group's status, also after the server is closed; `None` while the group is being started. Never blocks.
     ///
-    /// It is from the end of the loop's last iteration, with what was applied since. It already shows what a notice
+    /// It is from the end of the loop's last iteration, with what was applied since. It already shows what an event
     /// reported, and the result of a membership change or a transfer that has ended.
     pub fn status(&self) -> Option<GroupStatus> {
         self.cell.status_at(self.shared.clock.now())

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mio::Poll;
 use mio::net::TcpListener;
-use raft_proto::endpoint::{Endpoint, Event, StartHow};
+use raft_proto::endpoint::{Endpoint, Event, StartMode};
 use raft_proto::types::{GroupId, Revision};
 
 use super::group::Group;
@@ -148,7 +148,7 @@ impl Server {
         &self.handle.open.shared
     }
 
-    /// Starts a group: forms, continues or joins it, as `how` says. Returns before the group has a leader. Blocks for
+    /// Starts a group: forms, continues or joins it, as `mode` says. Returns before the group has a leader. Blocks for
     /// some milliseconds; not in a callback.
     ///
     /// # Errors
@@ -157,11 +157,11 @@ impl Server {
         &self,
         group: GroupId,
         machine: Box<dyn StateMachine>,
-        how: StartHow,
+        mode: StartMode,
     ) -> Result<Group, StartError> {
         let applied = call(|| machine.applied());
         let applied = applied.map_err(|panic| StartError::Stopped { group, reason: format!("applied {panic}") })?;
-        self.start(group, Host::Called(machine), applied, how)
+        self.start(group, Host::Called(machine), applied, mode)
     }
 
     /// As [`Server::start_group`], for a group in poll mode: the engine calls nothing, and the program takes the tasks of the
@@ -169,18 +169,18 @@ impl Server {
     ///
     /// # Errors
     /// Nothing was started.
-    pub fn start_polled_group(&self, group: GroupId, applied: Revision, how: StartHow) -> Result<Group, StartError> {
-        self.start(group, Host::Polls(Vec::new()), applied, how)
+    pub fn start_polled_group(&self, group: GroupId, applied: Revision, mode: StartMode) -> Result<Group, StartError> {
+        self.start(group, Host::Polls(Vec::new()), applied, mode)
     }
 
-    fn start(&self, group: GroupId, host: Host, applied: Revision, how: StartHow) -> Result<Group, StartError> {
+    fn start(&self, group: GroupId, host: Host, applied: Revision, mode: StartMode) -> Result<Group, StartError> {
         let shared = self.shared();
         shared.check_process()?;
         if is_in_callback() {
             return Err(Refused::InCallback.into());
         }
         let answer = Arc::new(Waiter::default());
-        let start = Box::new(Start { group, host, applied, how, answer: answer.clone() });
+        let start = Box::new(Start { group, host, applied, mode, answer: answer.clone() });
         shared.submit(Input::Start(start), START_BYTES)?;
         answer.wait(Duration::MAX).expect("a wait without an end")?;
         let cell =
@@ -208,7 +208,7 @@ impl Server {
         dispatch(shared, &self.handle.open.queue, budget, Some(timeout)).map_err(|_| DispatchError::Closed)
     }
 
-    /// Takes the next task, completions or notice of the groups in poll mode. Waits up to `timeout` for one, and returns `None`
+    /// Takes the next task, completions or event of the groups in poll mode. Waits up to `timeout` for one, and returns `None`
     /// after that. Several threads may call it. Waiting calls to these groups end only while some thread polls.
     ///
     /// After the server is closed, it returns what is left: the completions of all requests, and the end of each group.
@@ -466,7 +466,7 @@ mod tests {
     use crate::requests::proposal::Proposal;
     use raft_proto::apply::{Completion, Unknown};
     use raft_proto::endpoint::Consistency;
-    use raft_proto::endpoint::MemberArgument;
+    use raft_proto::endpoint::MemberSpec;
     use raft_proto::types::{GroupSettings, ServerId};
 
     const BOUND: Duration = Duration::from_secs(30);
@@ -503,17 +503,19 @@ mod tests {
         let (sender, completions) = std::sync::mpsc::channel();
         let (open_gate, gate) = std::sync::mpsc::channel();
         let address = server.status().listen.to_string();
-        let member = MemberArgument::new(ServerId(1), address);
+        let member = MemberSpec::new(ServerId(1), address);
         let machine = Box::new(Gated { completions: sender, gate });
         let group = server
             .start_group(
                 GroupId(1),
                 machine,
-                StartHow::Bootstrap { members: vec![member], settings: GroupSettings::default() },
+                StartMode::Bootstrap { members: vec![member], settings: GroupSettings::default() },
             )
             .unwrap();
         // This one waits for a command that will never come.
-        group.read_submit([ReadRequest { tag: 1_000, consistency: Consistency::AtLeast(1_000_000) }], BOUND).unwrap();
+        group
+            .read_barrier_submit([ReadRequest { tag: 1_000, consistency: Consistency::AtLeast(1_000_000) }], BOUND)
+            .unwrap();
         // When the defect strikes, some are open in the endpoint, some are on their way, and some are still queued.
         let batch = |first: u64| (first..first + 10).map(|tag| Proposal { tag, data: b"x", session: None });
         let mut expected = 0;

@@ -24,9 +24,9 @@ impl Group {
     /// Returns when this server knows a leader of the group, with the leader's id. Waits.
     ///
     /// # Errors
-    /// The last reason why there was none: [`NotApplied::Forming`], [`NotApplied::NotLeader`], [`NotApplied::Removed`],
+    /// The last reason why there was none: [`NotApplied::Bootstrapping`], [`NotApplied::NotLeader`], [`NotApplied::Removed`],
     /// or [`NotApplied::Stopped`].
-    pub fn wait_leader(&self, timeout: Duration) -> Result<ServerId, CallError> {
+    pub fn wait_for_leader(&self, timeout: Duration) -> Result<ServerId, CallError> {
         self.refuse_in_callback()?;
         let deadline = self.deadline(timeout);
         loop {
@@ -36,13 +36,13 @@ impl Group {
             }
             let status = self.cell().status();
             let reason = match status.as_deref() {
-                None => NotApplied::Forming,
+                None => NotApplied::Bootstrapping,
                 Some(status) if status.stopped.is_some() => return Err(CallError::NotApplied(NotApplied::Stopped)),
                 Some(status) if status.removed.is_some() => return Err(CallError::NotApplied(NotApplied::Removed)),
                 Some(status) => match (status.leader, status.configuration.is_some()) {
                     (Some(leader), _) => return Ok(leader),
                     (None, true) => NotApplied::NotLeader { leader: None },
-                    (None, false) => NotApplied::Forming,
+                    (None, false) => NotApplied::Bootstrapping,
                 },
             };
             let left = self.left(deadline);

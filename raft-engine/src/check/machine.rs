@@ -323,7 +323,9 @@ impl From<&[u8]> for Seen {
 impl From<&Completion> for Seen {
     fn from(Completion { outcome, result, .. }: &Completion) -> Self {
         match (outcome, Self::from(&result[..])) {
-            (Outcome::Rejected { code }, reason) => Self::Rejected { code: *code, reason: Box::new(reason) },
+            (Outcome::Rejected { rejection_code: code }, reason) => {
+                Self::Rejected { code: *code, reason: Box::new(reason) }
+            }
             (_, result) => result,
         }
     }

@@ -1,6 +1,6 @@
 //! The configuration of a server as names and values, for operators. No secret is among them.
 
-use raft_proto::endpoint::Founder;
+use raft_proto::endpoint::InitialMember;
 
 use super::{Config, Dispatch, Plaintext};
 
@@ -17,9 +17,9 @@ pub(crate) fn settings(config: &Config) -> Vec<(String, String)> {
         Plaintext::Anywhere => "anywhere",
         Plaintext::Migrate => "migrate",
     };
-    let founder = |it: &Founder| match it.context.is_empty() {
+    let initial_member = |it: &InitialMember| match it.metadata.is_empty() {
         true => format!("{}={}", it.name, it.address),
-        // A context may be private.
+        // Metadata may be private.
         false => format!("{}={}/...", it.name, it.address),
     };
     let named = [
@@ -47,7 +47,7 @@ pub(crate) fn settings(config: &Config) -> Vec<(String, String)> {
         ("balance_leaders", on_or_off(settings.balance_leaders)),
         ("id", if config.id == 0 { "auto".to_owned() } else { config.id.to_string() }),
         ("name", settings.name.map(|name| name.to_string()).unwrap_or_default()),
-        ("founders", settings.founders.iter().map(founder).collect::<Vec<_>>().join(",")),
+        ("initial_members", settings.initial_members.iter().map(initial_member).collect::<Vec<_>>().join(",")),
         ("replace_after_ms", settings.replace_after.map_or("off".to_owned(), |after| after.as_millis().to_string())),
         ("plaintext", plaintext.to_owned()),
     ];
@@ -73,7 +73,7 @@ mod tests {
                 "secret" => secret.clone(),
                 "tls_identity" => "spiffe://a/{id}".to_owned(),
                 "name" => "shop-2".to_owned(),
-                "founders" => "shop-1=a:1,shop-2=b:1".to_owned(),
+                "initial_members" => "shop-1=a:1,shop-2=b:1".to_owned(),
                 "peer.2" => "b:2".to_owned(),
                 "secret_file" | "tls_ca" | "tls_certificate" | "tls_key" => format!("/etc/{number}"),
                 _ => number.to_string(),

@@ -5,7 +5,7 @@ pub(crate) mod listed;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raft_proto::endpoint::{Founder, Settings};
+use raft_proto::endpoint::{InitialMember, Settings};
 use raft_proto::types::{ClusterId, Entry, ServerId, ServerName, Subject, is_plain};
 
 use crate::monitoring::history::Log;
@@ -103,7 +103,7 @@ pub(crate) const NAMES: [&str; 29] = [
     "balance_leaders",
     "id",
     "name",
-    "founders",
+    "initial_members",
     "replace_after_ms",
     "plaintext",
     "secret",
@@ -152,7 +152,7 @@ impl Config {
     /// | `forwarding`, `balance_leaders` | `on`, `off` |
     /// | `id` | a number, or `auto`: the data directory draws one. It replaces [`Config::id`] |
     /// | `name` | with `id` = `auto`: the name of this server, such as `shop-2` |
-    /// | `founders` | `NAME=HOST:PORT` or `NAME=HOST:PORT/CONTEXT`, separated by commas: they form a group that is started without members |
+    /// | `initial_members` | `NAME=HOST:PORT` or `NAME=HOST:PORT/METADATA`, separated by commas: they bootstrap a group that is started without members |
     /// | `replace_after_ms` | how long a member is silent before an empty server with its name replaces it; or `off` |
     /// | `secret` | what [`generate_secret`](crate::generate_secret) returns; several are separated by commas |
     /// | `secret_file` | a file with secrets, one in a line; a `#` begins a comment |
@@ -199,9 +199,10 @@ impl Config {
             "id" if value == "auto" => self.id = 0,
             "id" => self.id = positive(key, value).map_err(|_| bad(key, "auto, or a whole number above 0"))?,
             "name" => settings.name = Some(name(value).ok_or_else(|| bad(key, ServerName::FORM))?),
-            "founders" => {
-                let founders = value.split(',').map(|it| founder(it.trim())).collect::<Option<_>>();
-                settings.founders = founders.ok_or_else(|| bad(key, "NAME=HOST:PORT, separated by commas"))?;
+            "initial_members" => {
+                let initial_members = value.split(',').map(|it| initial_member(it.trim())).collect::<Option<_>>();
+                settings.initial_members =
+                    initial_members.ok_or_else(|| bad(key, "NAME=HOST:PORT, separated by commas"))?;
             }
             "replace_after_ms" if value == "off" => settings.replace_after = None,
             "replace_after_ms" => settings.replace_after = Some(milliseconds(key, value)?),
@@ -231,8 +232,8 @@ impl Config {
         if self.id == 0 && settings.name.is_none() {
             return conflict("a server's id must not be 0 or `auto`, unless it has a `name`".into());
         }
-        if self.id != 0 && (settings.name.is_some() || !settings.founders.is_empty()) {
-            return conflict("`name` and `founders` need `id` = auto".into());
+        if self.id != 0 && (settings.name.is_some() || !settings.initial_members.is_empty()) {
+            return conflict("`name` and `initial_members` need `id` = auto".into());
         }
         if !is_address(&self.listen) {
             return conflict("the address to listen on is not valid: expected HOST:PORT".into());
@@ -352,22 +353,22 @@ pub(crate) fn check_encryption(sources: &Sources, plaintext: Plaintext) -> Resul
 }
 
 /// The absolute path of a file. The file is read again whenever it changes, and the process may have another working
-/// directory then. Errors and notices name the file, so a secret in place of its path is refused here.
+/// directory then. Errors and events name the file, so a secret in place of its path is refused here.
 fn path(key: &str, value: &str) -> Result<PathBuf, ConfigError> {
     let expected = "the path of a file, not what the file holds";
     std::path::absolute(value).ok().filter(|_| !may_hold_secret(value)).ok_or_else(|| bad(key, expected))
 }
 
-/// Notices repeat a name, so a secret in its place is refused here.
+/// Events repeat a name, so a secret in its place is refused here.
 fn name(text: &str) -> Option<ServerName> {
     ServerName::new(text).filter(|_| !may_hold_secret(text))
 }
 
-/// Reads `NAME=HOST:PORT` or `NAME=HOST:PORT/CONTEXT`.
-fn founder(text: &str) -> Option<Founder> {
+/// Reads `NAME=HOST:PORT` or `NAME=HOST:PORT/METADATA`.
+fn initial_member(text: &str) -> Option<InitialMember> {
     let (named, rest) = text.split_once('=')?;
-    let (address, context) = rest.split_once('/').unwrap_or((rest, ""));
-    is_address(address).then_some(Founder::new(name(named)?, address.into(), context.into()))
+    let (address, metadata) = rest.split_once('/').unwrap_or((rest, ""));
+    is_address(address).then_some(InitialMember::new(name(named)?, address.into(), metadata.into()))
 }
 
 fn bad(key: &str, expected: &'static str) -> ConfigError {
@@ -444,7 +445,7 @@ mod tests {
                 "plaintext" => "anywhere",
                 "forwarding" | "balance_leaders" => "off",
                 "name" => "shop-2",
-                "founders" => "shop-1=a:1, shop-2=b:1/b:2",
+                "initial_members" => "shop-1=a:1, shop-2=b:1/b:2",
                 "secret" => &crate::net::tls::generate_secret().unwrap(),
                 "tls_identity" => "spiffe://example.org/{id}",
                 _ => "4096",
@@ -473,9 +474,12 @@ mod tests {
     #[test]
     fn a_name_and_an_automatic_id_go_together() {
         let mut config = config();
-        for (key, value, fits) in
-            [("name", "shop-2", false), ("id", "auto", true), ("founders", "shop-2=a:1", true), ("id", "3", false)]
-        {
+        for (key, value, fits) in [
+            ("name", "shop-2", false),
+            ("id", "auto", true),
+            ("initial_members", "shop-2=a:1", true),
+            ("id", "3", false),
+        ] {
             config.set(key, value).unwrap();
             assert_eq!(config.check().is_ok(), fits, "{key}={value}");
         }
@@ -483,10 +487,10 @@ mod tests {
         for (key, value) in [
             ("id", "0"),
             ("name", "7"),
-            ("founders", ""),
-            ("founders", "a:1"),
-            ("founders", "a=b"),
-            ("founders", "a=b:1,"),
+            ("initial_members", ""),
+            ("initial_members", "a:1"),
+            ("initial_members", "a=b"),
+            ("initial_members", "a=b:1,"),
         ] {
             assert!(matches!(config.set(key, value), Err(ConfigError::BadValue { .. })), "{key}={value}");
         }

@@ -178,7 +178,7 @@ mod tests {
             memory: WriteMemory::default(),
         };
         let Ok(DiskDone::Lacking(lacking)) = write.carry_out().completed.1 else { panic!("the disk is full") };
-        assert_eq!(lacking.what, Lack::Room);
+        assert_eq!(lacking.what, Lack::Space);
         assert_eq!(lacking.rest, DiskWork::WriteLog { file: FileName("segment".into()), offset: 4096, data });
     }
 }

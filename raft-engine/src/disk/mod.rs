@@ -143,7 +143,7 @@ pub(crate) fn may_open_later(error: &io::Error) -> bool {
 fn lack_of_opening(error: &io::Error) -> Option<Lack> {
     match error.raw_os_error() {
         _ if is_out_of_descriptors(error) => Some(Lack::Descriptors),
-        _ if is_full(error) => Some(Lack::Room),
+        _ if is_full(error) => Some(Lack::Space),
         _ if error.kind() == io::ErrorKind::OutOfMemory => Some(Lack::Memory),
         Some(libc::EAGAIN | libc::EINTR) => Some(Lack::Memory),
         _ => None,
@@ -160,7 +160,7 @@ fn is_full(error: &io::Error) -> bool {
 
 fn lack_of_writing(error: &io::Error) -> Option<Lack> {
     match error.raw_os_error() {
-        _ if is_full(error) => Some(Lack::Room),
+        _ if is_full(error) => Some(Lack::Space),
         Some(libc::EFBIG) => Some(Lack::Length),
         _ => None,
     }

@@ -32,7 +32,7 @@ pub(crate) fn open_log(config: &Config, directory: &Arc<Directory>) -> Result<En
         }
     }
     let mut endpoint = opened.map_err(|error| OpenError::Refused { message: error.to_string() })?;
-    warning.into_iter().for_each(|warning| endpoint.form_no_group(warning));
+    warning.into_iter().for_each(|warning| endpoint.bootstrap_no_group(warning));
     Ok(endpoint)
 }
 

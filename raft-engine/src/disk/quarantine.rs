@@ -22,7 +22,7 @@ const REASON: &str = "reason";
 
 /// Whether these settings let a group replace the server by itself. That needs a majority without the server.
 pub(crate) fn is_replaceable(config: &Config) -> bool {
-    config.settings.replace_after.is_some() && config.settings.founders.len() >= 3
+    config.settings.replace_after.is_some() && config.settings.initial_members.len() >= 3
 }
 
 /// Moves the files of the log into the folder. Returns the warning for the host.
@@ -56,7 +56,7 @@ fn warning(folder: &Directory) -> String {
     format!(
         "the disk has damaged the files of this server ({reason}). They are in {} now. The server has begun again without them, \
          and a majority of its group can take it in place of the old one. Look for errors of this disk. When the server is a \
-         voter again, delete that folder. No new group is formed until the server restarts without it (docs/operations.md, A damaged log)",
+         voter again, delete that folder. No new group is bootstrapped until the server restarts without it (docs/operations.md, A damaged log)",
         folder.path().display(),
     )
 }

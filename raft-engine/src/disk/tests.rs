@@ -197,7 +197,7 @@ fn another_directory_under_the_old_name_is_not_touched() {
 
 /// XFS refuses to allocate it again.
 #[test]
-fn a_full_disk_has_room_for_bytes_that_it_has() {
+fn a_full_disk_has_capacity_for_bytes_that_it_has() {
     let test_all = || {
         refuse(libc::SYS_fallocate, libc::ENOSPC);
         for mut test in test_disks() {
@@ -209,7 +209,7 @@ fn a_full_disk_has_room_for_bytes_that_it_has() {
             assert_eq!((content[4095], &content[4096..]), (1, &[BLANK; 8192][..]));
             let new = DiskWork::Job(vec![blank(8192)]);
             let Ok(DiskDone::Lacking(lacking)) = test.run(new.clone()) else { panic!("the disk is full") };
-            assert_eq!((lacking.what, lacking.rest), (Lack::Room, new));
+            assert_eq!((lacking.what, lacking.rest), (Lack::Space, new));
         }
     };
     std::thread::scope(|scope| scope.spawn(test_all).join().unwrap());

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use raft_proto::apply::{Batch, Command, CommandEnd, Completion, Results, Sessions, SessionsReader};
 use raft_proto::endpoint;
-use raft_proto::endpoint::Notice;
+use raft_proto::endpoint::HostEvent as Event;
 use raft_proto::types::{
     GroupId, HostDigest, LogTime, RequestId, Revision, SnapshotMeta, SnapshotSection, Term, WallTime,
 };
@@ -66,7 +66,7 @@ pub trait StateMachine: Send {
     /// A message for the status. The group stops on this server.
     fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String>;
 
-    /// Computes a digest of the state, for [`Group::check_digests`](crate::Group::check_digests). Equal states must
+    /// Computes a digest of the state, for [`Group::check_consistency`](crate::Group::check_consistency). Equal states must
     /// give equal digests, and different states should give different ones. Called between two batches, at the same
     /// entry on every server. It may be slow: entries wait, and heartbeats do not. By default there is none, and this
     /// server's state is not compared.
@@ -84,8 +84,8 @@ pub trait StateMachine: Send {
     }
 
     /// Receives events that the engine reports without a request: a new leader, new members, a failure.
-    fn notice(&mut self, notice: &Notice) {
-        let _ = notice;
+    fn event(&mut self, event: &Event) {
+        let _ = event;
     }
 
     /// If the state machine keeps its state on disk by itself, the revision of the last command in that state; else 0.
@@ -118,7 +118,7 @@ pub struct Query<'a> {
 pub struct ApplyFailure {
     /// How many commands of the batch are applied. Their results are set.
     pub applied: usize,
-    /// Why the next command is not applied. The message appears in the group's status and in a notice.
+    /// Why the next command is not applied. The message appears in the group's status and in an event.
     pub message: String,
 }
 

@@ -1,7 +1,7 @@
 //! What happened to a group or to the server: the latest events stay in memory, and each goes to the host's log
 //! function, if there is one.
 //!
-//! Events are the notices that state machines get. They are kept here as soon as they happen, so the host can read them
+//! Events are the events that state machines get. They are kept here as soon as they happen, so the host can read them
 //! while its state machine is slow, and after the group has stopped.
 
 #![allow(clippy::disallowed_types, reason = "people read when something happened; nothing decides by it")]
@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use raft_proto::endpoint::Notice;
+use raft_proto::endpoint::HostEvent as Event;
 use raft_proto::types::{Election, EventKind, EventReport, GroupId, LogLevel};
 
 use crate::os::sync::{Mutex, lock};
@@ -26,46 +26,38 @@ pub struct PastEvent {
     /// When it happened, by the clock of this machine.
     pub at: SystemTime,
     /// What happened.
-    pub notice: Notice,
+    pub event: Event,
 }
 
 impl PastEvent {
     /// An event that happens now.
-    pub(crate) fn now(notice: Notice) -> Self {
-        Self { at: SystemTime::now(), notice }
+    pub(crate) fn now(event: Event) -> Self {
+        Self { at: SystemTime::now(), event }
     }
 
     #[deny(clippy::wildcard_enum_match_arm)]
     fn report(&self) -> EventReport {
-        let Self { at, notice } = self;
-        let (kind, peer) = match notice {
-            Notice::Formed { .. } => (EventKind::Formed, None),
-            Notice::Role { .. } => (EventKind::Role, None),
-            Notice::Configuration { .. } => (EventKind::Configuration, None),
-            Notice::Removed { .. } => (EventKind::Removed, None),
-            Notice::Diverged { .. } => (EventKind::Diverged, None),
-            Notice::Snapshot { .. } => (EventKind::Snapshot, None),
-            Notice::GroupStopped { .. } => (EventKind::GroupStopped, None),
-            Notice::ServerStopped { .. } => (EventKind::ServerStopped, None),
-            Notice::Refused { peer, .. } => (EventKind::Refused, *peer),
-            Notice::Warning { .. } => (EventKind::Warning, None),
-            Notice::Room => (EventKind::Room, None),
+        let Self { at, event } = self;
+        let (kind, peer) = match event {
+            Event::Bootstrapped { .. } => (EventKind::Bootstrapped, None),
+            Event::Role { .. } => (EventKind::Role, None),
+            Event::Configuration { .. } => (EventKind::Configuration, None),
+            Event::Removed { .. } => (EventKind::Removed, None),
+            Event::Diverged { .. } => (EventKind::Diverged, None),
+            Event::Snapshot { .. } => (EventKind::Snapshot, None),
+            Event::GroupStopped { .. } => (EventKind::GroupStopped, None),
+            Event::ServerStopped { .. } => (EventKind::ServerStopped, None),
+            Event::Refused { peer, .. } => (EventKind::Refused, *peer),
+            Event::Warning { .. } => (EventKind::Warning, None),
+            Event::Writable => (EventKind::Writable, None),
             _ => unreachable!("the lint finds a variant without an arm"),
         };
-        let election = match *notice {
-            Notice::Role { term, leader: Some(leader), reason, .. } => Some(Election { term, leader, reason }),
+        let election = match *event {
+            Event::Role { term, leader: Some(leader), reason, .. } => Some(Election { term, leader, reason }),
             _ => None,
         };
         let at_ms = at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-        EventReport {
-            at_ms,
-            level: notice.into(),
-            kind,
-            group: notice.group(),
-            peer,
-            election,
-            text: notice.to_string(),
-        }
+        EventReport { at_ms, level: event.into(), kind, group: event.group(), peer, election, text: event.to_string() }
     }
 }
 
@@ -89,7 +81,7 @@ impl History {
 
     /// The events of this level and of more important ones, for an operator. Oldest first.
     pub(crate) fn reports(&self, least: LogLevel) -> Vec<EventReport> {
-        lock(&self.0).iter().filter(|event| LogLevel::from(&event.notice) <= least).map(PastEvent::report).collect()
+        lock(&self.0).iter().filter(|event| LogLevel::from(&event.event) <= least).map(PastEvent::report).collect()
     }
 }
 
@@ -120,13 +112,13 @@ impl Log {
     }
 
     /// Writes an event, if its level is wanted.
-    pub(crate) fn record(&self, notice: &Notice) {
-        let level = LogLevel::from(notice);
+    pub(crate) fn record(&self, event: &Event) {
+        let level = LogLevel::from(event);
         if level <= self.least {
-            let message = notice.to_string();
+            let message = event.to_string();
             // A panic of the host must not end the loop.
             let _ =
-                crate::callback::call(|| (self.write)(LogRecord { level, group: notice.group(), message: &message }));
+                crate::callback::call(|| (self.write)(LogRecord { level, group: event.group(), message: &message }));
         }
     }
 }
@@ -153,13 +145,11 @@ mod tests {
     fn only_the_latest_events_are_kept() {
         let history = History::default();
         for revision in 0..MAX_EVENTS as u64 + 7 {
-            history.add(PastEvent {
-                at: SystemTime::UNIX_EPOCH,
-                notice: Notice::Snapshot { group: GroupId(1), revision },
-            });
+            history
+                .add(PastEvent { at: SystemTime::UNIX_EPOCH, event: Event::Snapshot { group: GroupId(1), revision } });
         }
         let events = history.events();
         assert_eq!(events.len(), MAX_EVENTS);
-        assert_eq!(events[0].notice, Notice::Snapshot { group: GroupId(1), revision: 7 });
+        assert_eq!(events[0].event, Event::Snapshot { group: GroupId(1), revision: 7 });
     }
 }

@@ -8,7 +8,7 @@ use std::fmt::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use raft_proto::endpoint::{GroupStatus, Notice, Role};
+use raft_proto::endpoint::{GroupStatus, HostEvent, Role};
 use raft_proto::types::{GroupId, Index, ServerId, Time};
 
 use super::status::ServerStatus;
@@ -91,11 +91,11 @@ impl GroupCounters {
         self.applied.fetch_add(commands as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn noticed(&self, notice: &Notice) {
-        let counter = match notice {
-            Notice::Role { role: Role::Candidate, .. } => &self.campaigns,
-            Notice::Role { leader: Some(_), .. } => &self.leader_changes,
-            Notice::Snapshot { .. } => &self.snapshots,
+    pub(crate) fn count_event(&self, event: &HostEvent) {
+        let counter = match event {
+            HostEvent::Role { role: Role::Candidate, .. } => &self.campaigns,
+            HostEvent::Role { leader: Some(_), .. } => &self.leader_changes,
+            HostEvent::Snapshot { .. } => &self.snapshots,
             _ => return,
         };
         counter.fetch_add(1, Ordering::Relaxed);

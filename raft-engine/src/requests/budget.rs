@@ -39,15 +39,15 @@ impl Budget {
 
     /// Whether there is room again for what was refused, and not only for a moment. Many requests may wait for a command that
     /// the host proposes only now, so an eighth is enough.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         let held_bytes = self.held_bytes();
         let refused_bytes = self.refused_bytes.load(Ordering::SeqCst).min(self.limit_bytes);
         let needed_bytes = refused_bytes.max(self.limit_bytes / 8);
-        let has_room = held_bytes == 0 || held_bytes + needed_bytes <= self.limit_bytes;
-        if has_room {
+        let has_capacity = held_bytes == 0 || held_bytes + needed_bytes <= self.limit_bytes;
+        if has_capacity {
             self.refused_bytes.store(usize::MAX, Ordering::SeqCst);
         }
-        has_room
+        has_capacity
     }
 
     /// What the open requests hold now.
@@ -73,11 +73,11 @@ mod tests {
         let second = first.clone();
         assert!(budget.charge(5).is_none());
         assert_eq!(budget.held_bytes(), 6, "a refused charge holds nothing");
-        assert!(!budget.has_room(), "the refused one would be refused again");
+        assert!(!budget.has_capacity(), "the refused one would be refused again");
         drop(first);
         assert!(budget.charge(5).is_none());
         drop(second);
-        assert!(budget.has_room());
+        assert!(budget.has_capacity());
         assert!(budget.charge(10).is_some());
         assert_eq!(budget.held_bytes(), 0);
     }

@@ -147,17 +147,17 @@ impl OpenEntry {
         for proposal in proposals {
             let bytes = proposal.packed_bytes();
             let most = if proposal.session.is_some() { MOST_IN_SESSION } else { u64::MAX };
-            let fits = |last: &Self| last.commands.has_room(bytes) && (last.responders.len() as u64) < most;
-            let has_room = entries.last().is_some_and(fits);
+            let fits = |last: &Self| last.commands.has_capacity(bytes) && (last.responders.len() as u64) < most;
+            let has_capacity = entries.last().is_some_and(fits);
             let is_mixed = entries.last().is_some_and(|last| !last.commands.accepts(proposal.session.as_ref()));
-            if !has_room || is_mixed {
+            if !has_capacity || is_mixed {
                 let mut entry = Self::default();
                 // In a mixed call, the next command may need another entry.
                 let (more, more_bytes) = if is_mixed { (1, bytes) } else { (more, more_bytes) };
-                let room = more_bytes.min(CommandsBuilder::MOST_BYTES).max(bytes);
+                let capacity = more_bytes.min(CommandsBuilder::MOST_BYTES).max(bytes);
                 // As many as fit if all of them are equally long.
-                let share = (more as u64 * room as u64).div_ceil(more_bytes as u64).min(most) as usize;
-                entry.commands.reserve(share, room);
+                let share = (more as u64 * capacity as u64).div_ceil(more_bytes as u64).min(most) as usize;
+                entry.commands.reserve(share, capacity);
                 entry.responders.tags.reserve(share);
                 entries.push(entry);
             }

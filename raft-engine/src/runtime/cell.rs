@@ -17,7 +17,7 @@ pub(crate) struct GroupCell {
     /// The program polls for its tasks.
     pub(crate) is_polled: bool,
     status: Mutex<Option<Arc<GroupStatus>>>,
-    /// Notified when the group is formed, and when the term or the leader changes.
+    /// Notified when the group is bootstrapped, and when the term or the leader changes.
     leadership_changed: Condvar,
     /// The last entry that the state machine has applied.
     pub(crate) applied: AtomicU64,
@@ -79,7 +79,7 @@ impl GroupCell {
         }
     }
 
-    /// Waits until the group is formed, or its term or its leader changes; at most for `timeout`. May also return
+    /// Waits until the group is bootstrapped, or its term or its leader changes; at most for `timeout`. May also return
     /// without a reason. Returns whether there was a change.
     pub(crate) fn wait_for_leadership(&self, seen: Leadership, timeout: Duration) -> bool {
         let mut published = lock(&self.status);
@@ -95,7 +95,7 @@ impl GroupCell {
 pub(crate) struct Leadership {
     term: Term,
     leader: Option<ServerId>,
-    is_formed: bool,
+    is_bootstrapped: bool,
 }
 
 impl Leadership {
@@ -103,7 +103,7 @@ impl Leadership {
         status.map_or_else(Self::default, |status| Self {
             term: status.term,
             leader: status.leader,
-            is_formed: status.configuration.is_some(),
+            is_bootstrapped: status.configuration.is_some(),
         })
     }
 }

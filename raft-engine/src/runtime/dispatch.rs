@@ -138,13 +138,13 @@ impl Dispatcher {
                 self.machines.get_mut(&group)?.deliver(completions, shared);
                 Some(group)
             }
-            Work::Notice(notice) => {
-                let concerned = match notice.group() {
+            Work::Event(event) => {
+                let concerned = match event.group() {
                     Some(group) => self.machines.range_mut(group..=group),
                     None => self.machines.range_mut(..),
                 };
-                concerned.for_each(|(_, machine)| machine.notice(&notice, shared));
-                notice.group()
+                concerned.for_each(|(_, machine)| machine.event(&event, shared));
+                event.group()
             }
         }
     }

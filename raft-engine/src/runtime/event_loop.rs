@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 use raft_proto::apply::{self, Completion, Report, Unknown};
-use raft_proto::endpoint::{self, Effect, Endpoint, Event, NotApplied, Notice, Request, RequestId};
+use raft_proto::endpoint::{self, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId};
 use raft_proto::types::{GroupId, GroupMap, NewEntry, Time};
 
 use super::cell::GroupCell;
@@ -273,7 +273,7 @@ impl EventLoop {
         self.take_polled();
         self.take_inputs();
         self.drive();
-        self.announce_room();
+        self.announce_capacity();
         self.publish();
         lock(&self.shared.peers).update(&self.endpoint, &self.clock);
         Ok(())
@@ -465,7 +465,7 @@ impl EventLoop {
     }
 
     fn start(&mut self, start: Start) {
-        let Start { group, host, applied, how, answer } = start;
+        let Start { group, host, applied, mode, answer } = start;
         if self.cells.get(&group).is_some() {
             let _ = crate::callback::call(|| drop(host));
             return answer.complete(Err(StartError::AlreadyStarted(group)));
@@ -475,7 +475,7 @@ impl EventLoop {
         self.cells.insert(group, cell.clone());
         lock(&self.shared.groups).insert(group, cell.clone());
         self.work_of(group).push(Work::Start { cell, host, included: applied });
-        self.events.push(Event::StartGroup { group, how, applied });
+        self.events.push(Event::StartGroup { group, mode, applied });
         self.starting.push((group, answer));
     }
 
@@ -508,7 +508,7 @@ impl EventLoop {
 
     fn carry_out(&mut self, effects: Vec<Effect>) {
         // Publish the status before notifying.
-        if effects.iter().any(|effect| matches!(effect, Effect::Complete { .. } | Effect::Notice(_))) {
+        if effects.iter().any(|effect| matches!(effect, Effect::Complete { .. } | Effect::HostEvent(_))) {
             self.publish();
         }
         let mut disk_work = Vec::new();
@@ -536,12 +536,12 @@ impl EventLoop {
                     let answer = Box::new(super::questions::answer(&self.shared, group, question));
                     self.events.push(Event::Answered { connection, group, answer });
                 }
-                Effect::Notice(notice) => self.notify(notice),
+                Effect::HostEvent(host_event) => self.notify(host_event),
             }
         }
         if !self.cells.is_empty() {
             // Before that, there is no state machine that could receive them.
-            self.sockets.take_notices().into_iter().for_each(|notice| self.notify(notice));
+            self.sockets.take_host_events().into_iter().for_each(|host_event| self.notify(host_event));
         }
         self.sockets.write(self.clock.now(), &mut self.events);
         for (id, work) in disk_work {
@@ -551,31 +551,31 @@ impl EventLoop {
     }
 
     /// Tells the host what happened.
-    fn notify(&mut self, notice: Notice) {
-        self.shared.record(&notice);
-        match notice.group() {
-            Some(group) => self.work_of(group).push(Work::Notice(notice)),
+    fn notify(&mut self, host_event: HostEvent) {
+        self.shared.record(&host_event);
+        match host_event.group() {
+            Some(group) => self.work_of(group).push(Work::Event(host_event)),
             None => {
-                self.polled_work.extend((self.polled_groups > 0).then(|| Work::Notice(notice.clone())));
-                self.work.push(Work::Notice(notice));
+                self.polled_work.extend((self.polled_groups > 0).then(|| Work::Event(host_event.clone())));
+                self.work.push(Work::Event(host_event));
             }
         }
     }
 
     /// Tells the host when there is room again, after requests were refused for lack of it.
-    fn announce_room(&mut self) {
+    fn announce_capacity(&mut self) {
         if !self.is_full && self.crowded.is_empty() {
             return;
         }
         let was_crowded = !self.crowded.is_empty();
-        self.crowded.retain(|&group| !self.endpoint.has_room(group));
+        self.crowded.retain(|&group| !self.endpoint.has_capacity(group));
         if !self.crowded.is_empty() {
             return;
         }
         let is_relieved = self.shared.end_shortages();
         self.is_full = self.shared.is_short();
         if is_relieved || was_crowded {
-            self.notify(Notice::Room);
+            self.notify(HostEvent::Writable);
             self.hand_out();
         }
     }
@@ -665,7 +665,7 @@ impl EventLoop {
             open.answer(if is_read { &not_applied } else { &unknown }, stream);
         }
         if let Some(reason) = stopped {
-            self.notify(Notice::ServerStopped { reason: reason.to_owned() });
+            self.notify(HostEvent::ServerStopped { reason: reason.to_owned() });
         }
         self.hand_out();
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_proto::endpoint::{Event, Request, SessionHandle, StartHow};
+use raft_proto::endpoint::{Event, Request, SessionHandle, StartMode};
 use raft_proto::types::{GroupId, NewEntry, RequestId, Revision, Time};
 
 use super::machine::Host;
@@ -69,6 +69,6 @@ pub(crate) struct Start {
     pub(crate) group: GroupId,
     pub(crate) host: Host,
     pub(crate) applied: Revision,
-    pub(crate) how: StartHow,
+    pub(crate) mode: StartMode,
     pub(crate) answer: StartAnswer,
 }

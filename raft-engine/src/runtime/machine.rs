@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_proto::apply::{
     self, Completion, Ends, Executor, Failure, FrozenSessions, Recipient, Report, Sessions, StateAt,
 };
-use raft_proto::endpoint::{Event, Notice};
+use raft_proto::endpoint::{Event, HostEvent};
 use raft_proto::types::{FileName, RequestId, Revision, SnapshotMeta, Unknown};
 
 use super::cell::GroupCell;
@@ -172,9 +172,9 @@ impl Machine {
     ) {
         let (group, opened) = (self.outlet.cell.id, tools.directory.file(&file));
         let mut warn = |text: String| {
-            let warning = Notice::Warning { group: Some(group), message: format!("group {group}: {text}") };
+            let warning = HostEvent::Warning { group: Some(group), message: format!("group {group}: {text}") };
             shared.record(&warning);
-            self.notice(&warning, shared);
+            self.event(&warning, shared);
         };
         match &opened {
             Err(error) if may_open_later(error) => {
@@ -292,12 +292,12 @@ impl Machine {
     }
 
     /// Tells the host what happened.
-    pub(crate) fn notice(&mut self, notice: &Notice, shared: &Shared) {
+    pub(crate) fn event(&mut self, event: &HostEvent, shared: &Shared) {
         match &mut self.outlet.host {
             Host::Called(machine) => {
-                call(|| machine.notice(notice)).unwrap_or_else(|panic| self.fail(format!("notice {panic}"), shared));
+                call(|| machine.event(event)).unwrap_or_else(|panic| self.fail(format!("event {panic}"), shared));
             }
-            Host::Polls(ready) => ready.push(Ready::Notice(self.outlet.cell.id, notice.clone())),
+            Host::Polls(ready) => ready.push(Ready::Event(self.outlet.cell.id, event.clone())),
         }
     }
 

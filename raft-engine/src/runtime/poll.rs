@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_proto::apply::Completion;
-use raft_proto::endpoint::Notice;
+use raft_proto::endpoint::HostEvent as Event;
 use raft_proto::types::{GroupId, Time};
 
 use super::dispatch::{Closing, Dispatcher};
@@ -30,8 +30,8 @@ pub enum Polled {
     Task(PendingTask),
     /// Requests to a group have ended, as in [`StateMachine::completed`](crate::StateMachine::completed).
     Completions(GroupId, Vec<Completion>),
-    /// Something happened to a group, as in [`StateMachine::notice`](crate::StateMachine::notice).
-    Notice(GroupId, Notice),
+    /// Something happened to a group, as in [`StateMachine::event`](crate::StateMachine::event).
+    Event(GroupId, Event),
     /// The server is closed, and nothing more comes for this group.
     End(GroupId),
 }
@@ -40,7 +40,7 @@ pub enum Polled {
 pub(crate) enum Ready {
     Task(GroupId),
     Completions(GroupId, Vec<Completion>),
-    Notice(GroupId, Notice),
+    Event(GroupId, Event),
     End(GroupId),
 }
 
@@ -163,7 +163,7 @@ impl Poller {
                 }
                 Polled::Completions(group, completions)
             }
-            Ready::Notice(group, notice) => Polled::Notice(group, notice),
+            Ready::Event(group, event) => Polled::Event(group, event),
             Ready::End(group) => Polled::End(group),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 
 use raft_proto::apply::Completion;
-use raft_proto::endpoint::Notice;
+use raft_proto::endpoint::HostEvent;
 use raft_proto::types::GroupId;
 
 use super::cell::GroupCell;
@@ -210,30 +210,30 @@ impl Shared {
     /// is refused from now on leads to another [`Input::Full`].
     pub(crate) fn end_shortages(&self) -> bool {
         let half_bytes = self.inbox.limit_bytes() / 2;
-        let has_room = |shortage| match shortage {
+        let has_capacity = |shortage| match shortage {
             Shortage::Queue => self.inbox.queued_bytes() <= half_bytes,
-            Shortage::OpenRequests => self.open_requests.has_room(),
+            Shortage::OpenRequests => self.open_requests.has_capacity(),
             Shortage::Completions => self.undelivered.load(Ordering::SeqCst) <= MAX_UNTAKEN / 2,
         };
         let all = [Shortage::Queue, Shortage::OpenRequests, Shortage::Completions];
-        let over = all.into_iter().filter(|&shortage| has_room(shortage)).fold(0, |over, it| over | it as u8);
+        let over = all.into_iter().filter(|&shortage| has_capacity(shortage)).fold(0, |over, it| over | it as u8);
         self.shortages.fetch_and(!over, Ordering::SeqCst) & over != 0
     }
 
     /// Keeps an event in the history of its group, or else of the server, and writes it to the host's log.
-    pub(crate) fn record(&self, notice: &Notice) {
-        let event = PastEvent::now(notice.clone());
-        match notice.group() {
+    pub(crate) fn record(&self, event: &HostEvent) {
+        let past = PastEvent::now(event.clone());
+        match event.group() {
             Some(group) => {
                 if let Some(cell) = self.cell(group) {
-                    cell.counters.noticed(notice);
-                    cell.history.add(event);
+                    cell.counters.count_event(event);
+                    cell.history.add(past);
                 }
             }
-            None => self.history.add(event),
+            None => self.history.add(past),
         }
         if let Some(log) = &self.log {
-            log.record(notice);
+            log.record(event);
         }
     }
 

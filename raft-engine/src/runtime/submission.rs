@@ -59,7 +59,7 @@ impl<T> State<T> {
         std::mem::take(&mut self.is_asleep)
     }
 
-    fn check_room(&self, cost_bytes: usize, limit_bytes: usize) -> Result<(), Rejection> {
+    fn check_capacity(&self, cost_bytes: usize, limit_bytes: usize) -> Result<(), Rejection> {
         match self.rejection {
             Some(rejection) => Err(rejection),
             None if self.bytes + cost_bytes > limit_bytes => Err(Rejection::Full),
@@ -86,7 +86,7 @@ impl<T, W: Wake> Inbox<T, W> {
     pub(crate) fn submit(&self, item: T, cost_bytes: usize) -> Result<(), Rejection> {
         let must_wake = {
             let mut state = lock(&self.state);
-            state.check_room(cost_bytes, self.limit_bytes)?;
+            state.check_capacity(cost_bytes, self.limit_bytes)?;
             state.bytes += cost_bytes;
             state.items.push((item, cost_bytes));
             state.must_wake()
@@ -109,7 +109,7 @@ impl<T, W: Wake> Inbox<T, W> {
         let must_wake = {
             let mut guard = lock(&self.state);
             let state = &mut *guard;
-            state.check_room(cost_bytes, self.limit_bytes)?;
+            state.check_capacity(cost_bytes, self.limit_bytes)?;
             let last = state.last_of.get(&key).map(|&at| &mut state.items[at]);
             let (last, last_cost) = last.map(|(item, cost)| (item, cost)).unzip();
             match add(last) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_proto::apply::{self, Completion};
-use raft_proto::endpoint::Notice;
+use raft_proto::endpoint::HostEvent;
 use raft_proto::types::{GroupId, RequestId, Revision};
 
 use super::cell::GroupCell;
@@ -24,7 +24,7 @@ pub(crate) enum Work {
     /// Completions of requests that needed no state machine.
     Complete { group: GroupId, completions: Vec<Completion> },
     /// Notify the host.
-    Notice(Notice),
+    Event(HostEvent),
 }
 
 /// How much a host does in one call of [`Server::dispatch`](crate::Server::dispatch). What is left waits for the next call.

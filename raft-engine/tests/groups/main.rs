@@ -21,7 +21,7 @@ fn a_thousand_groups_survive_a_killed_server() {
     let start = now();
     let mut cluster = Cluster::new(1_000);
     cluster.processes[0].ask("propose 1");
-    println!("formed and committed in each group: {:?}", start.elapsed());
+    println!("bootstrapped and committed in each group: {:?}", start.elapsed());
     // Now and then a group elects another leader, and has none for a moment.
     let leads = loop {
         let leads: Vec<u64> = cluster.processes.iter_mut().map(|process| process.ask("leads")).collect();

@@ -11,8 +11,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, Config, Group, GroupId, GroupSettings, MemberArgument, Outcome, Proposal,
-    Role, Server, ServerId, SnapshotReader, SnapshotSource, StartHow, StateMachine,
+    ApplyBatch, ApplyFailure, Completion, Config, Group, GroupId, GroupSettings, MemberSpec, Outcome, Proposal, Role,
+    Server, ServerId, SnapshotReader, SnapshotSource, StartMode, StateMachine,
 };
 
 /// The longest time that a test waits for anything.
@@ -79,14 +79,14 @@ struct Hosted {
 }
 
 impl Hosted {
-    fn start(server: &Server, count: u64, members: &[MemberArgument]) -> Self {
+    fn start(server: &Server, count: u64, members: &[MemberSpec]) -> Self {
         let (sender, completions) = channel();
         let (mut groups, mut items) = (BTreeMap::new(), BTreeMap::new());
         for group in (1..=count).map(GroupId) {
             let kept: Arc<Mutex<Vec<u64>>> = Arc::default();
             let machine = Kept { group, items: kept.clone(), completions: sender.clone() };
-            let how = StartHow::Bootstrap { members: members.to_vec(), settings: GroupSettings::default() };
-            groups.insert(group, server.start_group(group, Box::new(machine), how).unwrap());
+            let mode = StartMode::Bootstrap { members: members.to_vec(), settings: GroupSettings::default() };
+            groups.insert(group, server.start_group(group, Box::new(machine), mode).unwrap());
             items.insert(group, kept);
         }
         Self { groups, items, completions }
@@ -156,13 +156,8 @@ pub(super) fn serve() -> bool {
     let server = Server::open(config).unwrap();
     println!("\n> {}", server.status().listen);
     let mut lines = std::io::stdin().lines().map(Result::unwrap);
-    let members: Vec<_> = lines
-        .next()
-        .unwrap()
-        .split(' ')
-        .zip(1..)
-        .map(|(address, id)| MemberArgument::new(ServerId(id), address))
-        .collect();
+    let members: Vec<_> =
+        lines.next().unwrap().split(' ').zip(1..).map(|(address, id)| MemberSpec::new(ServerId(id), address)).collect();
     let hosted = Hosted::start(&server, count, &members);
     println!("\n> started");
     for line in lines {

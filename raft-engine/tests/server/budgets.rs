@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_engine::{
-    CallError, Consistency, Dispatch, Group, NotApplied, Notice, Outcome, Proposal, QueryRequest, Refused, Unknown,
+    CallError, Consistency, Dispatch, Event, Group, NotApplied, Outcome, Proposal, QueryRequest, Refused, Unknown,
 };
 
 use super::cluster::Cluster;
@@ -96,7 +96,7 @@ fn an_overloaded_group_refuses_and_recovers() {
             }
         });
     }
-    leader.seen.wait("news of the room", |state| state.notices.contains(&Notice::Room));
+    leader.seen.wait("news of the room", |state| state.events.contains(&Event::Writable));
     until("nothing uncommitted", || {
         let status = leader.group().status().unwrap();
         status.applied == status.commit && status.commit == status.last
@@ -140,7 +140,7 @@ fn queries_that_wait_for_a_busy_host_are_limited() {
 
     node.seen.change(|state| state.is_released = true);
     node.seen.wait("an end for each", |state| state.completions.len() == 6);
-    node.seen.wait("news of the room", |state| state.notices.contains(&Notice::Room));
+    node.seen.wait("news of the room", |state| state.events.contains(&Event::Writable));
     query(8).unwrap();
     node.seen.wait("the answer", |state| state.completions.iter().any(|end| end.tag == 8));
 }
@@ -167,7 +167,7 @@ fn refusals_that_wait_for_a_busy_host_are_limited() {
     assert!(matches!(refused, Refused::Full { .. }), "{refused}");
     follower.seen.change(|state| state.is_released = true);
     follower.seen.wait("an end for each", |state| state.completions.len() as u64 == accepted);
-    follower.seen.wait("news of the room", |state| state.notices.contains(&Notice::Room));
+    follower.seen.wait("news of the room", |state| state.events.contains(&Event::Writable));
     submit(follower.group(), accepted, 1).unwrap();
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_engine::{
-    ApplyBudget, CallError, CloseError, Config, Consistency, Dispatch, DispatchError, Group, MemberArgument,
-    NotApplied, Notice, OpenError, Proposal, Refused, Role, Server, ServerId, StartHow, Unknown,
+    ApplyBudget, CallError, CloseError, Config, Consistency, Dispatch, DispatchError, Event, Group, MemberSpec,
+    NotApplied, OpenError, Proposal, Refused, Role, Server, ServerId, StartMode, Unknown,
 };
 
 use super::cluster::Cluster;
@@ -22,8 +22,8 @@ fn a_failed_state_machine_stops_only_its_group() {
         let node = &cluster.nodes[0];
         let error = node.group().propose(Bytes::from(command), BOUND).unwrap_err();
         assert_eq!(error, CallError::Unknown(Unknown::Stopped));
-        node.seen.wait("a notice of the stop", |state| {
-            state.notices.iter().any(|notice| matches!(notice, Notice::GroupStopped { .. }))
+        node.seen.wait("an event of the stop", |state| {
+            state.events.iter().any(|event| matches!(event, Event::GroupStopped { .. }))
         });
         until("the reason", || node.group().status().unwrap().stopped.is_some_and(|stopped| stopped.contains(reason)));
         let status = node.group().status().unwrap();
@@ -85,7 +85,7 @@ fn a_callback_may_submit_but_not_wait() {
             group.propose_submit(vec![Proposal::new(2, b"again")], Duration::MAX).unwrap();
         }
     });
-    let group = node.server().start_group(GROUP, machine, StartHow::Restart).unwrap();
+    let group = node.server().start_group(GROUP, machine, StartMode::Restart).unwrap();
     *handles.lock().unwrap() = Some((node.server().clone(), group.clone()));
     until("a leader", || group.status().is_some_and(|status| status.role == Role::Leader));
     submit(&group, 1, 1).unwrap();
@@ -105,7 +105,7 @@ fn dropping_the_last_handle_in_a_callback_closes_the_server() {
     let mut machine = List::new(&seen);
     let for_callback = held.clone();
     machine.in_callback = Box::new(move |_| drop(for_callback.lock().unwrap().take()));
-    let member = MemberArgument::new(ServerId(1), server.status().listen.to_string());
+    let member = MemberSpec::new(ServerId(1), server.status().listen.to_string());
     let group = server.start_group(GROUP, machine, bootstrap(vec![member])).unwrap();
     *held.lock().unwrap() = Some(server);
     until("a leader", || group.status().is_some_and(|status| status.role == Role::Leader));

@@ -7,9 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_engine::{
-    ApplyBudget, Config, Dispatch, DispatchError, Group, MemberArgument, Role, Server, ServerId, StartHow,
-};
+use raft_engine::{ApplyBudget, Config, Dispatch, DispatchError, Group, MemberSpec, Role, Server, ServerId, StartMode};
 
 use super::machine::{List, Seen};
 use super::{BOUND, GROUP, bootstrap, now};
@@ -86,8 +84,8 @@ impl Cluster {
         }
         let members = cluster.members();
         for node in &mut cluster.nodes {
-            let how = bootstrap(members.clone());
-            node.group = Some(node.server().start_group(GROUP, List::new(&node.seen), how).unwrap());
+            let mode = bootstrap(members.clone());
+            node.group = Some(node.server().start_group(GROUP, List::new(&node.seen), mode).unwrap());
         }
         cluster
     }
@@ -96,10 +94,10 @@ impl Cluster {
         self.nodes.iter().find(|node| node.id == id).unwrap()
     }
 
-    pub(super) fn members(&self) -> Vec<MemberArgument> {
+    pub(super) fn members(&self) -> Vec<MemberSpec> {
         let member = |node: &Node| {
-            MemberArgument::new(ServerId(node.id), node.address.to_string())
-                .with_context(format!("client {}", node.id).into_bytes())
+            MemberSpec::new(ServerId(node.id), node.address.to_string())
+                .with_metadata(format!("client {}", node.id).into_bytes())
         };
         self.nodes.iter().map(member).collect()
     }
@@ -131,7 +129,7 @@ impl Cluster {
         node.stop();
         node.seen = Arc::default();
         self.open(&mut node);
-        let group = node.server().start_group(GROUP, List::new(&node.seen), StartHow::Restart).unwrap();
+        let group = node.server().start_group(GROUP, List::new(&node.seen), StartMode::Restart).unwrap();
         node.group = Some(group);
         self.nodes.insert(place, node);
     }
@@ -142,7 +140,7 @@ impl Cluster {
         while !self.nodes.iter().any(Node::is_leader) {
             let seen = |node: &Node| {
                 let status = node.group.as_ref().map(|group| (group.status(), node.server().status()));
-                (status, node.seen.state.lock().unwrap().notices.clone())
+                (status, node.seen.state.lock().unwrap().events.clone())
             };
             assert!(start.elapsed() < BOUND, "no leader: {:#?}", self.nodes.iter().map(seen).collect::<Vec<_>>());
             thread::park_timeout(Duration::from_millis(2));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_engine::{
     Bytes, CallError, Consistency, Dispatch, GroupSettings, MemberChange, NotApplied, Outcome, Proposal, Refused,
-    ServerId, StartHow, Unknown,
+    ServerId, StartMode, Unknown,
 };
 
 use super::cluster::{Cluster, Node};
@@ -30,7 +30,7 @@ fn a_waiting_call_waits_for_the_first_leader() {
     let first = group.propose("first", BOUND).unwrap();
     assert_eq!(number(&first.result), 1);
     assert_eq!(group.query(Bytes::new(), Consistency::Linearizable, BOUND).unwrap().revision, first.revision);
-    assert_eq!(group.wait_leader(BOUND).unwrap(), ServerId(cluster.leader().id));
+    assert_eq!(group.wait_for_leader(BOUND).unwrap(), ServerId(cluster.leader().id));
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn without_a_majority_the_last_refusal_is_the_error() {
     until("the leader is gone", || group.status().unwrap().leader.is_none());
     let no_leader = CallError::NotApplied(NotApplied::NotLeader { leader: None });
     assert_eq!(group.propose("second", Duration::from_millis(100)), Err(no_leader.clone()));
-    assert_eq!(group.wait_leader(Duration::ZERO), Err(no_leader.clone()));
+    assert_eq!(group.wait_for_leader(Duration::ZERO), Err(no_leader.clone()));
     assert_eq!(group.session().propose("second", Duration::from_millis(100)), Err(no_leader));
     assert!(!cluster.nodes[2].seen.items().contains(&b"second".to_vec()));
 }
@@ -54,7 +54,8 @@ fn a_rejected_command_gives_its_reason_to_the_proposer() {
     let cluster = Cluster::new(3, Dispatch::Threaded, &[]);
     let group = cluster.nodes[0].group();
     let first = group.propose("first", BOUND).unwrap().revision;
-    let rejected = |revision| Err(CallError::Rejected { code: -7, reason: "told to reject".into(), revision });
+    let rejected =
+        |revision| Err(CallError::Rejected { rejection_code: -7, reason: "told to reject".into(), revision });
     assert_eq!(group.propose("reject", BOUND), rejected(first + 1));
     // A retry gets the same answer, at every server.
     let mut session = group.open_session(BOUND).unwrap();
@@ -149,7 +150,7 @@ fn a_session_that_the_group_dropped_is_replaced() {
     let mut node = cluster.nodes.remove(0);
     cluster.open(&mut node);
     cluster.nodes.push(node);
-    let how = StartHow::Bootstrap {
+    let mode = StartMode::Bootstrap {
         members: cluster.members(),
         settings: {
             let mut settings = GroupSettings::default();
@@ -158,7 +159,7 @@ fn a_session_that_the_group_dropped_is_replaced() {
         },
     };
     let node = &mut cluster.nodes[0];
-    let group = node.server().start_group(GROUP, List::new(&node.seen), how).unwrap();
+    let group = node.server().start_group(GROUP, List::new(&node.seen), mode).unwrap();
     node.group = Some(group.clone());
     let (first, second) = (group.session(), group.session());
     for at in 0..5 {
@@ -233,10 +234,10 @@ fn a_removed_server_says_so_also_after_a_restart() {
         until("the server knows it", || group.status().unwrap().removed.is_some());
         // Its former leader does not answer any more. So a request that went there would never end.
         let removed = CallError::NotApplied(NotApplied::Removed);
-        assert_eq!(group.read(Consistency::Linearizable, BOUND), Err(removed.clone()));
+        assert_eq!(group.read_barrier(Consistency::Linearizable, BOUND), Err(removed.clone()));
         assert_eq!(group.propose("no", BOUND), Err(removed.clone()));
         assert_eq!(group.session().propose("no", BOUND), Err(removed.clone()));
-        assert_eq!(group.wait_leader(BOUND), Err(removed));
+        assert_eq!(group.wait_for_leader(BOUND), Err(removed));
         cluster.restart(place);
     }
 }
@@ -363,7 +364,7 @@ fn waiting_for_a_leader_outlasts_an_election() {
     }
     let group = cluster.nodes[2].group().clone();
     until("the leader is gone", || group.status().unwrap().leader.is_none());
-    let waiting = std::thread::spawn(move || group.wait_leader(BOUND));
+    let waiting = std::thread::spawn(move || group.wait_for_leader(BOUND));
     cluster.restart(0);
     assert!(waiting.join().unwrap().is_ok());
 }

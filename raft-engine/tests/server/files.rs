@@ -6,7 +6,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use raft_engine::{
-    ApplyBatch, ApplyBudget, ApplyFailure, Config, Dispatch, Group, MemberArgument, Server, ServerId, SnapshotFile,
+    ApplyBatch, ApplyBudget, ApplyFailure, Config, Dispatch, Group, MemberSpec, Server, ServerId, SnapshotFile,
     SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
 };
 
@@ -53,7 +53,7 @@ fn with_group<R>(root: &Path, dispatch: Dispatch, keeper: Keeper, act: impl FnOn
     config.dispatch = dispatch;
     config.set("segment_bytes", "1048576").unwrap();
     let server = Server::open(config).unwrap();
-    let how = bootstrap(vec![MemberArgument::new(ServerId(1), "127.0.0.1:1")]);
+    let how = bootstrap(vec![MemberSpec::new(ServerId(1), "127.0.0.1:1")]);
     let group = server.start_group(GROUP, Box::new(keeper), how).unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| while server.dispatch(ApplyBudget::ALL, Duration::from_millis(10)).is_ok() {});

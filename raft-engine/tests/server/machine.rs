@@ -6,7 +6,7 @@ use std::sync::Condvar;
 use std::sync::Mutex;
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Completion, HostDigest, Notice, Query, SnapshotReader, SnapshotSource, SnapshotStep,
+    ApplyBatch, ApplyFailure, Completion, Event, HostDigest, Query, SnapshotReader, SnapshotSource, SnapshotStep,
     StateMachine,
 };
 
@@ -23,7 +23,7 @@ pub(super) struct Seen {
 pub(super) struct SeenState {
     pub(super) items: Vec<Vec<u8>>,
     pub(super) completions: Vec<Completion>,
-    pub(super) notices: Vec<Notice>,
+    pub(super) events: Vec<Event>,
     pub(super) restores: usize,
     pub(super) snapshots: usize,
     /// A callback waits for a release.
@@ -38,7 +38,7 @@ impl Seen {
     pub(super) fn wait(&self, what: &str, mut condition: impl FnMut(&mut SeenState) -> bool) {
         let state = self.state.lock().unwrap();
         let (state, timeout) = self.changed.wait_timeout_while(state, BOUND, |state| !condition(state)).unwrap();
-        assert!(!timeout.timed_out(), "not in time: {what}; {:?}", state.notices);
+        assert!(!timeout.timed_out(), "not in time: {what}; {:?}", state.events);
     }
 
     pub(super) fn items(&self) -> Vec<Vec<u8>> {
@@ -145,8 +145,8 @@ impl StateMachine for List {
         (self.in_callback)(completions);
     }
 
-    fn notice(&mut self, notice: &Notice) {
-        self.seen.change(|state| state.notices.push(notice.clone()));
+    fn event(&mut self, event: &Event) {
+        self.seen.change(|state| state.events.push(event.clone()));
     }
 }
 

@@ -25,13 +25,13 @@ mod watch;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use raft_engine::{Group, GroupId, GroupSettings, Log, LogLevel, MemberArgument, Proposal, Refused, StartHow};
+use raft_engine::{Group, GroupId, GroupSettings, Log, LogLevel, MemberSpec, Proposal, Refused, StartMode};
 
 const BOUND: Duration = Duration::from_secs(30);
 const GROUP: GroupId = GroupId(1);
 
-fn bootstrap(members: Vec<MemberArgument>) -> StartHow {
-    StartHow::Bootstrap { members, settings: GroupSettings::default() }
+fn bootstrap(members: Vec<MemberSpec>) -> StartMode {
+    StartMode::Bootstrap { members, settings: GroupSettings::default() }
 }
 
 #[allow(clippy::disallowed_methods, reason = "the bound of a wait is real time")]

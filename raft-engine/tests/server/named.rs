@@ -4,12 +4,12 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
 use raft_engine::operator::{Credentials, Operator};
-use raft_engine::{Config, Group, Log, LogLevel, OpenError, Server, ServerId, StartHow, generate_secret};
+use raft_engine::{Config, Group, Log, LogLevel, OpenError, Server, ServerId, StartMode, generate_secret};
 
 use super::machine::List;
 use super::{BOUND, GROUP, until};
 
-/// Three founders.
+/// Three initial members.
 struct Places {
     root: tempfile::TempDir,
     addresses: [String; 3],
@@ -22,8 +22,8 @@ impl Places {
     fn new(network: u8, secret: Option<&str>, plaintext: &str) -> Self {
         let address = |host| TcpListener::bind(format!("127.0.{network}.{host}:0")).unwrap().local_addr().unwrap();
         let addresses = [1, 2, 3].map(|host| address(host).to_string());
-        let founders = format!("s0={},s1={},s2={}", addresses[0], addresses[1], addresses[2]);
-        let settings = [("id", "auto"), ("founders", &founders), ("replace_after_ms", "300")];
+        let initial_members = format!("s0={},s1={},s2={}", addresses[0], addresses[1], addresses[2]);
+        let settings = [("id", "auto"), ("initial_members", &initial_members), ("replace_after_ms", "300")];
         let more = [("segment_bytes", "1048576"), ("plaintext", plaintext)];
         let settings = settings.into_iter().chain(more).chain(secret.map(|secret| ("secret", secret)));
         let settings = settings.map(|(key, value)| (key, value.to_owned())).collect();
@@ -45,7 +45,7 @@ impl Places {
 
     fn start(&self, place: usize, directory: &str) -> (Group, Server) {
         let server = self.open(place, directory).unwrap();
-        (server.start_group(GROUP, List::new(&Default::default()), StartHow::Restart).unwrap(), server)
+        (server.start_group(GROUP, List::new(&Default::default()), StartMode::Restart).unwrap(), server)
     }
 
     /// Starts all, and waits until they have the group.
@@ -81,7 +81,7 @@ fn only_encrypted_servers_replace_a_member() {
         let new = places.start(2, "empty");
         if !replaces {
             until("it says why it waits", || {
-                new.0.status().unwrap().not_formed.is_some_and(|why| why.contains("by hand"))
+                new.0.status().unwrap().not_bootstrapped.is_some_and(|why| why.contains("by hand"))
             });
             new.1.close().unwrap();
             places.damage_manifest("c");
@@ -120,15 +120,15 @@ fn a_server_with_damage_beyond_repair_is_replaced_once() {
 }
 
 #[test]
-fn servers_that_have_quarantined_their_files_form_no_group() {
+fn servers_that_have_quarantined_their_files_bootstrap_no_group() {
     let places = Places::new(39, Some(&generate_secret().unwrap()), "loopback");
     places.found().iter().for_each(|(_, server)| server.close().unwrap());
     ["a", "b", "c"].iter().for_each(|directory| places.damage_manifest(directory));
-    // Also after another start. A founder would name the founders that it waits for.
+    // Also after another start. An initial member would name the initial members that it waits for.
     for _ in 0..2 {
         for (place, directory) in ["a", "b", "c"].into_iter().enumerate() {
             let (group, _server) = places.start(place, directory);
-            let why = group.status().unwrap().not_formed;
+            let why = group.status().unwrap().not_bootstrapped;
             assert_eq!(why.as_deref(), Some("this server waits until the group's leader adds it"));
         }
     }

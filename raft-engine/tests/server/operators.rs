@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use raft_engine::operator::{Credentials, Operator, OperatorError};
-use raft_engine::{DigestVerdict, Dispatch, MemberChange, MemberRole, NotApplied, Role, ServerId, generate_secret};
+use raft_engine::{CheckResult, Dispatch, MemberChange, MemberRole, NotApplied, Role, ServerId, generate_secret};
 
 use super::cluster::{Cluster, Node};
 use super::company::Company;
@@ -61,8 +61,8 @@ fn ask_everything(cluster: &mut Cluster, credentials: &Credentials) {
     assert_eq!(follower.group().status().unwrap().role, Role::Leader);
     let nothing = operator.cancel_transfer(GROUP, BOUND).unwrap_err();
     assert!(matches!(nothing, OperatorError::NotApplied(NotApplied::Invalid(_))), "{nothing}");
-    let check = retried(|| operator.check_digests(GROUP, BOUND));
-    assert_eq!(check.verdict(), DigestVerdict::Agreed);
+    let check = retried(|| operator.check_consistency(GROUP, BOUND));
+    assert_eq!(check.result(), CheckResult::Agreed);
 
     // From another server, so that the operator must find the leader.
     let mut operator = connect(cluster.node(leader), credentials).unwrap();
@@ -94,7 +94,7 @@ fn a_change_is_cancelled_from_another_connection() {
     let credentials = credentials("test", &[]);
     let [mut one, mut other] = [0, 1].map(|_| connect(&cluster.nodes[0], &credentials).unwrap());
     let (role, address) = (MemberRole::Voter, "127.0.0.1:1".to_owned());
-    let add = MemberChange::Add { id: ServerId(2), role, priority: 1, address, context: Vec::new() };
+    let add = MemberChange::Add { id: ServerId(2), role, priority: 1, address, metadata: Vec::new() };
     thread::scope(|scope| {
         let change = scope.spawn(|| one.change_members(GROUP, vec![add], BOUND));
         until("the change", || other.cancel_change(GROUP, BOUND).is_ok());
@@ -169,7 +169,7 @@ fn a_malformed_request_ends_only_its_own_connection() {
         assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap_or(0), 0);
     }
     assert!(operator.group_status(GROUP, BOUND).is_ok());
-    let changes = vec![MemberChange::SetContext { id: ServerId(1), context: vec![0; 100_000] }];
+    let changes = vec![MemberChange::SetMetadata { id: ServerId(1), metadata: vec![0; 100_000] }];
     let refused = operator.change_members(GROUP, changes, BOUND).unwrap_err().to_string();
     assert!(refused.contains("longer than 65536 bytes"), "{refused}");
 }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use raft_engine::{
-    ApplyBudget, Completion, Config, Consistency, Dispatch, DispatchError, MemberArgument, MemberChange, NotApplied,
+    ApplyBudget, Completion, Config, Consistency, Dispatch, DispatchError, MemberChange, MemberSpec, NotApplied,
     Outcome, ReadRequest, Refused, Role, Server, ServerId, Unknown,
 };
 
@@ -77,7 +77,7 @@ fn without_forwarding_a_follower_names_the_leader() {
     });
     let refused = follower.group().propose("no", BOUND).unwrap_err();
     assert_eq!(refused.leader(), Some(ServerId(leader.id)));
-    let refused = follower.group().read(Consistency::Linearizable, BOUND).unwrap_err();
+    let refused = follower.group().read_barrier(Consistency::Linearizable, BOUND).unwrap_err();
     assert_eq!(refused.leader(), Some(ServerId(leader.id)));
 }
 
@@ -90,7 +90,7 @@ fn forwarded_proposals_end_once_when_the_leader_stops() {
     let gone = cluster.nodes.iter().position(Node::is_leader).unwrap();
     let seen = cluster.nodes[(gone + 1) % 3].seen.clone();
     let group = cluster.nodes[(gone + 1) % 3].group().clone();
-    until("the follower is served", || group.read(Consistency::Linearizable, BOUND).is_ok());
+    until("the follower is served", || group.read_barrier(Consistency::Linearizable, BOUND).is_ok());
     let submit = {
         let seen = seen.clone();
         thread::spawn(move || {
@@ -144,7 +144,7 @@ fn a_host_with_one_thread_gets_every_completion() {
     let server = Server::open(config).unwrap();
     let seen: Arc<Seen> = Arc::default();
     let completions = || seen.state.lock().unwrap().completions.clone();
-    let member = MemberArgument::new(ServerId(1), server.status().listen.to_string());
+    let member = MemberSpec::new(ServerId(1), server.status().listen.to_string());
     let group = server.start_group(GROUP, List::new(&seen), bootstrap(vec![member])).unwrap();
     // A host with one thread waits on the descriptor, and never in `dispatch`.
     let descriptor = server.descriptor();
@@ -191,7 +191,7 @@ fn a_removed_server_ends_the_reads_that_wait_for_a_command() {
     let leader = cluster.leader().id;
     let removed = cluster.nodes.iter().find(|node| node.id != leader).unwrap();
     let ahead = |tag| ReadRequest::new(tag, Consistency::AtLeast(number + 100));
-    removed.group().read_submit([ahead(1)], Duration::MAX).unwrap();
+    removed.group().read_barrier_submit([ahead(1)], Duration::MAX).unwrap();
     let change = MemberChange::Remove { id: ServerId(removed.id) };
     cluster.node(leader).group().change_members(vec![change], BOUND).unwrap();
     let end_of = |tag| {
@@ -200,7 +200,7 @@ fn a_removed_server_ends_the_reads_that_wait_for_a_command() {
         state.completions.iter().find(|end| end.tag == tag).unwrap().outcome.clone()
     };
     assert_eq!(end_of(1), Outcome::NotApplied(NotApplied::Removed));
-    removed.group().read_submit([ahead(2)], Duration::MAX).unwrap();
+    removed.group().read_barrier_submit([ahead(2)], Duration::MAX).unwrap();
     assert_eq!(end_of(2), Outcome::NotApplied(NotApplied::Removed));
 }
 

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use raft_engine::{
-    Bytes, Config, Consistency, DispatchError, Group, GroupId, GroupSettings, MemberArgument, Outcome, PendingTask,
-    Polled, Proposal, QueryRequest, Server, ServerId, StartHow, Task, TaskResult, Unknown,
+    Bytes, Config, Consistency, DispatchError, Group, GroupId, GroupSettings, MemberSpec, Outcome, PendingTask, Polled,
+    Proposal, QueryRequest, Server, ServerId, StartMode, Task, TaskResult, Unknown,
 };
 
 const BOUND: Duration = Duration::from_secs(30);
@@ -13,10 +13,10 @@ const BOUND: Duration = Duration::from_secs(30);
 /// A group of one server.
 fn start(directory: &Path) -> (Server, Group) {
     let server = Server::open(Config::new("test", 1, directory, "127.0.0.1:0")).unwrap();
-    let members = vec![MemberArgument::new(ServerId(1), server.status().listen.to_string())];
-    let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
-    let group = server.start_polled_group(GroupId(1), 0, how).unwrap();
-    group.wait_leader(BOUND).unwrap();
+    let members = vec![MemberSpec::new(ServerId(1), server.status().listen.to_string())];
+    let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+    let group = server.start_polled_group(GroupId(1), 0, mode).unwrap();
+    group.wait_for_leader(BOUND).unwrap();
     (server, group)
 }
 
@@ -24,11 +24,11 @@ fn submit(group: &Group, tags: std::ops::Range<u64>) {
     group.propose_submit(tags.map(|tag| Proposal::new(tag, b"x")), Duration::MAX).unwrap();
 }
 
-/// The next thing that is no notice; `None` if nothing comes in time.
+/// The next thing that is no event; `None` if nothing comes in time.
 fn poll(server: &Server, timeout: Duration) -> Result<Option<Polled>, DispatchError> {
     loop {
         match server.poll(timeout)? {
-            Some(Polled::Notice(..)) => {}
+            Some(Polled::Event(..)) => {}
             other => return Ok(other),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_engine::{
-    Consistency, Dispatch, GroupId, OpenError, Proposal, QueryRequest, Refused, Server, StartError, StartHow,
+    Consistency, Dispatch, GroupId, OpenError, Proposal, QueryRequest, Refused, Server, StartError, StartMode,
 };
 
 use super::GROUP;
@@ -17,9 +17,9 @@ fn a_refused_start_names_the_reason() {
     cluster.propose("first");
     let node = &cluster.nodes[0];
     let seen = Arc::default();
-    let again = node.server().start_group(GROUP, List::new(&seen), StartHow::Restart);
+    let again = node.server().start_group(GROUP, List::new(&seen), StartMode::Restart);
     assert_eq!(again.err(), Some(StartError::AlreadyStarted(GROUP)));
-    let other = node.server().start_group(GroupId(2), List::new(&seen), StartHow::Restart);
+    let other = node.server().start_group(GroupId(2), List::new(&seen), StartMode::Restart);
     assert!(matches!(other.err(), Some(StartError::Stopped { group: GroupId(2), .. })));
     let locked = Server::open(cluster.config(node)).err();
     assert!(matches!(locked, Some(OpenError::Locked { .. })), "{locked:?}");

@@ -4,7 +4,7 @@ use std::io::Cursor;
 
 use bytes::Bytes;
 use raft_engine::{
-    ApplyBatch, ApplyFailure, CallError, Config, Consistency, Group, MemberArgument, Query, Server, ServerId,
+    ApplyBatch, ApplyFailure, CallError, Config, Consistency, Group, MemberSpec, Query, Server, ServerId,
     SnapshotReader, SnapshotSource, StateMachine,
 };
 
@@ -47,7 +47,7 @@ fn open(settings: &[(&str, &str)]) -> (tempfile::TempDir, Server, Group) {
     let mut config = Config::new("test", 1, root.path().join("data"), "127.0.0.1:0");
     settings.iter().for_each(|(key, value)| config.set(key, value).unwrap());
     let server = Server::open(config).unwrap();
-    let member = MemberArgument::new(ServerId(1), server.status().listen.to_string());
+    let member = MemberSpec::new(ServerId(1), server.status().listen.to_string());
     let group = server.start_group(GROUP, Box::new(Zeros), bootstrap(vec![member])).unwrap();
     (root, server, group)
 }

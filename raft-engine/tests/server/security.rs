@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use raft_engine::{Notice, OpenError, Server, generate_secret};
+use raft_engine::{Event, OpenError, Server, generate_secret};
 
 use super::cluster::{Cluster, Node};
 use super::company::Company;
@@ -18,8 +18,8 @@ fn connected(cluster: &Cluster) {
     }
 }
 
-fn has_notice(node: &Node, text: &str) {
-    node.seen.wait(text, |state| state.notices.iter().any(|notice| format!("{notice:?}").contains(text)));
+fn has_event(node: &Node, text: &str) {
+    node.seen.wait(text, |state| state.events.iter().any(|event| format!("{event:?}").contains(text)));
 }
 
 /// Opens another server that wants to join the group, with these settings in place of those of the cluster.
@@ -37,7 +37,7 @@ fn unknown_peer(cluster: &Cluster, id: u64, settings: &[(&str, &str)]) -> Node {
     settings.iter().for_each(|(key, value)| config.set(key, value).unwrap());
     let server = Server::open(config).unwrap();
     let contacts = vec![cluster.nodes[0].address.to_string()];
-    node.group = Some(server.start_group(GROUP, List::new(&node.seen), StartHow::Join { contacts }).unwrap());
+    node.group = Some(server.start_group(GROUP, List::new(&node.seen), StartMode::Join { contacts }).unwrap());
     node.server = Some(server);
     node
 }
@@ -51,12 +51,12 @@ fn only_holders_of_the_secret_are_let_in() {
     let member = &cluster.nodes[0];
 
     let mut other = unknown_peer(&cluster, 4, &[("secret", &generate_secret().unwrap())]);
-    has_notice(&other, "the certificate comes from another secret");
-    has_notice(member, "refused a connection from 127.0.0.1");
+    has_event(&other, "the certificate comes from another secret");
+    has_event(member, "refused a connection from 127.0.0.1");
     other.stop();
     let mut plain = unknown_peer(&cluster, 5, &[]);
-    has_notice(&plain, "the peer speaks TLS");
-    has_notice(member, "it does not speak TLS");
+    has_event(&plain, "the peer speaks TLS");
+    has_event(member, "it does not speak TLS");
     plain.stop();
     for refused in [other, plain] {
         assert!(refused.seen.items().is_empty());
@@ -81,8 +81,8 @@ fn an_expired_certificate_is_refused_until_it_is_replaced() {
         ("tls_identity", "raft://{cluster}/{id}"),
     ];
     let cluster = Cluster::new(3, raft_engine::Dispatch::Threaded, &settings);
-    has_notice(&cluster.nodes[2], "its certificate is not valid now");
-    has_notice(&cluster.nodes[0], "the certificate has expired");
+    has_event(&cluster.nodes[2], "its certificate is not valid now");
+    has_event(&cluster.nodes[0], "the certificate has expired");
     // A new group needs all its members.
     assert!(cluster.nodes.iter().all(|node| !node.is_leader()));
     company.issue("3", &["raft://test/3"], 2090);
@@ -171,9 +171,9 @@ fn a_group_changes_its_credentials_while_it_serves() {
             }
         });
     }
-    let is_refusal = |notice: &Notice| matches!(notice, Notice::Refused { .. });
+    let is_refusal = |event: &Event| matches!(event, Event::Refused { .. });
     for node in &cluster.nodes {
-        node.seen.change(|state| state.notices.clear());
+        node.seen.change(|state| state.events.clear());
     }
 
     // To certificates of the company: the first credentials are shown, and all are trusted.
@@ -186,7 +186,7 @@ fn a_group_changes_its_credentials_while_it_serves() {
     restart_all(&mut cluster, &mut items, &certificates);
     cluster.agree_on(&items);
     for node in &cluster.nodes {
-        let notices = node.seen.state.lock().unwrap().notices.clone();
-        assert!(!notices.iter().any(is_refusal), "no member was refused on the way: {notices:?}");
+        let events = node.seen.state.lock().unwrap().events.clone();
+        assert!(!events.iter().any(is_refusal), "no member was refused on the way: {events:?}");
     }
 }

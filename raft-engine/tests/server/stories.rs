@@ -17,7 +17,7 @@ fn story(dispatch: Dispatch) {
     cluster.agree_on(&items);
 
     let leader = cluster.leader();
-    let index = leader.group().read(Consistency::Linearizable, BOUND).unwrap();
+    let index = leader.group().read_barrier(Consistency::Linearizable, BOUND).unwrap();
     let reply = leader.group().query(Bytes::new(), Consistency::Linearizable, BOUND).unwrap();
     assert_eq!((number(&reply.result), reply.revision), (20, index));
     let follower = cluster.nodes.iter().find(|node| !node.is_leader()).unwrap();
@@ -30,11 +30,11 @@ fn story(dispatch: Dispatch) {
         items.push(format!("item {at}"));
         let applied = follower.group().propose(Bytes::from(items[at].clone()), BOUND).unwrap();
         assert_eq!((number(&applied.result), follower.seen.items().len()), (at as u64 + 1, at + 1));
-        assert!(follower.group().read(Consistency::Linearizable, BOUND).unwrap() >= applied.revision);
+        assert!(follower.group().read_barrier(Consistency::Linearizable, BOUND).unwrap() >= applied.revision);
     }
     let status = leader.group().status().unwrap();
-    let context = &status.configuration.unwrap().member(ServerId(leader.id)).unwrap().context.clone();
-    assert_eq!(context, format!("client {}", leader.id).as_bytes());
+    let metadata = &status.configuration.unwrap().member(ServerId(leader.id)).unwrap().metadata.clone();
+    assert_eq!(metadata, format!("client {}", leader.id).as_bytes());
 
     let place = cluster.nodes.iter().position(Node::is_leader).unwrap();
     cluster.nodes[place].stop();

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use raft_engine::{Config, Dispatch, Log, LogLevel, Notice, Role, Server};
+use raft_engine::{Config, Dispatch, Event, Log, LogLevel, Role, Server};
 
 use super::cluster::Cluster;
 use super::machine::List;
@@ -20,11 +20,9 @@ fn events_and_numbers_tell_what_a_group_did() {
         let followers = leader.group().metrics().unwrap().followers;
         followers.len() == 2 && followers.iter().all(|lag| lag.entries == 0 && lag.time.is_zero())
     });
-    let has = |wanted: &dyn Fn(&Notice) -> bool| leader.group().events().iter().any(|event| wanted(&event.notice));
-    assert!(has(&|notice| matches!(notice, Notice::Role { role: Role::Leader, .. })));
-    until("the snapshot is an event", || {
-        has(&|notice| *notice == Notice::Snapshot { group: GROUP, revision: covered })
-    });
+    let has = |wanted: &dyn Fn(&Event) -> bool| leader.group().events().iter().any(|past| wanted(&past.event));
+    assert!(has(&|event| matches!(event, Event::Role { role: Role::Leader, .. })));
+    until("the snapshot is an event", || has(&|event| *event == Event::Snapshot { group: GROUP, revision: covered }));
 
     let metrics = leader.server().metrics();
     let group = &metrics.groups[0];
@@ -54,7 +52,7 @@ fn the_log_gets_events_of_its_level() {
     }));
     let server = Server::open(config).unwrap();
     let seen = Arc::default();
-    let member = raft_engine::MemberArgument::new(raft_engine::ServerId(1), server.status().listen.to_string());
+    let member = raft_engine::MemberSpec::new(raft_engine::ServerId(1), server.status().listen.to_string());
     let group = server.start_group(GROUP, List::new(&seen), bootstrap(vec![member])).unwrap();
     group.propose("first", BOUND).unwrap();
     group.propose("fail", BOUND).unwrap_err();
@@ -63,5 +61,5 @@ fn the_log_gets_events_of_its_level() {
     let lines = lines.lock().unwrap();
     assert!(lines.len() == 1 && lines[0].0 == LogLevel::Error && lines[0].1.contains("told to fail"), "{lines:?}");
     let last = group.events().pop().unwrap();
-    assert!(matches!(last.notice, Notice::GroupStopped { .. }), "events outlive the group: {last:?}");
+    assert!(matches!(last.event, Event::GroupStopped { .. }), "events outlive the group: {last:?}");
 }

@@ -4,7 +4,7 @@ use crate::comment::lines;
 use crate::description::{Description, Family, Kind, translated};
 
 const RECORDS: [(&str, &str); 4] =
-    [("member", "member"), ("notice", "notice"), ("server_info", "server_status"), ("group_info", "group_status")];
+    [("member", "member"), ("event", "event"), ("server_info", "server_status"), ("group_info", "group_status")];
 
 const OPENING: &str = "\
 /*

@@ -19,9 +19,9 @@ pub(crate) const FAMILIES: [Family; 10] = [
     Family { prefix: "ROLE", name: "role", comment: "What a server does in a group." },
     Family { prefix: "MEMBER", name: "member_role", comment: "The part that a member has in its group." },
     Family { prefix: "PHASE", name: "phase", comment: "How far a membership change is." },
-    Family { prefix: "NOTICE", name: "notice_kind", comment: "What a notice is about." },
-    Family { prefix: "VERDICT", name: "digest_verdict", comment: "The result of comparing the replicas of a group." },
-    Family { prefix: "ANSWER", name: "digest_answer", comment: "How a replica answered in a comparison." },
+    Family { prefix: "EVENT", name: "event_kind", comment: "What an event is about." },
+    Family { prefix: "CHECK", name: "check_result", comment: "The result of comparing the replicas of a group." },
+    Family { prefix: "ANSWER", name: "digest_answer", comment: "How a replica answered in a consistency check." },
     Family { prefix: "DISK", name: "disk", comment: "How the log is written." },
     Family { prefix: "DIFFERENCE", name: "difference", comment: "What replicas differ in." },
 ];
@@ -220,10 +220,10 @@ pub(crate) fn camel(name: &str) -> String {
 
 /// What only C has to say, and what other languages say instead.
 const ONLY_IN_C: [(&str, &str); 6] = [
-    ("; to form a group, 0 or RAFT_MEMBER_VOTER", ""),
+    ("; to bootstrap a group, 0 or RAFT_MEMBER_VOTER", ""),
     (" Zero it before you fill it in.", ""),
     (" NULL if there are none.", ""),
-    ("; never NULL. It lives until `notice` returns", ""),
+    ("; never NULL. It lives until `event` returns", ""),
     (": 1 if ", ": whether "),
     ("1 if ", "Whether "),
 ];

@@ -4,7 +4,7 @@ use crate::comment::lines;
 use crate::description::{Description, FAMILIES, Kind, pascal, translated};
 
 const RECORDS: [(&str, &str); 4] =
-    [("member", "Member"), ("notice", "Notice"), ("group_info", "GroupStatus"), ("item", "Item")];
+    [("member", "Member"), ("event", "Event"), ("group_info", "GroupStatus"), ("item", "Item")];
 
 const OPENING: &str = "\
 // NOTE
@@ -22,12 +22,11 @@ import (
 )
 ";
 
-/// The name of a constant. A reason and an outcome are both an error, and both are called unknown in C.
+/// The name of a constant. A reason and an outcome are both an error.
 fn constant(family: &str, name: &str) -> String {
     let prefix = match family {
-        "ERR" if name == "UNKNOWN" => return "ErrLeadershipLost".into(),
         "ERR" | "OUTCOME" => "Err",
-        "NOTICE" => "Notice",
+        "EVENT" => "Event",
         "PHASE" => "Phase",
         "ANSWER" => "Digest",
         _ => "",

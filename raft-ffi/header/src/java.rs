@@ -5,8 +5,8 @@ use crate::description::{Description, FAMILIES, Family, Kind, Record, camel, pas
 
 /// The names of their files are those of the types.
 pub(crate) const RECORDS: [(&str, &str); 4] =
-    [("member", "Member"), ("notice", "Notice"), ("group_info", "GroupStatus"), ("item", "Item")];
-pub(crate) const ENUMS: [&str; 7] = ["ERR", "OUTCOME", "ROLE", "MEMBER", "PHASE", "NOTICE", "VERDICT"];
+    [("member", "Member"), ("event", "Event"), ("group_info", "GroupStatus"), ("item", "Item")];
+pub(crate) const ENUMS: [&str; 7] = ["ERR", "OUTCOME", "ROLE", "MEMBER", "PHASE", "EVENT", "CHECK"];
 
 /// Structs that are read and written where they are, because there are many.
 pub(crate) const IN_PLACE: [&str; 2] = ["work_item", "work_result"];
@@ -88,7 +88,7 @@ fn constants(all: &Description) -> String {
     let mut text = String::from(
         "/** Numbers of the C library, and where the fields of its structs are, in bytes. */\nfinal class Constants {\n",
     );
-    for family in ["READ", "START", "CHANGE", "WORK", "STEP", "LEASE"] {
+    for family in ["READ", "START", "CHANGE", "WORK", "OP", "LEASE"] {
         for constant in all.constants_of(family) {
             text.push_str(&format!("    static final int {family}_{} = {};\n", constant.name, constant.value));
         }

@@ -38,7 +38,7 @@ const SECTIONS: [(&[&str], &str); 22] = [
     (&["read"], "Reading"),
     (&["snapshot"], "Snapshots"),
     (&["change"], "Changing members and leader"),
-    (&["digest"], "Comparing replicas"),
+    (&["digest"], "Consistency checks"),
     (&["status"], "Status"),
     (&["watch"], "Watching"),
     (&["live", "client"], "Coordination: clients"),
@@ -46,7 +46,7 @@ const SECTIONS: [(&[&str], &str); 22] = [
     (&["leases"], "Coordination: leases, elections and locks"),
     (&["directory"], "Directories without a server"),
     (&["simulate"], "Testing your state machine"),
-    (&["work_types", "work"], "Work for other languages"),
+    (&["work_types", "work"], "Poll mode"),
 ];
 
 const OPENING: &str = include_str!("opening.h");

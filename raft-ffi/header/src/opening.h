@@ -17,7 +17,7 @@
  *
  *   raft_config_new            names the cluster, the server, its data directory and its address
  *   raft_server_open           opens the data directory and recovers what it holds
- *   raft_server_start_group    takes your state machine and, to form a group, its members
+ *   raft_server_start_group    takes your state machine and, to bootstrap a group, its members
  *   raft_group_propose         proposes a command, and returns what your state machine answers
  *   raft_server_free           ends every open request and closes the server
  *
@@ -35,7 +35,7 @@
  *     RAFT_ERR_NOT_LEADER or RAFT_ERR_DISK_FULL at once.
  *   - It must not be called in a callback: there it returns RAFT_ERR_IN_CALLBACK.
  *   - With the setting `dispatch` = host, another thread must call raft_server_dispatch meanwhile. With
- *     raft_server_start_pulled_group, another thread must take the work.
+ *     raft_server_start_polled_group, another thread must take the work.
  *
  *   Submitting, as raft_group_propose_submit:
  *   - It does not block, and may be called in a callback.
@@ -50,17 +50,17 @@
  *
  *   Repeating:
  *   - You need not repeat a request yourself. Within its time, the library repeats a proposal, a read or a request
- *     about a session while the group is being formed, has no leader, transfers leadership or is overloaded, and while
- *     the leader's disk is full. It does so as soon as there is a leader. If the time ends meanwhile, the error is the
- *     last refusal.
+ *     about a session while the group is being bootstrapped, has no leader, transfers leadership or is overloaded, and
+ *     while the leader's disk is full. It does so as soon as there is a leader. If the time ends meanwhile, the error
+ *     is the last refusal.
  *   - After an attempt with an unknown outcome, it repeats only reads and commands of a session. Another command could
  *     be applied twice.
  *   - The outcome is that of all attempts together.
  *
- *   Any request may fail with RAFT_ERR_NOT_LEADER, RAFT_ERR_FORMING, RAFT_ERR_TRANSFERRING, RAFT_ERR_OVERLOADED,
- *   RAFT_ERR_DISK_FULL, RAFT_ERR_MEMORY, RAFT_ERR_UNKNOWN, RAFT_ERR_STOPPED, RAFT_ERR_CLOSED or RAFT_ERR_REMOVED. A
- *   waiting function returns the error. A submitting function returns it if it is known at once; else it is the
- *   completion's `status`.
+ *   Any request may fail with RAFT_ERR_NOT_LEADER, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_TRANSFERRING, RAFT_ERR_OVERLOADED,
+ *   RAFT_ERR_DISK_FULL, RAFT_ERR_MEMORY, RAFT_ERR_OUTCOME_UNKNOWN, RAFT_ERR_STOPPED, RAFT_ERR_CLOSED or
+ *   RAFT_ERR_REMOVED. A waiting function returns the error. A submitting function returns it if it is known at once;
+ *   else it is the completion's `status`.
  *
  * OUTCOMES
  *
@@ -89,7 +89,7 @@
  *
  *   The log consists of entries, and one entry holds many commands: everything that waits when the library writes. So
  *   single proposals are nearly as fast as arrays. An *index* is the place of an entry in the log. Membership changes,
- *   comparisons of replicas and the status have indexes, for operators. Do not compare an index with a revision.
+ *   consistency checks and the status have indexes, for operators. Do not compare an index with a revision.
  *
  * RULES FOR ALL FUNCTIONS
  *
@@ -132,7 +132,7 @@
 #define RAFT_STATE_MACHINE_INIT \
     .size = sizeof(raft_state_machine), .command_stride = sizeof(raft_command), \
     .completion_stride = sizeof(raft_completion)
-#define RAFT_START_INIT .size = sizeof(raft_start), .member_stride = sizeof(raft_member)
+#define RAFT_GROUP_OPTIONS_INIT .size = sizeof(raft_group_options), .member_stride = sizeof(raft_member)
 
 #ifdef __cplusplus
 extern "C" {

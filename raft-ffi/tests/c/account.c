@@ -76,9 +76,9 @@ static void log_line(void *user, uint32_t level, uint64_t group, const char *mes
     CHECK(pthread_mutex_unlock(&lock) == 0);
 }
 
-static void count_snapshots(void *user, uint64_t unix_ms, const raft_notice *notice) {
-    CHECK(unix_ms > 1000 && notice->size == sizeof *notice && notice->message[0] != 0);
-    *(size_t *)user += notice->kind == RAFT_NOTICE_SNAPSHOT;
+static void count_snapshots(void *user, uint64_t unix_ms, const raft_event *event) {
+    CHECK(unix_ms > 1000 && event->size == sizeof *event && event->message[0] != 0);
+    *(size_t *)user += event->kind == RAFT_EVENT_SNAPSHOT;
 }
 
 /* Events, numbers and the log tell what the group did. */
@@ -112,11 +112,11 @@ static raft_group *start(account *a, bool from_rest) {
     raft_state_machine machine = {
         RAFT_STATE_MACHINE_INIT, .user = a, .apply = apply, .query = query, .save = save, .completed = completed};
     raft_member self = {.id = 1, .address = address_of(1)};
-    raft_start how = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &self, .member_count = 1};
+    raft_group_options wanted = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &self, .member_count = 1};
     raft_group *group = NULL;
-    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &how, &machine, &group, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &wanted, &machine, &group, &error));
     machine.restore = from_rest ? restore_rest : restore;
-    OK(raft_server_start_group(server, &how, &machine, &group, &error));
+    OK(raft_server_start_group(server, &wanted, &machine, &group, &error));
     return group;
 }
 
@@ -124,7 +124,7 @@ int main(void) {
     account a = {0, 0};
     raft_group *group = start(&a, false);
     uint64_t leader = 0;
-    OK(raft_group_wait_leader(group, -1, &leader, &error));
+    OK(raft_group_wait_for_leader(group, -1, &leader, &error));
     CHECK(leader == 1);
 
     raft_session *session = NULL;
@@ -137,7 +137,7 @@ int main(void) {
     CHECK(raft_error_rejection_code(failure) == EMPTY && raft_error_outcome(failure) == RAFT_OUTCOME_APPLIED);
     CHECK(strcmp(raft_error_message(failure), "the account is empty") == 0);
     raft_error_free(failure);
-    CHECK(!raft_status_retriable(RAFT_ERR_REJECTED) && raft_status_retriable(RAFT_ERR_FORMING));
+    CHECK(!raft_status_retriable(RAFT_ERR_REJECTED) && raft_status_retriable(RAFT_ERR_BOOTSTRAPPING));
     OK(raft_session_propose(session, plus, 1, -1, &result, &error));
     int64_t balance = 0;
     CHECK(raft_result_length(result) == sizeof balance);
@@ -164,7 +164,7 @@ int main(void) {
         done = ended == COMMANDS;
         CHECK(pthread_mutex_unlock(&lock) == 0);
         /* A read ends after what was applied before, so this waits and does not spin. */
-        OK(raft_group_read(group, RAFT_READ_LINEARIZABLE, 0, -1, NULL, &error));
+        OK(raft_group_read_barrier(group, RAFT_READ_LINEARIZABLE, 0, -1, NULL, &error));
     }
     CHECK(rejected == COMMANDS - 1);
 
@@ -186,11 +186,11 @@ int main(void) {
 
     CHECK(strcmp(raft_name(RAFT_ENUM_OUTCOME, RAFT_OUTCOME_NOT_APPLIED), "not applied") == 0);
     CHECK(strcmp(raft_name(RAFT_ENUM_ROLE, RAFT_ROLE_LEADER), "leader") == 0);
-    CHECK(strcmp(raft_name(RAFT_ENUM_NOTICE, RAFT_NOTICE_DIVERGED), "diverged") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_EVENT, RAFT_EVENT_DIVERGED), "diverged") == 0);
     CHECK(strcmp(raft_name(RAFT_ENUM_PHASE, RAFT_PHASE_JOINT), "joint") == 0);
     CHECK(strcmp(raft_name(RAFT_ENUM_MEMBER, RAFT_MEMBER_LEARNER), "learner") == 0);
     CHECK(strcmp(raft_name(RAFT_ENUM_DISK, RAFT_DISK_BUFFERED), "buffered") == 0);
-    CHECK(strcmp(raft_name(RAFT_ENUM_VERDICT, RAFT_VERDICT_UNDECIDED), "undecided") == 0);
+    CHECK(strcmp(raft_name(RAFT_ENUM_CHECK, RAFT_CHECK_UNDECIDED), "undecided") == 0);
     CHECK(strcmp(raft_name(RAFT_ENUM_DIFFERENCE, RAFT_DIFFERENCE_FAILURE), "failure") == 0);
     CHECK(strcmp(raft_name(RAFT_ENUM_ROLE, 99), "?") == 0 && strcmp(raft_name(RAFT_ENUM_STATUS, 99), "?") == 0);
     return 0;

@@ -7,10 +7,10 @@ static raft_group *group;
 
 static void open_all(void) {
     raft_member member = {.id = 1, .address = address_of(1)};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     server = open_server(1);
-    OK(raft_server_start_pulled_group(server, &start, &group, &error));
-    OK(raft_group_wait_leader(group, 30000, NULL, &error));
+    OK(raft_server_start_polled_group(server, &start, &group, &error));
+    OK(raft_group_wait_for_leader(group, 30000, NULL, &error));
 }
 
 static void answer(const raft_work *work) {
@@ -22,7 +22,7 @@ static void answer(const raft_work *work) {
 static const raft_work *take(uint32_t kind) {
     for (;;) {
         const raft_work *work = NULL;
-        OK(raft_server_next(server, sizeof(raft_work_item), LIMIT_SECONDS * 1000, &work, &error));
+        OK(raft_server_poll(server, sizeof(raft_work_item), LIMIT_SECONDS * 1000, &work, &error));
         CHECK(work != NULL);
         if (work->kind == kind) return work;
         answer(work);
@@ -40,12 +40,12 @@ static void close_with(const raft_work *unanswered, size_t open) {
     size_t ends = 0;
     int32_t status;
     OK(raft_server_close(server, &error));
-    while ((status = raft_server_next(server, sizeof(raft_work_item), 0, &work, NULL)) == RAFT_OK) {
+    while ((status = raft_server_poll(server, sizeof(raft_work_item), 0, &work, NULL)) == RAFT_OK) {
         CHECK(work != NULL && work->kind >= RAFT_WORK_COMPLETIONS);
         for (size_t i = 0; work->kind == RAFT_WORK_COMPLETIONS && i < work->item_count; i++, open--) {
             CHECK(work->items[i].status == RAFT_ERR_CLOSED);
         }
-        CHECK(work->notice == NULL || work->notice->kind != RAFT_NOTICE_GROUP_STOPPED);
+        CHECK(work->event == NULL || work->event->kind != RAFT_EVENT_GROUP_STOPPED);
         ends += work->kind == RAFT_WORK_END;
         OK(raft_work_done(work, NULL, &error));
     }

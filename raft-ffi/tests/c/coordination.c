@@ -1,4 +1,4 @@
-/* Keys, watches, leases and offices: through a member's own client, and through one that is no member. */
+/* Keys, watches, leases and locks: through a member's own client, and through one that is no member. */
 #include <netinet/in.h>
 
 #include "support.h"
@@ -18,68 +18,68 @@ static int reserve(char *address, size_t size) {
     return reserved;
 }
 
-static void keys(raft_client *client) {
+static void keys(raft_kv *client) {
     raft_answer *answer;
-    raft_step clear = {.kind = RAFT_STEP_DELETE_PREFIX, .key = ""};
-    raft_step create[] = {{.kind = RAFT_STEP_PUT, .key = "a/1", VALUE("o\0ne")},
-                          {.kind = RAFT_STEP_IF_REVISION, .key = "a/1"}};
-    OK(raft_client_transact(client, &clear, 1, sizeof(raft_step), LIMIT_MS, NULL, &error));
-    OK(raft_client_transact(client, create, 2, sizeof(raft_step), LIMIT_MS, &answer, &error));
+    raft_op clear = {.kind = RAFT_OP_DELETE_PREFIX, .key = ""};
+    raft_op create[] = {{.kind = RAFT_OP_PUT, .key = "a/1", VALUE("o\0ne")},
+                          {.kind = RAFT_OP_IF_REVISION, .key = "a/1"}};
+    OK(raft_kv_txn(client, &clear, 1, sizeof(raft_op), LIMIT_MS, NULL, &error));
+    OK(raft_kv_txn(client, create, 2, sizeof(raft_op), LIMIT_MS, &answer, &error));
     uint64_t revision = raft_answer_revision(answer);
     CHECK(raft_answer_at(answer, 0) == NULL && raft_answer_count(answer) == 0);
     raft_answer_free(answer);
 
     raft_error *failed;
-    CHECK(raft_client_transact(client, create, 2, sizeof(raft_step), LIMIT_MS, &answer, &failed) == RAFT_ERR_CONDITION && answer == NULL);
+    CHECK(raft_kv_txn(client, create, 2, sizeof(raft_op), LIMIT_MS, &answer, &failed) == RAFT_ERR_CONDITION && answer == NULL);
     CHECK(raft_error_rejection_code(failed) == 1 && raft_error_outcome(failed) == RAFT_OUTCOME_NOT_APPLIED);
     raft_error_free(failed);
 
-    raft_step take[] = {{.kind = RAFT_STEP_IF_VALUE, .key = "a/1", VALUE("o\0ne")},
-                        {.kind = RAFT_STEP_IF_EXISTS, .key = "a/1"},
-                        {.kind = RAFT_STEP_LIST, .key = "a/"},
-                        {.kind = RAFT_STEP_DELETE, .key = "a/1"}};
-    OK(raft_client_transact(client, take, 4, sizeof(raft_step), LIMIT_MS, &answer, &error));
+    raft_op take[] = {{.kind = RAFT_OP_IF_VALUE, .key = "a/1", VALUE("o\0ne")},
+                        {.kind = RAFT_OP_IF_EXISTS, .key = "a/1"},
+                        {.kind = RAFT_OP_LIST, .key = "a/"},
+                        {.kind = RAFT_OP_DELETE, .key = "a/1"}};
+    OK(raft_kv_txn(client, take, 4, sizeof(raft_op), LIMIT_MS, &answer, &error));
     const raft_item *item = raft_answer_at(answer, 0);
     CHECK(raft_answer_count(answer) == 1 && strcmp(item->key, "a/1") == 0 && item->revision == revision && item->created == revision);
     CHECK(item->value_length == 4 && memcmp(item->value, "o\0ne", 4) == 0);
     raft_answer_free(answer);
 
-    OK(raft_client_changes(client, "a/", revision - 1, LIMIT_MS, &answer, &error));
+    OK(raft_kv_watch(client, "a/", revision - 1, LIMIT_MS, &answer, &error));
     CHECK(raft_answer_count(answer) == 2 && !raft_answer_at(answer, 0)->is_deleted && raft_answer_at(answer, 1)->is_deleted);
     revision = raft_answer_revision(answer);
     raft_answer_free(answer);
-    OK(raft_client_changes(client, "", revision, 0, &answer, &error));
+    OK(raft_kv_watch(client, "", revision, 0, &answer, &error));
     CHECK(raft_answer_at(answer, 0) == NULL && raft_answer_revision(answer) == revision);
     raft_answer_free(answer);
 
-    raft_step wrong[] = {{.kind = RAFT_STEP_PUT, .key = "a", .revision = 1}, {.kind = RAFT_STEP_GET, .key = ""},
-                         {.kind = RAFT_STEP_GET}, {.kind = 0, .key = "a"}};
-    for (size_t i = 0; i < 4; i++) FAILS(RAFT_ERR_ARGUMENT, raft_client_transact(client, &wrong[i], 1, sizeof(raft_step), 0, NULL, &error));
+    raft_op wrong[] = {{.kind = RAFT_OP_PUT, .key = "a", .revision = 1}, {.kind = RAFT_OP_GET, .key = ""},
+                         {.kind = RAFT_OP_GET}, {.kind = 0, .key = "a"}};
+    for (size_t i = 0; i < 4; i++) FAILS(RAFT_ERR_ARGUMENT, raft_kv_txn(client, &wrong[i], 1, sizeof(raft_op), 0, NULL, &error));
 }
 
-static void offices(raft_client *first, raft_client *second) {
+static void locks(raft_kv *first, raft_kv *second) {
     uint64_t token, later, lease;
-    OK(raft_client_acquire(first, "boss", NULL, 0, 300000, RAFT_LEASE_MANUAL, LIMIT_MS, &token, &error));
-    CHECK(raft_client_remaining_ms(first, token) > 0 && raft_client_remaining_ms(first, token) <= 540000);
-    CHECK(!raft_client_wait_lost(first, token, 1) && raft_client_wait_lost(second, token, -1));
-    FAILS(RAFT_ERR_HELD, raft_client_acquire(second, "boss", NULL, 0, 300000, RAFT_LEASE_NO_WAIT, -1, &later, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_client_release(second, token, LIMIT_MS, &error));
-    OK(raft_client_renew(first, token, LIMIT_MS, &error));
-    OK(raft_client_release(first, token, LIMIT_MS, &error));
-    FAILS(RAFT_ERR_LEASE_ENDED, raft_client_renew(first, token, LIMIT_MS, &error));
-    raft_step fenced = {.kind = RAFT_STEP_IF_LEASE, .lease = token};
-    FAILS(RAFT_ERR_CONDITION, raft_client_transact(first, &fenced, 1, sizeof(raft_step), LIMIT_MS, NULL, &error));
-    OK(raft_client_acquire(second, "boss", NULL, 0, 300000, 0, LIMIT_MS, &later, &error));
+    OK(raft_lock_acquire(first, "boss", NULL, 0, 300000, RAFT_LEASE_MANUAL, LIMIT_MS, &token, &error));
+    CHECK(raft_lease_remaining_ms(first, token) > 0 && raft_lease_remaining_ms(first, token) <= 540000);
+    CHECK(!raft_lease_wait_lost(first, token, 1) && raft_lease_wait_lost(second, token, -1));
+    FAILS(RAFT_ERR_HELD, raft_lock_acquire(second, "boss", NULL, 0, 300000, RAFT_LEASE_NO_WAIT, -1, &later, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_lease_release(second, token, LIMIT_MS, &error));
+    OK(raft_lease_renew(first, token, LIMIT_MS, &error));
+    OK(raft_lease_release(first, token, LIMIT_MS, &error));
+    FAILS(RAFT_ERR_LEASE_ENDED, raft_lease_renew(first, token, LIMIT_MS, &error));
+    raft_op fenced = {.kind = RAFT_OP_IF_LEASE, .lease = token};
+    FAILS(RAFT_ERR_CONDITION, raft_kv_txn(first, &fenced, 1, sizeof(raft_op), LIMIT_MS, NULL, &error));
+    OK(raft_lock_acquire(second, "boss", NULL, 0, 300000, 0, LIMIT_MS, &later, &error));
     CHECK(later > token);
-    OK(raft_client_release(second, later, LIMIT_MS, &error));
-    OK(raft_client_grant(first, 100, RAFT_LEASE_MANUAL, LIMIT_MS, &lease, &error));
-    CHECK(raft_client_wait_lost(first, lease, LIMIT_MS) && raft_client_remaining_ms(first, lease) == 0);
-    FAILS(RAFT_ERR_ARGUMENT, raft_client_grant(first, 99, 0, LIMIT_MS, &lease, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_client_grant(first, 1000, 8, LIMIT_MS, &lease, &error));
+    OK(raft_lease_release(second, later, LIMIT_MS, &error));
+    OK(raft_lease_grant(first, 100, RAFT_LEASE_MANUAL, LIMIT_MS, &lease, &error));
+    CHECK(raft_lease_wait_lost(first, lease, LIMIT_MS) && raft_lease_remaining_ms(first, lease) == 0);
+    FAILS(RAFT_ERR_ARGUMENT, raft_lease_grant(first, 99, 0, LIMIT_MS, &lease, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_lease_grant(first, 1000, 8, LIMIT_MS, &lease, &error));
 }
 
 static void *watch_for_ever(void *client) {
-    int32_t status = raft_client_changes(client, "never", 0, -1, NULL, NULL);
+    int32_t status = raft_kv_watch(client, "never", 0, -1, NULL, NULL);
     CHECK(status == RAFT_ERR_CLOSED || status == RAFT_ERR_HANDLE);
     return NULL;
 }
@@ -91,35 +91,35 @@ int main(void) {
     const raft_setting settings[] = {{"client_secret", secret}, {"client_listen", address}, {"colour", "red"}};
 
     raft_member member = {.id = 1, .address = "127.0.0.1:1"};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     raft_config *config;
     raft_server *server;
     raft_group *group;
-    raft_client *own, *remote, *stranger;
+    raft_kv *own, *remote, *stranger;
     OK(raft_config_new("test", 1, "data", "127.0.0.1:0", &config, &error));
     OK(raft_server_open(config, &server, &error));
     FAILS(RAFT_ERR_SETTING, raft_server_start_coordination(server, &start, settings, 3, &own, &error));
     OK(raft_server_start_coordination(server, &start, settings, 2, &own, &error));
     close(reserved);
-    OK(raft_client_connect("test", address, settings, 1, &remote, &error));
-    OK(raft_client_connect("test", address, NULL, 0, &stranger, &error));
-    FAILS(RAFT_ERR_REFUSED, raft_client_members(stranger, LIMIT_MS, NULL, &error));
-    FAILS(RAFT_ERR_MODE, raft_client_group(remote, &group, &error));
-    OK(raft_client_group(own, &group, &error));
-    OK(raft_group_wait_leader(group, LIMIT_MS, NULL, &error));
+    OK(raft_kv_connect("test", address, settings, 1, &remote, &error));
+    OK(raft_kv_connect("test", address, NULL, 0, &stranger, &error));
+    FAILS(RAFT_ERR_AUTH, raft_kv_members(stranger, LIMIT_MS, NULL, &error));
+    FAILS(RAFT_ERR_MODE, raft_kv_group(remote, &group, &error));
+    OK(raft_kv_group(own, &group, &error));
+    OK(raft_group_wait_for_leader(group, LIMIT_MS, NULL, &error));
 
     keys(own);
     keys(remote);
-    offices(own, remote);
-    offices(remote, own);
+    locks(own, remote);
+    locks(remote, own);
 
     raft_answer *answer;
     raft_members *members;
-    OK(raft_client_members(remote, LIMIT_MS, &members, &error));
+    OK(raft_kv_members(remote, LIMIT_MS, &members, &error));
     const raft_member *only = raft_members_at(members, 0);
     CHECK(raft_members_count(members) == 1 && only->id == 1 && only->is_alive && strcmp(only->address, member.address) == 0);
     raft_members_free(members);
-    OK(raft_client_metrics(remote, LIMIT_MS, &answer, &error));
+    OK(raft_kv_metrics(remote, LIMIT_MS, &answer, &error));
     CHECK(memcmp(raft_answer_at(answer, 0)->value, "# HELP raft_coordination_", 25) == 0);
     raft_answer_free(answer);
 
@@ -128,12 +128,12 @@ int main(void) {
     CHECK(pthread_create(&watches[1], NULL, watch_for_ever, remote) == 0);
     OK(raft_server_free(server, &error));
     CHECK(pthread_join(watches[0], NULL) == 0);
-    FAILS(RAFT_ERR_CLOSED, raft_client_members(own, LIMIT_MS, NULL, &error));
-    FAILS(RAFT_ERR_UNAVAILABLE, raft_client_members(remote, 50, NULL, &error));
-    raft_client_free(remote);
+    FAILS(RAFT_ERR_CLOSED, raft_kv_members(own, LIMIT_MS, NULL, &error));
+    FAILS(RAFT_ERR_UNAVAILABLE, raft_kv_members(remote, 50, NULL, &error));
+    raft_kv_free(remote);
     CHECK(pthread_join(watches[1], NULL) == 0);
-    raft_client_free(own);
-    raft_client_free(stranger);
+    raft_kv_free(own);
+    raft_kv_free(stranger);
     raft_config_free(config);
     return 0;
 }

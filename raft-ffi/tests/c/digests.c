@@ -29,16 +29,16 @@ static uint64_t find_leader(void) {
 }
 
 /* Compares the replicas at the leader, and tries again after a failure. */
-static raft_digest_check *compare(int64_t timeout_ms) {
+static raft_consistency_check *compare(int64_t timeout_ms) {
     for (;;) {
-        raft_digest_check *check = NULL;
+        raft_consistency_check *check = NULL;
         raft_error *error = NULL;
-        int32_t status = raft_group_check_digests(groups[find_leader()], timeout_ms, &check, &error);
+        int32_t status = raft_group_check_consistency(groups[find_leader()], timeout_ms, &check, &error);
         if (status == RAFT_OK) {
             CHECK(check != NULL && error == NULL);
             return check;
         }
-        CHECK(check == NULL && (raft_status_retriable(raft_error_code(error)) || status == RAFT_ERR_UNKNOWN));
+        CHECK(check == NULL && (raft_status_retriable(raft_error_code(error)) || status == RAFT_ERR_OUTCOME_UNKNOWN));
         raft_error_free(error);
     }
 }
@@ -47,64 +47,64 @@ int main(void) {
     for (uint64_t id = 1; id <= 3; id++) start(id);
     uint64_t leader = find_leader();
     propose_text(groups[leader], "some state");
-    raft_digest_check *none = NULL;
-    FAILS(RAFT_ERR_BUSY, raft_group_last_digest_check(groups[leader], &none, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_check_digests(groups[leader], -2, &none, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_check_digests(groups[leader], -1, NULL, &error));
-    CHECK(raft_digest_check_index(NULL) == 0 && raft_digest_check_count(NULL) == 0);
-    raft_digest_check_free(NULL);
+    raft_consistency_check *none = NULL;
+    FAILS(RAFT_ERR_BUSY, raft_group_last_consistency_check(groups[leader], &none, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_check_consistency(groups[leader], -2, &none, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_check_consistency(groups[leader], -1, NULL, &error));
+    CHECK(raft_consistency_check_index(NULL) == 0 && raft_consistency_check_count(NULL) == 0);
+    raft_consistency_check_free(NULL);
 
     /* Healthy replicas agree. */
-    raft_digest_check *check = compare(-1);
-    CHECK(raft_digest_check_verdict(check) == RAFT_VERDICT_AGREED);
-    uint64_t index = raft_digest_check_index(check);
-    CHECK(index > 0 && raft_digest_check_count(check) == 3);
-    const raft_replica_digest *first = raft_digest_check_at(check, 0);
+    raft_consistency_check *check = compare(-1);
+    CHECK(raft_consistency_check_result(check) == RAFT_CHECK_AGREED);
+    uint64_t index = raft_consistency_check_index(check);
+    CHECK(index > 0 && raft_consistency_check_count(check) == 3);
+    const raft_replica_digest *first = raft_consistency_check_at(check, 0);
     for (uint64_t id = 1; id <= 3; id++) {
-        const raft_replica_digest *replica = raft_digest_check_at(check, id - 1);
+        const raft_replica_digest *replica = raft_consistency_check_at(check, id - 1);
         CHECK(replica->server == id && replica->answer == RAFT_ANSWER_GIVEN && replica->differs == 0);
         CHECK(memcmp(replica->digest, first->digest, RAFT_DIGEST_BYTES) == 0);
         CHECK(replica->sessions == first->sessions && replica->reserved0 == 0);
     }
-    raft_digest_check_free(check);
+    raft_consistency_check_free(check);
 
     /* The same by submitting. After the completion, the library has the result. */
     leader = find_leader();
     size_t before = journals[leader].completed;
-    OK(raft_group_check_digests_submit(groups[leader], 77, 5000, &error));
+    OK(raft_group_check_consistency_submit(groups[leader], 77, 5000, &error));
     WAIT(&journals[leader], journals[leader].completed > before);
     const raft_completion *end = &journals[leader].completions[before];
     if (end->status == RAFT_OK) {
         CHECK(end->tag == 77 && end->outcome == RAFT_OUTCOME_APPLIED && end->index > index && end->revision == 0);
-        OK(raft_group_last_digest_check(groups[leader], &check, &error));
-        CHECK(raft_digest_check_index(check) == end->index);
-        raft_digest_check_free(check);
+        OK(raft_group_last_consistency_check(groups[leader], &check, &error));
+        CHECK(raft_consistency_check_index(check) == end->index);
+        raft_consistency_check_free(check);
         raft_group_info info = group_info(groups[leader]);
-        CHECK(info.digest_index == end->index && info.digest_verdict == RAFT_VERDICT_AGREED && info.diverged_index == 0);
+        CHECK(info.digest_index == end->index && info.check_result == RAFT_CHECK_AGREED && info.diverged_index == 0);
     }
 
     /* A replica whose callback fails has no digest. */
     uint64_t unable = find_leader() % 3 + 1;
     journals[unable].skew = 1;
     check = compare(-1);
-    CHECK(raft_digest_check_verdict(check) == RAFT_VERDICT_AGREED);
-    CHECK(raft_digest_check_at(check, unable - 1)->answer == RAFT_ANSWER_UNABLE);
-    raft_digest_check_free(check);
+    CHECK(raft_consistency_check_result(check) == RAFT_CHECK_AGREED);
+    CHECK(raft_consistency_check_at(check, unable - 1)->answer == RAFT_ANSWER_UNABLE);
+    raft_consistency_check_free(check);
     journals[unable].skew = 0;
 
     /* The leader's own state differs: its group stops, and all servers are notified. */
     uint64_t odd = find_leader();
     journals[odd].skew = 1000;
     check = compare(-1);
-    index = raft_digest_check_index(check);
-    CHECK(raft_digest_check_verdict(check) == RAFT_VERDICT_DIVERGED);
-    for (uint64_t id = 1; id <= 3; id++) CHECK(raft_digest_check_at(check, id - 1)->differs == (id == odd));
-    raft_digest_check_free(check);
+    index = raft_consistency_check_index(check);
+    CHECK(raft_consistency_check_result(check) == RAFT_CHECK_DIVERGED);
+    for (uint64_t id = 1; id <= 3; id++) CHECK(raft_consistency_check_at(check, id - 1)->differs == (id == odd));
+    raft_consistency_check_free(check);
     WAIT(&journals[odd], journals[odd].stopped);
     CHECK(strstr(journals[odd].reason, "differs from the majority") != NULL);
     raft_group_info info = group_info(groups[odd]);
     CHECK(info.stopped == 1 && info.diverged_index == index && info.digest_index == index);
-    CHECK(info.digest_verdict == RAFT_VERDICT_DIVERGED);
+    CHECK(info.check_result == RAFT_CHECK_DIVERGED);
     for (uint64_t id = 1; id <= 3; id++) WAIT(&journals[id], journals[id].diverged_index == index);
 
     /* Another server leads now. */
@@ -112,9 +112,9 @@ int main(void) {
     CHECK(leader != odd);
     propose_text(groups[leader], ", and more");
     check = compare(50);
-    CHECK(raft_digest_check_verdict(check) == RAFT_VERDICT_AGREED);
-    CHECK(raft_digest_check_at(check, odd - 1)->answer == RAFT_ANSWER_MISSING);
-    raft_digest_check_free(check);
+    CHECK(raft_consistency_check_result(check) == RAFT_CHECK_AGREED);
+    CHECK(raft_consistency_check_at(check, odd - 1)->answer == RAFT_ANSWER_MISSING);
+    raft_consistency_check_free(check);
     for (uint64_t id = 1; id <= 3; id++) stop(id);
     return 0;
 }

@@ -31,7 +31,7 @@ typedef enum expectation {
  * that is none is no failure. */
 static void ended(const char *function, const char *kind, int32_t status, raft_error *error, expectation expected) {
     int is_shared = kind != NULL && (strcmp(kind, "server") == 0 || strcmp(kind, "group") == 0 || strcmp(kind, "session") == 0 ||
-                                     strcmp(kind, "client") == 0);
+                                     strcmp(kind, "kv") == 0);
     int must_fail = (expected == FAILS && kind != NULL && strcmp(kind, "error") != 0) || (expected == FORKED && is_shared);
     if ((must_fail && status == RAFT_OK) || (error != NULL) != (raft_error_code(error) != RAFT_OK)) {
         fprintf(stderr, "%s: %s: %s\n", function, raft_name(RAFT_ENUM_STATUS, status), raft_error_message(error));
@@ -99,7 +99,7 @@ static void propose(raft_group *group) {
 static void open_host(host *host) {
     handles *good = &host->good;
     raft_member member;
-    raft_start start;
+    raft_group_options start;
     raft_state_machine machine;
     memset(&member, 0, sizeof member);
     memset(&start, 0, sizeof start);
@@ -108,7 +108,7 @@ static void open_host(host *host) {
     member.address = "127.0.0.1:1";
     start.size = sizeof start;
     start.group = 1;
-    start.how = RAFT_START_BOOTSTRAP;
+    start.mode = RAFT_START_BOOTSTRAP;
     start.members = &member;
     start.member_count = 1;
     start.member_stride = sizeof member;
@@ -122,12 +122,12 @@ static void open_host(host *host) {
     CHECK(raft_config_new("every", 1, "every", "127.0.0.1:0", &good->config, NULL) == RAFT_OK);
     CHECK(raft_server_open(good->config, &good->server, NULL) == RAFT_OK);
     CHECK(raft_server_start_group(good->server, &start, &machine, &good->group, NULL) == RAFT_OK);
-    CHECK(raft_group_wait_leader(good->group, 60000, NULL, NULL) == RAFT_OK);
+    CHECK(raft_group_wait_for_leader(good->group, 60000, NULL, NULL) == RAFT_OK);
     CHECK(raft_group_members(good->group, &good->members, NULL) == RAFT_OK);
     CHECK(raft_session_new(good->group, &good->session, NULL) == RAFT_OK);
     start.group = 2;
-    CHECK(raft_server_start_coordination(good->server, &start, NULL, 0, &good->client, NULL) == RAFT_OK);
-    CHECK(raft_client_metrics(good->client, 60000, &good->answer, NULL) == RAFT_OK);
+    CHECK(raft_server_start_coordination(good->server, &start, NULL, 0, &good->kv, NULL) == RAFT_OK);
+    CHECK(raft_kv_metrics(good->kv, 60000, &good->answer, NULL) == RAFT_OK);
     CHECK(raft_config_set(good->config, "colour", "red", &good->error) == RAFT_ERR_SETTING);
 }
 

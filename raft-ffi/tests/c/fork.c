@@ -10,7 +10,7 @@ static int in_child(raft_server *server, raft_group *group) {
     raft_proposal proposal = {.tag = 1};
     FAILS(RAFT_ERR_FORKED, raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
     FAILS(RAFT_ERR_FORKED, raft_group_propose(group, NULL, 0, -1, NULL, &error));
-    FAILS(RAFT_ERR_FORKED, raft_group_read(group, RAFT_READ_STALE, 0, -1, NULL, &error));
+    FAILS(RAFT_ERR_FORKED, raft_group_read_barrier(group, RAFT_READ_STALE, 0, -1, NULL, &error));
     FAILS(RAFT_ERR_FORKED, raft_server_status(server, &info, &error));
     FAILS(RAFT_ERR_FORKED, raft_server_close(server, &error));
     FAILS(RAFT_ERR_FORKED, raft_server_free(server, &error));

@@ -8,7 +8,7 @@ static journal journals[8];
 static void form(uint64_t id) {
     raft_setting settings[] = {{"lease_ms", "200"}, {"max_sessions", "7"}};
     raft_member members[2] = {{.id = 1, .address = address_of(1), .priority = 9}, {.id = 2, .address = address_of(2)}};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = members,
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = members,
                         .member_count = 2, .settings = settings, .setting_count = 2};
     journal_init(&journals[id]);
     raft_state_machine machine = journal_machine(&journals[id]);
@@ -18,7 +18,7 @@ static void form(uint64_t id) {
 
 static void join(uint64_t id) {
     const char *contacts[] = {"127.0.0.1:1", address_of(1), address_of(2)};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_JOIN, .contacts = contacts, .contact_count = 3};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_JOIN, .contacts = contacts, .contact_count = 3};
     journal_init(&journals[id]);
     raft_state_machine machine = journal_machine(&journals[id]);
     servers[id] = open_server(id);
@@ -120,11 +120,11 @@ static void what_cannot_be(void) {
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_transfer_leadership(groups[3 - leader()], 1, 1000, &error));
 }
 
-/* A change that adds an unreachable server is given up at its deadline, or cancelled by the operator. */
+/* A change that adds an unreachable server is aborted at its deadline, or cancelled by the operator. */
 static void absent(void) {
     raft_member_change add = {.kind = RAFT_CHANGE_ADD, .id = 6, .address = address_of(6)};
     raft_error *failure = NULL;
-    CHECK(raft_group_change_members(groups[leader()], &add, 1, sizeof(raft_member_change), 2000, NULL, &failure) == RAFT_ERR_GIVEN_UP);
+    CHECK(raft_group_change_members(groups[leader()], &add, 1, sizeof(raft_member_change), 2000, NULL, &failure) == RAFT_ERR_DEADLINE_EXCEEDED);
     CHECK(strstr(raft_error_message(failure), "could not be reached") != NULL && raft_status_retriable(raft_error_code(failure)));
     CHECK(raft_error_outcome(failure) == RAFT_OUTCOME_NOT_APPLIED);
     raft_error_free(failure);
@@ -155,14 +155,14 @@ static void reads(void) {
     CHECK(has_setting("lease_ms", "200") && has_setting("max_sessions", "7"));
     CHECK(has_setting("session_expiry_ms", "3600000") && has_setting("session_reply_bytes", "65536"));
     uint64_t written = propose_text(groups[leader()], "read ");
-    OK(raft_group_read(groups[leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
+    OK(raft_group_read_barrier(groups[leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
     CHECK(number == written);
     raft_setting kept = {"max_sessions", "7"};
     change(&(raft_member_change){.kind = RAFT_CHANGE_SET_SETTINGS, .settings = &kept, .setting_count = 1}, 1);
     CHECK(has_setting("lease_ms", "0") && has_setting("max_sessions", "7"));
-    OK(raft_group_read(groups[leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
+    OK(raft_group_read_barrier(groups[leader()], RAFT_READ_LEASE, 0, -1, &number, &error));
     CHECK(number == written);
-    OK(raft_group_read(groups[3 - leader()], RAFT_READ_LEASE, 0, -1, NULL, &error));
+    OK(raft_group_read_barrier(groups[3 - leader()], RAFT_READ_LEASE, 0, -1, NULL, &error));
 }
 
 int main(void) {
@@ -178,18 +178,18 @@ int main(void) {
 
     /* A server that joins has no group until it is added. Then it receives the whole log. */
     join(3);
-    CHECK(group_info(groups[3]).role == RAFT_ROLE_FORMING && group_info(groups[3]).highest_id == 0);
+    CHECK(group_info(groups[3]).role == RAFT_ROLE_BOOTSTRAPPING && group_info(groups[3]).highest_id == 0);
     raft_members *none = NULL;
-    FAILS(RAFT_ERR_FORMING, raft_group_members(groups[3], &none, &error));
+    FAILS(RAFT_ERR_BOOTSTRAPPING, raft_group_members(groups[3], &none, &error));
     /* An address where another server listens is refused. The correct address works afterwards. */
     refused(RAFT_ERR_INVALID, (raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 3, .address = address_of(1)}, "cannot be added");
     uint64_t added = change(&(raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 3, .address = address_of(3),
-                                                  .priority = RAFT_PRIORITY_LAST, .context = (const uint8_t *)"third",
-                                                  .context_length = 5}, 1);
-    OK(raft_group_read(groups[3], RAFT_READ_AT_LEAST, propose_text(groups[leader()], "three "), -1, NULL, &error));
+                                                  .priority = RAFT_PRIORITY_LAST, .metadata = (const uint8_t *)"third",
+                                                  .metadata_length = 5}, 1);
+    OK(raft_group_read_barrier(groups[3], RAFT_READ_AT_LEAST, propose_text(groups[leader()], "three "), -1, NULL, &error));
     CHECK(strcmp(journals[3].text, "two read three ") == 0);
     raft_member third = member(3, 3);
-    CHECK(third.role == RAFT_MEMBER_VOTER && third.priority == RAFT_PRIORITY_LAST && third.context_length == 5);
+    CHECK(third.role == RAFT_MEMBER_VOTER && third.priority == RAFT_PRIORITY_LAST && third.metadata_length == 5);
     CHECK(group_info(groups[3]).applied_index >= added && group_info(groups[leader()]).highest_id == 3);
     refused(RAFT_ERR_INVALID, (raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 3, .address = address_of(3)}, "already");
 
@@ -207,32 +207,32 @@ int main(void) {
         /* This server has the lowest priority, so it may transfer leadership to another one at once. */
     }
 
-    /* A learner has the log and no vote. Then its role, priority, address and context change. */
+    /* A learner has the log and no vote. Then its role, priority, address and metadata change. */
     join(4);
     raft_member_change several[] = {
         {.kind = RAFT_CHANGE_ADD, .id = 4, .role = RAFT_MEMBER_LEARNER, .address = address_of(4)},
         {.kind = RAFT_CHANGE_SET_PRIORITY, .id = 3},
-        {.kind = RAFT_CHANGE_SET_CONTEXT, .id = 2, .context = (const uint8_t *)"moved", .context_length = 5},
+        {.kind = RAFT_CHANGE_SET_METADATA, .id = 2, .metadata = (const uint8_t *)"moved", .metadata_length = 5},
         {.kind = RAFT_CHANGE_SET_ADDRESS, .id = 2, .address = "127.0.0.1:9"},
     };
     change(several, 4);
     uint64_t number = propose_text(groups[leader()], "four ");
-    WAIT(&journals[4], journals[4].formed); /* The change does not wait for a learner. */
-    OK(raft_group_read(groups[4], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
+    WAIT(&journals[4], journals[4].bootstrapped); /* The change does not wait for a learner. */
+    OK(raft_group_read_barrier(groups[4], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
     raft_member fourth;
     do {
         fourth = member(leader(), 4);
     } while (fourth.durable_index == 0); /* The leader has not received its acknowledgement yet. */
     CHECK(fourth.role == RAFT_MEMBER_LEARNER && fourth.votes == 0 && fourth.becomes == RAFT_MEMBER_LEARNER);
     CHECK(member(4, 4).durable_index == 0);
-    CHECK(member(4, 3).priority == RAFT_PRIORITY_DEFAULT && member(4, 2).context_length == 5);
+    CHECK(member(4, 3).priority == RAFT_PRIORITY_DEFAULT && member(4, 2).metadata_length == 5);
     change(&(raft_member_change){.kind = RAFT_CHANGE_SET_ADDRESS, .id = 2, .address = address_of(2)}, 1);
     change(&(raft_member_change){.kind = RAFT_CHANGE_SET_ROLE, .id = 4, .role = RAFT_MEMBER_VOTER}, 1);
     CHECK(member(leader(), 4).votes == 1);
 
     /* The initial members are removed, with the leader among them. Their ids cannot be used again. */
-    raft_member_change founders[] = {{.kind = RAFT_CHANGE_REMOVE, .id = 1}, {.kind = RAFT_CHANGE_REMOVE, .id = 2}};
-    change(founders, 2);
+    raft_member_change initial_members[] = {{.kind = RAFT_CHANGE_REMOVE, .id = 1}, {.kind = RAFT_CHANGE_REMOVE, .id = 2}};
+    change(initial_members, 2);
     for (uint64_t id = 1; id <= 2; id++) {
         WAIT(&journals[id], journals[id].removed);
         CHECK(group_info(groups[id]).removed_index > 0);
@@ -240,7 +240,7 @@ int main(void) {
     }
     number = propose_text(groups[leader()], "left");
     for (uint64_t id = 3; id <= 4; id++) {
-        OK(raft_group_read(groups[id], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
+        OK(raft_group_read_barrier(groups[id], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
         CHECK(strcmp(journals[id].text, "two read three handed four left") == 0);
     }
     refused(RAFT_ERR_INVALID, (raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 2, .address = address_of(2)}, "never used again");
@@ -252,7 +252,7 @@ int main(void) {
     stop(4);
     join(4);
     leader();
-    OK(raft_group_read(groups[4], RAFT_READ_AT_LEAST, last, -1, NULL, &error));
+    OK(raft_group_read_barrier(groups[4], RAFT_READ_AT_LEAST, last, -1, NULL, &error));
     CHECK(strcmp(journals[4].text, "two read three handed four left, one") == 0);
     stop(4);
     return 0;

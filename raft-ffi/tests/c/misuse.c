@@ -119,10 +119,10 @@ static void foreign_handles(void) {
         FAILS(RAFT_ERR_HANDLE, raft_group_propose(g, NULL, 0, 0, &result, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_query(g, RAFT_READ_STALE, 0, NULL, 0, 0, &result, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_query_submit(g, &read, 1, sizeof(raft_read), -1, &error));
-        FAILS(RAFT_ERR_HANDLE, raft_group_read(g, RAFT_READ_STALE, 0, 0, NULL, &error));
-        FAILS(RAFT_ERR_HANDLE, raft_group_read_submit(g, &read, 1, sizeof(raft_read), -1, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_read_barrier(g, RAFT_READ_STALE, 0, 0, NULL, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_read_barrier_submit(g, &read, 1, sizeof(raft_read), -1, &error));
         FAILS(RAFT_ERR_HANDLE, raft_group_snapshot(g, 0, NULL, &error));
-        FAILS(RAFT_ERR_HANDLE, raft_group_wait_leader(g, 0, &leader, &error));
+        FAILS(RAFT_ERR_HANDLE, raft_group_wait_for_leader(g, 0, &leader, &error));
         CHECK(leader == 0);
         FAILS(RAFT_ERR_HANDLE, raft_session_new(g, &made, &error));
         FAILS(RAFT_ERR_HANDLE, raft_session_propose(session, NULL, 0, 0, &result, &error));
@@ -167,7 +167,7 @@ static void settings_that_do_not_fit(void) {
 static void state_machines_that_are_not_taken(void) {
     journal j;
     raft_group *group = NULL;
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_RESTART};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_RESTART};
     journal_init(&j);
     raft_state_machine machine = journal_machine(&j);
     FAILS(RAFT_ERR_HANDLE, raft_server_start_group(NULL, &start, &machine, &group, &error));

@@ -59,7 +59,7 @@ int main(void) {
         raft_config *config = config_of(1);
         pthread_t threads[THREADS], closers[2];
         raft_member member = {.id = 1, .address = address_of(1)};
-        raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+        raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
         size_t sum = 0;
         journal_init(&j);
         raft_state_machine machine = journal_machine(&j);

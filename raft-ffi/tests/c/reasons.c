@@ -43,7 +43,7 @@ static void check_rejected(raft_group *group, const char *command, const char *r
 
 int main(void) {
     raft_member member = {.id = 1, .address = address_of(1)};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .save = save, .restore = restore};
     raft_server *server = open_server(1);
     raft_group *group = NULL;

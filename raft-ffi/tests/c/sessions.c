@@ -97,7 +97,7 @@ int main(void) {
     journal_init(&first);
     raft_server *server = open_server(1);
     group = start_group(server, 1, &first);
-    WAIT(&first, first.role == RAFT_ROLE_LEADER && first.formed);
+    WAIT(&first, first.role == RAFT_ROLE_LEADER && first.bootstrapped);
     OK(raft_group_open_session(group, -1, &session, &error));
     CHECK(session != 0);
     answer one = propose(proposal_of(1, "one"));

@@ -16,13 +16,13 @@ static void from_callback(journal *j, const raft_completion *completion) {
     raft_result *result = NULL;
     raft_config *config = NULL;
     raft_state_machine machine;
-    raft_start start = {RAFT_START_INIT, .group = 2, .how = RAFT_START_RESTART};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_RESTART};
     if (completion->tag != 1000) return;
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_close(server, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_server_free(server, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_propose(group, NULL, 0, -1, NULL, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_query(group, RAFT_READ_STALE, 0, NULL, 0, -1, &result, &error));
-    FAILS(RAFT_ERR_IN_CALLBACK, raft_group_read(group, RAFT_READ_STALE, 0, -1, NULL, &error));
+    FAILS(RAFT_ERR_IN_CALLBACK, raft_group_read_barrier(group, RAFT_READ_STALE, 0, -1, NULL, &error));
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_snapshot(group, -1, NULL, &error));
     raft_member_change change = {.kind = RAFT_CHANGE_REMOVE, .id = 1};
     FAILS(RAFT_ERR_IN_CALLBACK, raft_group_change_members(group, &change, 1, sizeof(raft_member_change), 0, NULL, &error));
@@ -113,16 +113,16 @@ static void reading(journal *j) {
         CHECK(memcmp(raft_result_data(result), j->text, j->length) == 0);
         CHECK(raft_result_term(result) == 0);
         raft_result_free(result);
-        OK(raft_group_read(group, fresh[i], 0, -1, &number, &error));
+        OK(raft_group_read_barrier(group, fresh[i], 0, -1, &number, &error));
         CHECK(number == j->last_number);
-        FAILS(RAFT_ERR_ARGUMENT, raft_group_read(group, fresh[i], 1, -1, &number, &error));
+        FAILS(RAFT_ERR_ARGUMENT, raft_group_read_barrier(group, fresh[i], 1, -1, &number, &error));
         CHECK(number == 0);
     }
     OK(raft_group_query(group, RAFT_READ_AT_LEAST, j->last_number, text, 4, -1, &result, &error));
     raft_result_free(result);
-    FAILS(RAFT_ERR_TIMEOUT, raft_group_read(group, RAFT_READ_AT_LEAST, j->last_number + 1000, 10, &number, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_read(group, 0, 0, -1, &number, &error));
-    FAILS(RAFT_ERR_ARGUMENT, raft_group_read(group, 99, 0, -1, &number, &error));
+    FAILS(RAFT_ERR_TIMEOUT, raft_group_read_barrier(group, RAFT_READ_AT_LEAST, j->last_number + 1000, 10, &number, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_read_barrier(group, 0, 0, -1, &number, &error));
+    FAILS(RAFT_ERR_ARGUMENT, raft_group_read_barrier(group, 99, 0, -1, &number, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_group_query(group, RAFT_READ_STALE, 0, NULL, 4, -1, &result, &error));
     FAILS(RAFT_ERR_ARGUMENT, raft_group_query(group, RAFT_READ_STALE, 0, text, 4, -1, NULL, &error));
 
@@ -139,7 +139,7 @@ static void reading(journal *j) {
     WAIT(j, j->completed == before + 1);
     CHECK(j->completions[before].tag == 77 && j->completions[before].result_length == j->length);
     raft_read read = {.tag = 78, .consistency = RAFT_READ_LINEARIZABLE};
-    OK(raft_group_read_submit(group, &read, 1, sizeof(raft_read), -1, &error));
+    OK(raft_group_read_barrier_submit(group, &read, 1, sizeof(raft_read), -1, &error));
     WAIT(j, j->completed == before + 2);
     CHECK(j->completions[before + 1].tag == 78 && j->completions[before + 1].revision == j->last_number);
     OK(ask(group, 79, RAFT_READ_STALE, "?", 1));
@@ -156,7 +156,7 @@ static void looking(void) {
     CHECK(member == raft_members_find(members, 1));
     CHECK(raft_members_find(members, 2) == NULL);
     CHECK(strcmp(member->address, address_of(1)) == 0);
-    CHECK(member->context_length == 7 && memcmp(member->context, "context", 7) == 0);
+    CHECK(member->metadata_length == 7 && memcmp(member->metadata, "metadata", 7) == 0);
     CHECK(member->role == RAFT_MEMBER_VOTER);
     raft_members_free(members);
     FAILS(RAFT_ERR_ARGUMENT, raft_group_members(group, NULL, &error));
@@ -191,7 +191,7 @@ static void doubles(void) {
     raft_group *second = NULL;
     raft_server *twin = NULL;
     raft_state_machine machine = journal_machine(&other);
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_RESTART};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_RESTART};
     FAILS(RAFT_ERR_GROUP_EXISTS, raft_server_start_group(server, &start, &machine, &second, &error));
     CHECK(second == NULL);
     journal_end(&other);
@@ -203,7 +203,7 @@ static void doubles(void) {
     start.group = 0;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
     start.group = 2;
-    start.how = RAFT_START_JOIN;
+    start.mode = RAFT_START_JOIN;
     raft_member member = {.id = 1, .address = address_of(1)};
     start.members = &member;
     start.member_count = 1;
@@ -213,10 +213,10 @@ static void doubles(void) {
     start.contact_count = 1;
     start.member_count = 0;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.how = RAFT_START_RESTART;
+    start.mode = RAFT_START_RESTART;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
     start.contact_count = 0;
-    start.how = RAFT_START_BOOTSTRAP;
+    start.mode = RAFT_START_BOOTSTRAP;
     start.member_count = 1;
     member.priority = 256;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
@@ -230,11 +230,11 @@ static void doubles(void) {
     start.setting_count = 0;
     start.members = NULL;
     start.member_count = 0;
-    start.how = 77;
+    start.mode = 77;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.how = RAFT_START_BOOTSTRAP;
+    start.mode = RAFT_START_BOOTSTRAP;
     FAILS(RAFT_ERR_GROUP_START, raft_server_start_group(server, &start, &machine, &second, &error));
-    start.how = RAFT_START_RESTART;
+    start.mode = RAFT_START_RESTART;
     machine.restore = NULL;
     FAILS(RAFT_ERR_ARGUMENT, raft_server_start_group(server, &start, &machine, &second, &error));
     machine = journal_machine(&other);
@@ -264,7 +264,7 @@ static void closed(journal *j) {
     FAILS(RAFT_ERR_CLOSED, raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), -1, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_propose(group, proposal.data, 1, -1, &result, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_query(group, RAFT_READ_STALE, 0, NULL, 0, -1, &result, &error));
-    FAILS(RAFT_ERR_CLOSED, raft_group_read(group, RAFT_READ_STALE, 0, -1, NULL, &error));
+    FAILS(RAFT_ERR_CLOSED, raft_group_read_barrier(group, RAFT_READ_STALE, 0, -1, NULL, &error));
     FAILS(RAFT_ERR_CLOSED, raft_group_snapshot(group, -1, NULL, &error));
     OK(raft_server_free(server, &error));
     FAILS(RAFT_ERR_HANDLE, raft_server_free(server, &error));
@@ -279,7 +279,7 @@ int main(void) {
     journal_init(&first);
     server = open_server(1);
     group = start_group(server, 1, &first);
-    WAIT(&first, first.role == RAFT_ROLE_LEADER && first.formed);
+    WAIT(&first, first.role == RAFT_ROLE_LEADER && first.bootstrapped);
     proposing(&first);
     reading(&first);
     looking();
@@ -315,7 +315,7 @@ int main(void) {
     CHECK(strcmp(second.text, text) == 0);
     propose_text(group, ", and once more");
 
-    /* A failed `apply` stops the group at that command. The notice, the completions and the status say so. */
+    /* A failed `apply` stops the group at that command. The event, the completions and the status say so. */
     size_t length = second.length;
     raft_proposal proposals[3] = {{.tag = 1, .data = (const uint8_t *)"a", .length = 1},
                           {.tag = 2, .data = (const uint8_t *)"!fail", .length = 5},
@@ -337,29 +337,29 @@ int main(void) {
     OK(raft_server_free(server, &error));
     journal_end(&second);
 
-    /* Refused: a group that was formed with other arguments, and a state machine ahead of the log. */
+    /* Refused: a group that was bootstrapped with other arguments, and a state machine ahead of the log. */
     journal_init(&third);
     server = open_server(1);
     raft_state_machine machine = journal_machine(&third);
     raft_member member = {.id = 1, .address = "127.0.0.1:1"};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     FAILS(RAFT_ERR_GROUP_START, raft_server_start_group(server, &start, &machine, &group, &error));
-    start = (raft_start){RAFT_START_INIT, .group = 1, .how = RAFT_START_RESTART, .applied = UINT64_MAX};
+    start = (raft_group_options){RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_RESTART, .applied = UINT64_MAX};
     FAILS(RAFT_ERR_GROUP_START, raft_server_start_group(server, &start, &machine, &group, &error));
     CHECK(third.destroyed == 2);
 
     /* A second group, without `completed`: only waiting calls work. */
     machine.completed = NULL;
-    machine.notice = NULL;
+    machine.event = NULL;
     machine.query = NULL;
     member.address = address_of(1);
-    start = (raft_start){RAFT_START_INIT, .group = 2, .how = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
+    start = (raft_group_options){RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_BOOTSTRAP, .members = &member, .member_count = 1};
     OK(raft_server_start_group(server, &start, &machine, &group, &error));
     propose_text(group, "unheard");
     CHECK(strcmp(third.text, "unheard") == 0);
     FAILS(RAFT_ERR_MODE, raft_group_propose_submit(group, proposals, 1, sizeof(raft_proposal), -1, &error));
     raft_read read = {.tag = 1, .consistency = RAFT_READ_STALE};
-    FAILS(RAFT_ERR_MODE, raft_group_read_submit(group, &read, 1, sizeof(raft_read), -1, &error));
+    FAILS(RAFT_ERR_MODE, raft_group_read_barrier_submit(group, &read, 1, sizeof(raft_read), -1, &error));
     FAILS(RAFT_ERR_MODE, raft_group_snapshot_submit(group, 1, -1, &error));
     raft_member_change change = {.kind = RAFT_CHANGE_REMOVE, .id = 1};
     FAILS(RAFT_ERR_MODE, raft_group_change_members_submit(group, 1, &change, 1, sizeof(raft_member_change), -1, &error));
@@ -376,7 +376,7 @@ int main(void) {
     OK(raft_server_start_group(server, &start, &machine, &liar, &error));
     raft_error *failure = NULL;
     int32_t status;
-    while ((status = raft_group_propose(liar, NULL, 0, -1, NULL, &failure)) == RAFT_ERR_FORMING ||
+    while ((status = raft_group_propose(liar, NULL, 0, -1, NULL, &failure)) == RAFT_ERR_BOOTSTRAPPING ||
            status == RAFT_ERR_NOT_LEADER) {
         raft_error_free(failure);
     }

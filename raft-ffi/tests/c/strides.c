@@ -36,7 +36,7 @@ int main(void) {
     raft_config_free(config);
 
     later_raft_member member = {.known = {.id = 1, .address = address_of(1)}};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member.known, .member_count = 1};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member.known, .member_count = 1};
     start.member_stride = sizeof member;
     raft_state_machine machine = {.size = sizeof machine, .apply = apply, .completed = completed};
     FAILS(RAFT_ERR_STRUCT_SIZE, raft_server_start_group(server, &start, &machine, &group, &error));

@@ -67,7 +67,7 @@ typedef struct journal {
     size_t completed;
     uint32_t role;
     uint64_t leader;
-    bool formed;
+    bool bootstrapped;
     bool removed;
     bool stopped;
     char reason[256];
@@ -236,21 +236,21 @@ static inline void journal_completed(void *user, const raft_completion *completi
     }
 }
 
-static inline void journal_notice(void *user, const raft_notice *notice) {
+static inline void journal_event(void *user, const raft_event *event) {
     journal *j = user;
-    CHECK(notice->size == sizeof *notice);
-    CHECK(notice->message != NULL);
+    CHECK(event->size == sizeof *event);
+    CHECK(event->message != NULL);
     CHECK(pthread_mutex_lock(&j->lock) == 0);
-    if (notice->kind == RAFT_NOTICE_FORMED) j->formed = true;
-    if (notice->kind == RAFT_NOTICE_ROLE) {
-        j->role = notice->role;
-        j->leader = notice->leader;
+    if (event->kind == RAFT_EVENT_BOOTSTRAPPED) j->bootstrapped = true;
+    if (event->kind == RAFT_EVENT_ROLE) {
+        j->role = event->role;
+        j->leader = event->leader;
     }
-    if (notice->kind == RAFT_NOTICE_REMOVED) j->removed = true;
-    if (notice->kind == RAFT_NOTICE_DIVERGED) j->diverged_index = notice->index;
-    if (notice->kind == RAFT_NOTICE_GROUP_STOPPED) {
+    if (event->kind == RAFT_EVENT_REMOVED) j->removed = true;
+    if (event->kind == RAFT_EVENT_DIVERGED) j->diverged_index = event->index;
+    if (event->kind == RAFT_EVENT_GROUP_STOPPED) {
         j->stopped = true;
-        snprintf(j->reason, sizeof j->reason, "%s", notice->message);
+        snprintf(j->reason, sizeof j->reason, "%s", event->message);
     }
     pthread_cond_broadcast(&j->changed);
     CHECK(pthread_mutex_unlock(&j->lock) == 0);
@@ -276,7 +276,7 @@ static inline raft_state_machine journal_machine(journal *j) {
     machine.snapshot_release = journal_snapshot_release;
     machine.restore = journal_restore;
     machine.completed = journal_completed;
-    machine.notice = journal_notice;
+    machine.event = journal_event;
     machine.digest = journal_digest;
     return machine;
 }
@@ -334,23 +334,23 @@ static inline raft_server *open_server(uint64_t id) {
     return server;
 }
 
-/* Starts group 1 with servers 1 to `count`; the first start forms it. */
+/* Starts group 1 with servers 1 to `count`; the first start bootstraps it. */
 static inline raft_group *start_group(raft_server *server, uint64_t count, journal *j) {
     raft_member members[8];
-    raft_start start;
+    raft_group_options start;
     raft_group *group = NULL;
     raft_state_machine machine = journal_machine(j);
     memset(members, 0, sizeof members);
     for (uint64_t id = 1; id <= count; id++) {
         members[id - 1].id = id;
         members[id - 1].address = address_of(id);
-        members[id - 1].context = (const uint8_t *)"context";
-        members[id - 1].context_length = 7;
+        members[id - 1].metadata = (const uint8_t *)"metadata";
+        members[id - 1].metadata_length = 7;
     }
     memset(&start, 0, sizeof start);
     start.size = sizeof start;
     start.group = 1;
-    start.how = RAFT_START_BOOTSTRAP;
+    start.mode = RAFT_START_BOOTSTRAP;
     start.members = members;
     start.member_count = count;
     start.member_stride = sizeof *members;

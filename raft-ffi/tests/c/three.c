@@ -1,4 +1,4 @@
-/* Three servers in one process form a group with encrypted connections, lose their leader, and take it back. */
+/* Three servers in one process bootstrap a group with encrypted connections, lose their leader, and take it back. */
 #include "support.h"
 
 static raft_server *servers[4];
@@ -38,13 +38,13 @@ static uint64_t find_leader(void) {
     abort();
 }
 
-/* While the first of three servers is alone, the group is forming. */
+/* While the first of three servers is alone, the group is bootstrapping. */
 static void alone(void) {
     raft_members *members = NULL;
-    FAILS(RAFT_ERR_FORMING, raft_group_members(groups[1], &members, &error));
-    FAILS(RAFT_ERR_FORMING, raft_group_wait_leader(groups[1], 1, NULL, &error));
-    FAILS(RAFT_ERR_FORMING, raft_group_snapshot(groups[1], -1, NULL, &error));
-    CHECK(group_info(groups[1]).role == RAFT_ROLE_FORMING);
+    FAILS(RAFT_ERR_BOOTSTRAPPING, raft_group_members(groups[1], &members, &error));
+    FAILS(RAFT_ERR_BOOTSTRAPPING, raft_group_wait_for_leader(groups[1], 1, NULL, &error));
+    FAILS(RAFT_ERR_BOOTSTRAPPING, raft_group_snapshot(groups[1], -1, NULL, &error));
+    CHECK(group_info(groups[1]).role == RAFT_ROLE_BOOTSTRAPPING);
 }
 
 int main(void) {
@@ -64,7 +64,7 @@ int main(void) {
     CHECK(raft_result_revision(result) > 0);
     raft_result_free(result);
     CHECK(strcmp(journals[follower].text, "zero ") == 0);
-    OK(raft_group_read(groups[follower], RAFT_READ_LINEARIZABLE, 0, -1, NULL, &error));
+    OK(raft_group_read_barrier(groups[follower], RAFT_READ_LINEARIZABLE, 0, -1, NULL, &error));
 
     /* With `forwarding` off, a follower only names the leader. */
     uint64_t other = 6 - leader - follower;
@@ -89,7 +89,7 @@ int main(void) {
     CHECK(raft_error_outcome(failure) == RAFT_OUTCOME_NOT_APPLIED);
     CHECK(raft_status_retriable(raft_error_code(failure)));
     raft_error_free(failure);
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_read(groups[follower], RAFT_READ_LINEARIZABLE, 0, -1, NULL, &error));
+    FAILS(RAFT_ERR_NOT_LEADER, raft_group_read_barrier(groups[follower], RAFT_READ_LINEARIZABLE, 0, -1, NULL, &error));
 
     /* A follower can read what the leader acknowledged, by its number. */
     uint64_t number = propose_text(groups[leader], "one ");
@@ -111,9 +111,9 @@ int main(void) {
     number = propose_text(groups[next], "three");
 
     start(leader);
-    OK(raft_group_read(groups[leader], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
+    OK(raft_group_read_barrier(groups[leader], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
     for (uint64_t id = 1; id <= 3; id++) {
-        OK(raft_group_read(groups[id], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
+        OK(raft_group_read_barrier(groups[id], RAFT_READ_AT_LEAST, number, -1, NULL, &error));
         CHECK(strcmp(journals[id].text, "zero one two three") == 0);
     }
 
@@ -131,7 +131,7 @@ int main(void) {
         CHECK(raft_error_outcome(failure) == RAFT_OUTCOME_UNKNOWN && !raft_status_retriable(raft_error_code(failure)));
     } else {
         /* On a slow machine, the leader may have stepped down by now. */
-        CHECK(status == RAFT_ERR_NOT_LEADER || status == RAFT_ERR_UNKNOWN);
+        CHECK(status == RAFT_ERR_NOT_LEADER || status == RAFT_ERR_OUTCOME_UNKNOWN);
     }
     raft_error_free(failure);
     proposal.data = (const uint8_t *)kibibyte;
@@ -154,7 +154,7 @@ int main(void) {
             CHECK(end->status == RAFT_ERR_OVERLOADED || end->status == RAFT_ERR_NOT_LEADER || end->status == RAFT_ERR_CLOSED);
         } else {
             CHECK(end->outcome == RAFT_OUTCOME_UNKNOWN);
-            CHECK(end->status == RAFT_ERR_CLOSED || end->status == RAFT_ERR_UNKNOWN);
+            CHECK(end->status == RAFT_ERR_CLOSED || end->status == RAFT_ERR_OUTCOME_UNKNOWN);
         }
     }
     stop(last);

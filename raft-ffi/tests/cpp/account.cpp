@@ -63,8 +63,8 @@ private:
         begun.add_file("statements/last", "statement");
         return begun;
     }
-    void notice(const raft::notice &notice) override {
-        if (notice.kind == raft::notice_kind::group_stopped && stopped) stopped->set_value(std::string(notice.message));
+    void event(const raft::event &event) override {
+        if (event.kind == raft::event_kind::group_stopped && stopped) stopped->set_value(std::string(event.message));
     }
     void restore(raft::snapshot_reader &reader) override {
         CHECK(reader.revision() > 0 && reader.term() > 0);
@@ -93,7 +93,7 @@ static void requests() {
     options.log_level = raft::log_level::info;
     raft::server server = raft::server::open(options);
     raft::group group = server.bootstrap_group(1, members(1), std::make_unique<account>());
-    CHECK(group.wait_leader() == 1);
+    CHECK(group.wait_for_leader() == 1);
     CHECK(group.propose("+").data == "1");
 
     // A rejection is a result: the same exception comes out at the other end.
@@ -121,7 +121,7 @@ static void requests() {
     CHECK(group.query({}, raft::at_least(answer.revision), 60s).revision == answer.revision);
     CHECK(group.query("", raft::stale).data == "6" && group.query("", raft::lease).data == "6");
     CHECK(group.async_query("?").get().data == "6?");
-    CHECK(group.read() == answer.revision && group.async_read(raft::at_least(answer.revision)).get() == answer.revision);
+    CHECK(group.read_barrier() == answer.revision && group.async_read_barrier(raft::at_least(answer.revision)).get() == answer.revision);
     const auto failed = thrown_by([&] { return group.query("fail"); });
     CHECK(failed.code() == raft::errc::callback && std::strstr(failed.what(), "no such question") != nullptr);
 
@@ -162,7 +162,7 @@ static void requests() {
     // Optional arguments can be left out before a callback.
     std::promise<std::uint64_t> number, freshness;
     group.async_query("", [&](raft::result<raft::answer> result) { number.set_value(result->revision); });
-    group.async_read([&](raft::result<std::uint64_t> result) { freshness.set_value(*result); });
+    group.async_read_barrier([&](raft::result<std::uint64_t> result) { freshness.set_value(*result); });
     CHECK(number.get_future().get() == freshness.get_future().get());
 
     // What is refused at once calls no callback.
@@ -183,7 +183,7 @@ static void requests() {
     server.reload_credentials();
     CHECK(group.metrics().commits > 0 && server.metrics().find("raft_applied_total") != std::string::npos);
     const std::vector<raft::event> events = group.events();
-    CHECK(logged > 0 && !events.empty() && events[0].kind == raft::notice_kind::formed && !events[0].message.empty());
+    CHECK(logged > 0 && !events.empty() && events[0].kind == raft::event_kind::bootstrapped && !events[0].message.empty());
     CHECK(events[0].time <= std::chrono::system_clock::now());
     CHECK(thrown_by([&] { return server.dispatch(); }).code() == raft::errc::mode);
 

@@ -52,10 +52,10 @@ static raft::group groups[5];
 template <class Done, class Call> static void at_leader(Done is_done, Call call) {
     while (!is_done()) {
         try {
-            call(groups[groups[2].wait_leader(60s)]);
+            call(groups[groups[2].wait_for_leader(60s)]);
         } catch (const raft::error &error) {
             CHECK(error.code() != raft::errc::argument && error.code() != raft::errc::rejected);
-            groups[2].read();
+            groups[2].read_barrier();
         }
     }
 }
@@ -76,7 +76,7 @@ int main() {
     for (const std::uint64_t id : {1u, 2u, 3u}) {
         servers[id] = raft::server::open(options_of(id));
         auto initial = members(3);
-        initial[0].context = "the first";
+        initial[0].metadata = "the first";
         groups[id] = servers[id].bootstrap_group(7, initial, std::make_unique<words>(), settings);
     }
     raft::session sessions[3] = {groups[1].open_session(), groups[2].open_session(), groups[3].open_session()};
@@ -86,7 +86,7 @@ int main() {
     // A fourth server joins, and only its own thread calls its state machine.
     servers[4] = raft::server::open(options_of(4, {{"dispatch", "host"}}));
     groups[4] = servers[4].join_group(7, {address_of(1), address_of(2)}, std::make_unique<words>());
-    std::thread host([known = groups[3].read()] {
+    std::thread host([known = groups[3].read_barrier()] {
         pollfd readable{servers[4].descriptor(), POLLIN, 0};
         std::string count;
         bool is_asked = false;
@@ -110,33 +110,33 @@ int main() {
     });
     raft::member fourth{4, address_of(4)};
     fourth.role = raft::member_role::learner;
-    fourth.context = "a learner";
+    fourth.metadata = "a learner";
     change_members(4, {raft::change::add(fourth)});
     const auto member = [] { return groups[2].members().at(3); };
-    CHECK(member().context == "a learner" && !member().votes);
-    at_leader([&] { return member().votes && member().context == "the fourth"; },
+    CHECK(member().metadata == "a learner" && !member().votes);
+    at_leader([&] { return member().votes && member().metadata == "the fourth"; },
               [](raft::group &leader) {
                   const std::vector<raft::change> changes = {
                       raft::change::set_role(4, raft::member_role::voter),
                       raft::change::set_priority(4, raft::last_priority),
-                      raft::change::set_context(4, "the fourth"),
+                      raft::change::set_metadata(4, "the fourth"),
                       raft::change::set_address(3, address_of(3)),
                       raft::change::set_settings({{"session_expiry_ms", "1200000"}}),
                   };
                   CHECK(leader.async_change_members(changes, 60s).get() > 0);
-                  groups[2].read();
+                  groups[2].read_barrier();
               });
     CHECK(member().role == raft::member_role::voter && member().becomes == raft::member_role::voter);
-    CHECK(member().priority == raft::last_priority && groups[2].members()[0].context == "the first");
+    CHECK(member().priority == raft::last_priority && groups[2].members()[0].metadata == "the first");
     CHECK(groups[2].setting("session_expiry_ms") == "1200000");
 
     // Digests.
-    std::vector<raft::digest_check> checks;
+    std::vector<raft::consistency_check> checks;
     at_leader([&] { return checks.size() == 3; },
               [&](raft::group &leader) {
-                  checks = {leader.check_digests(60s), leader.async_check_digests().get(), leader.last_digest_check()};
+                  checks = {leader.check_consistency(60s), leader.async_check_consistency().get(), leader.last_consistency_check()};
               });
-    CHECK(checks[0].verdict == raft::digest_verdict::agreed && checks[0].replicas.size() == 4 && checks[0].index > 0);
+    CHECK(checks[0].result == raft::check_result::agreed && checks[0].replicas.size() == 4 && checks[0].index > 0);
     CHECK(checks[0].replicas[1].answer == raft::digest_answer::given && !checks[0].replicas[1].differs);
     CHECK(checks[1].index > checks[0].index && checks[2].index >= checks[1].index);
 

@@ -1,10 +1,10 @@
-// Keys, watches and offices in C++, through a member and through a client that is none.
+// Keys, watches and locks in C++, through a member and through a client that is none.
 #include <raft/coordination.hpp>
 
 #include "support.hpp"
 
 using namespace std::chrono_literals;
-using raft::step;
+using raft::op;
 
 int main() {
     auto server = raft::server::open(options_of(1));
@@ -12,31 +12,31 @@ int main() {
     const auto remote = raft::client::connect("test", {address_of(3), address_of(2)});
 
     const std::string zero("a\0b", 3);
-    const std::uint64_t created = remote.transact({step::if_absent("k"), step::put("k", zero)}).revision;
-    const auto refused = thrown_by([&] { return own.transact({step::if_exists("k"), step::if_value("k", "a")}); });
+    const std::uint64_t created = remote.txn({op::if_absent("k"), op::put("k", zero)}).revision;
+    const auto refused = thrown_by([&] { return own.txn({op::if_exists("k"), op::if_value("k", "a")}); });
     CHECK(refused.code() == raft::errc::condition && refused.rejection_code() == 1);
-    CHECK(own.transact({step::if_revision("k", created), step::get("k"), step::erase("k")}).items.at(0).value == zero);
-    CHECK(thrown_by([&] { return own.transact({step::erase_prefix(zero)}); }).code() == raft::errc::argument);
-    const raft::listing changes = remote.changes("", 0);
+    CHECK(own.txn({op::if_revision("k", created), op::get("k"), op::erase("k")}).items.at(0).value == zero);
+    CHECK(thrown_by([&] { return own.txn({op::erase_prefix(zero)}); }).code() == raft::errc::argument);
+    const raft::listing changes = remote.watch("", 0);
     CHECK(changes.items.size() == 2 && changes.items[1].is_deleted);
-    CHECK(remote.changes("", changes.revision, 1ms).items.empty());
+    CHECK(remote.watch("", changes.revision, 1ms).items.empty());
 
     const std::uint64_t token = own.acquire("boss", "me", {5min});
     CHECK(own.remaining(token) > 0ms && !own.wait_lost(token, 1ms));
     CHECK(thrown_by([&] { return remote.try_acquire("boss", "you", {5min}); }).code() == raft::errc::held);
-    const raft::item office = remote.transact({step::if_lease(token), step::list("b")}).items.at(0);
-    CHECK(office.is_office && office.lease == token && office.value == "me");
+    const raft::item lock = remote.txn({op::if_lease(token), op::list("b")}).items.at(0);
+    CHECK(lock.is_lock && lock.lease == token && lock.value == "me");
     own.release(token);
     const std::uint64_t lease = remote.grant({5min, true});
     remote.renew(lease);
-    CHECK(lease > token && remote.transact({step::put("mine", "", lease)}).revision > lease);
+    CHECK(lease > token && remote.txn({op::put("mine", "", lease)}).revision > lease);
     CHECK(remote.members().at(0).is_alive && own.group().status().leader == 1);
     CHECK(remote.metrics().find("raft_coordination_keys{group=\"1\"} 1\n") != std::string::npos);
 
     server.close();
     server = raft::server::open(options_of(1));
     own = raft::client::restart(server, 1);
-    CHECK(own.transact({step::get("mine")}).items.at(0).lease == lease);
+    CHECK(own.txn({op::get("mine")}).items.at(0).lease == lease);
     auto joining = raft::client::join(server, 2, {address_of(4)});
     CHECK(thrown_by([&] { return joining.members(1ms); }).code() == raft::errc::unavailable);
     remote.close();

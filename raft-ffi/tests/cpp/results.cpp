@@ -48,12 +48,12 @@ int main() {
         const raft::result<void> submitted = group->async_propose(
             "fail", [&](raft::result<raft::answer> result) { ended.set_value(result.error().code()); });
         CHECK(submitted && ended.get_future().get() == raft::errc::stopped);
-        CHECK(server->close() && !group->wait_leader());
+        CHECK(server->close() && !group->wait_for_leader());
     }
 
     // A named server has no list of members.
     raft::result<raft::server> named =
-        raft::server::open(options_of(0, {{"name", "shop"}, {"founders", "shop=" + address_of(0)}}));
+        raft::server::open(options_of(0, {{"name", "shop"}, {"initial_members", "shop=" + address_of(0)}}));
     CHECK(named);
     const raft::setting_list settings = {{"max_sessions", "9"}};
     raft::result<raft::group> group = named->bootstrap_group(1, {}, std::make_unique<account>(), settings);

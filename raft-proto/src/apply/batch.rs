@@ -20,7 +20,7 @@ pub struct Batch {
     pub(super) changes: ReplyChanges,
     /// The entries that were proposed at this server.
     pub(super) proposed: Vec<Placed>,
-    /// The last entry, if it asks for a digest or has the verdict.
+    /// The last entry, if it asks for a digest or has the check result.
     pub(super) digest_entry: Option<Entry>,
 }
 
@@ -191,7 +191,7 @@ fn outcome_of(end: CommandEnd) -> Outcome {
     match end {
         CommandEnd::Applied => Outcome::Applied,
         CommandEnd::ResultTooLarge => Outcome::ResultTooLarge,
-        CommandEnd::Rejected(code) => Outcome::Rejected { code },
+        CommandEnd::Rejected(code) => Outcome::Rejected { rejection_code: code },
     }
 }
 

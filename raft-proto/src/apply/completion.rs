@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::types::{self, DigestCheck, Index, NotApplied, Revision, ServerId, Term, Unknown};
+use crate::types::{self, ConsistencyCheck, Index, NotApplied, Revision, ServerId, Term, Unknown};
 
 /// How a request ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,7 +17,7 @@ pub enum Outcome {
     /// [`Completion::result`] has the reason, in UTF-8.
     Rejected {
         /// The code that the state machine gave.
-        code: i32,
+        rejection_code: i32,
     },
     /// A proposal is applied at this server, and its result is longer than the limit
     /// (`ApplyBatch::set_result`).
@@ -33,7 +33,7 @@ pub enum Outcome {
     /// transferred.
     Done,
     /// The replicas were compared at the entry [`Completion::index`].
-    DigestsChecked(Arc<DigestCheck>),
+    ConsistencyChecked(Arc<ConsistencyCheck>),
     /// The request was not carried out and never will be. Repeating it is safe.
     NotApplied(NotApplied),
     /// The request may be carried out, now or later, or not at all.
@@ -104,9 +104,9 @@ impl From<types::Outcome> for Completion {
             types::Outcome::MembersChanged { index } | types::Outcome::ChangeCancelled { index } => {
                 Self::by_entry(Outcome::Done, index)
             }
-            types::Outcome::DigestsChecked(check) => {
+            types::Outcome::ConsistencyChecked(check) => {
                 let index = check.index;
-                Self::by_entry(Outcome::DigestsChecked(check), index)
+                Self::by_entry(Outcome::ConsistencyChecked(check), index)
             }
             types::Outcome::LeadershipTransferred { .. } | types::Outcome::TransferCancelled { .. } => {
                 Self::new(Outcome::Done, 0)

@@ -21,7 +21,7 @@ pub enum Work {
     /// Apply committed entries at the server `me`. `proposed` names those that were proposed there, ascending.
     ///
     /// If the host said at the start that its state is ahead, the entries may begin before that: the sessions need them, and
-    /// the state machine does not. A digest request or a verdict is always the last of its batch.
+    /// the state machine does not. A digest request or a check result is always the last of its batch.
     Apply { me: ServerId, entries: Vec<Entry>, proposed: Vec<Proposed> },
     /// Answer a read. The work before it covers `after`.
     Read { request_id: RequestId, after: ReadPoint },

@@ -40,7 +40,7 @@ pub use self::batch::{Applied, Batch, Ends, Proposed};
 pub use self::completion::{Completion, Outcome};
 pub use self::executor::{Executor, Recipient, Report, Task, TaskResult, Work};
 pub use self::results::{CommandEnd, Results};
-pub use self::sessions::{Command, FrozenSessions, Sessions, SessionsReader, digest_check};
+pub use self::sessions::{Command, FrozenSessions, Sessions, SessionsReader, consistency_check};
 pub use self::stop::Stop;
 pub use crate::types::Unknown;
 
@@ -154,10 +154,11 @@ impl Applier {
                 self.failed(format!("apply of command {revision} failed: {message}"))
             }
             None => {
-                // A state of the host's own that has later commands has passed this verdict before.
-                let check = digest_entry.as_ref().filter(|it| it.last_revision >= self.included).and_then(digest_check);
+                // A state of the host's own that has later commands has passed this check result before.
+                let check =
+                    digest_entry.as_ref().filter(|it| it.last_revision >= self.included).and_then(consistency_check);
                 let divergence = check.and_then(|check| self.sessions.check_state(&check, me).err());
-                // A verdict is the last of its batch, and takes no revision.
+                // A check result is the last of its batch, and takes no revision.
                 self.reached.advance(admitted.reached(last - u64::from(divergence.is_some())));
                 self.over = self.over.or(divergence.is_some().then_some(Over::Stopped));
                 divergence.map(|divergence| Stop::Diverged { index: last, divergence })
@@ -203,7 +204,7 @@ impl Applier {
         match self.over {
             Some(Over::Stopped) => Err(NotApplied::Stopped),
             Some(Over::Closed) => Err(NotApplied::Closed),
-            None if is_behind => Err(NotApplied::Behind),
+            None if is_behind => Err(NotApplied::Compacted),
             None => {
                 assert!(self.reached.covers(after), "a read of {after:?} comes at {:?}", self.reached);
                 let (log_time, wall_time) = (self.sessions.log_time(), self.sessions.wall_time());

@@ -12,11 +12,11 @@ pub enum Stop {
         /// The text.
         reason: String,
     },
-    /// The verdict at `index` says that this replica differs from the majority. The entry is not applied.
+    /// The check result at `index` says that this replica differs from the majority. The entry is not applied.
     Diverged {
-        /// The entry with the verdict.
+        /// The entry with the check result.
         index: Index,
-        /// The comparison, and the digest of this replica.
+        /// The consistency check, and the digest of this replica.
         divergence: Divergence,
     },
 }

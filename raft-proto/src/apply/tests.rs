@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::*;
 use crate::types::{
-    Commands, DigestAnswer, DigestCheck, HostDigest, LogTime, NewEntry, Position, RequestId, SessionId, SessionKey,
-    StateDigest,
+    Commands, ConsistencyCheck, DigestAnswer, HostDigest, LogTime, NewEntry, Position, RequestId, SessionId,
+    SessionKey, StateDigest,
 };
 
 const ME: ServerId = ServerId(1);
@@ -135,7 +135,7 @@ fn a_request_ends_as_its_state_machine_says() {
         outcomes(&seen),
         [
             (Outcome::Applied, 1, &b"A"[..]),
-            (Outcome::Rejected { code: 7 }, 2, b"NO"),
+            (Outcome::Rejected { rejection_code: 7 }, 2, b"NO"),
             (Outcome::ResultTooLarge, 3, b""),
         ]
     );
@@ -178,7 +178,7 @@ fn a_retry_gets_the_first_end_also_if_it_was_a_rejection() {
     let key = |sequence| SessionKey { session: SessionId(1), sequence, lowest_outstanding: 1 };
     let command = |sequence, data: &[u8]| NewEntry::command(Some(&key(sequence)), data);
     let seen = replica.commit(vec![NewEntry::session_open(), command(1, b"no"), command(1, b"no"), command(2, b"a")]);
-    let rejected = || (Outcome::Rejected { code: 7 }, 2, &b"NO"[..]);
+    let rejected = || (Outcome::Rejected { rejection_code: 7 }, 2, &b"NO"[..]);
     let expected =
         [(Outcome::Applied, 1, &1u64.to_le_bytes()[..]), rejected(), rejected(), (Outcome::Applied, 4, b"A")];
     assert_eq!(outcomes(&seen), expected);
@@ -205,37 +205,37 @@ fn a_read_of_an_earlier_lineage_is_behind() {
     replica.commands(&["a"]);
     replica.last_revision = 100;
     replica.commit(vec![NewEntry::of_engine(EntryKind::Recovery, Bytes::new()), NewEntry::command(None, b"b")]);
-    assert_eq!([1, 2, 99].map(|revision| replica.read(revision)), [const { Err(NotApplied::Behind) }; 3]);
+    assert_eq!([1, 2, 99].map(|revision| replica.read(revision)), [const { Err(NotApplied::Compacted) }; 3]);
     assert_eq!([0, 100, 101].map(|revision| replica.read(revision)), [const { Ok(101) }; 3]);
 }
 
 #[test]
-fn a_replica_that_differs_stops_before_the_verdict() {
+fn a_replica_that_differs_stops_before_the_check_result() {
     let mut replica = Replica::new(0);
     let request = || NewEntry::of_engine(EntryKind::DigestRequest, Bytes::new());
     let (index, own) = replica.commit(vec![NewEntry::command(None, b"a"), request()]).digested.unwrap();
     let own = own.unwrap();
     let majority = StateDigest { host: HostDigest::from(7), ..own };
     let replicas = vec![(ME, DigestAnswer::Given(own)), (ServerId(2), DigestAnswer::Given(majority))];
-    let check = DigestCheck { index, majority: Some(majority), replicas };
-    let verdict = NewEntry::of_engine(EntryKind::DigestVerdict, crate::codec::encode(&check).into());
-    let seen = replica.commit(vec![NewEntry::command(None, b"b"), verdict]);
-    assert_eq!(outcomes(&seen), [(Outcome::Applied, 2, &b"B"[..])], "it was applied before the verdict");
+    let check = ConsistencyCheck { index, majority: Some(majority), replicas };
+    let check_result = NewEntry::of_engine(EntryKind::CheckResult, crate::codec::encode(&check).into());
+    let seen = replica.commit(vec![NewEntry::command(None, b"b"), check_result]);
+    assert_eq!(outcomes(&seen), [(Outcome::Applied, 2, &b"B"[..])], "it was applied before the check result");
     assert!(matches!(seen.stop, Some(Stop::Diverged { index: 4, divergence }) if divergence.own == Some(own)));
     assert_eq!((replica.reached(), replica.read(0)), (Reached { index: 3, revision: 2 }, Err(NotApplied::Stopped)));
 }
 
 /// This server once gave a wrong digest. Its host cannot give that of an earlier state.
 #[test]
-fn a_state_that_has_passed_a_verdict_is_not_judged_again() {
+fn a_state_that_has_passed_a_check_result_is_not_judged_again() {
     let digest = |host: u64| StateDigest { host: host.into(), sessions: 0 };
     let replicas = vec![(ME, DigestAnswer::Given(digest(8))), (ServerId(2), DigestAnswer::Given(digest(7)))];
-    let check = crate::codec::encode(&DigestCheck { index: 1, majority: Some(digest(7)), replicas });
+    let check = crate::codec::encode(&ConsistencyCheck { index: 1, majority: Some(digest(7)), replicas });
     for (included, stops) in [(1, true), (2, false)] {
         let mut replica = Replica::new(included);
         replica.commit(vec![NewEntry::of_engine(EntryKind::DigestRequest, Bytes::new())]);
-        let verdict = NewEntry::of_engine(EntryKind::DigestVerdict, check.clone().into());
-        assert_eq!(replica.commit(vec![NewEntry::command(None, b"a"), verdict]).stop.is_some(), stops);
+        let check_result = NewEntry::of_engine(EntryKind::CheckResult, check.clone().into());
+        assert_eq!(replica.commit(vec![NewEntry::command(None, b"a"), check_result]).stop.is_some(), stops);
     }
 }
 

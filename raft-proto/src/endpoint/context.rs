@@ -9,10 +9,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use super::counts::Counts;
-use super::event::{ConnectionId, Effect, Notice};
+use super::event::{ConnectionId, Effect, HostEvent};
+use super::host_events::{About, Topic};
 use super::log::Log;
 use super::multi::campaigns::Campaigns;
-use super::notices::{About, Topic};
 use super::peers::Peers;
 use super::requests::outcome::{NotApplied, Outcome, RaftRefusal, RequestId};
 use super::requests::table::Requests;
@@ -63,13 +63,13 @@ impl ServerState {
     }
 }
 
-/// A group that has its entry 1.
+/// A group that has its bootstrap entry.
 #[derive(Debug)]
-pub(super) struct Formed {
+pub(super) struct Bootstrapped {
     pub(super) raft: Raft,
-    pub(super) entry_one: Entry,
+    pub(super) bootstrap_entry: Entry,
     pub(super) lineage: Lineage,
-    /// The hash of the arguments that formed the group.
+    /// The hash of the arguments that bootstrapped the group.
     pub(super) digest: [u8; 32],
     /// The lineage began with a recovery, and this server has no word that the holders of older leases are gone.
     pub(super) may_have_old_holders: bool,
@@ -111,8 +111,8 @@ impl Machine {
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) id: GroupId,
-    /// `None` until entry 1 is durable. Kept when the group stops, for its status.
-    pub(super) formed: Option<Box<Formed>>,
+    /// `None` until the bootstrap entry is durable. Kept when the group stops, for its status.
+    pub(super) bootstrapped: Option<Box<Bootstrapped>>,
     /// Why the group stopped, if it did. Then nothing happens in it any more.
     pub(super) stopped: Option<String>,
     /// A member has told this named server that the group does not count it: what it waits for. A leader ends that.
@@ -123,10 +123,10 @@ pub(super) struct Common {
 }
 
 impl Common {
-    pub(super) fn new(id: GroupId, formed: Option<Formed>) -> Self {
+    pub(super) fn new(id: GroupId, bootstrapped: Option<Bootstrapped>) -> Self {
         Self {
             id,
-            formed: formed.map(Box::new),
+            bootstrapped: bootstrapped.map(Box::new),
             stopped: None,
             left_out: None,
             machine: Machine::default(),
@@ -135,14 +135,14 @@ impl Common {
         }
     }
 
-    /// The formed group, unless it stopped.
-    pub(super) fn active(&self) -> Option<&Formed> {
-        self.formed.as_deref().filter(|_| self.stopped.is_none())
+    /// The bootstrapped group, unless it stopped.
+    pub(super) fn active(&self) -> Option<&Bootstrapped> {
+        self.bootstrapped.as_deref().filter(|_| self.stopped.is_none())
     }
 
     /// Raft, unless the group stopped.
     pub(super) fn raft(&self) -> Option<&Raft> {
-        self.active().map(|formed| &formed.raft)
+        self.active().map(|bootstrapped| &bootstrapped.raft)
     }
 
     /// The leader that Raft knows of.
@@ -158,10 +158,10 @@ impl Common {
     /// What this server is in the group.
     pub(super) fn role(&self) -> Role {
         let waits = |raft: &Raft| raft.waits_to_be_added() || self.left_out.is_some() && raft.leader().is_none();
-        let Some(formed) = self.formed.as_ref().filter(|formed| !waits(&formed.raft)) else {
-            return Role::Forming;
+        let Some(bootstrapped) = self.bootstrapped.as_ref().filter(|bootstrapped| !waits(&bootstrapped.raft)) else {
+            return Role::Bootstrapping;
         };
-        match formed.raft.role() {
+        match bootstrapped.raft.role() {
             raft::RoleName::Follower => Role::Follower,
             raft::RoleName::PreCandidate => Role::PreCandidate,
             raft::RoleName::Candidate => Role::Candidate,
@@ -175,10 +175,10 @@ impl Common {
         if self.stopped.is_some() {
             return None;
         }
-        let formed = self.formed.as_mut()?;
-        match catch_unwind(AssertUnwindSafe(|| step(&mut formed.raft))) {
+        let bootstrapped = self.bootstrapped.as_mut()?;
+        match catch_unwind(AssertUnwindSafe(|| step(&mut bootstrapped.raft))) {
             Ok(result) => {
-                self.contact.set(formed.raft.leader_contact());
+                self.contact.set(bootstrapped.raft.leader_contact());
                 Some(result)
             }
             Err(panic) => {
@@ -214,8 +214,8 @@ impl Shared {
     /// What a part of the group with this state may touch now.
     pub(super) fn context<'a>(&'a mut self, now: Time, common: &'a mut Common) -> Context<'a> {
         let Self { now: _, wall_clock, server, settings, random, log, peers, campaigns, effects, counts } = self;
-        if let Some(formed) = &mut common.formed {
-            formed.raft.set_wall_clock(wall_clock.0, wall_clock.1);
+        if let Some(bootstrapped) = &mut common.bootstrapped {
+            bootstrapped.raft.set_wall_clock(wall_clock.0, wall_clock.1);
         }
         Context {
             now,
@@ -234,22 +234,22 @@ impl Shared {
 
     /// Warns the host.
     pub(super) fn warn(&mut self, message: impl Into<String>) {
-        self.effects.push(Effect::Notice(Notice::Warning { group: None, message: message.into() }));
+        self.effects.push(Effect::HostEvent(HostEvent::Warning { group: None, message: message.into() }));
     }
 
     /// Warns the host of a peer, unless it hears of this too often.
     pub(super) fn warn_about(&mut self, now: Time, about: About, topic: Topic, message: impl Display) {
-        let message = self.peers.notices.tell(now, about, topic, message);
+        let message = self.peers.host_events.tell(now, about, topic, message);
         message.into_iter().for_each(|message| self.warn(message));
     }
 
     /// Notifies the host that it should look after a peer, unless it hears of this too often.
-    pub(super) fn notice_refusal(&mut self, now: Time, peer: &Peer, topic: Topic, reason: impl Display) {
+    pub(super) fn report_refusal(&mut self, now: Time, peer: &Peer, topic: Topic, reason: impl Display) {
         let about = self.peers.about(peer.id);
-        if let Some(reason) = self.peers.notices.tell(now, about, topic, reason) {
+        if let Some(reason) = self.peers.host_events.tell(now, about, topic, reason) {
             let (peer, identity) = (Some(peer.id), Some(peer.identity));
-            let notice = Notice::Refused { group: topic.group(), peer, identity, reason };
-            self.effects.push(Effect::Notice(notice));
+            let host_event = HostEvent::Refused { group: topic.group(), peer, identity, reason };
+            self.effects.push(Effect::HostEvent(host_event));
         }
     }
 }
@@ -295,7 +295,7 @@ impl Context<'_> {
         if !self.server.is_running() || self.common.stopped.is_some() {
             return Err(NotApplied::Stopped);
         }
-        self.common.formed.as_ref().map(|_| ()).ok_or(NotApplied::Forming)
+        self.common.bootstrapped.as_ref().map(|_| ()).ok_or(NotApplied::Bootstrapping)
     }
 
     /// Why this server takes no requests that need its disk, if it takes others.
@@ -304,8 +304,8 @@ impl Context<'_> {
     }
 
     /// Why this server has no room for more entries of the group; `None` if it has.
-    pub(super) fn lacks_room(&self) -> Option<NotApplied> {
-        if !self.log.storage.has_room() {
+    pub(super) fn lacks_capacity(&self) -> Option<NotApplied> {
+        if !self.log.storage.has_capacity() {
             return Some(NotApplied::DiskFull);
         }
         self.common.machine.is_far_behind.then_some(NotApplied::Overloaded)
@@ -392,38 +392,38 @@ impl Context<'_> {
         let reason = match reason {
             NotApplied::NotLeader { .. } if is_removed => NotApplied::Removed,
             // A vote needs room, too. In a group whose disks are all full, this is why it has no leader.
-            NotApplied::NotLeader { leader: None } if !self.log.storage.has_room() => NotApplied::DiskFull,
+            NotApplied::NotLeader { leader: None } if !self.log.storage.has_capacity() => NotApplied::DiskFull,
             reason => reason,
         };
         self.complete(request_ids, Outcome::NotApplied(reason));
     }
 
-    // ---- notices ----
+    // ---- events ----
 
-    pub(super) fn notice(&mut self, notice: Notice) {
-        self.effects.push(Effect::Notice(notice));
+    pub(super) fn host_event(&mut self, host_event: HostEvent) {
+        self.effects.push(Effect::HostEvent(host_event));
     }
 
     /// Tells the host why this server and another one cannot be in the group together, unless it hears of this too often.
-    pub(super) fn notice_refusal(&mut self, from: ServerId, reason: impl Display) {
+    pub(super) fn report_refusal(&mut self, from: ServerId, reason: impl Display) {
         let about = self.peers.about(from);
-        if let Some(reason) = self.peers.notices.tell(self.now, about, Topic::OtherGroup(self.common.id), reason) {
+        if let Some(reason) = self.peers.host_events.tell(self.now, about, Topic::OtherGroup(self.common.id), reason) {
             let group = Some(self.common.id);
-            self.notice(Notice::Refused { group, peer: Some(from), identity: None, reason });
+            self.host_event(HostEvent::Refused { group, peer: Some(from), identity: None, reason });
         }
     }
 
     /// Warns the host. The message gets the group's id in front.
     pub(super) fn warn(&mut self, message: impl Display) {
         let message = format!("group {}: {message}", self.common.id);
-        self.notice(Notice::Warning { group: Some(self.common.id), message });
+        self.host_event(HostEvent::Warning { group: Some(self.common.id), message });
     }
 
     /// Warns the host of a server, as [`Context::warn`], unless it hears of this too often.
     pub(super) fn warn_about(&mut self, server: ServerId, topic: Topic, message: impl Display) {
         let (about, group) = (self.peers.about(server), self.common.id);
-        let message = self.peers.notices.tell(self.now, about, topic, format_args!("group {group}: {message}"));
-        message.into_iter().for_each(|message| self.notice(Notice::Warning { group: Some(group), message }));
+        let message = self.peers.host_events.tell(self.now, about, topic, format_args!("group {group}: {message}"));
+        message.into_iter().for_each(|message| self.host_event(HostEvent::Warning { group: Some(group), message }));
     }
 
     // ---- peers ----
@@ -438,14 +438,14 @@ impl Context<'_> {
     /// Sends a message of this group to a peer. Like any message on a network, it may be lost. Returns false if it was
     /// not sent.
     pub(super) fn send(&mut self, to: ServerId, message: &PeerMessage) -> bool {
-        let lineage = self.common.active().map(|formed| formed.lineage);
+        let lineage = self.common.active().map(|bootstrapped| bootstrapped.lineage);
         let identity = self.common.identity_of(to);
         self.common.stopped.is_none() && self.peers.send(self.common.id, lineage, (to, identity), message)
     }
 
     /// Sends a message of this group on this connection. Returns false if it was not sent.
     pub(super) fn send_on(&mut self, connection: ConnectionId, message: &PeerMessage) -> bool {
-        let lineage = self.common.active().map(|formed| formed.lineage);
+        let lineage = self.common.active().map(|bootstrapped| bootstrapped.lineage);
         self.peers.send_on(connection, self.common.id, lineage, message)
     }
 
@@ -475,11 +475,11 @@ impl Context<'_> {
     pub(super) fn replicate<R>(&mut self, step: impl FnOnce(&mut Raft) -> R) -> Option<R> {
         let (id, peers) = (self.common.id, &mut *self.peers);
         self.common.run(|raft| {
-            raft.set_rooms(|to| peers.room(to, id));
+            raft.set_capacities(|to| peers.capacity(to, id));
             let done = step(raft);
-            for (to, left, waits) in raft.rooms() {
-                let used_bytes = peers.room(to, id).bytes.saturating_sub(left.bytes);
-                peers.note_room_used(id, to, used_bytes, waits);
+            for (to, left, waits) in raft.capacities() {
+                let used_bytes = peers.capacity(to, id).bytes.saturating_sub(left.bytes);
+                peers.note_capacity_used(id, to, used_bytes, waits);
             }
             done
         })

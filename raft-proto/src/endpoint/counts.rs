@@ -29,8 +29,8 @@ pub struct RareCounts {
     pub relocations: u64,
     /// Leadership transfers that spread the leaders over the servers.
     pub leaders_balanced: u64,
-    /// Iterations after which a leader rested.
-    pub rests: u64,
+    /// Iterations after which a leader quiesced.
+    pub quiesces: u64,
     /// Snapshots whose transfer continued where an earlier one had ended.
     pub snapshots_resumed: u64,
     /// Those of them whose first part arrived before the server last started.

@@ -34,9 +34,9 @@ impl Endpoint {
                         group.snapshots.on_progress(&mut cx, origin, file_bytes);
                     }
                 }
-                StorageEvent::SnapshotStored { group, origin, meta, entry_one, lineage, file } => {
+                StorageEvent::SnapshotStored { group, origin, meta, bootstrap_entry, lineage, file } => {
                     if let Some((group, mut cx)) = self.enter(now, group) {
-                        group.snapshot_stored(&mut cx, origin, (meta, entry_one, lineage), file);
+                        group.snapshot_stored(&mut cx, origin, (meta, bootstrap_entry, lineage), file);
                     }
                 }
                 StorageEvent::SnapshotFailed { group, origin, error } => {
@@ -58,10 +58,10 @@ impl Endpoint {
                     self.shared.warn(format!("{error}: a part of the log cannot be read. Replace this disk"));
                 }
                 StorageEvent::DirectoryRefused => {}
-                // A founder says that it is empty only when it cannot forget its promise.
+                // An initial member says that it is empty only when it cannot forget its promise.
                 StorageEvent::Promised => self.for_each_group(now, |group, _| group.ask_at = now),
                 StorageEvent::Lacking { what, error } => self.shared.warn(match what {
-                    Lack::Room => format!("{error}: work that needs room on the disk waits, and is tried again"),
+                    Lack::Space => format!("{error}: work that needs room on the disk waits, and is tried again"),
                     Lack::Length => format!(
                         "{error}: this process may not write a file of this length. Raise its limit (RLIMIT_FSIZE, `ulimit -f`) \
                          above segment_bytes and the longest snapshot. It is tried again"
@@ -77,16 +77,16 @@ impl Endpoint {
                     Lack::Memory => format!("{error}: the kernel has no memory for this; it is tried again"),
                 }),
                 StorageEvent::Available { what } => self.shared.warn(match what {
-                    Lack::Room => "no work waits for room on the disk any more",
+                    Lack::Space => "no work waits for room on the disk any more",
                     Lack::Length => "files can be as long as necessary again",
                     Lack::Spare => "the log has a new file again",
                     Lack::Descriptors => "the log has its file descriptors again",
                     Lack::Memory => "the kernel has memory for the log again",
                 }),
-                StorageEvent::Room { has_room } => {
+                StorageEvent::Capacity { has_capacity } => {
                     // Each group learns it when the iteration ends.
                     self.groups.ids().into_iter().for_each(|id| self.groups.touch(id));
-                    self.shared.warn(match has_room {
+                    self.shared.warn(match has_capacity {
                         true => "the log can grow again",
                         false => {
                             "the log cannot grow, as an earlier warning says: until it can, this server refuses proposals if it \
@@ -110,7 +110,7 @@ impl Endpoint {
     pub(super) fn check_disk(&mut self, now: Time) {
         let Some(is_stalled) = self.shared.log.check_progress(now) else { return };
         self.for_each_group(now, |group, cx| group.note_stall(cx, is_stalled));
-        if self.shared.log.storage.has_room() {
+        if self.shared.log.storage.has_capacity() {
             let limit_ms = self.shared.settings.disk_stall_timeout.as_millis();
             self.shared.warn(match is_stalled {
                 true => format!(
@@ -126,9 +126,9 @@ impl Endpoint {
     fn on_written(&mut self, now: Time, through: RecordNumber) {
         let durable = self.shared.log.written(now, through);
         self.slowness.check(&mut self.shared);
-        for id in durable.formed {
+        for id in durable.bootstrapped {
             if let Some((group, mut cx)) = self.enter(now, id) {
-                group.bootstrap.formed(&mut cx);
+                group.bootstrap.bootstrapped(&mut cx);
             }
         }
         for (id, write_id) in durable.write_ids {

@@ -14,7 +14,7 @@ use super::requests::session::SessionHandle;
 use crate::apply::{Report, Work};
 use crate::transport::{Frame, OperatorAnswer};
 use crate::types::{
-    Configuration, DigestCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
+    Configuration, ConsistencyCheck, DiskDone, DiskError, DiskWork, DiskWorkId, ElectionReason, GroupId, GroupSettings,
     Identity, Index, LogLevel, Member, MemberChange, MemberRole, NewEntry, Revision, Role, ServerId, Subject, Term,
     Time, is_plain,
 };
@@ -43,7 +43,7 @@ pub enum Consistency {
 /// One member of a new group, as its operator names it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct MemberArgument {
+pub struct MemberSpec {
     /// Its server id.
     pub id: ServerId,
     /// How much it is preferred as the leader ([`crate::types::Member::priority`]).
@@ -51,18 +51,18 @@ pub struct MemberArgument {
     /// The address at which its peers dial it.
     pub address: String,
     /// Bytes of the host, which the engine does not read.
-    pub context: Vec<u8>,
+    pub metadata: Vec<u8>,
 }
 
-impl MemberArgument {
+impl MemberSpec {
     /// The longest address, in bytes.
     pub const MAX_ADDRESS_BYTES: usize = 512;
-    /// The longest context, in bytes.
-    pub const MAX_CONTEXT_BYTES: usize = 1024;
+    /// The longest metadata, in bytes.
+    pub const MAX_METADATA_BYTES: usize = 1024;
 
-    /// A member of the usual priority, without context.
+    /// A member of the usual priority, without metadata.
     pub fn new(id: ServerId, address: impl Into<String>) -> Self {
-        Self { id, priority: Member::DEFAULT_PRIORITY, address: address.into(), context: Vec::new() }
+        Self { id, priority: Member::DEFAULT_PRIORITY, address: address.into(), metadata: Vec::new() }
     }
 
     /// Checks that an address is one that peers could dial. Whether the host exists is not known before they do.
@@ -84,26 +84,27 @@ impl MemberArgument {
         Self { priority, ..self }
     }
 
-    /// The same with a context.
+    /// The same with metadata.
     #[must_use]
-    pub fn with_context(self, context: Vec<u8>) -> Self {
-        Self { context, ..self }
+    pub fn with_metadata(self, metadata: Vec<u8>) -> Self {
+        Self { metadata, ..self }
     }
 }
 
 /// How a group starts on a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum StartHow {
-    /// Forms a new group with these members, all voters, and these settings. If the data directory already holds the
+pub enum StartMode {
+    /// Bootstraps a new group with these members, all voters, and these settings. If the data directory already holds the
     /// group and the arguments are the same, this is a restart.
     Bootstrap {
-        /// Every initial member. Empty at a named server: its settings have the founders.
-        members: Vec<MemberArgument>,
+        /// Every initial member. Empty at a named server: its settings have the initial members.
+        members: Vec<MemberSpec>,
         /// Settings that every replica computes with.
         settings: GroupSettings,
     },
-    /// Continues a group that the data directory holds. A named server that lacks it asks its founders, or forms it with them.
+    /// Continues a group that the data directory holds. A named server that lacks it asks its initial members, or bootstraps it
+    /// with them.
     Restart,
     /// Waits to be added to a group that runs elsewhere. If the data directory already holds the group, this is a
     /// restart.
@@ -130,7 +131,7 @@ pub enum Request {
     /// Cancels the leadership transfer in progress.
     CancelTransfer,
     /// Compares the digests of all replicas, at an entry that this appends. Waits for them until shortly before the deadline.
-    CheckDigests,
+    CheckConsistency,
 }
 
 /// What an operator asks, and only the I/O layer knows.
@@ -164,7 +165,7 @@ pub enum Event {
     /// once for each connection that the endpoint did not close itself.
     Closed { connection: ConnectionId, refused: bool },
     /// The host starts a group. `applied` is the last command that its own durable state already includes, or 0.
-    StartGroup { group: GroupId, how: StartHow, applied: Revision },
+    StartGroup { group: GroupId, mode: StartMode, applied: Revision },
     /// The host proposes entries, at any server of the group. Each ends under its own request id, whatever it holds. With a
     /// `deadline`, they are tried again until then if that is safe, and end then at the latest, unless the state machine has
     /// them. No entry is applied for the first time after one that this process proposed later, however either of them ends.
@@ -206,16 +207,16 @@ pub enum Effect {
     /// The operator at this connection has a question about the server and a group. Say [`Event::Answered`] once.
     Ask { connection: ConnectionId, group: GroupId, question: Question },
     /// Notify the host.
-    Notice(Notice),
+    HostEvent(HostEvent),
 }
 
 /// What a host is notified of without having asked.
 #[allow(missing_docs, reason = "the text of each variant describes its fields")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum Notice {
-    /// The group has its entry 1.
-    Formed { group: GroupId },
+pub enum HostEvent {
+    /// The group has its bootstrap entry.
+    Bootstrapped { group: GroupId },
     /// The role, the term or the leader changed. A candidate and a leader also give the `reason` of their election.
     Role { group: GroupId, role: Role, term: Term, leader: Option<ServerId>, reason: Option<ElectionReason> },
     /// Members or settings changed: the entry with this configuration is in the log. A change of the voters has further steps,
@@ -224,9 +225,9 @@ pub enum Notice {
     /// The entry at `index` removed this server from the group. It follows as long as a leader sends to it, and its role shows
     /// no campaign any more. Its data may be deleted once no other server needs it.
     Removed { group: GroupId, index: Index },
-    /// Replicas of the group differ, as a verdict in its log says. The group stops next on each replica that differs
+    /// Replicas of the group differ, as a check result in its log says. The group stops next on each replica that differs
     /// from the majority.
-    Diverged { group: GroupId, check: Arc<DigestCheck> },
+    Diverged { group: GroupId, check: Arc<ConsistencyCheck> },
     /// This server has a new snapshot of the group, taken here or received. It covers the commands through `revision`.
     Snapshot { group: GroupId, revision: Revision },
     /// The group stopped. The server and its other groups continue.
@@ -238,14 +239,14 @@ pub enum Notice {
     /// Something is unusual in a group or in the server, and does no harm yet.
     Warning { group: Option<GroupId>, message: String },
     /// Requests were refused as [overloaded](super::NotApplied::Overloaded), and now there is room again.
-    Room,
+    Writable,
 }
 
-impl Notice {
+impl HostEvent {
     /// The group that it is about; `None` if it is about the server.
     pub fn group(&self) -> Option<GroupId> {
         match self {
-            Self::Formed { group }
+            Self::Bootstrapped { group }
             | Self::Role { group, .. }
             | Self::Configuration { group, .. }
             | Self::Removed { group, .. }
@@ -253,30 +254,32 @@ impl Notice {
             | Self::Snapshot { group, .. }
             | Self::GroupStopped { group, .. } => Some(*group),
             Self::Refused { group, .. } | Self::Warning { group, .. } => *group,
-            Self::ServerStopped { .. } | Self::Room => None,
+            Self::ServerStopped { .. } | Self::Writable => None,
         }
     }
 }
 
-impl From<&Notice> for LogLevel {
-    fn from(notice: &Notice) -> Self {
-        match notice {
-            Notice::GroupStopped { .. } | Notice::ServerStopped { .. } | Notice::Diverged { .. } => Self::Error,
-            Notice::Refused { .. } | Notice::Warning { .. } => Self::Warning,
-            Notice::Formed { .. }
-            | Notice::Role { .. }
-            | Notice::Configuration { .. }
-            | Notice::Removed { .. }
-            | Notice::Snapshot { .. }
-            | Notice::Room => Self::Info,
+impl From<&HostEvent> for LogLevel {
+    fn from(host_event: &HostEvent) -> Self {
+        match host_event {
+            HostEvent::GroupStopped { .. } | HostEvent::ServerStopped { .. } | HostEvent::Diverged { .. } => {
+                Self::Error
+            }
+            HostEvent::Refused { .. } | HostEvent::Warning { .. } => Self::Warning,
+            HostEvent::Bootstrapped { .. }
+            | HostEvent::Role { .. }
+            | HostEvent::Configuration { .. }
+            | HostEvent::Removed { .. }
+            | HostEvent::Snapshot { .. }
+            | HostEvent::Writable => Self::Info,
         }
     }
 }
 
-impl fmt::Display for Notice {
+impl fmt::Display for HostEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Formed { group } => write!(f, "group {group} is formed"),
+            Self::Bootstrapped { group } => write!(f, "group {group} is bootstrapped"),
             Self::Role { group, role, term, leader, reason } => {
                 write!(f, "{role} in group {group} and term {term}")?;
                 match (reason, leader) {
@@ -301,7 +304,7 @@ impl fmt::Display for Notice {
                 f.write_str(reason)
             }
             Self::Warning { message, .. } => f.write_str(message),
-            Self::Room => f.write_str("there is room for requests again"),
+            Self::Writable => f.write_str("there is room for requests again"),
         }
     }
 }

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::bootstrap::entry_one::EntryOne;
+use super::bootstrap::bootstrap_entry::BootstrapEntry;
 use super::peers::validation::{Before, check_entry};
 use crate::apply::Sessions;
 use crate::codec;
 use crate::types::{
-    Commands, CommandsBuilder, Configuration, DigestCheck, Entry, EntryKind, LogTime, NewEntry, Position,
+    Commands, CommandsBuilder, Configuration, ConsistencyCheck, Entry, EntryKind, LogTime, NewEntry, Position,
     QuorumRecovery,
 };
 
@@ -21,14 +21,14 @@ pub fn entry(input: &[u8]) -> bool {
     match kind {
         EntryKind::Configuration => check_payload::<Configuration>(payload),
         EntryKind::Recovery => check_payload::<QuorumRecovery>(payload),
-        EntryKind::DigestVerdict => check_payload::<DigestCheck>(payload),
+        EntryKind::CheckResult => check_payload::<ConsistencyCheck>(payload),
         EntryKind::Commands => check_commands(payload),
         _ => {}
     }
     let payload = Bytes::copy_from_slice(payload);
     let new = NewEntry::proposed(kind, payload.clone()).unwrap_or(NewEntry::of_engine(kind, payload));
     let entry = Entry::numbered(Position { term: 0, index: 1 }, LogTime(0), 0, new);
-    if let Ok(read) = EntryOne::read(&entry) {
+    if let Ok(read) = BootstrapEntry::read(&entry) {
         assert_eq!(read.to_entry(), entry);
     }
     if check_entry(&Before::default(), 0, &entry).is_err() {
@@ -61,7 +61,7 @@ pub(crate) mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::endpoint::MemberArgument;
+    use crate::endpoint::MemberSpec;
     use crate::types::{
         Change, ClusterId, DigestAnswer, GroupId, GroupSettings, HostDigest, Identity, Incarnation, Lineage, ServerId,
         SessionId, SessionKey, StateDigest,
@@ -70,9 +70,9 @@ pub(crate) mod tests {
     /// An entry of each kind, by its name.
     pub(crate) fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
         let (cluster, group, identity) = (ClusterId::new("demo").unwrap(), GroupId(7), Identity([0x11; 16]));
-        let members = [MemberArgument::new(ServerId(1), "a:1"), MemberArgument::new(ServerId(2), "b:2")];
+        let members = [MemberSpec::new(ServerId(1), "a:1"), MemberSpec::new(ServerId(2), "b:2")];
         let identities = BTreeMap::from([(ServerId(1), identity), (ServerId(2), Identity([0x22; 16]))]);
-        let first = EntryOne::new(&cluster, group, &members, &GroupSettings::default(), &identities, 0);
+        let first = BootstrapEntry::new(&cluster, group, &members, &GroupSettings::default(), &identities, 0);
         let stable = first.configuration().clone();
         let change = Change { target: stable.members[..1].to_vec(), added: vec![ServerId(2)], deadline: LogTime(9) };
         let joint = Configuration { outgoing_voters: vec![ServerId(1)], change: Some(change), ..stable.clone() };
@@ -92,7 +92,7 @@ pub(crate) mod tests {
             committed: 11,
         };
         let digest = |byte| StateDigest { host: HostDigest([byte; 32]), sessions: 5 };
-        let verdict = DigestCheck {
+        let check_result = ConsistencyCheck {
             index: 15,
             majority: Some(digest(1)),
             replicas: vec![
@@ -107,7 +107,7 @@ pub(crate) mod tests {
         commands.push(None, b"");
         let session = || SessionId(9).payload();
         [
-            (EntryKind::EntryOne, first.to_entry().payload),
+            (EntryKind::BootstrapEntry, first.to_entry().payload),
             (EntryKind::NoOp, Bytes::new()),
             (EntryKind::Configuration, codec::encode(&joint).into()),
             (EntryKind::Commands, commands.into_payload()),
@@ -116,7 +116,7 @@ pub(crate) mod tests {
             (EntryKind::SessionClose, session()),
             (EntryKind::Recovery, codec::encode(&recovery).into()),
             (EntryKind::DigestRequest, Bytes::new()),
-            (EntryKind::DigestVerdict, codec::encode(&verdict).into()),
+            (EntryKind::CheckResult, codec::encode(&check_result).into()),
         ]
         .map(|(kind, payload)| ("entry", format!("{kind:?}"), [&[kind as u8][..], &payload].concat()))
         .into()

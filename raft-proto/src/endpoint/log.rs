@@ -1,7 +1,7 @@
 //! The server's log: storage, and what must happen when a record is durable.
 //!
 //! All groups write to one log. Storage numbers the records in it, and says through which number everything is durable.
-//! This module remembers what waits for which record: a write id of a Raft instance, a group's entry 1, a snapshot.
+//! This module remembers what waits for which record: a write id of a Raft instance, a group's the bootstrap entry, a snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -35,8 +35,8 @@ pub(super) enum ReadPurpose {
 /// What a write made durable.
 #[derive(Debug, Default)]
 pub(super) struct Durable {
-    /// Groups whose entry 1 is durable.
-    pub(super) formed: Vec<GroupId>,
+    /// Groups whose bootstrap entry is durable.
+    pub(super) bootstrapped: Vec<GroupId>,
     /// The last write id of each Raft instance.
     pub(super) write_ids: BTreeMap<GroupId, WriteId>,
     /// Groups whose own snapshot is recorded in the log.
@@ -57,7 +57,7 @@ pub(super) struct Log {
     pub(super) storage: Storage,
     /// Write ids of Raft instances, ascending by record.
     write_ids: VecDeque<(RecordNumber, GroupId, WriteId)>,
-    forming: Vec<(RecordNumber, GroupId)>,
+    bootstrapping: Vec<(RecordNumber, GroupId)>,
     snapshots: Vec<(RecordNumber, GroupId)>,
     commits: GroupMap<Commit>,
     /// Groups whose commit index is ahead of the log: the next write records it.
@@ -82,7 +82,7 @@ impl Log {
         Self {
             storage,
             write_ids: VecDeque::new(),
-            forming: Vec::new(),
+            bootstrapping: Vec::new(),
             snapshots: Vec::new(),
             commits: GroupMap::default(),
             unrecorded: Vec::new(),
@@ -105,12 +105,12 @@ impl Log {
         self.write_ids.push_back((number, group, write_id));
     }
 
-    /// Appends what forms a group. The group runs once it is durable. A crash may lose entry 1 alone, and then the group is
-    /// formed again. It must not lose the lineage alone: the next start would take that of a new group.
-    pub(super) fn form(&mut self, group: GroupId, entry_one: Entry, lineage: Lineage) {
+    /// Appends what bootstraps a group. The group runs once it is durable. A crash may lose the bootstrap entry alone, and then the
+    /// group is bootstrapped again. It must not lose the lineage alone: the next start would take that of a new group.
+    pub(super) fn bootstrap(&mut self, group: GroupId, bootstrap_entry: Entry, lineage: Lineage) {
         self.storage.append(Record::Lineage { group, lineage });
-        let number = self.storage.append(Record::Entries { group, entries: vec![entry_one] });
-        self.forming.push((number, group));
+        let number = self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry] });
+        self.bootstrapping.push((number, group));
     }
 
     /// Appends the record that a snapshot of this server is complete.
@@ -140,7 +140,7 @@ impl Log {
         let waiting_bytes = self.storage.pending_bytes();
         // On a full disk no write may follow. After a restart, only a snapshot frees room, and a host that keeps its own state
         // gives none before the log is known to be committed as far.
-        if self.storage.pending_bytes() > 0 || !self.storage.has_room() {
+        if self.storage.pending_bytes() > 0 || !self.storage.has_capacity() {
             for group in self.unrecorded.drain(..) {
                 let Some(commit) = self.commits.get_mut(&group) else { continue };
                 *commit = Commit { index: commit.index, recorded: commit.index, is_listed: false };
@@ -173,7 +173,7 @@ impl Log {
 
     /// Why this server takes no requests that need its disk, if it takes none.
     pub(super) fn stall_reason(&self) -> Option<NotApplied> {
-        let reason = if self.storage.has_room() { NotApplied::DiskStalled } else { NotApplied::DiskFull };
+        let reason = if self.storage.has_capacity() { NotApplied::DiskStalled } else { NotApplied::DiskFull };
         self.is_stalled.then_some(reason)
     }
 
@@ -184,13 +184,13 @@ impl Log {
             self.sync_time = (3 * self.sync_time + now.since(began)) / 4;
         }
         let is_durable = |(record, _): &mut (RecordNumber, GroupId)| *record <= through;
-        let formed = self.forming.extract_if(.., is_durable).map(|(_, group)| group).collect();
+        let bootstrapped = self.bootstrapping.extract_if(.., is_durable).map(|(_, group)| group).collect();
         let snapshots = self.snapshots.extract_if(.., is_durable).map(|(_, group)| group).collect();
         let mut write_ids = BTreeMap::new();
         while let Some((_, group, write_id)) = self.write_ids.pop_front_if(|(record, ..)| *record <= through) {
             write_ids.insert(group, write_id);
         }
-        Durable { formed, write_ids, snapshots }
+        Durable { bootstrapped, write_ids, snapshots }
     }
 
     /// How long a write takes.

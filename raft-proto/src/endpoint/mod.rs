@@ -38,9 +38,9 @@ mod entropy;
 mod event;
 pub mod fuzz;
 mod group;
+mod host_events;
 mod log;
 mod multi;
-mod notices;
 mod observe;
 mod offline;
 mod operators;
@@ -57,8 +57,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::context::Me;
 pub use self::counts::{ForwardCounts, RareCounts};
-pub use self::event::{ConnectionId, Consistency, Effect, Event, MemberArgument, Notice, Question, Request, StartHow};
-pub use self::notices::{About, NoticeLimit, Topic};
+pub use self::event::{ConnectionId, Consistency, Effect, Event, HostEvent, MemberSpec, Question, Request, StartMode};
+pub use self::host_events::{About, EventLimit, Topic};
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
 pub use self::offline::{
     DirectoryReport, GroupReport, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, admit_group, check_directory,
@@ -66,7 +66,7 @@ pub use self::offline::{
 };
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 pub use self::requests::session::SessionHandle;
-pub use self::settings::{Founder, Settings};
+pub use self::settings::{InitialMember, Settings};
 pub use crate::apply::Report;
 pub use crate::storage::is_file_of_log;
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
@@ -133,10 +133,10 @@ pub struct Endpoint {
     slowness: Slowness,
     scrub: Scrub,
     operators: Operators,
-    /// What the host must hear about the directory. It gets notices only once it has started a group.
+    /// What the host must hear about the directory. It gets events only once it has started a group.
     warnings: Vec<String>,
-    /// Why this server only joins groups, although it may be a founder.
-    forms_no_group: Option<String>,
+    /// Why this server only joins groups, although it may be an initial member.
+    bootstraps_no_group: Option<String>,
     /// The same for tables that recovery took from their copies.
     damaged_tables: Option<String>,
     /// Nothing has happened since the last flush that calls for another one.
@@ -213,7 +213,7 @@ impl Endpoint {
             scrub: Scrub::default(),
             operators: Operators::default(),
             warnings: truncation.into_iter().collect(),
-            forms_no_group: None,
+            bootstraps_no_group: None,
             damaged_tables,
             is_settled: false,
         })
@@ -227,10 +227,10 @@ impl Endpoint {
         Ok(Storage::owner(files)?.map(|owner| owner.server))
     }
 
-    /// This named server had data that it no longer has. So it never says that it is empty, and no group is formed with it.
+    /// This named server had data that it no longer has. So it never says that it is empty, and no group is bootstrapped with it.
     /// The host gets the warning when it starts a group.
-    pub fn form_no_group(&mut self, warning: String) {
-        self.forms_no_group = Some(warning.clone());
+    pub fn bootstrap_no_group(&mut self, warning: String) {
+        self.bootstraps_no_group = Some(warning.clone());
         self.warnings.push(warning);
     }
 
@@ -263,8 +263,8 @@ impl Endpoint {
                 self.is_settled = was_settled && !is_operator && !self.shared.peers.continues(connection);
             }
             Event::Closed { connection, refused } => self.on_closed(now, connection, refused),
-            Event::StartGroup { group, how, applied } => {
-                let result = self.start_group(now, group, how, applied);
+            Event::StartGroup { group, mode, applied } => {
+                let result = self.start_group(now, group, mode, applied);
                 let warnings = if result.is_ok() { std::mem::take(&mut self.warnings) } else { Vec::new() };
                 self.shared.effects.push(Effect::Started { group, result });
                 warnings.into_iter().for_each(|message| self.shared.warn(message));
@@ -363,7 +363,7 @@ impl Endpoint {
             };
             group.advance(&mut cx);
         }
-        self.share_room(now);
+        self.share_capacity(now);
         self.log_length.limit(now, &mut self.groups, &mut self.shared, ids);
     }
 
@@ -378,17 +378,17 @@ impl Endpoint {
     }
 
     /// Lets groups that wait for room on a connection take turns, while there is room.
-    fn share_room(&mut self, now: Time) {
-        for to in self.shared.peers.count_room_anew() {
-            while let Some((id, room)) = self.shared.peers.next_in_queue(to) {
+    fn share_capacity(&mut self, now: Time) {
+        for to in self.shared.peers.count_capacity_anew() {
+            while let Some((id, capacity)) = self.shared.peers.next_in_queue(to) {
                 // Looking at a group calls for another iteration. Do not do so if nothing can come of it.
                 let raft = self.groups.get(id).and_then(|slot| slot.common.raft());
                 if raft.is_some_and(|raft| raft.is_fetching(to)) {
                     break;
                 }
                 let entered = self.groups.enter(&mut self.shared, now, id);
-                let served = entered.map(|(group, mut cx)| group.send_share(&mut cx, to, room, SHARE_BYTES));
-                if !self.shared.peers.served(to, id, room, served.unwrap_or_default()) {
+                let served = entered.map(|(group, mut cx)| group.send_share(&mut cx, to, capacity, SHARE_BYTES));
+                if !self.shared.peers.served(to, id, capacity, served.unwrap_or_default()) {
                     break;
                 }
             }
@@ -468,7 +468,7 @@ impl Endpoint {
         self.shared.server.stopped = Some(reason.clone());
         self.shared.peers.close_all(&mut self.shared.effects);
         self.for_each_group(now, |group, cx| group.stop(cx, reason.clone()));
-        self.shared.effects.push(Effect::Notice(Notice::ServerStopped { reason }));
+        self.shared.effects.push(Effect::HostEvent(HostEvent::ServerStopped { reason }));
     }
 
     fn on_close(&mut self, now: Time) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Endpoint;
-use super::context::Formed;
+use super::context::Bootstrapped;
 use super::counts::{ForwardCounts, RareCounts};
 use super::event::ConnectionId;
 use super::peers::challenge;
@@ -84,7 +84,7 @@ impl Endpoint {
 
     /// The index that a read by lease would see now; `None` if this server holds no lease.
     pub fn observe_lease(&self, id: GroupId, now: Time) -> Option<Index> {
-        self.formed(id)?.raft.read_by_lease(now)
+        self.bootstrapped(id)?.raft.read_by_lease(now)
     }
 
     /// Whether this server does not vote now, because of a promise to a leader.
@@ -99,9 +99,9 @@ impl Endpoint {
         (!raft.is_leader() && raft.may_campaign()).then(|| raft.deadline())
     }
 
-    /// The state of a group, even if it has stopped. `None` before it is formed.
+    /// The state of a group, even if it has stopped. `None` before it is bootstrapped.
     pub fn observe(&self, id: GroupId) -> Option<Observed> {
-        let (common, raft) = (&self.groups.get(id)?.common, &self.formed(id)?.raft);
+        let (common, raft) = (&self.groups.get(id)?.common, &self.bootstrapped(id)?.raft);
         Some(Observed {
             role: common.role(),
             term: raft.hard_state().term,
@@ -123,25 +123,26 @@ impl Endpoint {
 
     /// The term of an entry in the log. If the entry is in memory, also its kind, the CRC of its payload, and its revisions.
     pub fn observe_entry(&self, id: GroupId, index: Index) -> Option<(Term, Option<ObservedEntry>)> {
-        let Formed { raft, entry_one, .. } = self.formed(id)?;
+        let Bootstrapped { raft, bootstrap_entry, .. } = self.bootstrapped(id)?;
         let cached = raft.cached_entry(index);
-        let cached = cached.as_ref().or((index == entry_one.index).then_some(entry_one)).map(ObservedEntry::from);
+        let cached =
+            cached.as_ref().or((index == bootstrap_entry.index).then_some(bootstrap_entry)).map(ObservedEntry::from);
         Some((raft.term_at(index)?, cached))
     }
 
-    /// The configurations in the log of a formed group, by the index of their entry. The last one is in force.
+    /// The configurations in the log of a bootstrapped group, by the index of their entry. The last one is in force.
     pub fn observe_configurations(&self, id: GroupId) -> &[(Index, Arc<Configuration>)] {
-        self.formed(id).map_or(&[], |formed| formed.raft.configurations())
+        self.bootstrapped(id).map_or(&[], |bootstrapped| bootstrapped.raft.configurations())
     }
 
     /// The entries of a group that this server knows to be damaged, and the first one that it still has to apply.
     pub fn observe_damage(&self, id: GroupId) -> Option<(&BTreeSet<Index>, Option<Index>)> {
-        self.formed(id).map(|formed| (formed.raft.damaged(), formed.raft.blocked_at()))
+        self.bootstrapped(id).map(|bootstrapped| (bootstrapped.raft.damaged(), bootstrapped.raft.blocked_at()))
     }
 
-    /// Whether a group rests at this server.
-    pub fn observe_rest(&self, id: GroupId) -> bool {
-        self.groups.get(id).is_some_and(|slot| slot.is_resting())
+    /// Whether a group quiesces at this server.
+    pub fn observe_quiescence(&self, id: GroupId) -> bool {
+        self.groups.get(id).is_some_and(|slot| slot.is_quiescent())
     }
 
     /// How often a group learned that the process of its leader died.
@@ -159,8 +160,8 @@ impl Endpoint {
         self.shared.peers.pending_bytes()
     }
 
-    fn formed(&self, id: GroupId) -> Option<&Formed> {
-        self.groups.get(id)?.common.formed.as_deref()
+    fn bootstrapped(&self, id: GroupId) -> Option<&Bootstrapped> {
+        self.groups.get(id)?.common.bootstrapped.as_deref()
     }
 }
 

@@ -15,7 +15,7 @@
 
 use bytes::Bytes;
 
-use super::bootstrap::entry_one::{EntryOne, lineage_of};
+use super::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
 use super::bootstrap::start::configurations_of;
 use super::settings::Settings;
 use crate::codec;
@@ -128,9 +128,9 @@ pub enum RecoveryRefusal {
         /// Which entry, and what is wrong.
         what: String,
     },
-    /// The directory does not hold the group, or it was never formed there.
+    /// The directory does not hold the group, or it was never bootstrapped there.
     #[error(
-        "group {group} was never formed in this directory, which holds the groups {known:?}",
+        "group {group} was never bootstrapped in this directory, which holds the groups {known:?}",
         known = .known.iter().map(|id| id.0).collect::<Vec<_>>()
     )]
     NoGroup {
@@ -215,7 +215,7 @@ pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRef
     let Owner { cluster, server, refused, segment_bytes } = owner(files)?;
     // The random bytes only go into what is written, and nothing is written here.
     let (storage, recovered) = open(files, cluster.clone(), server, segment_bytes, [0; 32])?;
-    let formed = recovered.groups.iter().filter(|group| group.entry_one.is_some());
+    let bootstrapped = recovered.groups.iter().filter(|group| group.bootstrap_entry.is_some());
     let tables = recovered.damaged_tables.iter();
     let tables =
         tables.map(|(file, offset)| format!("{} at offset {offset}: a header or the tables of a batch", file.0));
@@ -231,7 +231,7 @@ pub fn inspect(files: &mut dyn ReadFiles) -> Result<DirectoryReport, RecoveryRef
         identity: recovered.identity,
         incarnation: recovered.history.iter().rev().nth(1).map_or(0, |last| last.number),
         refused,
-        groups: formed.map(|group| report(&storage, group)).collect::<Result<_, _>>()?,
+        groups: bootstrapped.map(|group| report(&storage, group)).collect::<Result<_, _>>()?,
     })
 }
 
@@ -284,12 +284,13 @@ fn open(
 fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, RecoveryRefusal> {
     let group = recovered.group;
     let unreadable = |what| RecoveryRefusal::Unreadable { group, what };
-    let entry_one = recovered.entry_one.as_ref().ok_or_else(|| unreadable("entry 1 is missing".into()))?;
-    let payload = EntryOne::read(entry_one).map_err(unreadable)?;
+    let bootstrap_entry =
+        recovered.bootstrap_entry.as_ref().ok_or_else(|| unreadable("the bootstrap entry is missing".into()))?;
+    let payload = BootstrapEntry::read(bootstrap_entry).map_err(unreadable)?;
     let configurations = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations);
     let last = configurations.map_err(unreadable)?.pop();
     let (configuration_index, configuration) = last.ok_or_else(|| unreadable("the log has no configuration".into()))?;
-    let founded = lineage_of(entry_one);
+    let founded = lineage_of(bootstrap_entry);
     let lineage = recovered.lineage.unwrap_or(founded);
     let (last, last_revision) = storage.before_damage(group).unwrap_or((recovered.last, recovered.last_revision));
     Ok(GroupReport {
@@ -298,7 +299,7 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
         last,
         behind_damage: recovered.last.index - last.index,
         last_revision,
-        commit: recovered.commit.max(entry_one.index),
+        commit: recovered.commit.max(bootstrap_entry.index),
         term: recovered.hard_state.term,
         snapshot: recovered.snapshot.as_ref().map(|(meta, _)| meta.position).unwrap_or_default(),
         configuration_index,
@@ -348,9 +349,9 @@ impl Recovery {
         }
         let segment_bytes = owner(files)?.segment_bytes;
         let (storage, recovered) = open(files, request.cluster.clone(), server, segment_bytes, seed)?;
-        let formed = || recovered.groups.iter().filter(|group| group.entry_one.is_some());
-        let Some(found) = formed().find(|recovered| recovered.group == group) else {
-            return Err(RecoveryRefusal::NoGroup { group, known: formed().map(|group| group.group).collect() });
+        let bootstrapped = || recovered.groups.iter().filter(|group| group.bootstrap_entry.is_some());
+        let Some(found) = bootstrapped().find(|recovered| recovered.group == group) else {
+            return Err(RecoveryRefusal::NoGroup { group, known: bootstrapped().map(|group| group.group).collect() });
         };
         let report = report(&storage, found)?;
         let index = report.configuration_index;

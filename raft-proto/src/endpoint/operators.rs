@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use super::Endpoint;
 use super::event::{ConnectionId, Effect, Question, Request};
-use super::notices::{About, Topic};
+use super::host_events::{About, Topic};
 use super::requests::outcome::{NotApplied, Outcome, RequestId};
 use crate::transport::{
     Greeted, Greeting, OperatorAnswer, OperatorConnection, OperatorRequest, Refusal, RefusalKind, Violation,
@@ -159,7 +159,7 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         OperatorRequest::CancelChange => (Request::CancelChange, None),
         OperatorRequest::TransferLeadership { to, timeout } => (Request::TransferLeadership { to }, Some(timeout)),
         OperatorRequest::CancelTransfer => (Request::CancelTransfer, None),
-        OperatorRequest::CheckDigests { timeout } => (Request::CheckDigests, Some(timeout)),
+        OperatorRequest::CheckConsistency { timeout } => (Request::CheckConsistency, Some(timeout)),
         OperatorRequest::Snapshot => (Request::Snapshot, None),
     })
 }
@@ -180,7 +180,7 @@ impl Endpoint {
     pub(super) fn on_accepted_while_out(&mut self, now: Time, id: ConnectionId, authenticated: Option<Subject>) {
         let (server, effects) = (&self.shared.server, &mut self.shared.effects);
         let has_lasted = self.operators.first_iteration_at.is_some_and(|at| now.since(at) >= LONG_RECOVERY);
-        let will_last = server.stopped.is_some() || !self.shared.log.storage.has_room() || has_lasted;
+        let will_last = server.stopped.is_some() || !self.shared.log.storage.has_capacity() || has_lasted;
         if server.is_closed || !will_last || matches!(authenticated, Some(Subject::Server(_) | Subject::Named(_))) {
             return effects.push(Effect::Close { connection: id });
         }

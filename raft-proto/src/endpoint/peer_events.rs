@@ -6,13 +6,13 @@
 use bytes::Bytes;
 
 use super::Endpoint;
-use super::bootstrap::entry_one::lineage_of;
+use super::bootstrap::bootstrap_entry::lineage_of;
 use super::bootstrap::replacement;
 use super::bootstrap::stages::Bootstrap;
 use super::context::Shared;
 use super::event::ConnectionId;
+use super::host_events::{About, Topic};
 use super::multi::groups::Slot;
-use super::notices::{About, Topic};
 use super::peers::validation::{self, GroupViolation};
 use super::peers::{Ended, Established};
 use crate::raft;
@@ -30,21 +30,27 @@ impl Endpoint {
     }
 
     /// The address at which peers dial this server: the one that its operator set, that of the first group that
-    /// names it, or that among the founders.
+    /// names it, or that among the initial members.
     fn own_address(&self) -> Option<String> {
         let own = self.shared.server.me.id;
-        let named = |slot: &Slot| match (&slot.group.bootstrap, &slot.common.formed) {
-            (Bootstrap::Forming(forming), _) => {
-                let own = forming.members.iter().find(|member| member.id == own);
+        let named = |slot: &Slot| match (&slot.group.bootstrap, &slot.common.bootstrapped) {
+            (Bootstrap::Bootstrapping(bootstrapping), _) => {
+                let own = bootstrapping.members.iter().find(|member| member.id == own);
                 own.map(|member| member.address.clone())
             }
             // Also a server that was removed needs answers: how else would it learn of that?
-            (_, Some(formed)) => formed.raft.known_addresses().remove(&own),
+            (_, Some(bootstrapped)) => bootstrapped.raft.known_addresses().remove(&own),
             _ => None,
         };
         let settings = &self.shared.settings;
-        let as_founder = || Some(settings.founders.iter().find(|it| Some(it.name) == settings.name)?.address.clone());
-        settings.peer_addresses.get(&own).cloned().or_else(|| self.groups.iter().find_map(named)).or_else(as_founder)
+        let as_initial_member =
+            || Some(settings.initial_members.iter().find(|it| Some(it.name) == settings.name)?.address.clone());
+        settings
+            .peer_addresses
+            .get(&own)
+            .cloned()
+            .or_else(|| self.groups.iter().find_map(named))
+            .or_else(as_initial_member)
     }
 
     /// Dials the peers whose time has come, gives up connections that make no progress, and wakes the groups of peers that
@@ -80,7 +86,7 @@ impl Endpoint {
         if !self.shared.server.takes_part() {
             return self.on_accepted_while_out(now, id, authenticated);
         }
-        if let Some(ended) = self.shared.peers.make_room(&mut self.shared.effects) {
+        if let Some(ended) = self.shared.peers.make_capacity(&mut self.shared.effects) {
             self.on_closed(now, ended, false);
         }
         let local = self.local();
@@ -233,7 +239,7 @@ impl Endpoint {
 
     /// A part of a long message has arrived from a peer. What the peer says to other groups waits behind it, too.
     fn hear_part(&mut self, now: Time, peer: &Peer) {
-        let waits = |slot: &Slot| !slot.is_resting() && slot.common.identity_of(peer.id) == Some(peer.identity);
+        let waits = |slot: &Slot| !slot.is_quiescent() && slot.common.identity_of(peer.id) == Some(peer.identity);
         for id in self.groups.ids_where(waits) {
             if let Some((_, cx)) = self.enter(now, id) {
                 cx.common.run(|raft| raft.hear_part(now, peer.id));
@@ -274,10 +280,10 @@ impl Endpoint {
         id: GroupId,
         message: PeerMessage,
     ) -> bool {
-        let own = self.groups.get(id).and_then(|slot| slot.common.active()).map(|formed| formed.lineage);
+        let own = self.groups.get(id).and_then(|slot| slot.common.active()).map(|bootstrapped| bootstrapped.lineage);
         let named = match message {
             PeerMessage::Lineage(lineage) => Some(lineage),
-            PeerMessage::Introduce { formed: lineage, .. } | PeerMessage::PlaceRequest { lineage } => {
+            PeerMessage::Introduce { bootstrapped: lineage, .. } | PeerMessage::PlaceRequest { lineage } => {
                 lineage.filter(|lineage| own.is_some_and(|own| own != *lineage))
             }
             _ => None,
@@ -321,16 +327,16 @@ impl Endpoint {
             }
             PeerMessage::LineageRefused(lineage) => {
                 if let Some(own) = own.filter(|own| *own != lineage) {
-                    self.notice_other_lineage(now, id, peer, lineage, own);
+                    self.report_other_lineage(now, id, peer, lineage, own);
                 }
             }
             PeerMessage::Introduce { .. }
-            | PeerMessage::EntryOneRequest { .. }
-            | PeerMessage::EntryOne { .. }
-            | PeerMessage::Founding { .. }
+            | PeerMessage::BootstrapEntryRequest { .. }
+            | PeerMessage::BootstrapEntry { .. }
+            | PeerMessage::NamedBootstrap { .. }
             | PeerMessage::PlaceRequest { .. }
             | PeerMessage::NotMember { .. }
-            | PeerMessage::FormationRefused { .. } => {
+            | PeerMessage::BootstrapRefused { .. } => {
                 self.on_bootstrap_message(now, connection, id, peer.id, message);
             }
             message => {
@@ -359,18 +365,18 @@ impl Endpoint {
 
     /// Whether a message of a peer reaches a group. A message that no correct server sends closes the connection.
     fn admits(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, message: &PeerMessage) -> bool {
-        let Some(formed) = self.groups.get(id).and_then(|slot| slot.common.active()) else { return false };
-        let is_own_lineage = self.shared.peers.lineage(connection, id) == Some(formed.lineage);
-        if !is_own_lineage || !validation::may_say(&formed.raft, peer, message) {
+        let Some(bootstrapped) = self.groups.get(id).and_then(|slot| slot.common.active()) else { return false };
+        let is_own_lineage = self.shared.peers.lineage(connection, id) == Some(bootstrapped.lineage);
+        if !is_own_lineage || !validation::may_say(&bootstrapped.raft, peer, message) {
             return false;
         }
-        if let Err(violation) = validation::check(&formed.raft, peer.id, message) {
+        if let Err(violation) = validation::check(&bootstrapped.raft, peer.id, message) {
             self.refuse_message(now, connection, id, peer, &violation);
             return false;
         }
         self.shared.peers.was_useful(now, connection);
         match validation::term_of(message) {
-            Some(term) if term > formed.raft.hard_state().term => {
+            Some(term) if term > bootstrapped.raft.hard_state().term => {
                 self.enter(now, id).is_some_and(|(group, mut cx)| group.follows(&mut cx, peer.id, term))
             }
             _ => true,
@@ -392,7 +398,7 @@ impl Endpoint {
              directory under a new id",
             peer.id
         );
-        self.shared.notice_refusal(now, peer, Topic::Violation, reason);
+        self.shared.report_refusal(now, peer, Topic::Violation, reason);
         self.shared.counts.rare.messages_refused += 1;
         self.shared.peers.close(connection, &mut self.shared.effects);
         self.on_closed(now, connection, false);
@@ -470,7 +476,7 @@ impl Endpoint {
     /// A peer named the lineage of its group. If it is not this server's, says so, and notifies the host once for each
     /// connection.
     fn check_lineage(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, is_news: bool) {
-        let own = self.groups.get(id).and_then(|slot| slot.common.active()).map(|formed| formed.lineage);
+        let own = self.groups.get(id).and_then(|slot| slot.common.active()).map(|bootstrapped| bootstrapped.lineage);
         let (Some(own), Some(theirs)) = (own, self.shared.peers.lineage(connection, id)) else { return };
         if own == theirs {
             return;
@@ -479,13 +485,13 @@ impl Endpoint {
             cx.send(peer.id, &PeerMessage::LineageRefused(own));
         }
         if is_news {
-            self.notice_other_lineage(now, id, peer, theirs, own);
+            self.report_other_lineage(now, id, peer, theirs, own);
         }
     }
 
-    fn notice_other_lineage(&mut self, now: Time, id: GroupId, peer: &Peer, theirs: Lineage, own: Lineage) {
-        let formed = self.groups.get(id).and_then(|slot| slot.common.active());
-        let founded = formed.map(|formed| lineage_of(&formed.entry_one));
+    fn report_other_lineage(&mut self, now: Time, id: GroupId, peer: &Peer, theirs: Lineage, own: Lineage) {
+        let bootstrapped = self.groups.get(id).and_then(|slot| slot.common.active());
+        let founded = bootstrapped.map(|bootstrapped| lineage_of(&bootstrapped.bootstrap_entry));
         let from = peer.id;
         let reason = if founded == Some(theirs) {
             format!(
@@ -501,7 +507,7 @@ impl Endpoint {
                  with one id, start one of them under another group id, or in another cluster"
             )
         };
-        self.shared.notice_refusal(now, peer, Topic::OtherGroup(id), reason);
+        self.shared.report_refusal(now, peer, Topic::OtherGroup(id), reason);
         if let Some((_, mut cx)) = self.enter(now, id) {
             replacement::on_other_lineage(&mut cx, from);
         }

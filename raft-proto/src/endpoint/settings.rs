@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::event::MemberArgument;
+use super::event::MemberSpec;
 use crate::raft::Options;
 use crate::types::{Configuration, Entry, GroupSettings, ServerId, ServerName};
 
-/// One of the named servers that form a group.
+/// One of the named servers that bootstrap a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct Founder {
+pub struct InitialMember {
     /// Its name.
     pub name: ServerName,
     /// The address at which its peers dial it, as `host:port`.
     pub address: String,
     /// Bytes of the host, which the engine does not read.
-    pub context: Vec<u8>,
+    pub metadata: Vec<u8>,
 }
 
-impl Founder {
+impl InitialMember {
     /// The server with this name.
-    pub fn new(name: ServerName, address: String, context: Vec<u8>) -> Self {
-        Self { name, address, context }
+    pub fn new(name: ServerName, address: String, metadata: Vec<u8>) -> Self {
+        Self { name, address, metadata }
     }
 }
 
@@ -74,7 +74,7 @@ pub struct Settings {
     /// The most proposals that are forwarded to the leader and not yet answered, in bytes. Further ones are refused as
     /// overloaded.
     pub forward_bytes: usize,
-    /// From so many groups on, idle groups rest and leaders are balanced. Only tests change it.
+    /// From so many groups on, idle groups quiesce and leaders are balanced. Only tests change it.
     pub many_groups: usize,
     /// How many groups may campaign at once. Only tests change it.
     pub campaigns: usize,
@@ -84,8 +84,8 @@ pub struct Settings {
     pub peer_addresses: BTreeMap<ServerId, String>,
     /// The name of this server, if its directory draws its id.
     pub name: Option<ServerName>,
-    /// The servers that form a group which is started without members. Needs a name.
-    pub founders: Vec<Founder>,
+    /// The servers that bootstrap a group which is started without members. Needs a name.
+    pub initial_members: Vec<InitialMember>,
     /// How long a member must be silent before this server, as the leader, lets an empty server with its name replace it.
     /// `None`: never. A server sets this if its connections do not prove names.
     pub replace_after: Option<Duration>,
@@ -118,7 +118,7 @@ impl Default for Settings {
             balance_leaders: true,
             peer_addresses: BTreeMap::new(),
             name: None,
-            founders: Vec::new(),
+            initial_members: Vec::new(),
             replace_after: Some(Duration::from_secs(30)),
         }
     }
@@ -170,29 +170,29 @@ impl Settings {
                 return Err(format!("{name} ({value}) must be at least 4096"));
             }
         }
-        self.check_founders()
+        self.check_initial_members()
     }
 
-    fn check_founders(&self) -> Result<(), String> {
-        if self.founders.len() > Configuration::MAX_MEMBERS {
-            return Err(format!("there are at most {} founders", Configuration::MAX_MEMBERS));
+    fn check_initial_members(&self) -> Result<(), String> {
+        if self.initial_members.len() > Configuration::MAX_MEMBERS {
+            return Err(format!("there are at most {} initial members", Configuration::MAX_MEMBERS));
         }
-        for (at, Founder { name, address, context }) in self.founders.iter().enumerate() {
-            MemberArgument::check_address(address).map_err(|error| format!("founder {name}: {error}"))?;
-            if context.len() > MemberArgument::MAX_CONTEXT_BYTES {
+        for (at, InitialMember { name, address, metadata }) in self.initial_members.iter().enumerate() {
+            MemberSpec::check_address(address).map_err(|error| format!("initial member {name}: {error}"))?;
+            if metadata.len() > MemberSpec::MAX_METADATA_BYTES {
                 return Err(format!(
-                    "the context of founder {name} is longer than {} bytes",
-                    MemberArgument::MAX_CONTEXT_BYTES
+                    "the metadata of initial member {name} is longer than {} bytes",
+                    MemberSpec::MAX_METADATA_BYTES
                 ));
             }
-            if self.founders[..at].iter().any(|other| other.name == *name || other.address == *address) {
-                return Err(format!("`founders` has the name or the address of {name} twice"));
+            if self.initial_members[..at].iter().any(|other| other.name == *name || other.address == *address) {
+                return Err(format!("`initial_members` has the name or the address of {name} twice"));
             }
         }
         Ok(())
     }
 
-    /// Checks the settings of a group that this server is to form.
+    /// Checks the settings of a group that this server is to bootstrap.
     pub(super) fn check_new_group(&self, group: &GroupSettings) -> Result<(), String> {
         group.check()?;
         if group.lease > self.election_timeout {

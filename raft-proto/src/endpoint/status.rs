@@ -15,21 +15,22 @@ impl Endpoint {
     pub fn update_group_status(&self, id: GroupId, status: &mut GroupStatus) -> bool {
         let Some(slot) = self.groups.get(id) else { return false };
         let (common, group) = (&slot.common, &slot.group);
-        let waits = common.stopped.is_none() && common.role() == Role::Forming;
-        let not_formed = waits.then(|| group.bootstrap.obstacle(common, self.shared.server.me.id, &self.shared.peers));
-        let contact = common.leader().and_then(|leader| group.rest.contact(leader)).unwrap_or(&common.contact);
+        let waits = common.stopped.is_none() && common.role() == Role::Bootstrapping;
+        let not_bootstrapped =
+            waits.then(|| group.bootstrap.obstacle(common, self.shared.server.me.id, &self.shared.peers));
+        let contact = common.leader().and_then(|leader| group.quiescence.contact(leader)).unwrap_or(&common.contact);
         let leader_silence_ms = contact.silence_ms(self.shared.now);
-        let Some(formed) = &common.formed else {
+        let Some(bootstrapped) = &common.bootstrapped else {
             *status = GroupStatus {
                 applied_revision: common.machine.applied.revision,
                 stopped: common.stopped.clone(),
-                not_formed,
+                not_bootstrapped,
                 leader_silence_ms,
                 ..GroupStatus::default()
             };
             return true;
         };
-        let raft = &formed.raft;
+        let raft = &bootstrapped.raft;
         let mut followers = std::mem::take(&mut status.followers);
         followers.clear();
         followers.extend(raft.followers());
@@ -46,12 +47,12 @@ impl Endpoint {
             durable: raft.durable_index(),
             snapshot: self.shared.log.storage.snapshot(id).map_or(0, |(meta, _)| meta.position.index),
             stopped: common.stopped.clone(),
-            not_formed,
+            not_bootstrapped,
             configuration: Some(raft.configuration().clone()),
             followers,
             transferring_to: raft.transferring_to(),
             removed: raft.removed(),
-            digest_check: group.digests.latest.clone(),
+            consistency_check: group.digests.latest.clone(),
             divergence: group.digests.divergence.clone(),
             leader_silence_ms,
             damage: group.repair.describe(raft).or_else(|| {
@@ -60,15 +61,15 @@ impl Endpoint {
             }),
             wall_time_fault: group.wall_time.fault(),
             contact: contact.clone(),
-            lineage: Some(formed.lineage),
-            may_have_old_holders: Some(formed.may_have_old_holders),
+            lineage: Some(bootstrapped.lineage),
+            may_have_old_holders: Some(bootstrapped.may_have_old_holders),
         };
         true
     }
 
     /// Whether a group has room for more proposals: its state machine keeps up, and at most half of what may
     /// wait is in use.
-    pub fn has_room(&self, id: GroupId) -> bool {
+    pub fn has_capacity(&self, id: GroupId) -> bool {
         let Some(slot) = self.groups.get(id) else { return true };
         let settings = &self.shared.settings;
         let uncommitted_bytes = slot.common.raft().map_or(0, |raft| raft.uncommitted_bytes());
@@ -78,15 +79,15 @@ impl Endpoint {
     }
 
     /// Whether the disk has room for entries.
-    pub fn has_room_on_disk(&self) -> bool {
-        self.shared.log.storage.has_room()
+    pub fn has_capacity_on_disk(&self) -> bool {
+        self.shared.log.storage.has_capacity()
     }
 
     /// What keeps the server from its work, and which peers it hears.
     pub(super) fn health(&self) -> ServerHealth {
         let Shared { now, log, peers, .. } = &self.shared;
         ServerHealth {
-            is_disk_full: !log.storage.has_room(),
+            is_disk_full: !log.storage.has_capacity(),
             is_disk_stalled: log.stall_reason().is_some(),
             is_directory_refused: log.storage.is_directory_refused(),
             heard_peers: self.heard_peers(*now),

@@ -196,12 +196,12 @@ impl Disk {
     }
 
     /// Leaves room for this many more bytes, or for any number.
-    pub fn set_room(&mut self, more_bytes: Option<u64>) {
+    pub fn set_capacity(&mut self, more_bytes: Option<u64>) {
         self.capacity_bytes = more_bytes.map(|more| self.used_bytes() + more);
     }
 
     /// How many bytes are free. `None` without a limit.
-    pub fn room(&self) -> Option<u64> {
+    pub fn capacity(&self) -> Option<u64> {
         self.capacity_bytes.map(|capacity| capacity.saturating_sub(self.used_bytes()))
     }
 
@@ -324,12 +324,12 @@ impl Disk {
 
     /// Fails if there is no room for `more_bytes`. `grows` says that the file is new or would become longer.
     fn reserve(&self, action: &'static str, file: &FileName, more_bytes: u64, grows: bool) -> Result<(), Failure> {
-        let has_room =
+        let has_capacity =
             more_bytes == 0 || self.capacity_bytes.is_none_or(|capacity| self.used_bytes() + more_bytes <= capacity);
-        if has_room && !(self.is_full && grows) {
+        if has_capacity && !(self.is_full && grows) {
             return Ok(());
         }
-        Err(Failure { error: error(action, file, "no space left on device"), lack: Some(Lack::Room) })
+        Err(Failure { error: error(action, file, "no space left on device"), lack: Some(Lack::Space) })
     }
 
     /// The file of this name, emptied if it exists.

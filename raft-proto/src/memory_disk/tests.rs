@@ -160,7 +160,7 @@ fn no_log_write_completes_after_a_failed_one() {
 }
 
 #[test]
-fn a_job_that_lacked_room_or_descriptors_can_continue() {
+fn a_job_that_lacked_capacity_or_descriptors_can_continue() {
     let mut disk = Disk::default();
     let small = DiskStep::CreateBlank { file: name("small"), length: 512 };
     let large = DiskStep::CreateBlank { file: name("large"), length: 4096 };
@@ -171,10 +171,10 @@ fn a_job_that_lacked_room_or_descriptors_can_continue() {
         },
         other => panic!("{other:?}"),
     };
-    disk.set_room(Some(1000));
-    let rest = rest_of(run_job(&mut disk, vec![small, large.clone()]), Lack::Room);
+    disk.set_capacity(Some(1000));
+    let rest = rest_of(run_job(&mut disk, vec![small, large.clone()]), Lack::Space);
     assert_eq!(rest, [large], "the first step is not done again");
-    disk.set_room(None);
+    disk.set_capacity(None);
     disk.failing_opens = 1;
     let rest = rest_of(run_job(&mut disk, rest), Lack::Descriptors);
     assert_eq!(run_job(&mut disk, rest), Ok(DiskDone::Done));

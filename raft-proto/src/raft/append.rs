@@ -1,6 +1,6 @@
 //! AppendEntries at a follower (§5.3): the consistency check, truncation on conflict and only then, acknowledgements.
 //!
-//! A follower without room takes no entries ([`Raft::note_room`]). It does not answer such a request. So the leader sends it
+//! A follower without room takes no entries ([`Raft::note_capacity`]). It does not answer such a request. So the leader sends it
 //! again after an election timeout, one request at a time, until the follower has room.
 
 use super::Raft;
@@ -75,7 +75,7 @@ impl Replica {
             if first.index <= self.log.last().index {
                 self.truncate(first);
             }
-            if self.has_room {
+            if self.has_capacity {
                 self.append(missing);
             }
         }

@@ -60,11 +60,11 @@ pub enum Effect {
         /// How it ended.
         end: ChangeEnd,
     },
-    /// The leadership transfer in progress was given up. This server still leads.
+    /// The leadership transfer in progress was aborted. This server still leads.
     TransferEnded {
         /// The server that was to lead.
         to: ServerId,
-        /// Why it was given up.
+        /// Why it was aborted.
         end: TransferEnd,
     },
     /// A peer's log lacks entries that the peer had acknowledged: its disk lost data. It counts for no quorum in this
@@ -102,7 +102,7 @@ pub enum ChangeEnd {
     /// The group has the members that the operator asked for.
     Done,
     /// The new voters did not catch up before the deadline. The servers that the change had added are removed again.
-    GivenUp,
+    DeadlineExceeded,
     /// The operator cancelled it. The servers that the change had added are removed again.
     Cancelled,
 }

@@ -28,7 +28,7 @@ pub(super) fn target_of(
     for change in changes {
         let unknown = |id: ServerId| format!("server {id} is not a member of the group");
         match change {
-            MemberChange::Add { id, role, priority, address, context } => {
+            MemberChange::Add { id, role, priority, address, metadata } => {
                 if members.contains_key(id) {
                     return Err(format!("server {id} is a member already"));
                 }
@@ -42,8 +42,8 @@ pub(super) fn target_of(
                     return Err(format!("server {id} did not complete the handshake at {address}"));
                 };
                 let (id, role, priority) = (*id, *role, *priority);
-                let (address, context) = (address.clone(), context.clone());
-                members.insert(id, Member { id, role, priority, identity, address, context, name });
+                let (address, metadata) = (address.clone(), metadata.clone());
+                members.insert(id, Member { id, role, priority, identity, address, metadata, name });
             }
             MemberChange::Remove { id } => {
                 members.remove(id).ok_or_else(|| unknown(*id))?;
@@ -55,8 +55,8 @@ pub(super) fn target_of(
             MemberChange::SetAddress { id, address } => {
                 members.get_mut(id).ok_or_else(|| unknown(*id))?.address.clone_from(address);
             }
-            MemberChange::SetContext { id, context } => {
-                members.get_mut(id).ok_or_else(|| unknown(*id))?.context.clone_from(context);
+            MemberChange::SetMetadata { id, metadata } => {
+                members.get_mut(id).ok_or_else(|| unknown(*id))?.metadata.clone_from(metadata);
             }
             MemberChange::SetSettings(given) => {
                 given.check()?;
@@ -140,7 +140,7 @@ impl Configuration {
         Self { settings, ..self.with_members(target) }
     }
 
-    /// The configuration after a change was given up: the servers that it had added are removed.
+    /// The configuration after a change was aborted: the servers that it had added are removed.
     pub(super) fn given_up(&self, change: &Change) -> Self {
         let stays = |member: &&Member| !change.added.contains(&member.id);
         self.with_members(self.members.iter().filter(stays).cloned().collect())
@@ -166,7 +166,7 @@ mod tests {
                 role: MemberRole::Voter,
                 priority: 1,
                 address: String::new(),
-                context: Vec::new(),
+                metadata: Vec::new(),
             },
         ];
         let identities = BTreeMap::from([(ServerId(10), (Identity([10; 16]), None))]);
@@ -183,9 +183,9 @@ mod tests {
         let (learning, target) = replace_1_by_10();
         let replaced = learning.reached(target, learning.settings.clone());
         let add = |id| {
-            let (role, priority, address, context) = (MemberRole::Voter, 1, String::new(), Vec::new());
+            let (role, priority, address, metadata) = (MemberRole::Voter, 1, String::new(), Vec::new());
             let id = ServerId(id);
-            let add = MemberChange::Add { id, role, priority, address, context };
+            let add = MemberChange::Add { id, role, priority, address, metadata };
             target_of(&replaced, &[add], &BTreeMap::from([(id, (Identity([10; 16]), None))]))
         };
         assert!(add(4).is_ok() && add(u64::MAX).is_ok());

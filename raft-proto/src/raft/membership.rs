@@ -7,7 +7,7 @@
 //! a voter in common.
 //!
 //! The first configuration carries the target and the deadline, so the next leader can continue the change. The change
-//! can be given up until a leader has appended the joint configuration. After that it must be completed: a majority of
+//! can be aborted until a leader has appended the joint configuration. After that it must be completed: a majority of
 //! the new voters may already hold the joint configuration, and no decision is possible without them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,7 +94,7 @@ impl ChangeState {
 
 impl Raft {
     /// Begins a membership change. `identities` are those of the servers to add, from their handshakes. The change is
-    /// given up if the new voters have not caught up after `abort_after`. [`Effect::ChangeEnded`] reports the result.
+    /// aborted if the new voters have not caught up after `abort_after`. [`Effect::ChangeEnded`] reports the result.
     pub fn change_members(
         &mut self,
         now: Time,
@@ -220,7 +220,7 @@ impl Leader {
         } else if self.have_caught_up(replica, now, change) {
             self.append_configuration(replica, now, configuration.joint(change));
         } else if self.log_time(replica, now) >= change.deadline {
-            self.end_change(replica, now, configuration.given_up(change), ChangeEnd::GivenUp);
+            self.end_change(replica, now, configuration.given_up(change), ChangeEnd::DeadlineExceeded);
         }
         Ok(())
     }

@@ -37,7 +37,7 @@
 //! | a log with damaged entries (Alagappan et al., FAST 2018) | `repair.rs` |
 //! | majorities, simple and joint (§5.1, §6) | `quorum.rs` |
 //! | an early election when the leader is known to be dead (ours) | `suspicion.rs` |
-//! | an idle group needs no heartbeats of its own (ours) | `rest.rs` |
+//! | an idle group needs no heartbeats of its own (ours) | `quiescence.rs` |
 //!
 //! The other files hold no rule: `log.rs` keeps terms and recent entries in memory, `clocks.rs` keeps what wall clocks
 //! showed, `effect.rs` and `options.rs` have the types of what goes out and what comes in, and
@@ -59,6 +59,7 @@ mod log_time;
 mod membership;
 mod options;
 mod progress;
+mod quiescence;
 mod quorum;
 mod read;
 mod removal;
@@ -66,7 +67,6 @@ mod repair;
 mod replacement;
 mod replica;
 mod replication;
-mod rest;
 mod snapshot;
 mod status;
 mod suspicion;
@@ -83,7 +83,7 @@ pub use joint::Identities;
 pub use log_time::MAX_PAUSE;
 pub use membership::ChangeRefusal;
 pub use options::{Options, Restored};
-pub use progress::Room;
+pub use progress::Capacity;
 pub use replica::configuration_in;
 pub use snapshot::{FOR_REPAIR, Offer, TIMEOUTS_OF_A_SNAPSHOT};
 pub use status::RoleName;
@@ -162,7 +162,7 @@ struct Leader {
     transfer: Option<Transfer>,
     /// When this leader may next begin a transfer of its own accord.
     no_transfer_before: Time,
-    /// How many transfers were given up.
+    /// How many transfers were aborted.
     failed_transfers: usize,
     /// The last server that was told to take over, and did not.
     reluctant: Option<ServerId>,
@@ -205,7 +205,7 @@ impl Raft {
         let last = (restored.last_log_time, restored.last_revision);
         let log = Log::new(restored.base, restored.term_runs, restored.last, last, restored.tail);
         assert!(restored.commit <= log.last().index, "the log holds every entry that is known to be committed");
-        assert!(!restored.configurations.is_empty(), "a formed group has a configuration");
+        assert!(!restored.configurations.is_empty(), "a bootstrapped group has a configuration");
         let configurations = restored.configurations.into_iter();
         let replica = Replica {
             id,
@@ -220,7 +220,7 @@ impl Raft {
             log,
             configurations: configurations.map(|(at, configuration)| (at, configuration.into())).collect(),
             pending_restore: None,
-            has_room: true,
+            has_capacity: true,
             clocks: clocks::Clocks::default(),
             is_disk_stuck: false,
             damaged: BTreeSet::new(),

@@ -70,20 +70,20 @@ fn patience(retry_after: Duration, bytes: usize) -> Duration {
 
 /// How much the connection to a peer can take, as the caller reports it. Entries leave the log only when there is room.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Room {
+pub struct Capacity {
     /// Bytes of entries that fit.
     pub bytes: usize,
     /// Nothing waits on the connection: one entry may be sent that is longer than `bytes`.
     pub is_idle: bool,
 }
 
-impl Default for Room {
+impl Default for Capacity {
     fn default() -> Self {
         Self { bytes: usize::MAX, is_idle: true }
     }
 }
 
-impl Room {
+impl Capacity {
     /// What a request costs beyond its entries, in bytes.
     const REQUEST_BYTES: usize = 256;
 
@@ -129,7 +129,7 @@ pub(super) struct Progress {
     /// would be read again and again.
     pub(super) dropped: Option<(Index, usize)>,
     /// How much the connection to the peer can take.
-    pub(super) room: Room,
+    pub(super) capacity: Capacity,
     /// The highest commit index that the peer was sent and may use.
     pub(super) commit_told: Index,
     /// A request at the peer waits for this index. When it is committed, the leader sends the peer the commit index at
@@ -153,7 +153,7 @@ impl Progress {
             promised_until: Time(0),
             fetching: false,
             dropped: None,
-            room: Room::default(),
+            capacity: Capacity::default(),
             commit_told: 0,
             commit_wanted: 0,
         }

@@ -38,7 +38,7 @@ mod tests {
             priority: 1,
             identity: Identity([*id as u8; 16]),
             address: String::new(),
-            context: Vec::new(),
+            metadata: Vec::new(),
             name: None,
         };
         let mut members: Vec<_> = voters.iter().map(|id| member(id, MemberRole::Voter)).collect();

@@ -25,7 +25,7 @@ impl Raft {
         &mut self,
         now: Time,
         (id, identity, name): (ServerId, Identity, ServerName),
-        (address, context): (String, Vec<u8>),
+        (address, metadata): (String, Vec<u8>),
     ) -> bool {
         let Some((leader, replica)) = self.leading() else { return false };
         let configuration = replica.configuration();
@@ -37,7 +37,8 @@ impl Raft {
         }
         // The learners of this name have lost their directories, too.
         let learners = namesakes().filter(|member| member.role == MemberRole::Learner);
-        let add = MemberChange::Add { id, role: MemberRole::Learner, priority: predecessor.priority, address, context };
+        let add =
+            MemberChange::Add { id, role: MemberRole::Learner, priority: predecessor.priority, address, metadata };
         let changes = Vec::from_iter(learners.map(|member| MemberChange::Remove { id: member.id }).chain([add]));
         self.change_members(now, &changes, &BTreeMap::from([(id, (identity, Some(name)))]), Duration::ZERO).is_ok()
     }

@@ -43,7 +43,7 @@ pub(super) struct Replica {
     pub(super) pending_restore: Option<(WriteId, SnapshotMeta)>,
     /// Whether this server has room for entries. Without room it takes none from a leader, and leads only if no other voter
     /// takes over.
-    pub(super) has_room: bool,
+    pub(super) has_capacity: bool,
     /// Whether the disk makes no progress. Such a server leads only if there is no other voter.
     pub(super) is_disk_stuck: bool,
     /// The entries of the log whose bytes the disk has damaged (`repair.rs`).
@@ -69,7 +69,7 @@ pub fn configuration_in(entry: &Entry) -> Result<Option<Configuration>, CodecErr
 impl Replica {
     /// Whether this server could lead: its disk has room, and is not stuck.
     pub(super) fn can_write(&self) -> bool {
-        self.has_room && !self.is_disk_stuck
+        self.has_capacity && !self.is_disk_stuck
     }
 
     /// Sends a message that needs only the current term on disk.

@@ -2,7 +2,7 @@
 //!
 //! How the leader sends to a peer (probe, replicate, snapshot) is in `progress.rs`.
 
-use super::progress::{Progress, Room};
+use super::progress::{Capacity, Progress};
 use super::replica::Replica;
 use super::{Effect, Leader, Raft, StepDown};
 use crate::types::{AppendOutcome, Entry, Index, Message, Position, ServerId, Term, Time};
@@ -34,7 +34,7 @@ impl Leader {
         };
         let dropped_bytes = peer.dropped.filter(|(index, _)| *index == peer.next).map_or(0, |(_, bytes)| bytes);
         let first_bytes = replica.log.cost_bytes(peer.next, peer.next).max(dropped_bytes);
-        if lacks_entries && !peer.room.fits(first_bytes) {
+        if lacks_entries && !peer.capacity.fits(first_bytes) {
             return false;
         }
         if lacks_entries && peer.next < replica.log.cache_start() {
@@ -43,7 +43,7 @@ impl Leader {
             replica.effects.push(Effect::Fetch { to, from: peer.next, through });
             return false;
         }
-        let entries = replica.log.cached(peer.next, last, replica.options.message_bytes.min(peer.room.bytes));
+        let entries = replica.log.cached(peer.next, last, replica.options.message_bytes.min(peer.capacity.bytes));
         self.send_entries(replica, now, to, Position { term, index: previous }, entries);
         !is_probe
     }
@@ -60,14 +60,14 @@ impl Leader {
         }
         let mut rest = entries;
         while let (Some(first), Some(peer)) = (rest.first(), self.peers.get_mut(&to)) {
-            if !peer.room.fits(first.cost_bytes()) {
+            if !peer.capacity.fits(first.cost_bytes()) {
                 peer.dropped = Some((first.index, first.cost_bytes()));
                 return;
             }
             if !peer.has_window(replica.options.in_flight_bytes) {
                 return;
             }
-            let most_bytes = replica.options.message_bytes.min(peer.room.bytes);
+            let most_bytes = replica.options.message_bytes.min(peer.capacity.bytes);
             let mut bytes = 0;
             let fitting = rest.iter().take_while(|entry| {
                 bytes += entry.cost_bytes();
@@ -95,7 +95,7 @@ impl Leader {
         let last = previous.index + entries.len() as u64;
         let bytes = entries.iter().map(Entry::cost_bytes).sum();
         peer.commit_told = peer.commit_told.max(commit.min(last));
-        peer.room.take(bytes);
+        peer.capacity.take(bytes);
         peer.sent(now, number, last, bytes, replica.options.election_timeout);
         replica.send(to, Message::Append { term, number, previous, commit, entries });
     }
@@ -166,43 +166,43 @@ impl Raft {
     }
 
     /// Reports how much the connection to a peer can take. That holds until the next report.
-    pub fn set_room(&mut self, to: ServerId, room: Room) {
+    pub fn set_capacity(&mut self, to: ServerId, capacity: Capacity) {
         let Some((leader, _)) = self.leading() else { return };
         if let Some(peer) = leader.peers.get_mut(&to) {
-            peer.room = room;
+            peer.capacity = capacity;
         }
     }
 
     /// Reports how much the connection to each peer can take.
-    pub fn set_rooms(&mut self, room: impl Fn(ServerId) -> Room) {
+    pub fn set_capacities(&mut self, capacity: impl Fn(ServerId) -> Capacity) {
         let Some((leader, _)) = self.leading() else { return };
         for (&to, peer) in &mut leader.peers {
-            peer.room = room(to);
+            peer.capacity = capacity(to);
         }
     }
 
     /// For each peer: what is left of the room that was last reported, and whether more could be sent if there were
     /// more.
-    pub fn rooms(&self) -> impl Iterator<Item = (ServerId, Room, bool)> + '_ {
+    pub fn capacities(&self) -> impl Iterator<Item = (ServerId, Capacity, bool)> + '_ {
         let peers = self.leadership().into_iter().flat_map(|leader| &leader.peers);
-        peers.map(|(&to, peer)| (to, peer.room, self.could_send_to(peer)))
+        peers.map(|(&to, peer)| (to, peer.capacity, self.could_send_to(peer)))
     }
 
     /// What is left of the room that was last reported.
-    pub fn room(&self, to: ServerId) -> Option<Room> {
-        self.peer(to).map(|peer| peer.room)
+    pub fn capacity(&self, to: ServerId) -> Option<Capacity> {
+        self.peer(to).map(|peer| peer.capacity)
     }
 
     /// Sends a peer about `share_bytes` of the entries that it lacks: at least one request, if there is room.
     pub fn replicate_to(&mut self, now: Time, to: ServerId, share_bytes: usize) {
         let Some((leader, replica)) = self.leading() else { return };
-        let left = |leader: &Leader| leader.peers.get(&to).map_or(0, |peer| peer.room.bytes);
+        let left = |leader: &Leader| leader.peers.get(&to).map_or(0, |peer| peer.capacity.bytes);
         let before = left(leader);
         while leader.send_append(replica, now, to) && before - left(leader) < share_bytes {}
     }
 
     /// Whether entries could be sent to a peer at once if its connection had room.
-    pub fn waits_for_room(&self, to: ServerId) -> bool {
+    pub fn waits_for_capacity(&self, to: ServerId) -> bool {
         self.peer(to).is_some_and(|peer| self.could_send_to(peer))
     }
 

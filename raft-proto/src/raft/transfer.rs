@@ -67,7 +67,7 @@ pub(super) struct Transfer {
 
 impl Raft {
     /// Begins to transfer leadership to `to`, or to the best voter: the one of the highest priority, and of these the
-    /// one with the longest log. Proposals are refused until the transfer ends. It is given up after `abort_after`.
+    /// one with the longest log. Proposals are refused until the transfer ends. It is aborted after `abort_after`.
     pub fn transfer(
         &mut self,
         now: Time,
@@ -123,8 +123,8 @@ impl Raft {
     }
 
     /// Learns whether this server has room for entries: on its disk, and before its state machine.
-    pub fn note_room(&mut self, has_room: bool) {
-        self.replica.has_room = has_room;
+    pub fn note_capacity(&mut self, has_capacity: bool) {
+        self.replica.has_capacity = has_capacity;
     }
 
     /// Learns whether this server's disk is stuck. A leader then makes way at once.
@@ -180,7 +180,7 @@ impl Leader {
         }
     }
 
-    /// Why the transfer in progress must be given up, if it must.
+    /// Why the transfer in progress must be aborted, if it must.
     fn transfer_failed(&self, replica: &Replica, now: Time, transfer: &Transfer) -> Option<TransferEnd> {
         let latest = replica.options.election_timeout * TIMEOUTS_TO_TAKE_OVER;
         if now >= transfer.deadline || transfer.told_at.is_some_and(|told_at| now >= told_at + latest) {
@@ -223,13 +223,13 @@ impl Leader {
     /// the other, the best one first.
     pub(super) fn transfer_if_unfit(&mut self, replica: &mut Replica, now: Time) {
         let is_busy = self.transfer.is_some() || replica.configuration().change.is_some();
-        let is_fit = replica.has_room && replica.damaged.is_empty() && replica.priority_of(replica.id) > 0;
+        let is_fit = replica.has_capacity && replica.damaged.is_empty() && replica.priority_of(replica.id) > 0;
         if is_fit || is_busy || now < self.no_transfer_before {
             return;
         }
         let mut able = self.successors(replica, now, replica.commit.max(FIRST_INDEX));
         let outranks = |id: &ServerId| replica.priority_of(*id) > 0;
-        if replica.has_room || able.iter().any(outranks) {
+        if replica.has_capacity || able.iter().any(outranks) {
             able.retain(outranks);
         }
         let successor = able.get(self.failed_transfers % able.len().max(1)).copied();

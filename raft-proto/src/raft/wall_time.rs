@@ -27,7 +27,7 @@ use crate::types::{EntryKind, GroupClock, LogTime, NewEntry, Reading, Time, Wall
 /// A leader appends a new reading when a bound has moved into the last one by more than this.
 const TOLERANCE: Duration = Duration::from_millis(250);
 
-/// After a rest, a reading no longer counts if it is further ahead of the leader's own clock than this.
+/// After quiescence, a reading no longer counts if it is further ahead of the leader's own clock than this.
 const DOUBT: Duration = Duration::from_secs(60);
 
 impl Raft {
@@ -65,7 +65,7 @@ impl Leader {
         self.keep_wall_time(replica, now);
     }
 
-    /// A rest ends, in which no clock was read. The last reading may be from clocks that were ahead, and the next command would
+    /// Quiescence ends, in which no clock was read. The last reading may be from clocks that were ahead, and the next command would
     /// make it final. If this server's clock speaks against it, a reading replaces it that goes only as far as that clock.
     ///
     /// If the other clocks say the same again, this server's is the wrong one. It must not cost entries at every wake: a command
@@ -81,7 +81,8 @@ impl Leader {
         }
     }
 
-    /// Whether the last reading no longer holds, and the voters have yet to answer for the next one. The group must not rest then.
+    /// Whether the last reading no longer holds, and the voters have yet to answer for the next one. The group must not quiesce
+    /// then.
     pub(super) fn awaits_reading(&self, replica: &Replica, now: Time) -> bool {
         self.last_reading.0.latest == WallTime::LAST && replica.clocks.own_bounds(now) != Reading::ANY
     }

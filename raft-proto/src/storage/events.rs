@@ -71,9 +71,9 @@ pub struct RecoveredGroup {
     pub group: GroupId,
     /// Its term and vote.
     pub hard_state: HardState,
-    /// Entry 1, which is never removed; `None` before the group is formed.
-    pub entry_one: Option<Entry>,
-    /// Its lineage; `None` before the group is formed.
+    /// The bootstrap entry, which is never removed; `None` before the group is bootstrapped.
+    pub bootstrap_entry: Option<Entry>,
+    /// Its lineage; `None` before the group is bootstrapped.
     pub lineage: Option<Lineage>,
     /// The latest marked snapshot and its file, which was verified.
     pub snapshot: Option<(SnapshotMeta, FileName)>,
@@ -88,9 +88,9 @@ pub struct RecoveredGroup {
     /// The highest recorded commit index: at least the snapshot's last entry, at most the log's.
     pub commit: Index,
     /// The configuration entries behind the snapshot, ascending. Before them, the configuration of the snapshot is in
-    /// force, or that of entry 1.
+    /// force, or that of the bootstrap entry.
     pub configurations: Vec<Entry>,
-    /// The longest lease of any configuration that was ever in the log, except that of entry 1.
+    /// The longest lease of any configuration that was ever in the log, except that of the bootstrap entry.
     pub longest_lease: Duration,
     /// The latest entries, without a gap through `last`. All are intact.
     pub tail: Vec<Entry>,
@@ -122,8 +122,8 @@ pub struct SnapshotHead {
     pub configuration: Configuration,
     /// The index of the entry that holds this configuration.
     pub configuration_index: Index,
-    /// Entry 1 of the group.
-    pub entry_one: Entry,
+    /// The bootstrap entry of the group.
+    pub bootstrap_entry: Entry,
     /// The group's lineage.
     pub lineage: Lineage,
 }
@@ -194,8 +194,8 @@ pub enum StorageEvent {
         origin: SnapshotOrigin,
         /// Describes the snapshot.
         meta: SnapshotMeta,
-        /// Entry 1 of the group, from the file.
-        entry_one: Entry,
+        /// The bootstrap entry of the group, from the file.
+        bootstrap_entry: Entry,
         /// The lineage of the group, from the file.
         lineage: Lineage,
         /// The name of the file.
@@ -244,10 +244,10 @@ pub enum StorageEvent {
         /// What was lacking.
         what: Lack,
     },
-    /// The result of [`super::Storage::has_room`] changed.
-    Room {
+    /// The result of [`super::Storage::has_capacity`] changed.
+    Capacity {
         /// The new result.
-        has_room: bool,
+        has_capacity: bool,
     },
     /// The log failed. Nothing more becomes durable until the directory is opened again.
     Failed {

@@ -208,7 +208,7 @@ pub(crate) mod tests {
             priority: 1,
             identity: Identity([0x11; 16]),
             address: "a:1".to_owned(),
-            context: vec![0xc1],
+            metadata: vec![0xc1],
             name: None,
         };
         let settings = GroupSettings::default();
@@ -218,7 +218,7 @@ pub(crate) mod tests {
     fn entries() -> Vec<Entry> {
         let at = |index, term, new| Entry::numbered(Position { term, index }, LogTime(index), 0, new);
         vec![
-            at(1, 0, NewEntry::of_engine(EntryKind::EntryOne, "form".into())),
+            at(1, 0, NewEntry::of_engine(EntryKind::BootstrapEntry, "form".into())),
             at(2, 1, NewEntry::of_engine(EntryKind::Configuration, codec::encode(&configuration()).into())),
             at(3, 1, NewEntry::command(None, b"hello")),
             at(4, 2, NewEntry::of_engine(EntryKind::NoOp, Bytes::new())),
@@ -232,14 +232,14 @@ pub(crate) mod tests {
             last_revision: 1,
             configuration: configuration(),
             configuration_index: 2,
-            entry_one: entries().remove(0),
+            bootstrap_entry: entries().remove(0),
             lineage: LINEAGE,
         }
     }
 
     fn controls() -> Vec<Control> {
         let incarnation = Incarnation { number: 1, nonce: 2, mac: [3; 16] };
-        let entry_one = StoredEntry::from(&entries()[0]);
+        let bootstrap_entry = StoredEntry::from(&entries()[0]);
         let meta = FileHead::new(GROUP, &snapshot_head()).meta(4096, 5, 0);
         vec![
             Control::Incarnation(incarnation),
@@ -248,7 +248,7 @@ pub(crate) mod tests {
             Control::Lineage { group: GROUP, lineage: LINEAGE },
             Control::Commit { group: GROUP, index: 3 },
             Control::Truncate { group: GROUP, from: 4 },
-            Control::Snapshot { group: GROUP, meta, entry_one, lineage: LINEAGE },
+            Control::Snapshot { group: GROUP, meta, bootstrap_entry, lineage: LINEAGE },
         ]
     }
 

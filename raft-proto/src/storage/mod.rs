@@ -101,7 +101,7 @@ pub struct Storage {
     reads: Reads,
     scrub: Scrub,
     snapshots: Snapshots,
-    has_room: bool,
+    has_capacity: bool,
     /// Files that recovery found and that nothing refers to. They are removed once what recovery kept is durable.
     leftovers: Vec<FileName>,
 }
@@ -135,7 +135,7 @@ impl Storage {
             reads: Reads::default(),
             scrub: Scrub::default(),
             snapshots: Snapshots::default(),
-            has_room: true,
+            has_capacity: true,
             leftovers: Vec::new(),
         }
     }
@@ -157,7 +157,7 @@ impl Storage {
             Ok(DiskDone::Lacking(lacking)) => match self.try_again(*lacking, &purpose) {
                 Ok(()) => {
                     self.release_dead_segments();
-                    return self.note_room();
+                    return self.note_capacity();
                 }
                 Err(error) => Err(error),
             },
@@ -187,7 +187,7 @@ impl Storage {
         self.release_dead_segments();
         self.fill_again();
         match self.closing {
-            Closing::No => self.note_room(),
+            Closing::No => self.note_capacity(),
             _ => self.advance_close(),
         }
     }

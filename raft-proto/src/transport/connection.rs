@@ -207,7 +207,7 @@ impl Connection {
     }
 
     /// Queues a message of `group`. Sends the group's `lineage` first, once on each connection. Only the messages that
-    /// form a group have no lineage.
+    /// bootstrap a group have no lineage.
     ///
     /// Returns `false` if the message was dropped: the connection is not established, or its budget is used up. The
     /// sender must send it again or do without, as on any lossy link.
@@ -224,7 +224,7 @@ impl Connection {
             return self.queue_lineage(group, lineage);
         }
         if kind.needs_lineage() {
-            let lineage = lineage.expect("a formed group's messages come with its lineage");
+            let lineage = lineage.expect("a bootstrapped group's messages come with its lineage");
             if !self.queue_lineage(group, lineage) {
                 return false;
             }
@@ -292,8 +292,8 @@ impl Connection {
     }
 
     /// How many more bytes of entries should be queued now: half of the budget, less what is pending.
-    pub fn room_for_entries(&self) -> usize {
-        self.outbox.room_for_entries()
+    pub fn capacity_for_entries(&self) -> usize {
+        self.outbox.capacity_for_entries()
     }
 
     /// Whether no long message is pending. Then even a message longer than the whole budget is accepted.

@@ -29,9 +29,9 @@ pub fn message(input: &[u8]) -> bool {
         return false;
     }
     let mut frame = input.to_vec();
-    let room = frame.len() - HEADER_BYTES;
-    let payload_length = u32_at(&frame, PAYLOAD_LENGTH_AT).min(room);
-    frame[METADATA_LENGTH_AT..][..4].copy_from_slice(&((room - payload_length) as u32).to_le_bytes());
+    let capacity = frame.len() - HEADER_BYTES;
+    let payload_length = u32_at(&frame, PAYLOAD_LENGTH_AT).min(capacity);
+    frame[METADATA_LENGTH_AT..][..4].copy_from_slice(&((capacity - payload_length) as u32).to_le_bytes());
     frame[PAYLOAD_LENGTH_AT..][..4].copy_from_slice(&(payload_length as u32).to_le_bytes());
     seal(&mut frame);
 
@@ -63,7 +63,7 @@ pub fn message(input: &[u8]) -> bool {
         _ => {
             let message = PeerMessage::decode(kind, &metadata, payload);
             match &message {
-                Ok(PeerMessage::FormationRefused { reason } | PeerMessage::NotMember { reason, .. }) => {
+                Ok(PeerMessage::BootstrapRefused { reason } | PeerMessage::NotMember { reason, .. }) => {
                     assert!(!reason.contains(char::is_control))
                 }
                 Ok(message) => assert_eq!(message.encode().into_frame(group).to_bytes(), frame, "{message:?}"),

@@ -4,7 +4,7 @@
 //! concerns only its own group. The receiver passes it to that group, and sends back the replies of the groups that
 //! reply.
 //!
-//! Groups that rest have no rows. One [`ServerHeartbeat`] stands for all of them.
+//! Groups thquiescent have no rows. One [`ServerHeartbeat`] stands for all of them.
 
 use std::time::Duration;
 

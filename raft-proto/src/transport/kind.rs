@@ -17,12 +17,12 @@ pub enum FrameKind {
     Lineage = 0x10,
     LineageRefused = 0x11,
     Introduce = 0x18,
-    EntryOneRequest = 0x19,
-    EntryOne = 0x1a,
-    FormationRefused = 0x1b,
+    BootstrapEntryRequest = 0x19,
+    BootstrapEntry = 0x1a,
+    BootstrapRefused = 0x1b,
     NotMember = 0x1c,
     PlaceRequest = 0x1d,
-    Founding = 0x1e,
+    NamedBootstrap = 0x1e,
     PreVote = 0x20,
     PreVoteReply = 0x21,
     Vote = 0x22,
@@ -67,12 +67,12 @@ impl FrameKind {
         Self::Lineage,
         Self::LineageRefused,
         Self::Introduce,
-        Self::EntryOneRequest,
-        Self::EntryOne,
-        Self::FormationRefused,
+        Self::BootstrapEntryRequest,
+        Self::BootstrapEntry,
+        Self::BootstrapRefused,
         Self::NotMember,
         Self::PlaceRequest,
-        Self::Founding,
+        Self::NamedBootstrap,
         Self::PreVote,
         Self::PreVoteReply,
         Self::Vote,
@@ -107,7 +107,7 @@ impl FrameKind {
         Self::ALL.into_iter().find(|kind| *kind as u8 == number)
     }
 
-    /// Whether the group's lineage must come before a message of this kind: the message concerns the log of a formed group.
+    /// Whether the group's lineage must come before a message of this kind: the message concerns the log of a bootstrapped group.
     pub(super) fn needs_lineage(self) -> bool {
         match self {
             Self::PreVote
@@ -145,12 +145,12 @@ impl FrameKind {
             | Self::Lineage
             | Self::LineageRefused
             | Self::Introduce
-            | Self::EntryOneRequest
-            | Self::EntryOne
-            | Self::FormationRefused
+            | Self::BootstrapEntryRequest
+            | Self::BootstrapEntry
+            | Self::BootstrapRefused
             | Self::NotMember
             | Self::PlaceRequest
-            | Self::Founding
+            | Self::NamedBootstrap
             | Self::ServerHeartbeat
             | Self::Fragment
             | Self::OperatorRequest
@@ -171,7 +171,7 @@ impl FrameKind {
         matches!(
             self,
             Self::Append
-                | Self::EntryOne
+                | Self::BootstrapEntry
                 | Self::SnapshotStart
                 | Self::SnapshotChunk
                 | Self::Forward

@@ -38,7 +38,7 @@ pub enum PeerMessage {
     Heartbeats(Vec<HeartbeatRow>),
     /// The replies of one or more groups to heartbeats.
     HeartbeatReplies(Vec<HeartbeatReplyRow>),
-    /// The heartbeat of the whole server, in place of those of groups that rest.
+    /// The heartbeat of the whole server, in place of those of groups thquiescent.
     ServerHeartbeat(ServerHeartbeat),
     /// The sender has refused this later incarnation of the receiver's data directory.
     Newcomer(Incarnation),
@@ -55,21 +55,21 @@ pub enum PeerMessage {
     /// The receiver's lineage differs: it belongs to another group with the same id. This is the sender's lineage. The
     /// receiver sends nothing more about this group.
     LineageRefused(Lineage),
-    /// A member tells another one with which arguments it was started, to form the group (bootstrap).
+    /// A member tells another one with which arguments it was started, to bootstrap the group (bootstrap).
     Introduce {
-        /// The digest of cluster id, group id, and the member list with addresses and contexts.
+        /// The digest of cluster id, group id, and the member list with addresses and metadata.
         digest: [u8; 32],
-        /// The lineage, once the sender has a synced entry 1.
-        formed: Option<Lineage>,
+        /// The lineage, once the sender has a synced the bootstrap entry.
+        bootstrapped: Option<Lineage>,
     },
-    /// Asks a member of the formed group for entry 1, byte for byte.
-    EntryOneRequest {
+    /// Asks a member of the bootstrapped group for the bootstrap entry, byte for byte.
+    BootstrapEntryRequest {
         /// The sender's digest. The receiver refuses another digest than its own. `None`: the sender joins the group,
         /// and knows no arguments.
         digest: Option<[u8; 32]>,
     },
-    /// Entry 1. The receiver checks it against its own arguments and identity.
-    EntryOne {
+    /// The bootstrap entry. The receiver checks it against its own arguments and identity.
+    BootstrapEntry {
         /// The group's lineage, which a server that joins adopts.
         lineage: Lineage,
         /// The sender knows that a majority of the initial members has taken this entry.
@@ -77,14 +77,14 @@ pub enum PeerMessage {
         /// The entry.
         entry: Entry,
     },
-    /// The receiver cannot form or join this group with the arguments that it was started with.
-    FormationRefused {
+    /// The receiver cannot bootstrap or join this group with the arguments that it was started with.
+    BootstrapRefused {
         /// What differs, and what to do. Cut after 1 KiB.
         reason: String,
     },
     /// A named server that has no leader asks for the place of its name, unless the group counts it.
     PlaceRequest {
-        /// The lineage of its group. `None`: it lacks the group, and asks for entry 1, too.
+        /// The lineage of its group. `None`: it lacks the group, and asks for the bootstrap entry, too.
         lineage: Option<Lineage>,
     },
     /// The answer to a [`PeerMessage::PlaceRequest`]: the group exists, and does not count the receiver.
@@ -96,9 +96,10 @@ pub enum PeerMessage {
         /// What the receiver waits for. Cut after 1 KiB.
         reason: String,
     },
-    /// A founder lacks the group. The maker asks the others to promise its ballot; they answer with the one that they have promised.
-    Founding {
-        /// The digest of cluster id, group id, founders and group settings.
+    /// An initial member lacks the group. The bootstrap coordinator asks the others to promise its ballot; they answer with the one
+    /// that they have promised.
+    NamedBootstrap {
+        /// The digest of cluster id, group id, initial members and group settings.
         digest: [u8; 32],
         /// The ballot.
         ballot: Ballot,
@@ -112,8 +113,8 @@ pub enum PeerMessage {
         number: u64,
         /// The description of the snapshot.
         meta: SnapshotMeta,
-        /// Entry 1, which every snapshot keeps.
-        entry_one: Entry,
+        /// The bootstrap entry, which every snapshot keeps.
+        bootstrap_entry: Entry,
     },
     /// One piece of the snapshot file. After an interruption, the leader continues from the last byte that the
     /// receiver reported.
@@ -249,7 +250,7 @@ pub enum SnapshotRefusal {
     /// The complete file does not match its metadata. The receiver dropped it.
     Damaged,
     /// The disk has no room or failed.
-    NoRoom,
+    NoCapacity,
     /// Another snapshot is being installed.
     Busy,
 }
@@ -359,12 +360,12 @@ impl PeerMessage {
             Self::Lineage(_) => FrameKind::Lineage,
             Self::LineageRefused(_) => FrameKind::LineageRefused,
             Self::Introduce { .. } => FrameKind::Introduce,
-            Self::EntryOneRequest { .. } => FrameKind::EntryOneRequest,
-            Self::EntryOne { .. } => FrameKind::EntryOne,
-            Self::FormationRefused { .. } => FrameKind::FormationRefused,
+            Self::BootstrapEntryRequest { .. } => FrameKind::BootstrapEntryRequest,
+            Self::BootstrapEntry { .. } => FrameKind::BootstrapEntry,
+            Self::BootstrapRefused { .. } => FrameKind::BootstrapRefused,
             Self::NotMember { .. } => FrameKind::NotMember,
             Self::PlaceRequest { .. } => FrameKind::PlaceRequest,
-            Self::Founding { .. } => FrameKind::Founding,
+            Self::NamedBootstrap { .. } => FrameKind::NamedBootstrap,
             Self::SnapshotStart { .. } => FrameKind::SnapshotStart,
             Self::SnapshotChunk { .. } => FrameKind::SnapshotChunk,
             Self::SnapshotProgress { .. } => FrameKind::SnapshotProgress,
@@ -425,20 +426,23 @@ impl PeerMessage {
             Self::Newcomer(newcomer) => plain!(newcomer),
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
             Self::Lineage(lineage) | Self::LineageRefused(lineage) => plain!(lineage),
-            Self::Introduce { digest, formed } => plain!(digest, formed),
-            Self::EntryOneRequest { digest } => plain!(digest),
-            Self::EntryOne { lineage, is_chosen, entry } => {
-                let fields = (lineage, is_chosen, entry_one_row(entry));
+            Self::Introduce { digest, bootstrapped } => plain!(digest, bootstrapped),
+            Self::BootstrapEntryRequest { digest } => plain!(digest),
+            Self::BootstrapEntry { lineage, is_chosen, entry } => {
+                let fields = (lineage, is_chosen, bootstrap_entry_row(entry));
                 let payloads = gather(std::slice::from_ref(entry), |entry| &entry.payload);
                 encoded(FrameDraft::with(&fields, 33 + ENTRY_ROW_BYTES), payloads)
             }
-            Self::FormationRefused { reason } => plain!(cut(reason)),
+            Self::BootstrapRefused { reason } => plain!(cut(reason)),
             Self::NotMember { index, leader, reason } => plain!(index, leader, cut(reason)),
             Self::PlaceRequest { lineage } => plain!(lineage),
-            Self::Founding { digest, ballot } => plain!(digest, ballot),
-            Self::SnapshotStart { term, number, meta, entry_one } => {
-                let fields = (*term, *number, meta, entry_one_row(entry_one));
-                encoded(FrameDraft::with(&fields, 512), gather(std::slice::from_ref(entry_one), |entry| &entry.payload))
+            Self::NamedBootstrap { digest, ballot } => plain!(digest, ballot),
+            Self::SnapshotStart { term, number, meta, bootstrap_entry } => {
+                let fields = (*term, *number, meta, bootstrap_entry_row(bootstrap_entry));
+                encoded(
+                    FrameDraft::with(&fields, 512),
+                    gather(std::slice::from_ref(bootstrap_entry), |entry| &entry.payload),
+                )
             }
             Self::SnapshotChunk { position, offset, crc, bytes } => {
                 let payloads = if bytes.is_empty() { Vec::new() } else { vec![bytes.clone()] };
@@ -524,24 +528,24 @@ impl PeerMessage {
             FrameKind::Disproof => plain!(|newcomer, disproof| Self::Disproof { newcomer, disproof }),
             FrameKind::Lineage => plain!(|lineage| Self::Lineage(lineage)),
             FrameKind::LineageRefused => plain!(|lineage| Self::LineageRefused(lineage)),
-            FrameKind::Introduce => plain!(|digest, formed| Self::Introduce { digest, formed }),
-            FrameKind::EntryOneRequest => plain!(|digest| Self::EntryOneRequest { digest }),
-            FrameKind::EntryOne => {
+            FrameKind::Introduce => plain!(|digest, bootstrapped| Self::Introduce { digest, bootstrapped }),
+            FrameKind::BootstrapEntryRequest => plain!(|digest| Self::BootstrapEntryRequest { digest }),
+            FrameKind::BootstrapEntry => {
                 let (lineage, is_chosen, row): (_, _, EntryRow) = read_metadata(kind, metadata)?;
                 exactly(kind, row.length.into(), &payload)?;
-                Self::EntryOne { lineage, is_chosen, entry: row.entry(kind, FIRST_INDEX, payload)? }
+                Self::BootstrapEntry { lineage, is_chosen, entry: row.entry(kind, FIRST_INDEX, payload)? }
             }
-            FrameKind::FormationRefused => plain!(|reason| Self::FormationRefused { reason: received(reason) }),
+            FrameKind::BootstrapRefused => plain!(|reason| Self::BootstrapRefused { reason: received(reason) }),
             FrameKind::NotMember => {
                 plain!(|index, leader, reason| Self::NotMember { index, leader, reason: received(reason) })
             }
             FrameKind::PlaceRequest => plain!(|lineage| Self::PlaceRequest { lineage }),
-            FrameKind::Founding => plain!(|digest, ballot| Self::Founding { digest, ballot }),
+            FrameKind::NamedBootstrap => plain!(|digest, ballot| Self::NamedBootstrap { digest, ballot }),
             FrameKind::SnapshotStart => {
                 let (term, number, meta, row): (_, _, _, EntryRow) = read_metadata(kind, metadata)?;
                 exactly(kind, row.length.into(), &payload)?;
-                let entry_one = row.entry(kind, FIRST_INDEX, payload)?;
-                Self::SnapshotStart { term, number, meta, entry_one }
+                let bootstrap_entry = row.entry(kind, FIRST_INDEX, payload)?;
+                Self::SnapshotStart { term, number, meta, bootstrap_entry }
             }
             FrameKind::SnapshotChunk => {
                 let (position, offset, crc) = read_metadata(kind, metadata)?;
@@ -596,8 +600,8 @@ impl PeerMessage {
     }
 }
 
-fn entry_one_row(entry: &Entry) -> EntryRow {
-    assert_eq!(entry.index, FIRST_INDEX, "only entry 1 is sent by itself");
+fn bootstrap_entry_row(entry: &Entry) -> EntryRow {
+    assert_eq!(entry.index, FIRST_INDEX, "only the bootstrap entry is sent by itself");
     EntryRow::of(entry)
 }
 

@@ -79,7 +79,7 @@ pub enum OperatorRequest {
     /// Cancels the leadership transfer in progress.
     CancelTransfer,
     /// Compares the digests of all replicas. The request ends within `timeout`.
-    CheckDigests {
+    CheckConsistency {
         #[serde(with = "nanoseconds")]
         timeout: Duration,
     },
@@ -128,12 +128,16 @@ impl OperatorAnswer {
         match self {
             Self::ServerStatus { server, .. } => server.stopped.iter_mut().collect(),
             Self::GroupStatus(status) => {
-                let texts =
-                    [&mut status.stopped, &mut status.not_formed, &mut status.damage, &mut status.wall_time_fault];
+                let texts = [
+                    &mut status.stopped,
+                    &mut status.not_bootstrapped,
+                    &mut status.damage,
+                    &mut status.wall_time_fault,
+                ];
                 texts.into_iter().flatten().collect()
             }
             Self::Ended(Outcome::NotApplied(
-                NotApplied::Invalid(text) | NotApplied::GivenUp(text) | NotApplied::Failed(text),
+                NotApplied::Invalid(text) | NotApplied::DeadlineExceeded(text) | NotApplied::Failed(text),
             )) => vec![text],
             Self::Events(events) => events.iter_mut().map(|event| &mut event.text).collect(),
             Self::Metrics(lines) => lines.iter_mut().collect(),
@@ -156,7 +160,7 @@ impl OperatorAnswer {
         }
     }
 
-    /// Makes sure that no text of the server controls the operator's terminal. The contexts of members are bytes of the host.
+    /// Makes sure that no text of the server controls the operator's terminal. The metadata of members are bytes of the host.
     pub(super) fn make_plain(&mut self) {
         self.texts().into_iter().for_each(|text| *text = received(std::mem::take(text)));
         let plain = |address: &mut String| *address = to_plain(std::mem::take(address));

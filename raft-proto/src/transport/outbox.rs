@@ -76,7 +76,7 @@ impl Outbox {
 
     /// How many more bytes of entries should be queued now. Entries can use half of the budget. The other half is for
     /// messages that cannot wait in a log.
-    pub(super) fn room_for_entries(&self) -> usize {
+    pub(super) fn capacity_for_entries(&self) -> usize {
         (self.limit_bytes / 2).saturating_sub(self.pending_bytes())
     }
 

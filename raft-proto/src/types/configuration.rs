@@ -32,16 +32,16 @@ pub struct Member {
     /// The address that its peers connect to, as `host:port`.
     pub address: String,
     /// Bytes that the host chooses, for example an address for clients. The engine does not read them. At most 1 KiB.
-    pub context: Vec<u8>,
+    pub metadata: Vec<u8>,
     /// Its name, if it drew its id. Another server that comes under this name may replace it.
     pub name: Option<ServerName>,
 }
 
 impl Member {
-    /// A voter with the default priority, and without a context or a name.
+    /// A voter with the default priority, and without metadata or a name.
     pub fn voter(id: ServerId, identity: Identity, address: String) -> Self {
         let (role, priority) = (MemberRole::Voter, Self::DEFAULT_PRIORITY);
-        Self { id, role, priority, identity, address, context: Vec::new(), name: None }
+        Self { id, role, priority, identity, address, metadata: Vec::new(), name: None }
     }
 
     /// The priority of a member for which the operator chose none.
@@ -94,8 +94,8 @@ pub enum MemberChange {
         priority: u8,
         /// The address that its peers connect to, as `host:port`.
         address: String,
-        /// See [`Member::context`].
-        context: Vec<u8>,
+        /// See [`Member::metadata`].
+        metadata: Vec<u8>,
     },
     /// Removes a member.
     Remove {
@@ -124,11 +124,11 @@ pub enum MemberChange {
         address: String,
     },
     /// Changes the host's bytes of a member.
-    SetContext {
+    SetMetadata {
         /// The member.
         id: ServerId,
         /// The new bytes.
-        context: Vec<u8>,
+        metadata: Vec<u8>,
     },
     /// Changes the group's settings.
     SetSettings(GroupSettings),

@@ -2,7 +2,7 @@
 //! check and CockroachDB's consistency check).
 //!
 //! A *digest request* is an entry of the log. So every replica takes the digest at the same index. The leader compares
-//! the digests. If they differ, it appends the result to the log as a *verdict*. So every replica gets the verdict,
+//! the digests. If they differ, it appends the result to the log as a *check result*. So every replica gets the check result,
 //! even one that was down, and a replica that differs from the majority stops there, also after a restart.
 
 use std::fmt;
@@ -68,10 +68,10 @@ impl DigestAnswer {
 }
 
 /// The result of comparing the replicas of a group at one entry. If they differ, it is the payload of a
-/// [`super::EntryKind::DigestVerdict`].
+/// [`super::EntryKind::CheckResult`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct DigestCheck {
+pub struct ConsistencyCheck {
     /// The entry of the request. Each digest is of the state after this entry and before the next one.
     pub index: Index,
     /// The digest that a majority of the voters gave. In the joint phase of a membership change, both majorities must
@@ -81,10 +81,10 @@ pub struct DigestCheck {
     pub replicas: Vec<(ServerId, DigestAnswer)>,
 }
 
-/// The verdict of a [`DigestCheck`].
+/// The check result of a [`ConsistencyCheck`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum DigestVerdict {
+pub enum CheckResult {
     /// A majority agrees, and no digest differs.
     Agreed,
     /// A majority agrees, and other replicas differ. The group stops on their servers.
@@ -95,23 +95,23 @@ pub enum DigestVerdict {
     Undecided,
 }
 
-impl DigestCheck {
-    /// The verdict.
-    pub fn verdict(&self) -> DigestVerdict {
+impl ConsistencyCheck {
+    /// The check result.
+    pub fn result(&self) -> CheckResult {
         let mut given = self.replicas.iter().filter_map(|(_, answer)| answer.given());
         let reference = self.majority.or_else(|| given.next());
         let is_equal = given.all(|digest| Some(digest) == reference);
         match (self.majority, is_equal) {
-            (Some(_), true) => DigestVerdict::Agreed,
-            (Some(_), false) => DigestVerdict::Diverged,
-            (None, false) => DigestVerdict::Split,
-            (None, true) => DigestVerdict::Undecided,
+            (Some(_), true) => CheckResult::Agreed,
+            (Some(_), false) => CheckResult::Diverged,
+            (None, false) => CheckResult::Split,
+            (None, true) => CheckResult::Undecided,
         }
     }
 
     /// Whether replicas differ.
     pub fn is_difference(&self) -> bool {
-        matches!(self.verdict(), DigestVerdict::Diverged | DigestVerdict::Split)
+        matches!(self.result(), CheckResult::Diverged | CheckResult::Split)
     }
 
     /// The answer of this server; `None` if it was not a member.
@@ -130,8 +130,8 @@ impl DigestCheck {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Divergence {
-    /// The comparison that found it.
-    pub check: DigestCheck,
+    /// The consistency check that found it.
+    pub check: ConsistencyCheck,
     /// The digest of its own state. `None` if the server was restarted since, so that only `check` has it.
     pub own: Option<StateDigest>,
 }
@@ -156,7 +156,7 @@ impl fmt::Display for StateDigest {
     }
 }
 
-impl fmt::Display for DigestCheck {
+impl fmt::Display for ConsistencyCheck {
     /// A sentence for the operator: which servers have which digest.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut different: Vec<StateDigest> = Vec::new();
@@ -180,7 +180,7 @@ impl fmt::Display for DigestCheck {
     }
 }
 
-impl DigestCheck {
+impl ConsistencyCheck {
     /// The servers that gave this answer.
     fn named(&self, answer: DigestAnswer) -> String {
         let ids = self.replicas.iter().filter(|(_, other)| *other == answer).map(|(id, _)| id.to_string());
@@ -213,29 +213,30 @@ mod tests {
         StateDigest { host: number.into(), sessions: 7 }
     }
 
-    fn check(majority: Option<u64>, answers: &[DigestAnswer]) -> DigestCheck {
+    fn check(majority: Option<u64>, answers: &[DigestAnswer]) -> ConsistencyCheck {
         let replicas = (1..).map(ServerId).zip(answers.iter().copied()).collect();
-        DigestCheck { index: 9, majority: majority.map(digest), replicas }
+        ConsistencyCheck { index: 9, majority: majority.map(digest), replicas }
     }
 
     #[test]
     fn a_comparison_has_one_of_four_results() {
         use DigestAnswer::{Given, Missing, Unable};
         let [a, b] = [1, 2].map(|number| Given(digest(number)));
-        assert_eq!(check(Some(1), &[a, a, Missing]).verdict(), DigestVerdict::Agreed);
-        assert_eq!(check(Some(1), &[a, a, b]).verdict(), DigestVerdict::Diverged);
-        assert_eq!(check(Some(2), &[a, b, b]).verdict(), DigestVerdict::Diverged);
-        assert_eq!(check(None, &[a, b, Unable]).verdict(), DigestVerdict::Split);
-        assert_eq!(check(None, &[a, Missing, Unable]).verdict(), DigestVerdict::Undecided);
-        assert_eq!(check(None, &[Unable, Missing]).verdict(), DigestVerdict::Undecided);
+        assert_eq!(check(Some(1), &[a, a, Missing]).result(), CheckResult::Agreed);
+        assert_eq!(check(Some(1), &[a, a, b]).result(), CheckResult::Diverged);
+        assert_eq!(check(Some(2), &[a, b, b]).result(), CheckResult::Diverged);
+        assert_eq!(check(None, &[a, b, Unable]).result(), CheckResult::Split);
+        assert_eq!(check(None, &[a, Missing, Unable]).result(), CheckResult::Undecided);
+        assert_eq!(check(None, &[Unable, Missing]).result(), CheckResult::Undecided);
     }
 
     #[test]
     fn only_a_replica_that_differs_from_a_majority_is_odd() {
         use DigestAnswer::{Given, Unable};
         let [a, b] = [1, 2].map(|number| Given(digest(number)));
-        let odd =
-            |check: DigestCheck| (1..=4).filter(|&id| check.differs_from_majority(ServerId(id))).collect::<Vec<_>>();
+        let odd = |check: ConsistencyCheck| {
+            (1..=4).filter(|&id| check.differs_from_majority(ServerId(id))).collect::<Vec<_>>()
+        };
         assert_eq!(odd(check(Some(1), &[a, b, a, Unable])), [2]);
         assert_eq!(odd(check(None, &[a, b])), Vec::<u64>::new());
         let other_sessions = Given(StateDigest { sessions: 8, ..digest(1) });

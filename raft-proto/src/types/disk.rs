@@ -132,7 +132,7 @@ pub enum DiskDone {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Lack {
     /// Disk space: the disk or a quota is full.
-    Room,
+    Space,
     /// Leave to write a file of this length: the process has a limit (RLIMIT_FSIZE), or the file system has.
     Length,
     /// A new file for the log: writing one failed, and another one is tried.
@@ -145,11 +145,11 @@ pub enum Lack {
 
 impl Lack {
     /// All of them.
-    pub const ALL: [Self; 5] = [Self::Room, Self::Length, Self::Spare, Self::Descriptors, Self::Memory];
+    pub const ALL: [Self; 5] = [Self::Space, Self::Length, Self::Spare, Self::Descriptors, Self::Memory];
 
     /// Whether the log cannot grow for want of this.
     pub fn stops_growth(self) -> bool {
-        matches!(self, Self::Room | Self::Length | Self::Spare)
+        matches!(self, Self::Space | Self::Length | Self::Spare)
     }
 }
 

@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use crate::codec::{CodecError, MAX_ENCODED_BYTES, decode, encode};
 use crate::types::{
-    Change, ClusterId, Configuration, DigestAnswer, DigestCheck, EntryKind, GroupId, GroupSettings, HardState,
+    Change, ClusterId, Configuration, ConsistencyCheck, DigestAnswer, EntryKind, GroupId, GroupSettings, HardState,
     HostDigest, Identity, Incarnation, Lineage, LogTime, Member, MemberRole, Position, ServerId, SnapshotMeta,
     StateDigest,
 };
 use serde::{Deserialize, Serialize};
 
 fn configuration() -> Configuration {
-    let member = |id, role, byte, address: &str, context: &[u8]| Member {
+    let member = |id, role, byte, address: &str, metadata: &[u8]| Member {
         id: ServerId(id),
         role,
         priority: byte,
         identity: Identity([byte; 16]),
         address: address.to_owned(),
-        context: context.to_vec(),
+        metadata: metadata.to_vec(),
         name: None,
     };
     Configuration {
@@ -93,7 +93,7 @@ fn the_encoding_of_every_type_is_fixed() {
     pinned(&EntryKind::Commands, "03000000");
     let digest = StateDigest { host: HostDigest([0xdd; 32]), sessions: 0x0102_0304 };
     let given = format!("{}04030201", "dd".repeat(32));
-    let check = DigestCheck {
+    let check = ConsistencyCheck {
         index: 15,
         majority: Some(digest),
         replicas: vec![

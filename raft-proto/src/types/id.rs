@@ -57,7 +57,7 @@ pub struct Incarnation {
     pub mac: [u8; 16],
 }
 
-/// The lineage of a group: the SHA-256 of its entry 1. After a recovery from the loss of its quorum, that of the
+/// The lineage of a group: the SHA-256 of its bootstrap entry. After a recovery from the loss of its quorum, that of the
 /// recovery's entry ([`super::QuorumRecovery`]). Servers ignore messages of a group that has the same id and another
 /// lineage.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

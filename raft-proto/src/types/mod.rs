@@ -21,7 +21,7 @@ mod time;
 
 pub(crate) use configuration::nanoseconds;
 pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
-pub use digest::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, HostDigest, StateDigest};
+pub use digest::{CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, StateDigest};
 pub use disk::{
     BLANK, DiskDone, DiskError, DiskStep, DiskWork, DiskWorkId, FileName, Lack, Lacking, LogContent, LogData, ReadFiles,
 };

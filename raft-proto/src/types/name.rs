@@ -1,4 +1,4 @@
-//! The names of servers, the ids that named servers draw, and the ballots with which they form a group.
+//! The names of servers, the ids that named servers draw, and the ballots with which they bootstrap a group.
 //!
 //! An id belongs to a data directory, and ends with it. A name belongs to a place, such as a pod or a machine, and passes
 //! from one directory to the next.
@@ -98,13 +98,14 @@ impl ServerId {
     }
 }
 
-/// One attempt of a maker to form groups (`endpoint/bootstrap/founding.rs`). Ballots are ordered, and no two makers have the same one.
+/// One attempt of a bootstrap coordinator to bootstrap groups (`endpoint/bootstrap/named.rs`). Ballots are ordered, and no two
+/// bootstrap coordinators have the same one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Ballot {
-    /// The maker raises it above that of other makers.
+    /// The bootstrap coordinator raises it above that of other bootstrap coordinators.
     pub number: u64,
-    /// The server with the first name among the founders.
-    pub maker: ServerId,
+    /// The server with the first name among the initial members.
+    pub coordinator: ServerId,
 }
 
 #[cfg(test)]

@@ -87,11 +87,11 @@ pub enum LogLevel {
     Info,
 }
 
-/// The kind of an event: the variant of its `Notice`.
-#[allow(missing_docs, reason = "the variants of `Notice` describe them")]
+/// The kind of an event: the variant of its `HostEvent`.
+#[allow(missing_docs, reason = "the variants of `HostEvent` describe them")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum EventKind {
-    Formed,
+    Bootstrapped,
     Role,
     Configuration,
     Removed,
@@ -101,7 +101,7 @@ pub enum EventKind {
     ServerStopped,
     Refused,
     Warning,
-    Room,
+    Writable,
 }
 
 /// An event of a group or of its server, as an operator gets it.

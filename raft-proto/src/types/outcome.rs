@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{DigestCheck, Index, Revision, ServerId};
+use super::{ConsistencyCheck, Index, Revision, ServerId};
 
 /// Names one request. For a request of the host, the I/O layer chooses a number below 2⁶², and gets it back exactly once,
 /// with the outcome. The endpoint gives it no meaning. The other numbers are those of the endpoint's own requests, whose
@@ -51,7 +51,7 @@ pub enum Outcome {
     /// The leadership transfer to `to` was cancelled. If `to` was already told to campaign, it may still win.
     TransferCancelled { to: ServerId },
     /// The replicas were compared. If they differ, the log says so.
-    DigestsChecked(Arc<DigestCheck>),
+    ConsistencyChecked(Arc<ConsistencyCheck>),
 }
 
 /// Why a request was certainly not applied.
@@ -71,8 +71,8 @@ pub enum NotApplied {
     Closed,
     /// Another request of the same kind is in progress, or there is nothing to do.
     Busy,
-    /// The group has no entry 1 yet.
-    Forming,
+    /// The group has no bootstrap entry yet.
+    Bootstrapping,
     /// A leadership transfer is in progress: retry in a moment.
     Transferring,
     /// The client of the session had said that it would not propose this command again.
@@ -80,7 +80,7 @@ pub enum NotApplied {
     /// The request asks for something impossible. The text says what, and what to do.
     Invalid(String),
     /// The request's time is over. The text says what it waited for.
-    GivenUp(String),
+    DeadlineExceeded(String),
     /// An operator cancelled the request.
     Cancelled,
     /// The host's callback failed, with this message.
@@ -92,7 +92,7 @@ pub enum NotApplied {
     /// The disk of this server makes no progress. Other servers of the group may serve the request.
     DiskStalled,
     /// The read names a revision of an earlier lineage. That command may be lost.
-    Behind,
+    Compacted,
 }
 
 impl NotApplied {
@@ -105,15 +105,15 @@ impl NotApplied {
             | Self::DiskStalled
             | Self::Busy
             | Self::Transferring
-            | Self::GivenUp(_)
-            | Self::Forming => true,
+            | Self::DeadlineExceeded(_)
+            | Self::Bootstrapping => true,
             Self::TooLarge
             | Self::Removed
             | Self::Closed
             | Self::Stopped
             | Self::Invalid(_)
             | Self::Abandoned
-            | Self::Behind
+            | Self::Compacted
             | Self::Cancelled
             | Self::Failed(_) => false,
         }
@@ -122,7 +122,7 @@ impl NotApplied {
     /// Whether the same request at the same server can succeed soon. `forwards`: that server takes requests to the leader.
     pub fn passes_by_itself(&self, forwards: bool) -> bool {
         match self {
-            Self::Forming | Self::Transferring | Self::Overloaded => true,
+            Self::Bootstrapping | Self::Transferring | Self::Overloaded => true,
             // A leader whose disk is full makes way for a server that has room.
             Self::NotLeader { .. } | Self::DiskFull => forwards,
             _ => false,
@@ -168,19 +168,19 @@ impl fmt::Display for NotApplied {
         Self::Busy => {
             "another such request is in progress (wait for it, or cancel it), or there is nothing to do".into()
         }
-        Self::Forming => "the group is not formed yet".into(),
+        Self::Bootstrapping => "the group is not bootstrapped yet".into(),
         Self::Transferring => "a leadership transfer is in progress".into(),
         Self::Abandoned => {
             "the client has abandoned this command by a higher `lowest_outstanding`: propose it with a new sequence"
                 .into()
         }
-        Self::Behind => {
-            "the revision is from before the group was formed anew or recovered, and its command may be lost: make a \
+        Self::Compacted => {
+            "the revision is from before the group was bootstrapped anew or recovered, and its command may be lost: make a \
              linearizable read"
                 .into()
         }
         Self::Cancelled => "it was cancelled".into(),
-        Self::Failed(message) | Self::Invalid(message) | Self::GivenUp(message) => message.clone(),
+        Self::Failed(message) | Self::Invalid(message) | Self::DeadlineExceeded(message) => message.clone(),
     };
         f.write_str(&text)
     }

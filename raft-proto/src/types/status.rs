@@ -7,17 +7,17 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Configuration, DigestCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage, Revision,
-    ServerId, Term,
+    Configuration, ConsistencyCheck, Divergence, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
+    Revision, ServerId, Term,
 };
 
 /// What a server is in a group (§5.1, Figure 4).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Role {
-    /// The group is not formed yet, or has not added this server yet.
+    /// The group is not bootstrapped yet, or has not added this server yet.
     #[default]
-    Forming,
+    Bootstrapping,
     /// Follows a leader, or waits for one.
     Follower,
     /// Asks whether the others would vote for it (dissertation §9.6).
@@ -31,7 +31,7 @@ pub enum Role {
 impl fmt::Display for Role {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Forming => "forming",
+            Self::Bootstrapping => "bootstrapping",
             Self::Follower => "follower",
             Self::PreCandidate => "pre-candidate",
             Self::Candidate => "candidate",
@@ -68,9 +68,9 @@ pub struct GroupStatus {
     pub snapshot: Index,
     /// Why the group stopped, if it did.
     pub stopped: Option<String>,
-    /// Why the group is not formed yet at this server, if it is not, and has not stopped.
-    pub not_formed: Option<String>,
-    /// The configuration in force; `None` before the group is formed.
+    /// Why the group is not bootstrapped yet at this server, if it is not, and has not stopped.
+    pub not_bootstrapped: Option<String>,
+    /// The configuration in force; `None` before the group is bootstrapped.
     pub configuration: Option<Arc<Configuration>>,
     /// At the leader: the last entry on the disk of each other member, as far as the leader knows. It shows which member
     /// is behind, and how far a new voter has caught up.
@@ -79,9 +79,9 @@ pub struct GroupStatus {
     pub transferring_to: Option<ServerId>,
     /// The entry that removed this server from the group, as far as it knows.
     pub removed: Option<Index>,
-    /// The latest comparison of replicas that this server has learned of since it started. The leader learns of every
-    /// comparison, the others only of those that found a difference.
-    pub digest_check: Option<Arc<DigestCheck>>,
+    /// The latest consistency check that this server has learned of since it started. The leader learns of every
+    /// consistency check, the others only of those that found a difference.
+    pub consistency_check: Option<Arc<ConsistencyCheck>>,
     /// The difference for which the group stopped, if this replica's state is not the majority's.
     pub divergence: Option<Arc<Divergence>>,
     /// For how many milliseconds this server has heard from no leader; 0 at the leader. If it never heard from one,
@@ -94,10 +94,10 @@ pub struct GroupStatus {
     /// When this server last heard from the leader. Operators do not get it, because they have other clocks.
     #[serde(skip)]
     pub contact: LeaderContact,
-    /// The group's lineage, once it is formed. It does not change while the server runs.
+    /// The group's lineage, once it is bootstrapped. It does not change while the server runs.
     pub lineage: Option<Lineage>,
-    /// Whether programs may still rely on leases of an earlier lineage, once the group is formed. That is so after a recovery,
-    /// unless its operator said that they are gone and this server found that in its log. Operators do not get it.
+    /// Whether programs may still rely on leases of an earlier lineage, once the group is bootstrapped. That is so after a
+    /// recovery, unless its operator said that they are gone and this server found that in its log. Operators do not get it.
     #[serde(skip)]
     pub may_have_old_holders: Option<bool>,
 }

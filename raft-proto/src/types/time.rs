@@ -45,7 +45,7 @@ impl Sub for Time {
     }
 }
 
-/// A group's own time, in nanoseconds since its formation. Every entry has one, from its leader. The time passes by the
+/// A group's own time, in nanoseconds since its bootstrap. Every entry has one, from its leader. The time passes by the
 /// monotonic clock of the leader, which tells it to the others with each heartbeat, and by their own clocks while no server
 /// leads. So it never decreases along the log, and does not depend on any wall clock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]

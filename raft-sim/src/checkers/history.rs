@@ -55,7 +55,7 @@ pub enum Request {
     /// Transfers leadership.
     Transfer,
     /// Compares the replicas.
-    CheckDigests,
+    CheckConsistency,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -201,7 +201,7 @@ impl History {
             | Request::Snapshot
             | Request::Change
             | Request::Transfer
-            | Request::CheckDigests => {}
+            | Request::CheckConsistency => {}
         }
         Ok(())
     }

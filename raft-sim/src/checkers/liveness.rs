@@ -45,8 +45,10 @@ impl World {
         (profile.loss_permille, profile.double_permille, profile.late_permille) = (0, 0, 0);
         for server in 0..self.profile.servers {
             self.disk_heals(server);
-            let is_full =
-                self.servers[server].disk.room().is_some_and(|room| room < self.profile.settings.segment_bytes);
+            let is_full = self.servers[server]
+                .disk
+                .capacity()
+                .is_some_and(|capacity| capacity < self.profile.settings.segment_bytes);
             self.coverage.disks_full_after_faults += u64::from(is_full);
             let this = &mut self.servers[server];
             this.paused_until = self.queue.now();
@@ -89,8 +91,8 @@ impl World {
         if let Phase::Exhausting { until } = self.phase {
             return self.check_exhaustion(until);
         }
-        if let Phase::Resting(cut) = self.phase {
-            return self.check_rest(cut);
+        if let Phase::Quiescent(cut) = self.phase {
+            return self.check_quiescence(cut);
         }
         let Phase::Liveness { since } = self.phase else { return Ok(()) };
         let passed = self.queue.now().since(since);
@@ -123,7 +125,7 @@ impl World {
                 || self.misuse_names()?
                 || self.leave_behind()
                 || self.stall()
-                || self.let_rest()
+                || self.let_quiesce()
                 || self.begin_mistake()
                 || self.slow_links()?
                 || self.change_limits()
@@ -134,9 +136,9 @@ impl World {
             self.phase = Phase::Done;
             return (0..self.profile.groups).try_for_each(|group| self.check_operations(group));
         };
-        // A group that cannot form is excused only at the limit. A slow stream may end a leadership just then.
-        let is_unformed = self.invariants[..self.profile.groups].iter().any(|group| !group.is_formed());
-        if passed > CONVERGED_WITHIN + if is_unformed { LEADER_WITHIN } else { Duration::ZERO } {
+        // A group that cannot bootstrap is excused only at the limit. A slow stream may end a leadership just then.
+        let is_not_bootstrapped = self.invariants[..self.profile.groups].iter().any(|group| !group.is_bootstrapped());
+        if passed > CONVERGED_WITHIN + if is_not_bootstrapped { LEADER_WITHIN } else { Duration::ZERO } {
             return Err(Violation::new("after faults end, all servers converge in bounded time", missing));
         }
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
@@ -176,7 +178,7 @@ impl World {
     pub(crate) fn leader_and_voters(&self) -> Option<(usize, Vec<usize>)> {
         let group = 0;
         let leader = self.leader(group)?;
-        let configuration = self.at_rest(group, leader).ok()?;
+        let configuration = self.quiescent(group, leader).ok()?;
         let can_lead = |member: &Member| {
             let server = server_at(member.id);
             member.priority > 0 && self.invariants[group].takes_part(server) && !self.has_diverged(server, group)
@@ -274,17 +276,18 @@ impl World {
         {
             return Ok(Ok(()));
         }
-        if !self.invariants[group].is_formed() {
-            // Wipes can leave two versions of entry 1, each with a minority. Then the group must not form. And a server
-            // that was wiped after another group had formed with it is refused by all others, so its unformed groups
-            // never form.
-            let is_split = self.invariants[group].first_entries() > 1 && self.coverage.wipes_while_forming > 0;
-            let is_out = |server| self.invariants.iter().any(|other| other.is_formed() && !other.takes_part(server));
+        if !self.invariants[group].is_bootstrapped() {
+            // Wipes can leave two versions of the bootstrap entry, each with a minority. Then the group must not bootstrap. And a
+            // server that was wiped after another group had bootstrapped with it is refused by all others, so its not bootstrapped
+            // groups never bootstrap.
+            let is_split = self.invariants[group].first_entries() > 1 && self.coverage.wipes_while_bootstrapping > 0;
+            let is_out =
+                |server| self.invariants.iter().any(|other| other.is_bootstrapped() && !other.takes_part(server));
             let is_hopeless = (is_split || (0..self.profile.servers).any(is_out)) && self.volumes.is_none();
-            if self.exemptions.grant(Exemption::WipedWhileForming, is_hopeless && passed > CONVERGED_WITHIN) {
+            if self.exemptions.grant(Exemption::WipedWhileBootstrapping, is_hopeless && passed > CONVERGED_WITHIN) {
                 return Ok(Ok(()));
             }
-            return Ok(Err(format!("group {group} is not formed")));
+            return Ok(Err(format!("group {group} is not bootstrapped")));
         }
         let Some(leader) = self.leader(group) else {
             // A slow stream can end a leadership at any time. The next leader has the same time as the first.
@@ -298,7 +301,7 @@ impl World {
             return Ok(Err(format!("group {group} has no leader")));
         };
         self.leader_seen[group] = passed;
-        let configuration = match self.at_rest(group, leader) {
+        let configuration = match self.quiescent(group, leader) {
             Ok(configuration) => configuration,
             Err(why) => return Ok(Err(why)),
         };
@@ -351,13 +354,13 @@ impl World {
 
     /// The configuration of the group, if it does not change, and if every removed server that would campaign knows
     /// that it was removed.
-    pub(crate) fn at_rest(&self, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
+    pub(crate) fn quiescent(&self, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
         let status = |server: usize| {
             let process = self.servers[server].process.as_ref()?;
             process.endpoint.group_status(group_id(group))
         };
         let of_leader = status(leader).ok_or_else(|| format!("server {leader} is down"))?;
-        let configuration = of_leader.configuration.ok_or_else(|| format!("group {group} is not formed"))?;
+        let configuration = of_leader.configuration.ok_or_else(|| format!("group {group} is not bootstrapped"))?;
         if configuration.change.is_some() || of_leader.transferring_to.is_some() {
             return Err(format!("group {group}: a change is under way"));
         }

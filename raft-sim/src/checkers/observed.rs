@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_proto::endpoint::{Endpoint, Event, Me, RequestId, Role, StartHow};
+use raft_proto::endpoint::{Endpoint, Event, Me, RequestId, Role, StartMode};
 use raft_proto::memory_disk::SyncedFiles;
 use raft_proto::types::{AppendOutcome, Configuration, FIRST_INDEX, Index, Message, Time};
 
@@ -91,7 +91,7 @@ impl World {
                 before.is_none() && endpoint.observe_promise(group_id(group), process.clock(self.queue.now()));
             let was_unseen = before.is_none() && process.is_ready;
             if is_newly_ready || was_unseen {
-                changed.formed |= self.invariants[group].ready(server)?;
+                changed.bootstrapped |= self.invariants[group].ready(server)?;
             }
             self.exemptions.grant(Exemption::MemoryForEachLeader, self.invariants[group].exceeds_one_leader(&view));
             self.coverage.elections_won += u64::from(changed.elected);
@@ -114,8 +114,8 @@ impl World {
             if changed.elected {
                 self.leaders[group] = Some(server);
             }
-            if changed.formed {
-                self.formed(server, group);
+            if changed.bootstrapped {
+                self.bootstrapped(server, group);
             }
             let is_progress = before.is_none_or(|before| {
                 (before.commit, before.durable, before.last) != (view.commit, view.durable, view.last)
@@ -142,7 +142,7 @@ impl World {
         self.coverage.logs_repaired += rare.logs_repaired - before.logs_repaired;
         self.coverage.snapshots_for_repair += rare.snapshots_for_repair - before.snapshots_for_repair;
         self.coverage.snapshots_damaged += rare.snapshots_damaged - before.snapshots_damaged;
-        self.coverage.rests += rare.rests - before.rests;
+        self.coverage.quiesces += rare.quiesces - before.quiesces;
         self.coverage.leaders_balanced += rare.leaders_balanced - before.leaders_balanced;
         self.coverage.relocations += rare.relocations - before.relocations;
         self.coverage.snapshots_resumed += rare.snapshots_resumed - before.snapshots_resumed;
@@ -162,9 +162,9 @@ impl World {
         Ok(())
     }
 
-    /// A majority has entry 1 on its disks. A server whose identity differs from the one in it can never take part.
-    fn formed(&mut self, server: usize, group: usize) {
-        self.coverage.seeds_formed += u64::from(group == 0);
+    /// A majority has the bootstrap entry on its disks. A server whose identity differs from the one in it can never take part.
+    fn bootstrapped(&mut self, server: usize, group: usize) {
+        self.coverage.seeds_bootstrapped += u64::from(group == 0);
         let status = self.servers[server].process.as_ref().and_then(|it| it.endpoint.group_status(group_id(group)));
         let Some(configuration) = status.and_then(|status| status.configuration) else { return };
         for other in 0..self.profile.servers {
@@ -252,7 +252,7 @@ impl World {
                 Err(error) if self.is_rightly_refused(server, &error) => return Ok(()),
                 Err(error) => return broken(format!("its synced bytes do not open: {error}")),
             };
-        endpoint.handle(Time(0), Event::StartGroup { group: group_id(group), how: StartHow::Restart, applied: 0 });
+        endpoint.handle(Time(0), Event::StartGroup { group: group_id(group), mode: StartMode::Restart, applied: 0 });
         let Some(view) = view_of(&endpoint, group) else {
             return broken(format!("it names term {term}, and its synced bytes know no such group"));
         };
@@ -359,9 +359,9 @@ impl World {
             (Request::Change, Ended::Applied(_)) => &mut coverage.changes_done,
             (Request::Change, Ended::NotApplied) => &mut coverage.changes_not_done,
             (Request::Change, Ended::Unknown) => &mut coverage.changes_unknown,
-            // Counted by their verdicts.
-            (Request::CheckDigests, Ended::Applied(_)) => return,
-            (Request::CheckDigests, _) => &mut coverage.digests_unfinished,
+            // Counted by their check results.
+            (Request::CheckConsistency, Ended::Applied(_)) => return,
+            (Request::CheckConsistency, _) => &mut coverage.digests_unfinished,
             (Request::Transfer, Ended::Applied(_)) => &mut coverage.transfers_done,
             (Request::Transfer, _) => &mut coverage.transfers_not_done,
         };

@@ -55,7 +55,7 @@ impl World {
         process.started[group_at(group)] = false;
         let has_stopped = process.endpoint.server_status().stopped.is_some() && reason.contains("closed or stopped");
         let blames_members =
-            reason.contains("formed with other arguments") || reason.contains("two members have the address");
+            reason.contains("bootstrapped with other arguments") || reason.contains("two members have the address");
         if has_stopped || (this.has_other_members && blames_members) {
             return Ok(());
         }
@@ -65,6 +65,6 @@ impl World {
             return Ok(());
         }
         let what = format!("server {server} does not start group {group}: {reason}");
-        Err(Violation::new("a group starts again with the arguments that formed it", what))
+        Err(Violation::new("a group starts again with the arguments that bootstrapped it", what))
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_proto::apply::Work;
-use raft_proto::endpoint::{ConnectionId, Effect, Event, Frame, NotApplied, Notice, Outcome, RequestId, Role};
+use raft_proto::endpoint::{ConnectionId, Effect, Event, Frame, HostEvent, NotApplied, Outcome, RequestId, Role};
 use raft_proto::memory_disk::IoQueue;
 use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint};
 
@@ -62,7 +62,7 @@ impl World {
             }
             Effect::Started { group, result } => return self.started(server, group, result),
             Effect::Ask { .. } => unreachable!("no operator connects to a simulated server"),
-            Effect::Notice(notice) => return self.notice(server, notice),
+            Effect::HostEvent(host_event) => return self.host_event(server, host_event),
         }
         Ok(())
     }
@@ -314,7 +314,7 @@ impl World {
             Outcome::SnapshotTaken { revision, .. } => Ended::Applied(*revision),
             Outcome::MembersChanged { index } | Outcome::ChangeCancelled { index } => Ended::Applied(*index),
             Outcome::LeadershipTransferred { .. } | Outcome::TransferCancelled { .. } => Ended::Applied(0),
-            Outcome::DigestsChecked(check) => {
+            Outcome::ConsistencyChecked(check) => {
                 self.compared(group_at(group), tag_of(request_id), check)?;
                 Ended::Applied(check.index)
             }
@@ -341,14 +341,14 @@ impl World {
         let marks = &mut self.coverage;
         match (self.history.request(tag), reason) {
             (Some(Request::Change), NotApplied::Cancelled) => marks.changes_cancelled += 1,
-            (Some(Request::Change), NotApplied::GivenUp(why)) if why.contains("catch up") => {
+            (Some(Request::Change), NotApplied::DeadlineExceeded(why)) if why.contains("catch up") => {
                 marks.changes_without_catching_up += 1
             }
-            (Some(Request::Change), NotApplied::GivenUp(_)) => marks.changes_without_connection += 1,
+            (Some(Request::Change), NotApplied::DeadlineExceeded(_)) => marks.changes_without_connection += 1,
             (Some(Request::Change), NotApplied::Invalid(why)) if why.contains("joint phase") => {
                 marks.cancellations_too_late += 1;
             }
-            (Some(Request::Transfer), NotApplied::GivenUp(why)) if why.contains("in time") => {
+            (Some(Request::Transfer), NotApplied::DeadlineExceeded(why)) if why.contains("in time") => {
                 marks.transfers_timed_out += 1;
             }
             (_, NotApplied::Transferring) => marks.proposals_transferring += 1,
@@ -379,10 +379,10 @@ impl World {
         self.history.end(group_at(group), server, epoch, tag_of(request_id), ended)
     }
 
-    fn notice(&mut self, server: usize, notice: Notice) -> Checked {
+    fn host_event(&mut self, server: usize, host_event: HostEvent) -> Checked {
         let now = self.queue.now();
-        match &notice {
-            Notice::Role { group, role, term, leader, .. } => {
+        match &host_event {
+            HostEvent::Role { group, role, term, leader, .. } => {
                 let numbers = [group.0, *role as u64, *term, leader.map_or(0, |leader| leader.0)];
                 self.note(server, Kind::Role, numbers);
                 if *role == Role::Leader {
@@ -390,13 +390,13 @@ impl World {
                 }
                 return Ok(());
             }
-            Notice::Refused { .. } => {
+            HostEvent::Refused { .. } => {
                 self.coverage.refusals += 1;
                 let is_old = self.invariants[0].was_left_behind(server);
                 self.coverage.refusals_of_old_groups += u64::from(is_old);
             }
-            Notice::ServerStopped { .. } | Notice::GroupStopped { .. } => self.coverage.server_stops += 1,
-            Notice::Removed { group, index } => {
+            HostEvent::ServerStopped { .. } | HostEvent::GroupStopped { .. } => self.coverage.server_stops += 1,
+            HostEvent::Removed { group, index } => {
                 self.coverage.removals += 1;
                 let committed = self.invariants[group_at(*group)].committed();
                 // The old group commits by itself, after a recovery from the loss of its quorum.
@@ -405,17 +405,17 @@ impl World {
                     return Err(Violation::new("only a committed entry removes a server", what));
                 }
             }
-            Notice::Formed { .. } => self.coverage.joins += u64::from(server >= self.profile.initial),
-            Notice::Diverged { group, check } => self.check_difference(group_at(*group), check)?,
+            HostEvent::Bootstrapped { .. } => self.coverage.joins += u64::from(server >= self.profile.initial),
+            HostEvent::Diverged { group, check } => self.check_difference(group_at(*group), check)?,
             _ => {}
         }
         if self.trace.is_read() {
-            self.trace.comment(now, server, format!("notice: {notice:?}"));
+            self.trace.comment(now, server, format!("event: {host_event:?}"));
         }
-        match notice {
-            Notice::ServerStopped { reason } => self.stopped(server, None, &reason)?,
-            Notice::GroupStopped { group, reason } => self.stopped(server, Some(group_at(group)), &reason)?,
-            Notice::Refused { reason, peer, identity, .. } if !self.may_be_refusal(server, identity) => {
+        match host_event {
+            HostEvent::ServerStopped { reason } => self.stopped(server, None, &reason)?,
+            HostEvent::GroupStopped { group, reason } => self.stopped(server, Some(group_at(group)), &reason)?,
+            HostEvent::Refused { reason, peer, identity, .. } if !self.may_be_refusal(server, identity) => {
                 let what = format!("server {server} and {:?}: {reason}", peer.map(server_at));
                 return Err(Violation::new("no server is refused without a reason", what));
             }
@@ -431,7 +431,7 @@ impl World {
             return true;
         }
         let belongs = |server: usize| {
-            let is_in = |group: &Invariants| group.has_entry_one(server) && !group.was_left_behind(server);
+            let is_in = |group: &Invariants| group.has_bootstrap_entry(server) && !group.was_left_behind(server);
             !self.servers[server].is_gone && self.invariants.iter().all(is_in)
         };
         let other = peer.and_then(|identity| self.servers.iter().rposition(|it| it.identity == Some(identity)));

@@ -116,7 +116,7 @@ pub(crate) fn is_right_end(Completion { outcome, result, .. }: &Completion) -> b
         // The state machine always answers something.
         _ if result.is_empty() => false,
         (Outcome::Applied, CommandEnd::Applied) => true,
-        (Outcome::Rejected { code }, CommandEnd::Rejected(given)) => *code == given,
+        (Outcome::Rejected { rejection_code: code }, CommandEnd::Rejected(given)) => *code == given,
         _ => false,
     }
 }

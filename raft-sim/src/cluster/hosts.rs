@@ -208,9 +208,10 @@ impl World {
     fn begin_snapshot(&mut self, server: usize, group: usize, index: Index, sessions: FrozenSessions) -> Checked {
         // The host's own state may be ahead of the log, by entries without commands.
         let Reached { index: applied, revision } = self.host(server, group).state.reached();
-        // A server that a recovery from quorum loss left behind has revisions of its own. So has an entry 1 without a majority.
+        // A server that a recovery from quorum loss left behind has revisions of its own. So has a bootstrap entry without a
+        // majority.
         let invariants = &self.invariants[group];
-        let is_own_entry = index == FIRST_INDEX && !(invariants.is_formed() && invariants.takes_part(server));
+        let is_own_entry = index == FIRST_INDEX && !(invariants.is_bootstrapped() && invariants.takes_part(server));
         let is_right = invariants.was_left_behind(server) || is_own_entry || invariants.revision_at(index) == revision;
         if applied < index || !is_right {
             return Err(Violation::new(
@@ -301,7 +302,7 @@ impl World {
                     self.save_state(server, group);
                 }
             }
-            if entry.kind != EntryKind::DigestVerdict {
+            if entry.kind != EntryKind::CheckResult {
                 self.has_reached(server, group, entry)?;
             }
         }
@@ -348,7 +349,7 @@ impl World {
         if !executor.applier().is_over() {
             self.coverage.sessions_expired += executor.sessions().ended().0 - ended.0;
             self.coverage.sessions_evicted += executor.sessions().ended().1 - ended.1;
-            if last.kind == EntryKind::DigestVerdict {
+            if last.kind == EntryKind::CheckResult {
                 self.has_reached(server, group, last)?;
             }
             let (decisions, replies) = executor.sessions().digests();

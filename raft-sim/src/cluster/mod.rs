@@ -238,8 +238,8 @@ pub(crate) enum Phase {
     Exhausting {
         until: Time,
     },
-    /// All servers had converged, and the leader is cut off when it rests.
-    Resting(crate::scenarios::rest::Cut),
+    /// All servers had converged, and the leader is cut off when it quiesces.
+    Quiescent(crate::scenarios::quiescence::Cut),
     Done,
 }
 
@@ -266,7 +266,7 @@ impl World {
         profile = profile.with_failing_commands(&mut Rng::with_seed(options.seed ^ 0x6661_696c));
         profile = profile.with_deadlines(&mut Rng::with_seed(options.seed ^ 0x6465_6164));
         profile = profile.with_files(&mut Rng::with_seed(options.seed ^ 0x66_696c_6573));
-        profile = profile.with_rests(&mut Rng::with_seed(options.seed ^ 0x7265_7374));
+        profile = profile.with_quiesces(&mut Rng::with_seed(options.seed ^ 0x7265_7374));
         profile = profile.at_scale(options.scale, &mut Rng::with_seed(options.seed ^ 0x73_6361_6c65));
         profile = profile.with_rot(&mut damage_rng);
         if options.clocks_beyond_bound {
@@ -375,7 +375,7 @@ impl World {
             (attacks.intrusion_interval, Scheduled::Intrude),
             (attacks.small_disks.map(|disks| disks.first_at), Scheduled::FillDisks),
             (attacks.volume_interval.map(|interval| interval / 2), Scheduled::LoseVolume),
-            (self.profile.digest_interval, Scheduled::CheckDigests),
+            (self.profile.digest_interval, Scheduled::CheckConsistency),
             (self.profile.corrupt_at, Scheduled::Corrupt),
         ] {
             if let Some(at) = at {
@@ -478,7 +478,7 @@ impl World {
             }
             Scheduled::Heal => {
                 // The partition that stays after the faults is not healed by the end of an earlier one.
-                if !matches!(self.phase, Phase::Stalled { .. } | Phase::Resting(_)) {
+                if !matches!(self.phase, Phase::Stalled { .. } | Phase::Quiescent(_)) {
                     self.heal();
                 }
                 Ok(())
@@ -490,7 +490,7 @@ impl World {
             Scheduled::Request => self.request(),
             Scheduled::Operate => self.operate(),
             Scheduled::SessionRequest => self.session_request(),
-            Scheduled::CheckDigests => self.ask_to_compare(),
+            Scheduled::CheckConsistency => self.ask_to_compare(),
             Scheduled::Corrupt => {
                 self.corrupt();
                 Ok(())

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, Event, ForwardCounts, Me, MemberArgument, RareCounts, StartHow};
+use raft_proto::endpoint::{Endpoint, Event, ForwardCounts, Me, MemberSpec, RareCounts, StartMode};
 use raft_proto::memory_disk::{Ending, is_undone};
 use raft_proto::types::{ClusterId, DiskDone, DiskWorkId, Lack, Time};
 
@@ -105,23 +105,23 @@ impl World {
             self.coverage.other_members += 1;
             let at = self.rng.usize(..members.len());
             match self.rng.u8(..3) {
-                0 => members[at].context = vec![1],
+                0 => members[at].metadata = vec![1],
                 1 => members[at].address.push('0'),
-                _ => members.push(MemberArgument::new(server_id(9), members[at].address.clone())),
+                _ => members.push(MemberSpec::new(server_id(9), members[at].address.clone())),
             }
         }
-        let has_entry = self.invariants[group].has_entry_one(server);
-        let how = if how_number == 0 && has_entry && self.rng.u8(..4) == 0 {
+        let has_entry = self.invariants[group].has_bootstrap_entry(server);
+        let mode = if how_number == 0 && has_entry && self.rng.u8(..4) == 0 {
             how_number = 1;
-            StartHow::Restart
+            StartMode::Restart
         } else if self.volumes.is_some() {
-            StartHow::Bootstrap { members: Vec::new(), settings: self.profile.group_settings.clone() }
+            StartMode::Bootstrap { members: Vec::new(), settings: self.profile.group_settings.clone() }
         } else if server >= self.profile.initial {
             how_number = 3;
             let contacts = (0..2).map(|_| format!("s{}:1", self.rng.usize(..self.profile.initial))).collect();
-            StartHow::Join { contacts }
+            StartMode::Join { contacts }
         } else {
-            StartHow::Bootstrap { members, settings: self.profile.group_settings.clone() }
+            StartMode::Bootstrap { members, settings: self.profile.group_settings.clone() }
         };
         self.note(server, Kind::StartGroup, [group as u64, how_number, applied]);
         self.invariants[group].started(server, held.index);
@@ -132,12 +132,12 @@ impl World {
         if let Some(calls) = &mut self.calls {
             calls.start(server);
         }
-        self.feed(server, Event::StartGroup { group: group_id(group), how, applied })
+        self.feed(server, Event::StartGroup { group: group_id(group), mode, applied })
     }
 
     /// The initial members, as every operator should name them.
-    pub(crate) fn members(&self) -> Vec<MemberArgument> {
-        (0..self.profile.initial).map(|server| MemberArgument::new(server_id(server), format!("s{server}:1"))).collect()
+    pub(crate) fn members(&self) -> Vec<MemberSpec> {
+        (0..self.profile.initial).map(|server| MemberSpec::new(server_id(server), format!("s{server}:1"))).collect()
     }
 
     /// Passes an event to an endpoint. The iteration ends at once, or gathers more events first.
@@ -183,7 +183,7 @@ impl World {
         self.check_replacements(server)?;
         self.carry_out(server, effects)?;
         self.set_alarm(server);
-        self.ambush_the_maker(server);
+        self.ambush_the_coordinator(server);
         Ok(())
     }
 
@@ -264,7 +264,8 @@ impl World {
             self.called(server, Call::End { is_power_cut: is_silent });
         }
         self.coverage.crashes_before_ready += u64::from(!process.is_ready);
-        self.coverage.crashes_while_forming += u64::from(self.invariants.iter().any(|group| !group.is_formed()));
+        self.coverage.crashes_while_bootstrapping +=
+            u64::from(self.invariants.iter().any(|group| !group.is_bootstrapped()));
         self.history.process_ends(server, epoch);
         self.network.process_ends(server, is_silent, &mut self.queue, &mut self.rng);
         let millis = if self.rng.bool() { self.rng.u64(..100) } else { self.rng.u64(..2_000) };
@@ -308,7 +309,7 @@ impl World {
     fn count_lack(&mut self, server: usize, result: &Ending) {
         let Ok(DiskDone::Lacking(lacking)) = result else { return };
         match lacking.what {
-            Lack::Room | Lack::Length | Lack::Spare => self.coverage.full_disks += 1,
+            Lack::Space | Lack::Length | Lack::Spare => self.coverage.full_disks += 1,
             Lack::Descriptors | Lack::Memory => self.coverage.failed_opens += 1,
         }
         let is_ready = self.servers[server].process.as_ref().is_some_and(|process| process.is_ready);

@@ -49,7 +49,7 @@ pub(crate) enum Scheduled {
     /// A client with a session sends a request.
     SessionRequest,
     /// The operator compares the replicas.
-    CheckDigests,
+    CheckConsistency,
     /// The state of a replica is corrupted.
     Corrupt,
     /// A fault comes.

@@ -39,7 +39,7 @@ struct Batch {
     tables_end: usize,
     payloads_end: usize,
     copy_start: usize,
-    /// It has entry 1, a configuration or a recovery.
+    /// It has the bootstrap entry, a configuration or a recovery.
     names_members: bool,
     /// Some of its sectors are not written.
     is_torn: bool,

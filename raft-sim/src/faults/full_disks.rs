@@ -44,10 +44,10 @@ impl World {
     }
 
     /// Other files take all but so many bytes of a disk.
-    pub(crate) fn leave_room(&mut self, server: usize, room_bytes: u64) {
-        self.note(server, Kind::FullDisk, [room_bytes]);
+    pub(crate) fn leave_capacity(&mut self, server: usize, capacity_bytes: u64) {
+        self.note(server, Kind::FullDisk, [capacity_bytes]);
         let disk = &mut self.servers[server].disk;
-        disk.set_room(Some(room_bytes.min(disk.room().unwrap_or(u64::MAX))));
+        disk.set_capacity(Some(capacity_bytes.min(disk.capacity().unwrap_or(u64::MAX))));
     }
 
     /// One disk or all of them begin to fill, and the next time is scheduled.
@@ -61,8 +61,8 @@ impl World {
         let one = rng.usize(..self.profile.servers);
         for server in if rng.u8(..3) == 0 { 0..self.profile.servers } else { one..one + 1 } {
             if are_other_files {
-                let room_bytes = self.attack_rng.u64(..2 * self.profile.settings.segment_bytes);
-                self.leave_room(server, room_bytes);
+                let capacity_bytes = self.attack_rng.u64(..2 * self.profile.settings.segment_bytes);
+                self.leave_capacity(server, capacity_bytes);
                 self.queue.after(lasts, Scheduled::DiskHeals { server });
             } else {
                 self.note(server, Kind::Standstill, [lasts.as_millis() as u64]);
@@ -80,9 +80,9 @@ impl World {
             return;
         }
         for disk in self.servers.iter_mut().map(|server| &mut server.disk) {
-            let is_exhausted = disk.room().is_some_and(|room| room < segment_bytes);
+            let is_exhausted = disk.capacity().is_some_and(|capacity| capacity < segment_bytes);
             if self.exemptions.grant(Exemption::ShortSegments, is_exhausted) {
-                disk.set_room(Some(2 * segment_bytes));
+                disk.set_capacity(Some(2 * segment_bytes));
             }
         }
     }
@@ -99,7 +99,7 @@ impl World {
         };
         let server = if self.attack_rng.bool() { leader } else { voters[self.attack_rng.usize(..voters.len())] };
         self.network.profile.slow_permille = 0;
-        self.leave_room(server, 0);
+        self.leave_capacity(server, 0);
         self.phase = Phase::FullVoter(FullVoter { server, since: self.queue.now(), noticed_at: None });
         self.queue.after(REQUEST_INTERVAL, Scheduled::CheckConvergence);
         true
@@ -108,14 +108,15 @@ impl World {
     /// Clients go on until a leader with room has committed more. Then the disk gets room again.
     pub(crate) fn check_full_voter(&mut self, mut full: FullVoter) -> Checked {
         self.queue.after(REQUEST_INTERVAL, Scheduled::CheckConvergence);
-        let has_room = |server: usize| self.servers[server].process.as_ref().map(|it| it.endpoint.has_room_on_disk());
+        let has_capacity =
+            |server: usize| self.servers[server].process.as_ref().map(|it| it.endpoint.has_capacity_on_disk());
         let (passed, acknowledged) = (self.queue.now().since(full.since), self.history.acknowledged(GROUP));
-        if has_room(full.server) == Some(false) {
+        if has_capacity(full.server) == Some(false) {
             full.noticed_at.get_or_insert(acknowledged);
         }
         let leader = self.leader(GROUP);
         let serves =
-            leader.and_then(has_room) == Some(true) && full.noticed_at.is_some_and(|at| acknowledged > at + 100);
+            leader.and_then(has_capacity) == Some(true) && full.noticed_at.is_some_and(|at| acknowledged > at + 100);
         if serves || (full.noticed_at.is_none() && passed > NOTICED_WITHIN) {
             self.coverage.full_voters += u64::from(serves);
             self.disk_heals(full.server);

@@ -75,8 +75,8 @@ impl World {
                     self.servers[server].disk.fail_next_sync();
                 }
             }
-            Fault::FullDisk { server, room_bytes } => {
-                self.leave_room(server, room_bytes);
+            Fault::FullDisk { server, capacity_bytes } => {
+                self.leave_capacity(server, capacity_bytes);
                 self.let_disk_heal(server);
             }
             Fault::NoDescriptors { server, opens } => {
@@ -135,7 +135,7 @@ impl World {
     }
 
     pub(crate) fn disk_heals(&mut self, server: usize) {
-        self.note(server, Kind::RoomAgain, []);
+        self.note(server, Kind::CapacityAgain, []);
         let this = &mut self.servers[server];
         this.slow_times = 1;
         this.disk.failing_opens = 0;
@@ -153,7 +153,7 @@ impl World {
         let others_wiped =
             self.servers.iter().enumerate().filter(|&(other, it)| other != server && it.was_wiped).count();
         let takes_part = |other: &usize| {
-            *other != server && self.invariants.iter().all(|group| !group.is_formed() || group.takes_part(*other))
+            *other != server && self.invariants.iter().all(|group| !group.is_bootstrapped() || group.takes_part(*other))
         };
         let left = (0..self.profile.servers).filter(takes_part).count();
         if others_wiped + 1 > minority || left <= self.profile.servers / 2 {
@@ -179,10 +179,10 @@ impl World {
         self.recovering.take_if(|recovering| *recovering == server);
         self.may_refuse = true;
         for group in &mut self.invariants {
-            if self.exemptions.grant(Exemption::WipedFixedId, group.is_formed()) {
+            if self.exemptions.grant(Exemption::WipedFixedId, group.is_bootstrapped()) {
                 self.coverage.wipes += 1;
             } else {
-                self.coverage.wipes_while_forming += 1;
+                self.coverage.wipes_while_bootstrapping += 1;
             }
             group.wiped(server);
         }

@@ -44,7 +44,7 @@ pub(crate) enum Fault {
     },
     FullDisk {
         server: usize,
-        room_bytes: u64,
+        capacity_bytes: u64,
     },
     /// This many files cannot be opened, one after another.
     NoDescriptors {
@@ -94,7 +94,7 @@ pub(crate) fn draw(profile: &Profile, rng: &mut Rng) -> Option<Fault> {
         (slow_disk, &|rng| Fault::SlowDisk { server, times: rng.u32(2..2_000) }),
         (fail_write, &|_| Fault::FailWrite { server }),
         (fail_sync, &|_| Fault::FailSync { server }),
-        (full_disk, &|rng| Fault::FullDisk { server, room_bytes: rng.u64(..300_000) }),
+        (full_disk, &|rng| Fault::FullDisk { server, capacity_bytes: rng.u64(..300_000) }),
         (wipe, &|_| Fault::Wipe { server }),
         (all_down, &|rng| Fault::AllDown { is_power_cut: rng.bool() }),
         (no_descriptors, &|rng| Fault::NoDescriptors { server, opens: rng.u32(1..30) }),

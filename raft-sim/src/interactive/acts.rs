@@ -16,7 +16,7 @@ use crate::network::MAX_SERVERS;
 /// How long a paused process stands still: longer than any election timeout.
 const PAUSE: Duration = Duration::from_millis(400);
 
-/// A membership change is given up if its new server has not caught up by then.
+/// A membership change is aborted if its new server has not caught up by then.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One act. Servers are named by their ids.
@@ -90,7 +90,7 @@ impl InteractiveRun {
                 let server = number(server)?;
                 let (id, address) = (server_id(server), format!("s{server}:1"));
                 let (role, priority) = (MemberRole::Voter, Member::DEFAULT_PRIORITY);
-                let change = MemberChange::Add { id, role, priority, address, context: Vec::new() };
+                let change = MemberChange::Add { id, role, priority, address, metadata: Vec::new() };
                 checked = self.change_members(self.running(leader)?, change);
             }
             Act::Remove { leader, server } => {
@@ -132,10 +132,10 @@ impl InteractiveRun {
     /// would form another group.
     fn lose_disk(&mut self, server: usize) -> Result<(), String> {
         let (invariants, initial) = (&self.world.invariants[0], self.world.profile.initial);
-        if !invariants.is_formed() || !invariants.has_entry_one(server) || server >= initial {
+        if !invariants.is_bootstrapped() || !invariants.has_bootstrap_entry(server) || server >= initial {
             return Err(format!("only the first {initial} servers can lose their disks here, and only once"));
         }
-        if !(0..initial).any(|other| other != server && invariants.has_entry_one(other)) {
+        if !(0..initial).any(|other| other != server && invariants.has_bootstrap_entry(other)) {
             return Err("one of the first servers must keep its disk: without any, a new cluster begins".into());
         }
         self.world.lose_directory(server);

@@ -130,7 +130,7 @@ impl InteractiveRun {
         let (this, invariants) = (&self.world.servers[server], &self.world.invariants[self.group]);
         let has_lost_disk = this.was_wiped && !invariants.takes_part(server);
         let (id, state) = (server + 1, State::of(&self.world, server));
-        let empty = Server { id, state, has_lost_disk, role: "forming".into(), ..Server::default() };
+        let empty = Server { id, state, has_lost_disk, role: "bootstrapping".into(), ..Server::default() };
         let Some(view) = invariants.view(server).filter(|_| !has_lost_disk) else { return empty };
         let process = this.process.as_ref();
         let last = if process.is_some() { view.last.index } else { view.durable };
@@ -161,7 +161,7 @@ impl InteractiveRun {
         let (kind, label) = match id.entry.kind {
             EntryKind::Commands => ("commands", self.client.label(id.entry.payload_crc)),
             EntryKind::NoOp => ("no-op", None),
-            EntryKind::EntryOne | EntryKind::Configuration | EntryKind::Recovery => ("members", None),
+            EntryKind::BootstrapEntry | EntryKind::Configuration | EntryKind::Recovery => ("members", None),
             _ => ("other", None),
         };
         Some(Entry { index, term: id.term, kind, label })

@@ -10,7 +10,7 @@ thread_local! {
 }
 
 /// Runs a closure. Returns a panic in it as a text with its place, and prints nothing. Endpoints catch the panics of
-/// their Raft instances and report them in notices, without a text: `caught_panic` has it.
+/// their Raft instances and report them in events, without a text: `caught_panic` has it.
 ///
 /// # Errors
 /// The text of the panic.

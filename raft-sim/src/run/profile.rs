@@ -64,7 +64,7 @@ const USUAL_SNAPSHOT_BYTES: u64 = 20_000;
 #[derive(Clone, Debug)]
 pub(crate) struct Profile {
     pub(crate) scale: Scale,
-    /// Clients send requests for this time, and then none for as long, so that groups rest.
+    /// Clients send requests for this time, and then none for as long, so that groups quiesce.
     pub(crate) client_pause: Option<Duration>,
     /// How many servers there are: the initial members and those that may be added.
     pub(crate) servers: usize,
@@ -72,7 +72,7 @@ pub(crate) struct Profile {
     pub(crate) initial: usize,
     /// The mean time between two requests of an operator, if there is an operator.
     pub(crate) operator_interval: Option<Duration>,
-    /// The settings with which the groups are formed.
+    /// The settings with which the groups are bootstrapped.
     pub(crate) group_settings: GroupSettings,
     pub(crate) groups: usize,
     pub(crate) settings: Settings,
@@ -100,13 +100,13 @@ pub(crate) struct Profile {
     pub(crate) has_files: bool,
     /// Of eight events, how many wait for later ones before the iteration ends.
     pub(crate) gather_eighths: u8,
-    /// One server is first started with another list of members than the rest.
+    /// One server is first started with another list of members than quiescence.
     pub(crate) other_members: bool,
     /// How many clients use sessions.
     pub(crate) session_clients: usize,
     /// Faults at chosen moments and partitions of known shapes.
     pub(crate) attacks: Attacks,
-    /// The mean time between two comparisons of replicas, if there are any.
+    /// The mean time between two consistency checks, if there are any.
     pub(crate) digest_interval: Option<Duration>,
     /// When the state of one replica is corrupted, if it is.
     pub(crate) corrupt_at: Option<Duration>,
@@ -193,7 +193,7 @@ impl Profile {
             has_files: false,
             durable_host: rng.u8(..4) == 0,
             gather_eighths: rng.u8(..6),
-            // A single server would form the group with whatever members it is given.
+            // A single server would bootstrap the group with whatever members it is given.
             other_members: rng.u8(..12) == 0 && servers > 1,
             session_clients: 0,
             attacks: Attacks::default(),
@@ -401,9 +401,9 @@ impl Profile {
         self
     }
 
-    /// In a third of the runs, the servers behave as with many groups: groups rest, wait for permits to campaign, and are
+    /// In a third of the runs, the servers behave as with many groups: groups quiesce, wait for permits to campaign, and are
     /// balanced. Drawn from a random stream of its own.
-    pub(crate) fn with_rests(mut self, rng: &mut Rng) -> Self {
+    pub(crate) fn with_quiesces(mut self, rng: &mut Rng) -> Self {
         if rng.u8(..3) == 0 {
             self.settings.many_groups = 1;
             self.settings.campaigns = rng.usize(1..=3);
@@ -467,7 +467,7 @@ impl Profile {
     }
 
     /// A cluster for a program's own state machine: one group with many crashes, partitions and snapshots, and with
-    /// some hundred commands. It leaves out what no state machine notices, and what makes one stop.
+    /// some hundred commands. It leaves out what no state machine events, and what makes one stop.
     pub(crate) fn for_a_state_machine(mut self) -> Self {
         (self.groups, self.client_pause) = (1, None);
         (self.durable_host, self.other_members, self.flipped_bits, self.damaged_reads) = (false, false, 0, 0);

@@ -19,7 +19,7 @@ pub enum Reduction {
     Groups,
     /// Operators. Members do not change then.
     Operators,
-    /// Comparisons of replicas, and corrupted states.
+    /// Consistency checks, and corrupted states.
     Digests,
     /// Bits that flip on disks.
     FlippedBits,
@@ -102,7 +102,7 @@ const ATTACKS: [Reduction; 17] = [
     Reduction::LostVolumes,
 ];
 
-/// The earliest end of faults to try, in milliseconds. Groups have formed by then.
+/// The earliest end of faults to try, in milliseconds. Groups have bootstrapped by then.
 const EARLIEST_END: u64 = 500;
 
 impl Reduction {

@@ -43,7 +43,7 @@ kinds! {
     FailWrite = "disk: the next log write will fail",
     FailSync = "disk: the next sync will fail",
     FullDisk = "disk: room for {} more bytes",
-    RoomAgain = "disk: has room and descriptors again",
+    CapacityAgain = "disk: has room and descriptors again",
     NoDescriptors = "disk: the next {} files cannot be opened",
     SubmitLog = "disk: log write {} submitted: offset {}, {} bytes, crc {}",
     SubmitJob = "disk: job {} submitted: {} steps",
@@ -105,10 +105,10 @@ kinds! {
     Limits = "operator: restarts all servers with other limits",
     SlowLinks = "links carry {} bytes a second, and commands are long",
     Standstill = "its hosts stand still for {} ms",
-    CheckDigests = "operator: compares replicas with tag {} in group {}",
+    CheckConsistency = "operator: compares replicas with tag {} in group {}",
     Digested = "group {}: host digests at {}: {}",
     Corrupt = "group {}: the state of the host is corrupted at {}",
-    Diverged = "group {}: the comparison at {} shows that this replica differs",
+    Diverged = "group {}: the consistency check at {} shows that this replica differs",
     Exhaustion = "the greatest values that fields may have",
 }
 

@@ -1,8 +1,8 @@
-//! Comparing replicas: an operator starts comparisons at any time, and a state may be corrupted.
+//! Consistency checks: an operator starts consistency checks at any time, and a state may be corrupted.
 //!
 //! Healthy replicas never differ, and a digest is that of the state at exactly its entry. Once a state was corrupted,
 //! the rule that equal logs make equal states no longer holds for that replica, nor for a replica that restores its
-//! snapshot. Instead, a comparison after all faults must find it, and only replicas that differ from the majority may
+//! snapshot. Instead, a consistency check after all faults must find it, and only replicas that differ from the majority may
 //! be stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use raft_proto::endpoint::{Event, Request as Wish};
 use raft_proto::types::{
-    DigestAnswer, DigestCheck, DigestVerdict, Divergence, Entry, HostDigest, Index, Revision, StateDigest,
+    CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, HostDigest, Index, Revision, StateDigest,
 };
 
 use crate::checkers::history::Request;
@@ -22,18 +22,18 @@ use crate::cluster::{Checked, Phase, World, group_id};
 use crate::exemptions::Exemption;
 use crate::run::trace::Kind;
 
-/// How long the last comparison of a run waits for answers.
+/// How long the last consistency check of a run waits for answers.
 const LAST_COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The last comparison of a run.
+/// The last consistency check of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Last {
     #[default]
     ToAsk,
     /// It was started with this tag, at this process.
     Asked { tag: u64, server: usize, epoch: u32 },
-    /// It ended with this verdict, and all running servers have answered.
-    Done(DigestVerdict),
+    /// It ended with this check result, and all running servers have answered.
+    Done(CheckResult),
 }
 
 /// What is known of the states of one group's hosts.
@@ -114,14 +114,14 @@ impl Comparing {
 impl World {
     // ---- operators and faults ----
 
-    /// The operator compares the replicas, and the next comparison is scheduled.
+    /// The operator compares the replicas, and the next consistency check is scheduled.
     pub(crate) fn ask_to_compare(&mut self) -> Checked {
         let Some(interval) = self.profile.digest_interval.filter(|_| self.phase == Phase::Faults) else {
             return Ok(());
         };
         let mean = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
         let delay = Duration::from_micros(self.rng.u64(..mean * 2));
-        self.queue.after(delay, Scheduled::CheckDigests);
+        self.queue.after(delay, Scheduled::CheckConsistency);
         let group = self.rng.usize(..self.profile.groups);
         let likely = self.leaders[group].filter(|_| self.rng.u8(..8) != 0);
         let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
@@ -135,15 +135,15 @@ impl World {
             return Ok(None);
         }
         let epoch = self.servers[server].epoch;
-        let tag = self.history.begin(group, server, epoch, Request::CheckDigests);
-        self.note(server, Kind::CheckDigests, [tag, group as u64 + 1]);
+        let tag = self.history.begin(group, server, epoch, Request::CheckConsistency);
+        self.note(server, Kind::CheckConsistency, [tag, group as u64 + 1]);
         let request_id = request_id(4, tag);
         self.feed(
             server,
             Event::Request {
                 group: group_id(group),
                 request_id,
-                request: Wish::CheckDigests,
+                request: Wish::CheckConsistency,
                 deadline: self.deadline_after(server, timeout),
             },
         )?;
@@ -176,7 +176,7 @@ impl World {
         let Some(at) = entries.iter().position(|entry| entry.kind.ends_batch()) else { return Ok(()) };
         if at + 1 != entries.len() {
             let what = format!("server {server}: entry {} is followed by others", entries[at].index);
-            return Err(Violation::new("a request for digests and a verdict are the last of their batch", what));
+            return Err(Violation::new("a request for digests and a check result are the last of their batch", what));
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ impl World {
         self.note(server, Kind::Digested, [group as u64 + 1, index, digest.sessions.into()]);
     }
 
-    /// The verdict at `index` says that this host's state differs.
+    /// The check result at `index` says that this host's state differs.
     pub(crate) fn count_divergence(&mut self, server: usize, group: usize, index: Index) {
         self.note(server, Kind::Diverged, [group as u64 + 1, index]);
         let Some(process) = &self.servers[server].process else { return };
@@ -201,7 +201,7 @@ impl World {
     // ---- what must hold ----
 
     /// A replica that is stopped has a wrong state, or gave another digest than the majority. Its host has no command behind
-    /// the verdict, which has this revision.
+    /// the check result, which has this revision.
     pub(crate) fn check_stop(
         &self,
         server: usize,
@@ -225,19 +225,19 @@ impl World {
         Err(Violation::new("only a replica that differs from the majority is stopped", what))
     }
 
-    /// A comparison says that replicas differ. They must differ, must have given these digests, and the majority must
+    /// A consistency check says that replicas differ. They must differ, must have given these digests, and the majority must
     /// be one.
-    pub(crate) fn check_difference(&mut self, group: usize, check: &DigestCheck) -> Checked {
+    pub(crate) fn check_difference(&mut self, group: usize, check: &ConsistencyCheck) -> Checked {
         self.coverage.digests_differ += 1;
-        self.coverage.digests_split += u64::from(check.verdict() == DigestVerdict::Split);
+        self.coverage.digests_split += u64::from(check.result() == CheckResult::Split);
         if !self.comparing[group].is_corrupted {
             return Err(Violation::new("healthy replicas never differ", format!("group {group}: {check}")));
         }
         self.check_comparison(group, check)
     }
 
-    fn check_comparison(&self, group: usize, check: &DigestCheck) -> Checked {
-        let rule = "a comparison reports the digests that replicas gave, and a true majority";
+    fn check_comparison(&self, group: usize, check: &ConsistencyCheck) -> Checked {
+        let rule = "a consistency check reports the digests that replicas gave, and a true majority";
         for (id, answer) in &check.replicas {
             let DigestAnswer::Given(digest) = answer else { continue };
             let said = self.comparing[group].said.get(&(check.index, server_at(*id)));
@@ -261,13 +261,13 @@ impl World {
         Ok(())
     }
 
-    /// A comparison ended.
-    pub(crate) fn compared(&mut self, group: usize, tag: u64, check: &DigestCheck) -> Checked {
+    /// A consistency check ended.
+    pub(crate) fn compared(&mut self, group: usize, tag: u64, check: &ConsistencyCheck) -> Checked {
         self.check_comparison(group, check)?;
-        match check.verdict() {
-            DigestVerdict::Agreed => self.coverage.digests_agreed += 1,
-            DigestVerdict::Undecided => self.coverage.digests_undecided += 1,
-            // Counted when the verdict is reported.
+        match check.result() {
+            CheckResult::Agreed => self.coverage.digests_agreed += 1,
+            CheckResult::Undecided => self.coverage.digests_undecided += 1,
+            // Counted when the check result is reported.
             _ => {}
         }
         let Last::Asked { tag: last, .. } = self.comparing[group].last else { return Ok(()) };
@@ -280,7 +280,7 @@ impl World {
                     || !self.invariants[group].takes_part(server)
             };
             self.comparing[group].last = match check.replicas.iter().all(has_answer) {
-                true => Last::Done(check.verdict()),
+                true => Last::Done(check.result()),
                 false => Last::ToAsk,
             };
         }
@@ -294,18 +294,18 @@ impl World {
         status.is_some_and(|status| status.divergence.is_some())
     }
 
-    /// After the end of faults, replicas are compared until a comparison has all answers. Returns what is missing for
+    /// After the end of faults, replicas are compared until a consistency check has all answers. Returns what is missing for
     /// that, or whether states may differ: without a majority, nobody knows which state is right.
     pub(crate) fn last_comparison(&mut self, leader: usize, group: usize) -> Checked<Result<bool, String>> {
         if self.profile.digest_interval.is_none() {
             return Ok(Ok(false));
         }
         match self.comparing[group].last {
-            Last::Done(DigestVerdict::Agreed) => return Ok(Ok(false)),
-            Last::Done(DigestVerdict::Split) => return Ok(Ok(self.exemptions.grant(Exemption::SplitStates, true))),
+            Last::Done(CheckResult::Agreed) => return Ok(Ok(false)),
+            Last::Done(CheckResult::Split) => return Ok(Ok(self.exemptions.grant(Exemption::SplitStates, true))),
             Last::Asked { tag, server, epoch } if self.history.is_open(tag) && self.servers[server].epoch == epoch => {}
             last => {
-                // A comparison that waits for a dead member needs one leader for all its time.
+                // A consistency check that waits for a dead member needs one leader for all its time.
                 let was_interrupted = matches!(last, Last::Asked { .. }) && self.network.profile.slow_permille > 0;
                 if self.exemptions.grant(Exemption::VerySlowLinks, was_interrupted) {
                     self.network.profile.slow_permille = 0;

@@ -1,7 +1,7 @@
 //! Clients that keep sessions and revisions from one lineage to the next.
 //!
 //! A lineage ends when a quorum is lost (`quorum.rs`), or when all directories are. For the second, a run goes on in another
-//! world: other servers form the groups anew, a moment later, and only the clients remain.
+//! world: other servers bootstrap the groups anew, a moment later, and only the clients remain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,7 +16,7 @@ use crate::random::Rng;
 use crate::run::options::Options;
 use crate::run::profile::Scale;
 
-/// New groups are formed so long after the old ones were lost.
+/// New groups are bootstrapped so long after the old ones were lost.
 const PAUSE: Duration = Duration::from_secs(3);
 
 /// What the clients were given, in this lineage and in earlier ones.
@@ -106,11 +106,11 @@ impl World {
         completion: &Completion,
     ) -> Checked {
         let is_skipped = self.lineages.skipped.get(&group).is_some_and(|skipped| skipped.contains(&revision));
-        let is_behind = completion.outcome == Outcome::NotApplied(NotApplied::Behind);
+        let is_behind = completion.outcome == Outcome::NotApplied(NotApplied::Compacted);
         self.coverage.reads_behind += u64::from(is_behind && is_skipped);
         let invariants = &self.invariants[group];
         let rule = match () {
-            () if !invariants.takes_part(server) || !invariants.is_formed() => return Ok(()),
+            () if !invariants.takes_part(server) || !invariants.is_bootstrapped() => return Ok(()),
             () if is_skipped && completion.outcome == Outcome::Answered => "no read passes for a lost revision",
             () if is_behind && invariants.first_revision().is_some_and(|first| revision >= first) => {
                 "no revision of the lineage is behind"

@@ -2,7 +2,7 @@
 //!
 //! - The disk of a running server is cloned, and the clone starts, at another address or at that of the original. The clone must
 //!   stop, and not the original.
-//! - The operator asks for a vote for a server that `founders` does not name.
+//! - The operator asks for a vote for a server that `initial_members` does not name.
 
 use std::time::Duration;
 
@@ -47,8 +47,8 @@ impl World {
             self.servers[new].is_gone = true;
         } else if let Some((_, request_id)) = self.begin_operation(leader, 0, Request::Change) {
             self.coverage.outsiders += 1;
-            let (id, role, address, context) = (self.id_of(new), MemberRole::Voter, address(place), Vec::new());
-            let changes = vec![MemberChange::Add { id, role, priority: 1, address, context }];
+            let (id, role, address, metadata) = (self.id_of(new), MemberRole::Voter, address(place), Vec::new());
+            let changes = vec![MemberChange::Add { id, role, priority: 1, address, metadata }];
             let request = Wish::ChangeMembers { changes };
             self.feed(
                 leader,

@@ -102,7 +102,7 @@ impl World {
                 let server = new[self.rng.usize(..new.len())];
                 let (role, priority) = (role(self), self.rng.u8(..3));
                 let address = self.address_of(server);
-                MemberChange::Add { id: server_id(server), role, priority, address, context: Vec::new() }
+                MemberChange::Add { id: server_id(server), role, priority, address, metadata: Vec::new() }
             }
             0..9 => MemberChange::Remove { id: member },
             9..12 => MemberChange::SetRole { id: member, role: role(self) },

@@ -69,9 +69,9 @@ impl World {
             // The operator did not learn that the recovery is done, and it may not be durable.
             self.power_cut(server);
         }
-        // If all founders came back with empty directories, they could form another group under the same name.
+        // If all initial members came back with empty directories, they could form another group under the same name.
         let could_form = (0..self.profile.initial).all(|other| !left.contains(&other));
-        self.exemptions.grant(Exemption::FoundersAfterRecovery, could_form);
+        self.exemptions.grant(Exemption::InitialMembersAfterRecovery, could_form);
         for other in (0..self.profile.servers).filter(|&other| other != server) {
             let is_new = !after.configuration.removed.contains(&server_id(other));
             if is_new || !left.contains(&other) {
@@ -106,7 +106,7 @@ impl World {
     /// Draws the servers that are left. They have no quorum in any configuration that a server knows, and one of them
     /// is a member by its own log.
     fn draw_survivors(&mut self) -> Option<Vec<usize>> {
-        if !self.invariants[GROUP].is_formed() {
+        if !self.invariants[GROUP].is_bootstrapped() {
             return None;
         }
         let mut known = Vec::new();

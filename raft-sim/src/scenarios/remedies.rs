@@ -42,7 +42,7 @@ impl Remedies {
 }
 
 impl World {
-    /// A server does not start. It never does again, unless no group is formed yet: then it gets an empty directory.
+    /// A server does not start. It never does again, unless no group is bootstrapped yet: then it gets an empty directory.
     pub(crate) fn refused_to_start(&mut self, server: usize, error: &OpenError) -> Checked {
         if !self.exemptions.grant(Exemption::RefusedDamage, self.is_rightly_refused(server, error)) {
             let what = format!("server {server} was not opened: {error}");
@@ -51,7 +51,7 @@ impl World {
         self.trace.comment(self.queue.now(), server, format!("it does not start: {error}"));
         self.lose_directory(server);
         let this = &mut self.servers[server];
-        this.is_gone = self.invariants.iter().any(Invariants::is_formed);
+        this.is_gone = self.invariants.iter().any(Invariants::is_bootstrapped);
         if this.is_gone {
             self.remedies.successors.insert(server, None);
         }
@@ -71,7 +71,7 @@ impl World {
         self.remedies.successors.insert(server_at(old.id), Some(new));
         let Some((tag, request_id)) = self.begin_operation(leader, group, Request::Change) else { return Ok(true) };
         let (id, address) = (server_id(new), format!("s{new}:1"));
-        let add = MemberChange::Add { id, role: old.role, priority: old.priority, address, context: Vec::new() };
+        let add = MemberChange::Add { id, role: old.role, priority: old.priority, address, metadata: Vec::new() };
         let request = Wish::ChangeMembers { changes: vec![add, MemberChange::Remove { id: old.id }] };
         self.note(leader, Kind::ChangeMembers, [tag, group as u64 + 1, 2]);
         self.feed(
@@ -143,7 +143,7 @@ impl World {
         let Some(endpoint) = self.active(server, group) else { return false };
         let Some(index) = endpoint.observe_damage(id).and_then(|(_, blocked)| blocked) else { return false };
         let position = Position { term: endpoint.observe_entry(id, index).map_or(0, |(term, _)| term), index };
-        let members = &endpoint.observe_configurations(id).last().expect("the group is formed").1.members;
+        let members = &endpoint.observe_configurations(id).last().expect("the group is bootstrapped").1.members;
         !members.iter().any(|member| self.can_give(server_at(member.id), server, group, position))
     }
 

@@ -76,7 +76,7 @@ impl World {
     /// Checks that the same server leads, and proposes the next long command when all servers have applied the last one.
     pub(crate) fn check_slow_links(&mut self, command: LongCommand) -> Checked {
         let (passed, (leader, term)) = (self.queue.now().since(command.since), command.leader);
-        // The group need not be at rest: a removed server that restarts has yet to learn of its removal again.
+        // The group need not be quiescent: a removed server that restarts has yet to learn of its removal again.
         let members = self.status_of(leader, 0).and_then(|status| status.configuration);
         let voters = members.map(|members| Vec::from_iter(members.voters().map(server_at)));
         let is_in_term = |voters: &Vec<usize>| {

@@ -1,13 +1,13 @@
 //! Named servers that lose their volumes, and are replaced without an operator.
 //!
-//! Each founder has a *place*: a name and an address. Each volume is a server of the world, with a disk and a record of its
+//! Each initial member has a *place*: a name and an address. Each volume is a server of the world, with a disk and a record of its
 //! own. When a place loses its volume, a new server holds the place, and the address leads to it. The old one dies, or runs on
 //! out of sight. It may get its place back. One place never loses its volume, so there must never be a second group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, Founder, GroupStatus, Me, Role, Settings};
+use raft_proto::endpoint::{Endpoint, GroupStatus, InitialMember, Me, Role, Settings};
 use raft_proto::types::{Configuration, Index, Member, MemberRole, ServerId, ServerName, Term, Time};
 
 use crate::checkers::invariants::{SERVER_BITS, at as server_at, is_quorum};
@@ -23,7 +23,7 @@ use crate::run::trace::Kind;
 const NEEDS_A_PERSON_AFTER: Duration = Duration::from_secs(3);
 
 /// The place with the first name.
-const MAKER: usize = 0;
+const COORDINATOR: usize = 0;
 
 /// The places of a run with named servers.
 pub(crate) struct Volumes {
@@ -34,12 +34,12 @@ pub(crate) struct Volumes {
     holders: Vec<usize>,
     /// The place that keeps its volume.
     kept: usize,
-    /// All holders have had entry 1 of all groups.
+    /// All holders have had the bootstrap entry of all groups.
     is_founded: bool,
-    /// The place that lost its volume before that. If several did, their old and their new servers could form a group each.
+    /// The place that lost its volume before that. If several did, their old and their new servers could bootstrap a group each.
     lost_early: Option<usize>,
-    /// The maker is to lose its volume when only some founders have its entry 1.
-    is_maker_doomed: bool,
+    /// The bootstrap coordinator is to lose its volume when only some initial members have its bootstrap entry.
+    is_coordinator_doomed: bool,
     /// The server that a mistake has started (`misuse.rs`).
     pub(crate) misused: Option<usize>,
     /// If that is a clone: the address of the original leads to it.
@@ -64,7 +64,7 @@ impl Volumes {
     pub(crate) fn new(places: usize, mut rng: Rng) -> Self {
         let (kept, all) = (rng.usize(..places), Vec::from_iter(0..places));
         let (heard, iterations) = (BTreeMap::new(), [Time(0); MAX_SERVERS]);
-        let is_maker_doomed = kept != MAKER && rng.u8(..3) == 0;
+        let is_coordinator_doomed = kept != COORDINATOR && rng.u8(..3) == 0;
         Self {
             rng,
             places: all.clone(),
@@ -72,7 +72,7 @@ impl Volumes {
             kept,
             is_founded: false,
             lost_early: None,
-            is_maker_doomed,
+            is_coordinator_doomed,
             misused: None,
             has_clone_the_address: false,
             heard,
@@ -100,11 +100,11 @@ impl World {
         let Some(volumes) = &mut self.volumes else { return (settings, Self::me(server)) };
         let drawn = ServerId(volumes.rng.u64(..4) << SERVER_BITS | server_id(server).0);
         let id = Endpoint::id_in(&mut self.servers[server].disk).ok().flatten().unwrap_or(drawn);
-        let founder = |place| Founder::new(name(place), address(place), Vec::new());
-        let founders = (0..volumes.holders.len()).map(founder).collect();
+        let initial_member = |place| InitialMember::new(name(place), address(place), Vec::new());
+        let initial_members = (0..volumes.holders.len()).map(initial_member).collect();
         let mut settings = settings;
         settings.name = Some(name(volumes.places[server]));
-        settings.founders = founders;
+        settings.initial_members = initial_members;
         (settings, Me { id, ..Self::me(server) })
     }
 
@@ -145,14 +145,17 @@ impl World {
         self.volumes = Some(volumes);
     }
 
-    /// A founder has just got entry 1, which another one lacks. All processes end, and the maker loses its volume.
-    pub(crate) fn ambush_the_maker(&mut self, server: usize) {
-        let has_it = |server: usize| self.invariants[0].has_entry_one(server);
-        let is_due = |it: &mut Volumes| it.is_maker_doomed && it.places[server] != MAKER && has_it(server);
+    /// An initial member has just got the bootstrap entry, which another one lacks. All processes end, and the bootstrap
+    /// coordinator loses its volume.
+    pub(crate) fn ambush_the_coordinator(&mut self, server: usize) {
+        let has_it = |server: usize| self.invariants[0].has_bootstrap_entry(server);
+        let is_due = |it: &mut Volumes| it.is_coordinator_doomed && it.places[server] != COORDINATOR && has_it(server);
         let Some(mut volumes) = self.volumes.take_if(is_due) else { return };
-        volumes.is_maker_doomed = false;
-        if let Some(old) = (self.phase == Phase::Faults).then(|| self.pass_place_on(&mut volumes, MAKER)).flatten() {
-            self.coverage.makers_lost += 1;
+        volumes.is_coordinator_doomed = false;
+        if let Some(old) =
+            (self.phase == Phase::Faults).then(|| self.pass_place_on(&mut volumes, COORDINATOR)).flatten()
+        {
+            self.coverage.coordinators_lost += 1;
             self.servers[old].is_gone = true;
             (0..self.profile.servers).for_each(|server| self.kill(server));
         }
@@ -172,7 +175,7 @@ impl World {
 
     /// Draws the next holder of a place. It seldom takes the majority from a group.
     fn draw_holder(&mut self, volumes: &mut Volumes, place: usize) -> Option<usize> {
-        let has_all = |&server: &usize| self.invariants.iter().all(|group| group.has_entry_one(server));
+        let has_all = |&server: &usize| self.invariants.iter().all(|group| group.has_bootstrap_entry(server));
         volumes.is_founded |= volumes.holders.iter().all(has_all);
         let others: Vec<_> = volumes.holders.iter().copied().filter(|&other| other != volumes.holders[place]).collect();
         let is_safe = (0..self.profile.groups).all(|group| self.have_quorum(&others, group) != Some(false));
@@ -180,7 +183,7 @@ impl World {
             return None;
         }
         let is_kept = place == volumes.kept || !volumes.is_founded && *volumes.lost_early.get_or_insert(place) != place;
-        if self.exemptions.grant(Exemption::AllFoundersLost, is_kept) {
+        if self.exemptions.grant(Exemption::AllInitialMembersLost, is_kept) {
             return None;
         }
         let earlier =
@@ -193,7 +196,7 @@ impl World {
         self.profile.servers += 1;
         volumes.places.push(place);
         self.coverage.volumes_lost += 1;
-        self.coverage.volumes_lost_while_founding += u64::from(!volumes.is_founded);
+        self.coverage.volumes_lost_while_named_bootstrap += u64::from(!volumes.is_founded);
         Some(new)
     }
 
@@ -223,16 +226,17 @@ impl World {
 
     // ---- what must hold at the end ----
 
-    /// Whether a group has lost its majority, or its maker at a moment when the others cannot go on.
+    /// Whether a group has lost its majority, or its bootstrap coordinator at a moment when the others cannot go on.
     pub(crate) fn needs_a_person(&self, group: usize, passed: Duration) -> bool {
         let Some(volumes) = self.volumes.as_ref().filter(|_| passed > NEEDS_A_PERSON_AFTER) else { return false };
         let last = |place: usize| self.status_of(volumes.holders[place], group).map_or(0, |status| status.last);
         let places = || 0..volumes.holders.len();
-        let knows_of_majority = |place| last(place) > 1 || last(place) == 1 && place != MAKER && places().len() <= 3;
-        let is_torn = volumes.lost_early == Some(MAKER)
+        let knows_of_majority =
+            |place| last(place) > 1 || last(place) == 1 && place != COORDINATOR && places().len() <= 3;
+        let is_torn = volumes.lost_early == Some(COORDINATOR)
             && places().any(|place| last(place) == 1)
             && !places().any(knows_of_majority);
-        self.exemptions.grant(Exemption::MakerLostWhileForming, is_torn)
+        self.exemptions.grant(Exemption::CoordinatorLostWhileBootstrapping, is_torn)
             || self
                 .exemptions
                 .grant(Exemption::MajorityOfVolumesLost, self.have_quorum(&volumes.holders, group) == Some(false))
@@ -245,9 +249,9 @@ impl World {
         }
         for &server in self.volumes.iter().flat_map(|volumes| &volumes.holders) {
             let id = self.id_of(server);
-            let is_foreign = self.invariants[group].has_other_entry_one(server);
+            let is_foreign = self.invariants[group].has_other_bootstrap_entry(server);
             if !configuration.is_voter(id) && !self.exemptions.grant(Exemption::OtherLineage, is_foreign) {
-                let why = self.status_of(server, group).and_then(|status| status.not_formed);
+                let why = self.status_of(server, group).and_then(|status| status.not_bootstrapped);
                 return Err(format!(
                     "group {group}: server {server} with id {id} is no voter: {why:?}, {configuration:?}"
                 ));
@@ -287,7 +291,7 @@ impl World {
                     u64::from(!before.is_joint() && after.members.len() < before.members.len());
                 let mut added = after.members.iter().filter(|member| before.member(member.id).is_none());
                 self.coverage.readmissions +=
-                    u64::from(added.any(|it| self.invariants[group].has_entry_one(server_at(it.id))));
+                    u64::from(added.any(|it| self.invariants[group].has_bootstrap_entry(server_at(it.id))));
             }
             heard.checked = latest;
             for (id, index) in status.followers {

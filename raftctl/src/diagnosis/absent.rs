@@ -80,7 +80,7 @@ pub(super) fn finding(survey: &Survey, asked: &Asked, absence: &Absence) -> Find
 /// Programs often end when their group stops. Then only the others remember why.
 fn has_diverged(survey: &Survey, asked: &Asked) -> bool {
     let Some((id, (_, status))) = asked.id().zip(survey.best_informed()) else { return false };
-    let Some(check) = status.digest_check.as_ref().filter(|check| check.differs_from_majority(id)) else {
+    let Some(check) = status.consistency_check.as_ref().filter(|check| check.differs_from_majority(id)) else {
         return false;
     };
     // The verdict follows the comparison closely. A replica that went on far beyond it was mended.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_engine::operator::{ConnectFailure, EventKind};
-use raft_engine::{Configuration, DigestVerdict, GroupId, ServerId};
+use raft_engine::{CheckResult, Configuration, GroupId, ServerId};
 
 use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
 use crate::output::{list, quoted};
@@ -129,8 +129,8 @@ fn no_leader(survey: &Survey) -> Option<Finding> {
 
 /// Replicas differ, and no state has a majority. Replicas that differ from a majority stop, and are found by that.
 fn split(survey: &Survey) -> Option<Finding> {
-    let checks = survey.answers().filter_map(|(_, answer)| answer.group.as_ref()?.digest_check.as_ref());
-    let check = checks.max_by_key(|check| check.index).filter(|check| check.verdict() == DigestVerdict::Split)?;
+    let checks = survey.answers().filter_map(|(_, answer)| answer.group.as_ref()?.consistency_check.as_ref());
+    let check = checks.max_by_key(|check| check.index).filter(|check| check.result() == CheckResult::Split)?;
     let cause = format!("the replicas of group {} differ, and no state has a majority", survey.group);
     Some(
         Finding::degraded("split", cause)
@@ -138,7 +138,7 @@ fn split(survey: &Survey) -> Option<Finding> {
             .step("Stop the clients. Save the state of every server with your program, and choose the correct one.")
             .step(format!("Make that server the leader: {}.", command(survey, "transfer ID")))
             .step(format!("Replace the others, one at a time: {}.", command(survey, "add NEW HOST:PORT --replace OLD")))
-            .step(format!("Run {} again.", command(survey, "compare")))
+            .step(format!("Run {} again.", command(survey, "check-consistency")))
             .step(NOT_DETERMINISTIC),
     )
 }

@@ -16,7 +16,7 @@ use raft_engine::operator::{EventKind, EventReport};
 pub(crate) use self::finding::{Finding, Verdict};
 use crate::survey::{Asked, Survey};
 
-/// A server repeats a notice at least every ten minutes while its cause lasts. So older ones are over.
+/// A server repeats an event at least every ten minutes while its cause lasts. So older ones are over.
 const RECENT: Duration = Duration::from_secs(11 * 60);
 
 /// Everything that is wrong, the worst first.
@@ -109,14 +109,14 @@ fn replacement(survey: &Survey, old: Option<ServerId>) -> String {
     // Each absent member gets advice, and no two new servers may have one id.
     let absent = survey.servers.iter().filter(|asked| asked.result.is_err()).filter_map(Asked::id);
     let new = configuration.highest_id().0.saturating_add(1 + absent.filter(|&id| id < old).count() as u64);
-    let has_context = configuration.member(old).is_some_and(|member| !member.context.is_empty());
-    let context = if has_context { " --context TEXT" } else { "" };
+    let has_metadata = configuration.member(old).is_some_and(|member| !member.metadata.is_empty());
+    let metadata = if has_metadata { " --metadata TEXT" } else { "" };
     format!(
         "replace server {old}{}: start a new server with id {new} and an empty directory, let it join at {}, and run {} with its \
          address, and with the options of this command. Never use id {old} with another directory",
         if survey.leader().is_none() { ", once the group has a leader" } else { "" },
         contact.address,
-        command(survey, format_args!("add {new} HOST:PORT --replace {old}{context}")),
+        command(survey, format_args!("add {new} HOST:PORT --replace {old}{metadata}")),
     )
 }
 

@@ -121,18 +121,19 @@ impl Present<'_> {
         if self.survey.has_other_lineage(self.asked) {
             return Some(self.other_lineage(status));
         }
-        // A member that a leader has just added is forming until the log arrives.
+        // A member that a leader has just added is bootstrapping until the log arrives.
         let is_added = self.asked.member.is_some() && self.survey.leader().is_some();
-        if let Some(reason) = status.not_formed.as_ref().filter(|_| !is_added) {
-            let finding = Finding::degraded("not-formed", format!("group {group} is not formed on {name}: {reason}"))
-                .seen(self.latest(EventKind::Refused));
+        if let Some(reason) = status.not_bootstrapped.as_ref().filter(|_| !is_added) {
+            let finding =
+                Finding::degraded("not-bootstrapped", format!("group {group} is not bootstrapped on {name}: {reason}"))
+                    .seen(self.latest(EventKind::Refused));
             if self.asked.result.as_ref().is_ok_and(|answer| answer.setting("id") == Some("auto")) {
                 let add = self.run("add ID HOST:PORT");
                 return Some(
                     finding
-                        .step("A new group needs all its founders once. If the group exists, the reason above says what this server waits for.")
-                        .step(format!("If this server has a new name, give the others `founders` with that name, and add it: {add}."))
-                        .step("If no server has a directory of the group any more, restart all founders. They form a new, empty group."),
+                        .step("A new group needs all its initial members once. If the group exists, the reason above says what this server waits for.")
+                        .step(format!("If this server has a new name, give the others `initial_members` with that name, and add it: {add}."))
+                        .step("If no server has a directory of the group any more, restart all initial members. They bootstrap a new, empty group."),
                 );
             }
             let finding = finding
@@ -195,7 +196,7 @@ impl Present<'_> {
     fn other_lineage(&self, status: &GroupStatus) -> Finding {
         let (name, directory, group) = (&self.name, self.directory(), self.survey.group);
         let cause = format!(
-            "{name} has another lineage of group {group}: the group was formed anew, or recovered, without it. Its directory \
+            "{name} has another lineage of group {group}: the group was bootstrapped anew, or recovered, without it. Its directory \
              {directory} is not changed, and may have the last copy of your data"
         );
         let others: Vec<_> =
@@ -230,7 +231,8 @@ impl Present<'_> {
         };
         let others = survey.answers().filter(works).map(|(_, answer)| answer.server.id).filter(|id| *id != own.id);
         let is_cut_off = |id: &ServerId| {
-            let is_lost_leader = survey.leader() == Some(*id) && status.leader.is_none() && status.not_formed.is_none();
+            let is_lost_leader =
+                survey.leader() == Some(*id) && status.leader.is_none() && status.not_bootstrapped.is_none();
             !own.connected_peers.contains(id) || is_lost_leader
         };
         let missing: Vec<_> = others.filter(is_cut_off).collect();

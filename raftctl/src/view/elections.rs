@@ -41,7 +41,7 @@ impl Elections {
 
     fn add(&mut self, seen: Leadership) {
         let known = self.0.entry(seen.election.term).or_insert(seen);
-        // A term has one leader, unless the group was formed anew.
+        // A term has one leader, unless the group was bootstrapped anew.
         if known.election.leader != seen.election.leader {
             *known = seen;
         }

@@ -165,7 +165,7 @@ fn what_answers_in_place_of_a_server_is_named() {
     config.listen = cluster.address(3);
     cluster.start_with(config);
     cluster
-        .until_problems(1, &[("wrong-server", Some(3)), ("not-formed", Some(4))])
+        .until_problems(1, &[("wrong-server", Some(3)), ("not-bootstrapped", Some(4))])
         .says(1, &["server 4 has this address"]);
     cluster.stop(4);
     let listener = until(|| TcpListener::bind(cluster.address(3)).map_err(|error| error.to_string()));
@@ -320,10 +320,12 @@ fn a_program_that_hangs_is_named() {
 #[test]
 fn a_replica_that_differs_is_found_also_after_its_end() {
     let mut cluster = Cluster::new();
-    cluster.change(1, "compare").says(0, &["agreed"]);
+    cluster.change(1, "check-consistency").says(0, &["agreed"]);
     cluster.faults[&3].lock().unwrap().wrong_digest = 1;
-    until(|| Some(cluster.ask(1, "compare")).filter(|it| it.text.contains("stops on server 3")).ok_or("".into()))
-        .says(1, &[]);
+    until(|| {
+        Some(cluster.ask(1, "check-consistency")).filter(|it| it.text.contains("stops on server 3")).ok_or("".into())
+    })
+    .says(1, &[]);
     let says = ["the state of server 3 differs", "Restart server 3", "--replace 3"];
     cluster.until_problems(1, &[("diverged", Some(3))]).says(1, &says);
     cluster.stop(3);
@@ -335,7 +337,9 @@ fn a_replica_that_differs_is_found_also_after_its_end() {
 fn a_quorum_that_a_comparison_stopped_can_be_recovered() {
     let mut cluster = Cluster::new();
     cluster.faults[&3].lock().unwrap().wrong_digest = 1;
-    until(|| Some(cluster.ask(1, "compare")).filter(|it| it.text.contains("stops on server 3")).ok_or("".into()));
+    until(|| {
+        Some(cluster.ask(1, "check-consistency")).filter(|it| it.text.contains("stops on server 3")).ok_or("".into())
+    });
     cluster.until_problems(1, &[("diverged", Some(3))]);
     cluster.stop(2);
     let status = cluster.until_problems(1, &[("no-quorum", None), ("server-down", Some(2)), ("diverged", Some(3))]);
@@ -346,15 +350,16 @@ fn a_quorum_that_a_comparison_stopped_can_be_recovered() {
 fn replicas_without_a_majority_are_a_split() {
     let cluster = Cluster::new();
     (1..=3).for_each(|id| cluster.faults[&id].lock().unwrap().wrong_digest = id);
-    until(|| Some(cluster.ask(1, "compare")).filter(|it| it.text.starts_with("split")).ok_or("".into())).says(1, &[]);
+    until(|| Some(cluster.ask(1, "check-consistency")).filter(|it| it.text.starts_with("split")).ok_or("".into()))
+        .says(1, &[]);
     cluster.until_problems(2, &[("split", None)]).says(1, &["choose the correct one"]);
 }
 
 #[test]
-fn a_group_that_is_not_formed_names_the_missing_server() {
+fn a_group_that_is_not_bootstrapped_names_the_missing_server() {
     let mut cluster = Cluster::stopped();
     [1, 2].into_iter().for_each(|id| cluster.start(id));
-    let status = cluster.until_problems(1, &[("no-leader", None), ("not-formed", Some(1))]);
+    let status = cluster.until_problems(1, &[("no-leader", None), ("not-bootstrapped", Some(1))]);
     status.says(3, &[&cluster.address(3), "needs all its members once"]);
 }
 
@@ -391,7 +396,7 @@ fn other_groups_without_a_leader_are_named() {
     let mut cluster = Cluster::new();
     cluster.start_group(&cluster.server(1), 7);
     let status = cluster.until_problems(2, &[("other-groups", None)]);
-    cluster.ask(1, &advised(&status, "status")).says(3, &["group 7 is not formed on server 1"]);
+    cluster.ask(1, &advised(&status, "status")).says(3, &["group 7 is not bootstrapped on server 1"]);
     cluster.ask(2, "status --group 7").says(3, &["has not started group 7"]);
 }
 

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, Config, Group, GroupId, GroupSettings, HostDigest, MemberArgument, Server, ServerId,
-    SnapshotReader, SnapshotSource, StartHow, StateMachine,
+    ApplyBatch, ApplyFailure, Config, Group, GroupId, GroupSettings, HostDigest, MemberSpec, Server, ServerId,
+    SnapshotReader, SnapshotSource, StartMode, StateMachine,
 };
 use serde_json::Value;
 
@@ -165,7 +165,7 @@ impl Cluster {
         self.start_with(self.config(id));
     }
 
-    /// Servers 1 to 3 form the group, and others join it.
+    /// Servers 1 to 3 bootstrap the group, and others join it.
     pub(crate) fn start_with(&mut self, config: Config) {
         let id = config.id;
         let server = until(|| Server::open(config.clone()).map_err(|error| error.to_string()));
@@ -177,9 +177,11 @@ impl Cluster {
     pub(crate) fn named_config(&self, place: u64, directory: &str) -> Config {
         let mut config = self.config(place);
         config.data_directory = self.path(directory);
-        let founders = [1, 2, 3].map(|place| format!("shop-{place}={}", self.address(place))).join(",");
+        let initial_members = [1, 2, 3].map(|place| format!("shop-{place}={}", self.address(place))).join(",");
         let name = format!("shop-{place}");
-        for (key, value) in [("id", "auto"), ("name", &name), ("founders", &founders), ("replace_after_ms", "1000")] {
+        for (key, value) in
+            [("id", "auto"), ("name", &name), ("initial_members", &initial_members), ("replace_after_ms", "1000")]
+        {
             config.set(key, value).unwrap();
         }
         config
@@ -192,21 +194,23 @@ impl Cluster {
 
     pub(crate) fn start_named_with(&mut self, place: u64, config: Config) -> u64 {
         let server = until(|| Server::open(config.clone()).map_err(|error| error.to_string()));
-        let group = server.start_group(GroupId(1), Box::new(Counter(0, Arc::default())), StartHow::Restart).unwrap();
+        let group = server.start_group(GroupId(1), Box::new(Counter(0, Arc::default())), StartMode::Restart).unwrap();
         let id = server.status().engine.id.0;
         self.running.insert(place, (server, group));
         id
     }
 
     pub(crate) fn start_group(&mut self, server: &Server, group: u64) -> Group {
-        let member = |id| MemberArgument::new(ServerId(id), self.address(id)).with_context(PRIVATE.into());
+        let member = |id| MemberSpec::new(ServerId(id), self.address(id)).with_metadata(PRIVATE.into());
         let id = server.status().engine.id.0;
-        let how = match id {
-            1..=3 => StartHow::Bootstrap { members: (1..=3).map(member).collect(), settings: GroupSettings::default() },
-            _ => StartHow::Join { contacts: (1..=3).map(|id| self.address(id)).collect() },
+        let mode = match id {
+            1..=3 => {
+                StartMode::Bootstrap { members: (1..=3).map(member).collect(), settings: GroupSettings::default() }
+            }
+            _ => StartMode::Join { contacts: (1..=3).map(|id| self.address(id)).collect() },
         };
         let faults = self.faults.entry(id).or_default().clone();
-        server.start_group(GroupId(group), Box::new(Counter(0, faults)), how).unwrap()
+        server.start_group(GroupId(group), Box::new(Counter(0, faults)), mode).unwrap()
     }
 
     pub(crate) fn stop(&mut self, id: u64) {

@@ -15,10 +15,10 @@ use crate::cluster::{Cluster, PRIVATE, Ran, raftctl, until};
 fn an_operator_changes_members_and_leader() {
     let mut cluster = Cluster::new();
     cluster.start(4);
-    cluster.until_problems(4, &[("no-leader", None), ("not-formed", Some(4))]).says(3, &["raftctl add"]);
-    cluster.change(1, &format!("add 4 {} --learner --context a\x1bb", cluster.address(4)));
+    cluster.until_problems(4, &[("no-leader", None), ("not-bootstrapped", Some(4))]).says(3, &["raftctl add"]);
+    cluster.change(1, &format!("add 4 {} --learner --metadata a\x1bb", cluster.address(4)));
     cluster.until_healthy(4);
-    let added = json!({ "id": 4, "name": null, "address": cluster.address(4), "role": "learner", "priority": 1, "context": r"a\u{1b}b" });
+    let added = json!({ "id": 4, "name": null, "address": cluster.address(4), "role": "learner", "priority": 1, "metadata": r"a\u{1b}b" });
     assert_eq!(cluster.ask(2, "members --json").json()["members"][3], added);
     for to in [2, 3] {
         until(|| {
@@ -48,13 +48,13 @@ fn an_operator_changes_members_and_leader() {
 fn events_metrics_and_settings_come_from_the_servers() {
     let cluster = Cluster::new();
     let events = cluster.ask(1, "events --json --last 1000").json()["events"].as_array().unwrap().clone();
-    let mut formed: Vec<_> =
-        events.iter().filter(|it| it["kind"] == "formed").map(|it| it["server"].as_u64()).collect();
-    formed.sort_unstable();
-    assert_eq!(formed, [1, 2, 3].map(Some));
+    let mut bootstrapped: Vec<_> =
+        events.iter().filter(|it| it["kind"] == "bootstrapped").map(|it| it["server"].as_u64()).collect();
+    bootstrapped.sort_unstable();
+    assert_eq!(bootstrapped, [1, 2, 3].map(Some));
     assert!(events.is_sorted_by_key(|event| event["time"].as_str()));
     assert_eq!(cluster.ask(1, "events --last 2").text.lines().count(), 3);
-    assert!(!cluster.ask(1, "events --warnings").text.contains("is formed"));
+    assert!(!cluster.ask(1, "events --warnings").text.contains("is bootstrapped"));
 
     cluster.ask(2, "metrics").says(0, &["# TYPE raft_term gauge\n", "raft_term{server=\"2\",group=\"1\"} "]);
     let metrics = cluster.ask(1, "metrics --json").json();
@@ -77,7 +77,9 @@ fn a_bundle_has_no_secret_and_no_data_of_the_program() {
     cluster.start_with(config);
     cluster.until_healthy(1);
     cluster.faults[&2].lock().unwrap().wrong_digest = 1;
-    until(|| Some(cluster.ask(1, "compare")).filter(|it| it.text.contains("stops on server 2")).ok_or("".into()));
+    until(|| {
+        Some(cluster.ask(1, "check-consistency")).filter(|it| it.text.contains("stops on server 2")).ok_or("".into())
+    });
     cluster.until_problems(1, &[("diverged", Some(2))]).says(1, &["feedface"]);
     cluster.faults[&3].lock().unwrap().fails = true;
     cluster.ask(3, "snapshot").says(1, &[PRIVATE]);

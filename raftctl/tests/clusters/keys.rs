@@ -1,11 +1,11 @@
-//! The commands for keys and offices, over the client channel.
+//! The commands for keys and locks, over the client channel.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::Duration;
 
-use raft_coordination::{Client, Settings, Terms};
-use raft_engine::{Config, GroupId, GroupSettings, MemberArgument, Server, ServerId, StartHow, generate_secret};
+use raft_coordination::{Client, LeaseOptions, Settings};
+use raft_engine::{Config, GroupId, GroupSettings, MemberSpec, Server, ServerId, StartMode, generate_secret};
 
 use crate::cluster::raftctl;
 
@@ -19,9 +19,9 @@ fn keys_are_read_written_and_watched() {
     let (server, mut settings) = (Server::open(config).unwrap(), Settings::default());
     settings.set("client_listen", "127.0.0.1:0").unwrap();
     settings.set("client_secret_file", &secret).unwrap();
-    let members = vec![MemberArgument::new(ServerId(1), server.status().listen.to_string())];
-    let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
-    let member = Client::start(&server, GroupId(1), how, &settings).unwrap();
+    let members = vec![MemberSpec::new(ServerId(1), server.status().listen.to_string())];
+    let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+    let member = Client::start(&server, GroupId(1), mode, &settings).unwrap();
     let address = member.listen_address().unwrap();
     let command = |words: &str| {
         raftctl(&format!("{words} --cluster test --client-address {address} --client-secret-file {secret}"))
@@ -38,7 +38,7 @@ fn keys_are_read_written_and_watched() {
     assert_eq!(ask("put a/1 z --group 7").0, 2);
     assert_eq!(ask("get a/1").1, "x\\u{1b}y\n");
     let long = Duration::from_secs(300);
-    let token = member.acquire("a/boss", b"me", Terms::new(long), long).unwrap();
+    let token = member.acquire("a/boss", b"me", LeaseOptions::new(long), long).unwrap();
     assert_eq!(ask("holder a/boss").1, format!("me (token {token})\n"));
     assert_eq!([ask("delete a/boss").0, ask("delete a/1").0], [1, 0]);
     assert_eq!(ask("get --prefix a/").1, "a/boss me\n");

@@ -57,7 +57,7 @@ fn without_replacement_the_operator_gets_the_command() {
     let command = format!("raftctl add ID HOST:PORT --replace {old}");
     cluster.until_problems(1, &[("server-down", Some(old))]).says(1, &["says that it was removed", &command]);
     let new = start(&mut cluster, 3, "second");
-    let status = cluster.until_problems(1, &[("wrong-server", Some(old)), ("not-formed", Some(new))]);
+    let status = cluster.until_problems(1, &[("wrong-server", Some(old)), ("not-bootstrapped", Some(new))]);
     assert!(!status.says(1, &[&command]).text.contains("it replaces"), "{}", status.text);
     cluster.change(1, &format!("add {new} {} --replace {old}", cluster.address(3)));
     cluster.until_healthy(3);

@@ -229,14 +229,14 @@ static int32_t obey(const char *verb, char *rest, char *text, raft_error **error
     } else if (strcmp(verb, "query") == 0) {
         status = raft_group_query(group, RAFT_READ_LINEARIZABLE, 0, data, length, -1, &result, error);
     } else if (strcmp(verb, "read") == 0) {
-        status = raft_group_read(group, RAFT_READ_LINEARIZABLE, 0, -1, &number, error);
+        status = raft_group_read_barrier(group, RAFT_READ_LINEARIZABLE, 0, -1, &number, error);
     } else if (strcmp(verb, "snapshot") == 0) {
         status = raft_group_snapshot(group, -1, &number, error);
     } else if (strcmp(verb, "digest") == 0) {
-        raft_digest_check *check = NULL;
-        status = raft_group_check_digests(group, 10000, &check, error);
-        strcpy(text, raft_name(RAFT_ENUM_VERDICT, raft_digest_check_verdict(check)));
-        raft_digest_check_free(check);
+        raft_consistency_check *check = NULL;
+        status = raft_group_check_consistency(group, 10000, &check, error);
+        strcpy(text, raft_name(RAFT_ENUM_CHECK, raft_consistency_check_result(check)));
+        raft_consistency_check_free(check);
     } else if (strcmp(verb, "add") == 0) {
         status = change(RAFT_CHANGE_ADD, RAFT_MEMBER_VOTER, rest, error);
     } else if (strcmp(verb, "remove") == 0) {
@@ -298,9 +298,9 @@ int main(int argc, char **argv) {
     }
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .query = query, .save = save, .restore = restore,
                                   .digest = digest, .completed = completed};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_RESTART};
-    if (strcmp(argv[4], "form") == 0) start.how = RAFT_START_BOOTSTRAP, start.members = members, start.member_count = count;
-    if (strcmp(argv[4], "join") == 0) start.how = RAFT_START_JOIN, start.contacts = contacts, start.contact_count = count;
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_RESTART};
+    if (strcmp(argv[4], "form") == 0) start.mode = RAFT_START_BOOTSTRAP, start.members = members, start.member_count = count;
+    if (strcmp(argv[4], "join") == 0) start.mode = RAFT_START_JOIN, start.contacts = contacts, start.contact_count = count;
     int32_t status = raft_config_new("bindings", strtoull(argv[1], NULL, 10), argv[2], argv[3], &config, &error);
     for (int i = 6; i < argc && status == RAFT_OK; i += 2) status = raft_config_set(config, argv[i], argv[i + 1], &error);
     if (status != RAFT_OK ||

@@ -75,9 +75,9 @@ std::string obey(raft::group &group, raft::session &session, const texts &machin
     if (verb == "propose") return group.propose(rest).data;
     if (verb == "session") return session.propose(rest).data;
     if (verb == "query") return group.query(rest).data;
-    if (verb == "read") group.read();
+    if (verb == "read") group.read_barrier();
     if (verb == "snapshot") group.snapshot();
-    if (verb == "digest") return raft::name(group.check_digests().verdict);
+    if (verb == "digest") return raft::name(group.check_consistency().result);
     if (verb == "add") group.change_members({raft::change::add({id, rest.substr(space + 1)})});
     if (verb == "remove") group.change_members({raft::change::remove(id)});
     if (verb == "transfer") group.transfer_leadership(id);
@@ -111,9 +111,9 @@ int main(int argc, char **argv) try {
     auto server = raft::server::open(options);
     auto machine = std::make_unique<texts>();
     const texts &state = *machine;
-    const std::string how = argv[4];
-    raft::group group = how == "form"   ? server.bootstrap_group(1, members, std::move(machine))
-                        : how == "join" ? server.join_group(1, contacts, std::move(machine))
+    const std::string mode = argv[4];
+    raft::group group = mode == "form"   ? server.bootstrap_group(1, members, std::move(machine))
+                        : mode == "join" ? server.join_group(1, contacts, std::move(machine))
                                         : server.restart_group(1, std::move(machine));
     auto session = group.open_session();
     std::mutex output;

@@ -42,9 +42,9 @@ func (t *texts) Apply(command raft.Command) ([]byte, error) {
 		t.values[key] += text + ","
 		return []byte(strconv.Itoa(len(t.values[key]))), nil
 	case verb == "reject" && rest != "":
-		return nil, &raft.Rejected{Reason: rest, Code: 7}
+		return nil, &raft.Rejected{Reason: rest, RejectionCode: 7}
 	}
-	return nil, &raft.Rejected{Reason: "unknown command", Code: 1}
+	return nil, &raft.Rejected{Reason: "unknown command", RejectionCode: 1}
 }
 
 func (t *texts) Query(request []byte) ([]byte, error) {
@@ -117,7 +117,7 @@ func load(ctx context.Context, node *raft.Node, rest string, each bool) string {
 		go func() {
 			defer running.Done()
 			for time.Now().Before(end) {
-				if _, err := node.ProposeAll(ctx, commands...); err != nil {
+				if _, err := node.ProposeMany(ctx, commands...); err != nil {
 					log.Fatal(err)
 				}
 				completed.Add(int64(len(commands)))
@@ -144,12 +144,12 @@ func obey(node *raft.Node, session *raft.Session, machine *texts, verb, rest str
 		answer, err := node.Query(ctx, []byte(rest), raft.Linearizable)
 		return string(answer), err
 	case "read":
-		_, err = node.Read(ctx, raft.Linearizable)
+		_, err = node.ReadBarrier(ctx, raft.Linearizable)
 	case "snapshot":
 		_, err = node.Snapshot(ctx)
 	case "digest":
-		verdict, err := node.CheckDigests(ctx)
-		return verdict.String(), err
+		check_result, err := node.CheckConsistency(ctx)
+		return check_result.String(), err
 	case "add":
 		_, err = node.ChangeMembers(ctx, raft.AddVoter(number, address))
 	case "remove":
@@ -197,7 +197,7 @@ func main() {
 	config := raft.Config{
 		Cluster:  "bindings",
 		ID:       id,
-		Dir:      os.Args[2],
+		DataDir:  os.Args[2],
 		Listen:   os.Args[3],
 		Settings: map[string]string{},
 		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),

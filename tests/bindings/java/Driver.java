@@ -128,9 +128,9 @@ public final class Driver {
             case "propose" -> node.propose(bytes(rest)).thenApply(Applied::result).thenApply(Driver::text);
             case "session" -> session.propose(bytes(rest)).thenApply(Applied::result).thenApply(Driver::text);
             case "query" -> node.query(bytes(rest), Consistency.LINEARIZABLE).thenApply(Driver::text);
-            case "read" -> node.read(Consistency.LINEARIZABLE).thenApply(number -> "");
+            case "read" -> node.readBarrier(Consistency.LINEARIZABLE).thenApply(number -> "");
             case "snapshot" -> node.snapshot().thenApply(number -> "");
-            case "digest" -> node.checkDigests().thenApply(verdict -> verdict.name().toLowerCase());
+            case "digest" -> node.checkConsistency().thenApply(result -> result.name().toLowerCase());
             case "add" -> node.changeMembers(MemberChange.addVoter(Long.parseLong(words[0]), words[1])).thenApply(done -> "");
             case "remove" -> node.changeMembers(MemberChange.remove(Long.parseLong(words[0]))).thenApply(done -> "");
             case "transfer" -> node.transferLeadership(Long.parseLong(words[0])).thenApply(done -> "");

@@ -74,9 +74,9 @@ async function obey(node, session, machine, verb, rest) {
     case 'propose': return (await node.propose(rest)).result;
     case 'session': return (await session.propose(rest)).result;
     case 'query': return node.query(rest);
-    case 'read': return void (await node.read());
+    case 'read': return void (await node.readBarrier());
     case 'snapshot': return void (await node.snapshot());
-    case 'digest': return node.checkDigests();
+    case 'digest': return node.checkConsistency();
     case 'add': return node.changeMembers({ add: id, address });
     case 'remove': return node.changeMembers({ remove: id });
     case 'transfer': return node.transferLeadership(id);
@@ -98,12 +98,12 @@ function describe(error) {
 }
 
 async function main() {
-  const [id, directory, listen, how, members, ...words] = process.argv.slice(2);
+  const [id, directory, listen, mode, members, ...words] = process.argv.slice(2);
   const pairs = members.split(',').filter(Boolean).map((member) => member.split('='));
-  const config = { cluster: 'bindings', id: Number(id), directory, listen, settings: {} };
+  const config = { cluster: 'bindings', id: Number(id), dataDir: directory, listen, settings: {} };
   for (let i = 0; i < words.length; i += 2) config.settings[words[i]] = words[i + 1];
-  if (how === 'form') config.members = Object.fromEntries(pairs);
-  if (how === 'join') config.join = pairs.map(([, address]) => address);
+  if (mode === 'form') config.members = Object.fromEntries(pairs);
+  if (mode === 'join') config.join = pairs.map(([, address]) => address);
   const machine = new Texts();
   const node = await Node.open(config, machine);
   const session = node.session();

@@ -14,9 +14,9 @@ from raft_engine import Rejected
 NAMES = {
     raft_engine.BusyError: "RAFT_ERR_BUSY",
     raft_engine.ClosedError: "RAFT_ERR_CLOSED",
-    raft_engine.GivenUpError: "RAFT_ERR_GIVEN_UP",
+    raft_engine.DeadlineExceededError: "RAFT_ERR_DEADLINE_EXCEEDED",
     raft_engine.InvalidRequestError: "RAFT_ERR_INVALID",
-    raft_engine.LeadershipLostError: "RAFT_ERR_UNKNOWN",
+    raft_engine.LeadershipLostError: "RAFT_ERR_OUTCOME_UNKNOWN",
     raft_engine.NotLeaderError: "RAFT_ERR_NOT_LEADER",
     raft_engine.RemovedError: "RAFT_ERR_REMOVED",
     raft_engine.DiskStalledError: "RAFT_ERR_DISK_STALLED",
@@ -97,11 +97,11 @@ async def obey(node: raft_engine.Node, session: raft_engine.Session, machine: Te
     if verb == "query":
         return (await group.query(rest.encode())).decode()
     if verb == "read":
-        await group.read()
+        await group.read_barrier()
     elif verb == "snapshot":
         await group.snapshot()
     elif verb == "digest":
-        return (await group.check_digests()).verdict.value
+        return (await group.check_consistency()).result.value
     elif verb == "add":
         await group.change_members([raft_engine.AddMember(int(id), address)])
     elif verb == "remove":
@@ -125,15 +125,15 @@ async def obey(node: raft_engine.Node, session: raft_engine.Session, machine: Te
 
 
 async def main() -> None:
-    id, directory, listen, how, members, *words = sys.argv[1:]
+    id, directory, listen, mode, members, *words = sys.argv[1:]
     addresses = dict(member.split("=") for member in members.split(",") if member)
     config = raft_engine.Config(
         "bindings",
         int(id),
         directory,
-        {int(id): address for id, address in addresses.items()} if how == "form" and addresses else None,
+        {int(id): address for id, address in addresses.items()} if mode == "form" and addresses else None,
         listen=listen,
-        join=list(addresses.values()) if how == "join" else None,
+        join=list(addresses.values()) if mode == "join" else None,
         settings=dict(zip(words[::2], words[1::2])),
     )
     machine = Texts()

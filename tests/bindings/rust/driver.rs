@@ -7,9 +7,9 @@ use std::time::Duration;
 use std::{env, io, thread};
 
 use raft_engine::{
-    ApplyBatch, ApplyFailure, CallError, Config, Consistency, DigestVerdict, Group, GroupId, GroupSettings, HostDigest,
-    MemberArgument, MemberChange, MemberRole, NotApplied, Query, Refused, Server, ServerId, Session, SnapshotReader,
-    SnapshotSource, StartHow, StateMachine, Unknown,
+    ApplyBatch, ApplyFailure, CallError, CheckResult, Config, Consistency, Group, GroupId, GroupSettings, HostDigest,
+    MemberChange, MemberRole, MemberSpec, NotApplied, Query, Refused, Server, ServerId, Session, SnapshotReader,
+    SnapshotSource, StartMode, StateMachine, Unknown,
 };
 
 const LIMIT: Duration = Duration::from_secs(600);
@@ -104,21 +104,21 @@ fn obey(group: &Group, session: &Session, machine: &Texts, verb: &str, rest: &st
             let request = rest.to_owned().into();
             return group.query(request, Consistency::Linearizable, LIMIT).map(|answered| text(&answered.result));
         }
-        "read" => drop(group.read(Consistency::Linearizable, LIMIT)?),
+        "read" => drop(group.read_barrier(Consistency::Linearizable, LIMIT)?),
         "snapshot" => drop(group.snapshot(LIMIT)?),
         "digest" => {
-            let verdict = match group.check_digests(LIMIT)?.verdict() {
-                DigestVerdict::Agreed => "agreed",
-                DigestVerdict::Diverged => "diverged",
-                DigestVerdict::Split => "split",
-                DigestVerdict::Undecided => "undecided",
+            let check_result = match group.check_consistency(LIMIT)?.result() {
+                CheckResult::Agreed => "agreed",
+                CheckResult::Diverged => "diverged",
+                CheckResult::Split => "split",
+                CheckResult::Undecided => "undecided",
                 _ => unreachable!("the lint finds a variant without an arm"),
             };
-            return Ok(verdict.into());
+            return Ok(check_result.into());
         }
         "add" => {
-            let (address, context) = (address.to_owned(), Vec::new());
-            let change = MemberChange::Add { id, role: MemberRole::Voter, priority: 1, address, context };
+            let (address, metadata) = (address.to_owned(), Vec::new());
+            let change = MemberChange::Add { id, role: MemberRole::Voter, priority: 1, address, metadata };
             group.change_members(vec![change], LIMIT)?;
         }
         "remove" => drop(group.change_members(vec![MemberChange::Remove { id }], LIMIT)?),
@@ -151,7 +151,7 @@ fn describe(error: &CallError) -> String {
         CallError::NotApplied(NotApplied::Invalid(_)) => "RAFT_ERR_INVALID not applied ".into(),
         CallError::NotApplied(NotApplied::NotLeader { .. }) => "RAFT_ERR_NOT_LEADER not applied ".into(),
         CallError::NotApplied(NotApplied::Removed) => "RAFT_ERR_REMOVED not applied ".into(),
-        CallError::Unknown(Unknown::LeadershipLost) => "RAFT_ERR_UNKNOWN unknown ".into(),
+        CallError::Unknown(Unknown::LeadershipLost) => "RAFT_ERR_OUTCOME_UNKNOWN unknown ".into(),
         other => format!("? ? {other}"),
     }
 }
@@ -162,16 +162,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     arguments[6..].chunks(2).try_for_each(|setting| config.set(&setting[0], &setting[1]))?;
     let members = arguments[5].split(',').filter_map(|member| member.split_once('='));
     let members: Vec<(u64, &str)> = members.filter_map(|(id, address)| Some((id.parse().ok()?, address))).collect();
-    let how = match arguments[4].as_str() {
+    let mode = match arguments[4].as_str() {
         "form" => {
-            let members = members.iter().map(|(id, address)| MemberArgument::new(ServerId(*id), (*address).to_owned()));
-            StartHow::Bootstrap { members: members.collect(), settings: GroupSettings::default() }
+            let members = members.iter().map(|(id, address)| MemberSpec::new(ServerId(*id), (*address).to_owned()));
+            StartMode::Bootstrap { members: members.collect(), settings: GroupSettings::default() }
         }
-        "join" => StartHow::Join { contacts: members.iter().map(|(_, address)| (*address).to_owned()).collect() },
-        _ => StartHow::Restart,
+        "join" => StartMode::Join { contacts: members.iter().map(|(_, address)| (*address).to_owned()).collect() },
+        _ => StartMode::Restart,
     };
     let (server, machine) = (Server::open(config)?, Texts::default());
-    let group = server.start_group(GroupId(1), Box::new(machine.clone()), how)?;
+    let group = server.start_group(GroupId(1), Box::new(machine.clone()), mode)?;
     let session = Arc::new(group.session());
     println!("ready");
     for line in io::stdin().lock().lines() {

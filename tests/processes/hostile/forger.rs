@@ -181,11 +181,11 @@ pub(crate) fn converse(with: SocketAddr, mut mask: Mask) -> Option<(Forger, Forg
 pub(crate) fn learn_lineage(of: SocketAddr) -> Lineage {
     poll("the lineage of the group", || {
         let (mut there, mut back) = converse(of, Mask::invented())?;
-        there.tell(&[(GROUP, PeerMessage::EntryOneRequest { digest: None })]);
+        there.tell(&[(GROUP, PeerMessage::BootstrapEntryRequest { digest: None })]);
         for _ in 0..20 {
             let events = back.receive().unwrap_or_default();
             let lineage = events.into_iter().find_map(|event| match event {
-                ConnectionEvent::Message { message: PeerMessage::EntryOne { lineage, .. }, .. } => Some(lineage),
+                ConnectionEvent::Message { message: PeerMessage::BootstrapEntry { lineage, .. }, .. } => Some(lineage),
                 _ => None,
             });
             if lineage.is_some() {

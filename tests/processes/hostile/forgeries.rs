@@ -175,7 +175,7 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         file_crc: 0,
         hashes_end: 0,
     };
-    let entry_one = Entry::numbered(at(0, 1), LogTime(0), 0, NewEntry::command(None, b"not entry 1"));
+    let bootstrap_entry = Entry::numbered(at(0, 1), LogTime(0), 0, NewEntry::command(None, b"not the bootstrap entry"));
     let entries =
         |term, index| vec![Entry::numbered(at(term, index), LogTime(MOST), MOST - 1, NewEntry::command(None, b""))];
     let conflict = AppendOutcome::Conflict { previous: 0, hint: last, last: MOST };
@@ -215,13 +215,18 @@ fn impossible(term: u64) -> Vec<PeerMessage> {
         }]),
         PeerMessage::Lineage(Lineage([7; 32])),
         PeerMessage::LineageRefused(Lineage([7; 32])),
-        PeerMessage::Introduce { digest: [7; 32], formed: None },
-        PeerMessage::Introduce { digest: [7; 32], formed: Some(Lineage([7; 32])) },
-        PeerMessage::EntryOneRequest { digest: Some([7; 32]) },
-        PeerMessage::EntryOne { lineage: Lineage([7; 32]), is_chosen: true, entry: entry_one.clone() },
-        PeerMessage::FormationRefused { reason: "\x1b[2J stop".repeat(100) },
-        PeerMessage::SnapshotStart { term: MOST, number: 1, meta: meta(MOST, MOST), entry_one: entry_one.clone() },
-        PeerMessage::SnapshotStart { term, number: MOST, meta: meta(term, 1), entry_one },
+        PeerMessage::Introduce { digest: [7; 32], bootstrapped: None },
+        PeerMessage::Introduce { digest: [7; 32], bootstrapped: Some(Lineage([7; 32])) },
+        PeerMessage::BootstrapEntryRequest { digest: Some([7; 32]) },
+        PeerMessage::BootstrapEntry { lineage: Lineage([7; 32]), is_chosen: true, entry: bootstrap_entry.clone() },
+        PeerMessage::BootstrapRefused { reason: "\x1b[2J stop".repeat(100) },
+        PeerMessage::SnapshotStart {
+            term: MOST,
+            number: 1,
+            meta: meta(MOST, MOST),
+            bootstrap_entry: bootstrap_entry.clone(),
+        },
+        PeerMessage::SnapshotStart { term, number: MOST, meta: meta(term, 1), bootstrap_entry },
         PeerMessage::SnapshotChunk { position: last, offset: MOST, crc: 0, bytes: Bytes::new() },
         PeerMessage::SnapshotProgress { term, number: 1, position: last, written_bytes: MOST, is_installed: true },
         PeerMessage::SnapshotWanted { number: 1, ranges: vec![0..MOST, MOST..MOST] },
@@ -282,7 +287,7 @@ pub(crate) fn endless_groups(targets: &Targets) {
 
 /// Unknown peers that ask thousands of questions, and do not read the answers.
 pub(crate) fn unread_answers(targets: &Targets) {
-    let questions = vec![(GROUP, PeerMessage::EntryOneRequest { digest: None }); 50_000];
+    let questions = vec![(GROUP, PeerMessage::BootstrapEntryRequest { digest: None }); 50_000];
     hoard(targets, |to| {
         let (mut there, back) = converse(to, Mask::invented())?;
         there.tell(&questions).then_some((there, back))

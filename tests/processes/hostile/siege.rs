@@ -20,8 +20,8 @@ const ATTACKERS: u64 = 2;
 /// 128 connections with an unfinished frame of 128 KiB each (16 MiB), and unfinished messages of 8 MiB together. The rest is
 /// for the growing state of the clients.
 const MOST_MORE_BYTES: u64 = 40 << 20;
-/// The most notices that one server gives its host during an attack, however long it is.
-const MOST_NOTICES: usize = 60;
+/// The most events that one server gives its host during an attack, however long it is.
+const MOST_EVENTS: usize = 60;
 /// The least throughput during an attack, as a part of the normal one. Attackers and servers share this machine. So if an
 /// attack keeps the attackers busy, the normal one is measured while they are busy, too, but not with the servers.
 const LEAST_THROUGHPUT: f64 = 0.8;
@@ -198,7 +198,7 @@ impl Siege {
     /// Attacks, and checks that nothing has changed.
     pub(crate) fn endure(&self, story: &Story, plan: Plan) -> Result<String, String> {
         let Story { attack, otherwise, may_disconnect, may_slow_down, .. } = *story;
-        let (before, resident, notices) = (self.links()?, self.resident()?, self.notices());
+        let (before, resident, events) = (self.links()?, self.resident()?, self.events());
         let (mut normal, mut attacked) = (Vec::new(), Vec::new());
         let (mut most_bytes, mut made) = (0, 0);
         for _ in 0..plan.rounds {
@@ -213,9 +213,9 @@ impl Siege {
             made += CONNECTIONS.load(Ordering::Relaxed) - made_before;
         }
         self.check_leader()?;
-        let more = self.notices().iter().zip(notices).map(|(now, before)| now - before).max().unwrap_or(0);
-        if more > MOST_NOTICES {
-            return Err(format!("a server gave its host {more} notices"));
+        let more = self.events().iter().zip(events).map(|(now, before)| now - before).max().unwrap_or(0);
+        if more > MOST_EVENTS {
+            return Err(format!("a server gave its host {more} events"));
         }
         if may_disconnect {
             poll("connections between all servers", || self.links().ok());
@@ -230,7 +230,7 @@ impl Siege {
         }
         let throughput =
             if plan.is_measured { format!(", throughput {ratio:.2} of the normal one") } else { String::new() };
-        Ok(format!("{made} connections, {} MiB more memory, {more} notices{throughput}", most_bytes >> 20))
+        Ok(format!("{made} connections, {} MiB more memory, {more} events{throughput}", most_bytes >> 20))
     }
 
     /// How many requests a second are acknowledged while attackers do this. Calls `check` again and again.
@@ -269,8 +269,8 @@ impl Siege {
         Ok((self.workload.acknowledged() - before) as f64 / begun.elapsed().as_secs_f64())
     }
 
-    /// How many notices each server has printed.
-    fn notices(&self) -> Vec<usize> {
+    /// How many events each server has printed.
+    fn events(&self) -> Vec<usize> {
         let of = |id| self.cluster.output(id).lines().filter(|line| line.starts_with("! ")).count();
         self.cluster.ids().into_iter().map(of).collect()
     }

@@ -34,7 +34,7 @@ from raft_engine.coordination import (
     Item,
     Lease,
     Put,
-    Step,
+    Op,
 )
 
 from .keys import cluster_of
@@ -123,7 +123,7 @@ class Libraft(AbstractDCS):
             logger.error("libraft could not %s: %s", what, error)
             raise LibraftError(f"could not {what}: {error}") from error
 
-    def _transact(self, left: TimeLeft, *steps: Step) -> Optional[int]:
+    def _txn(self, left: TimeLeft, *ops: Op) -> Optional[int]:
         """Return the revision of conditions and one write, or None if a condition does not hold.
 
         A change of the Raft leader makes the outcome of a write unknown. That must not demote a healthy primary. So the
@@ -132,28 +132,28 @@ class Libraft(AbstractDCS):
         unknown = None
         while True:
             try:
-                return self._client.transact(*steps, timeout=left()).revision
+                return self._client.txn(*ops, timeout=left()).revision
             except UnknownOutcomeError as error:
                 if not left():
                     raise
                 unknown = error
             except ConditionError:
-                return None if unknown is None else self._revision_if_applied(left, steps[-1], unknown)
+                return None if unknown is None else self._revision_if_applied(left, ops[-1], unknown)
 
     def _revision_if_applied(self, left: TimeLeft, write: Any, unknown: UnknownOutcomeError) -> Optional[int]:
         """Return a revision if the key is as a write leaves it. The write's own first attempt can break its condition."""
         if write == Put(self.initialize_path, ""):
             raise unknown  # Every Patroni writes this value, and only one may think that it has won.
-        revision, items = self._client.transact(Get(write.key), timeout=left())
+        revision, items = self._client.txn(Get(write.key), timeout=left())
         if isinstance(write, Delete):
             return None if items else revision
         lease = write.lease.id if write.lease else 0
         return next((item.revision for item in items if (item.value, item.lease) == (write.value.encode(), lease)), None)
 
-    def _write(self, key: str, *steps: Step, version: Optional[int] = None, share: float = 1.0) -> Optional[int]:
+    def _write(self, key: str, *ops: Op, version: Optional[int] = None, share: float = 1.0) -> Optional[int]:
         condition = () if version is None else (IfRevision(key, version),)
         with self._call(f"write {key}", share) as left:
-            return self._transact(left, *condition, *steps)
+            return self._txn(left, *condition, *ops)
 
     def _report(self, key: str, value: str) -> bool:
         with contextlib.suppress(LibraftError):
@@ -179,8 +179,8 @@ class Libraft(AbstractDCS):
 
     # ---- The leader key ----
 
-    def _put_leader(self, left: TimeLeft, lease: Lease, *conditions: Step) -> bool:
-        return bool(self._transact(left, *conditions, Put(self.leader_path, self._name, lease)))
+    def _put_leader(self, left: TimeLeft, lease: Lease, *conditions: Op) -> bool:
+        return bool(self._txn(left, *conditions, Put(self.leader_path, self._name, lease)))
 
     def attempt_to_acquire_leader(self) -> bool:
         with self._call("take the leader key") as left:
@@ -211,7 +211,7 @@ class Libraft(AbstractDCS):
     def touch_member(self, data: dict[str, Any]) -> bool:
         with contextlib.suppress(LibraftError), self._call(f"write {self.member_path}", REPORT_SHARE) as left:
             lease = self._member_lease.renewed(self._ttl, left)
-            return bool(self._transact(left, Put(self.member_path, json.dumps(data, separators=(",", ":")), lease)))
+            return bool(self._txn(left, Put(self.member_path, json.dumps(data, separators=(",", ":")), lease)))
         return False
 
     def _write_status(self, value: str) -> bool:

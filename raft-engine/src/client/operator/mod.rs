@@ -17,7 +17,7 @@ pub use self::error::{ConnectFailure, OperatorError};
 use crate::net::line::Deadline;
 use raft_proto::endpoint::{GroupStatus, NotApplied, ServerStatus as EngineStatus};
 use raft_proto::endpoint::{OperatorAnswer, OperatorRequest, Outcome};
-use raft_proto::types::{DigestCheck, MemberChange};
+use raft_proto::types::{ConsistencyCheck, MemberChange};
 use raft_proto::types::{EventReport, GroupId, GroupSummary, Index, LogLevel, Revision, ServerHealth, ServerId};
 
 /// How many leaders are asked, one after the other, before a request is given up. Leaders seldom change twice in a row.
@@ -260,13 +260,17 @@ impl Operator {
         }
     }
 
-    /// Compares the states of all replicas, at the leader. As [`Group::check_digests`](crate::Group::check_digests).
+    /// Compares the states of all replicas, at the leader. As [`Group::check_consistency`](crate::Group::check_consistency).
     ///
     /// # Errors
     /// As there.
-    pub fn check_digests(&mut self, group: GroupId, timeout: Duration) -> Result<Arc<DigestCheck>, OperatorError> {
-        match self.ask_leader(group, &OperatorRequest::CheckDigests { timeout }, timeout)? {
-            OperatorAnswer::Ended(Outcome::DigestsChecked(check)) => Ok(check),
+    pub fn check_consistency(
+        &mut self,
+        group: GroupId,
+        timeout: Duration,
+    ) -> Result<Arc<ConsistencyCheck>, OperatorError> {
+        match self.ask_leader(group, &OperatorRequest::CheckConsistency { timeout }, timeout)? {
+            OperatorAnswer::Ended(Outcome::ConsistencyChecked(check)) => Ok(check),
             other => Err(self.other_end(other)),
         }
     }

@@ -126,7 +126,7 @@ impl Connection {
         }
     }
 
-    /// Which peer a notice about this connection is about. The address of a dialler proves nothing.
+    /// Which peer an event about this connection is about. The address of a dialler proves nothing.
     pub(super) fn about(&self) -> About {
         if self.is_named { About::Address(self.address.to_string()) } else { About::UnknownPeer }
     }
@@ -271,12 +271,12 @@ impl Connection {
 
     /// Receives once into the unused capacity of `buffer`, which must have some.
     fn receive(&mut self, buffer: &mut BytesMut) -> Progress {
-        let room = buffer.capacity() - buffer.len();
+        let capacity = buffer.capacity() - buffer.len();
         loop {
             match sys::receive(self.stream.as_fd(), buffer) {
                 Ok(0) => return Progress::Ended { refused: self.was_reset },
                 // The poll reports the connection again when more arrives (epoll(7), edge-triggered).
-                Ok(bytes) if bytes < room && !self.is_broken && !self.has_end => return Progress::MovedAll,
+                Ok(bytes) if bytes < capacity && !self.is_broken && !self.has_end => return Progress::MovedAll,
                 Ok(bytes) => return Progress::Moved(bytes),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && !self.is_broken => {

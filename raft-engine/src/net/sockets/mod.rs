@@ -26,7 +26,7 @@ use self::security::HANDSHAKES_PER_ITERATION;
 pub(crate) use self::security::Security;
 use super::resolve::Resolver;
 use crate::os::forks::Unshared;
-use raft_proto::endpoint::{About, ConnectionId, Event, Frame, Notice, NoticeLimit, Topic};
+use raft_proto::endpoint::{About, ConnectionId, Event, EventLimit, Frame, HostEvent, Topic};
 use raft_proto::types::Time;
 
 /// The most accepted connections at once: 256 of servers, and the 8 that the endpoint grants to operators. Further ones are
@@ -50,7 +50,7 @@ const MOST_UNSENT_BYTES: u32 = 512 << 10;
 /// The size of the buffer that all connections read into.
 const BUFFER_BYTES: usize = 256 << 10;
 /// The least free space in the buffer that is worth a system call. Encrypted bytes are received in pieces of this length.
-const LEAST_ROOM_BYTES: usize = 64 << 10;
+const LEAST_CAPACITY_BYTES: usize = 64 << 10;
 /// A connection that has read this much in an iteration waits for the next iteration.
 const ITERATION_BYTES: usize = 1 << 20;
 
@@ -84,9 +84,9 @@ pub(crate) struct Sockets {
     accept_error: Option<String>,
     user_timeout: Duration,
     security: Security,
-    /// Notices for the host.
-    notices: Vec<Notice>,
-    notice_limit: NoticeLimit,
+    /// Events for the host.
+    host_events: Vec<HostEvent>,
+    event_limit: EventLimit,
 }
 
 impl Sockets {
@@ -124,8 +124,8 @@ impl Sockets {
             accept_error: None,
             user_timeout,
             security,
-            notices: Vec::new(),
-            notice_limit: NoticeLimit::default(),
+            host_events: Vec::new(),
+            event_limit: EventLimit::default(),
         })
     }
 
@@ -284,24 +284,29 @@ impl Sockets {
 
     /// Warns the host of something about the credentials of this server. Peers cannot suppress it.
     pub(crate) fn warn(&mut self, message: String) {
-        self.notices.push(Notice::Warning { group: None, message });
+        self.host_events.push(HostEvent::Warning { group: None, message });
     }
 
     /// Warns the host of a peer, unless it hears of this too often.
     fn warn_about(&mut self, about: About, topic: Topic, message: impl Display) {
-        let message = self.notice_limit.tell(self.now, about, topic, message);
-        self.notices.extend(message.map(|message| Notice::Warning { group: None, message }));
+        let message = self.event_limit.tell(self.now, about, topic, message);
+        self.host_events.extend(message.map(|message| HostEvent::Warning { group: None, message }));
     }
 
     /// Notifies the host that one side refused the connection, unless it hears of this too often.
-    fn notice_refusal(&mut self, about: About, reason: String) {
-        let reason = self.notice_limit.tell(self.now, about, Topic::Refusal, reason);
-        self.notices.extend(reason.map(|reason| Notice::Refused { group: None, peer: None, identity: None, reason }));
+    fn report_refusal(&mut self, about: About, reason: String) {
+        let reason = self.event_limit.tell(self.now, about, Topic::Refusal, reason);
+        self.host_events.extend(reason.map(|reason| HostEvent::Refused {
+            group: None,
+            peer: None,
+            identity: None,
+            reason,
+        }));
     }
 
     /// Takes what the host should be notified of.
-    pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
-        std::mem::take(&mut self.notices)
+    pub(crate) fn take_host_events(&mut self) -> Vec<HostEvent> {
+        std::mem::take(&mut self.host_events)
     }
 
     /// Why the listener cannot accept connections at present.
@@ -354,13 +359,13 @@ impl Sockets {
         let is_answered = connection.is_some_and(|connection| connection.is_dialled() || connection.has_sent);
         let mut share_bytes = if is_answered && paced.is_none() { ITERATION_BYTES } else { 0 };
         loop {
-            if self.buffer.capacity() - self.buffer.len() < LEAST_ROOM_BYTES {
+            if self.buffer.capacity() - self.buffer.len() < LEAST_CAPACITY_BYTES {
                 // This uses the same memory again if everything that was read into it was dropped.
                 self.buffer.reserve(BUFFER_BYTES);
             }
             let Some(connection) = &mut self.connections[place] else { return Progress::MovedAll };
             if !matches!(connection.layer, Layer::Plain) {
-                self.encrypted.reserve(LEAST_ROOM_BYTES);
+                self.encrypted.reserve(LEAST_CAPACITY_BYTES);
             }
             let progress = connection.read(&mut self.buffer, &mut self.encrypted);
             let bytes = if self.buffer.is_empty() { Bytes::new() } else { self.buffer.split().freeze() };

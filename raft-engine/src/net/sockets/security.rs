@@ -70,7 +70,7 @@ impl Sockets {
             };
             if let Err(reason) = session.peer(&credentials) {
                 let reason = format!("closed the connection with {address}, which is not trusted any more: {reason}");
-                self.notice_refusal(connection.about(), reason);
+                self.report_refusal(connection.about(), reason);
                 self.fail(place, false, events);
             }
         }
@@ -165,7 +165,7 @@ impl Sockets {
         self.fail(place, refused, events);
     }
 
-    /// The TLS session of a connection failed. The peer gets the reason as an alert, and the host gets a notice.
+    /// The TLS session of a connection failed. The peer gets the reason as an alert, and the host gets an event.
     pub(super) fn failed(&mut self, place: usize, reason: &str, events: &mut Vec<Event>) {
         if self.fall_back(place, events) {
             return;
@@ -182,7 +182,7 @@ impl Sockets {
         }
         connection.clear_queue();
         self.drain(place);
-        self.notice_refusal(about, reason);
+        self.report_refusal(about, reason);
     }
 
     /// During a migration, dials again without TLS if the peer does not speak it. Returns whether it did.

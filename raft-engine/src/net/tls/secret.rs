@@ -113,7 +113,7 @@ impl Secret {
     }
 }
 
-/// Whether a text may be a secret or a private key, or a long part of one. Errors and notices do not repeat such a text. Paths
+/// Whether a text may be a secret or a private key, or a long part of one. Errors and events do not repeat such a text. Paths
 /// may have long hexadecimal names, and secrets are in base 32.
 pub(crate) fn may_hold_secret(text: &str) -> bool {
     let is_random = |word: &str| word.len() >= 40 && !word.bytes().all(|byte| byte.is_ascii_hexdigit());

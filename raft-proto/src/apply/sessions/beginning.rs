@@ -1,4 +1,4 @@
-//! What the sessions know of the entry that began the lineage: entry 1, or the latest recovery.
+//! What the sessions know of the entry that began the lineage: the bootstrap entry, or the latest recovery.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};

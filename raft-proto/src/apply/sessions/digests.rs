@@ -1,15 +1,15 @@
-//! Digests of this replica's state at the latest digest requests. A verdict ([`crate::types::DigestCheck`]) is compared
+//! Digests of this replica's state at the latest digest requests. A check result ([`crate::types::ConsistencyCheck`]) is compared
 //! with them, to decide whether the replica must stop.
 //!
 //! The digests belong to the state, not to the server. So they are part of a snapshot, and apply to every server that
 //! restores it. A replica may lack the digest, if its host keeps its own state and the server was restarted since. Then
-//! the answer that it gave decides, which is in the verdict.
+//! the answer that it gave decides, which is in the check result.
 
 use std::collections::BTreeMap;
 
 use super::Sessions;
 use crate::codec;
-use crate::types::{DigestCheck, Divergence, Entry, EntryKind, HostDigest, Index, ServerId, StateDigest};
+use crate::types::{ConsistencyCheck, Divergence, Entry, EntryKind, HostDigest, Index, ServerId, StateDigest};
 
 /// The number of latest requests whose digests are kept.
 pub(super) const MAX_KEPT: usize = 8;
@@ -27,9 +27,9 @@ impl Digests {
     }
 }
 
-/// The comparison in a verdict entry; `None` if the entry is of another kind or malformed.
-pub fn digest_check(entry: &Entry) -> Option<DigestCheck> {
-    (entry.kind == EntryKind::DigestVerdict).then(|| codec::decode(&entry.payload).ok()).flatten()
+/// The consistency check in a check result entry; `None` if the entry is of another kind or malformed.
+pub fn consistency_check(entry: &Entry) -> Option<ConsistencyCheck> {
+    (entry.kind == EntryKind::CheckResult).then(|| codec::decode(&entry.payload).ok()).flatten()
 }
 
 impl Sessions {
@@ -41,11 +41,11 @@ impl Sessions {
         digest
     }
 
-    /// Checks the state of this server, `me`, against a verdict.
+    /// Checks the state of this server, `me`, against a check result.
     ///
     /// # Errors
     /// The state differs from the majority's. The server must not serve it.
-    pub fn check_state(&self, check: &DigestCheck, me: ServerId) -> Result<(), Divergence> {
+    pub fn check_state(&self, check: &ConsistencyCheck, me: ServerId) -> Result<(), Divergence> {
         let own = self.digests.0.get(&check.index).copied();
         let differs_from_majority = match (own, check.majority) {
             (_, None) => false,

@@ -31,7 +31,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use digests::digest_check;
+pub use digests::consistency_check;
 pub use stored::{FrozenSessions, SessionsReader, StoredError};
 
 use self::digests::Digests;
@@ -119,7 +119,7 @@ pub struct Command<'a> {
     pub revision: Revision,
     /// The term of the leader that appended the command.
     pub term: Term,
-    /// The group's time, in nanoseconds since the group was formed. It is the same on every server and never goes back.
+    /// The group's time, in nanoseconds since the group was bootstrapped. It is the same on every server and never goes back.
     /// Use it for durations, such as leases. A state machine may look at no clock but this one and `wall_time`.
     pub log_time: LogTime,
     /// The time of day when the command was appended. It is the same on every server, and never goes back unless an
@@ -322,11 +322,11 @@ impl Sessions {
                 }
                 return;
             }
-            EntryKind::NoOp | EntryKind::DigestRequest | EntryKind::DigestVerdict => return,
+            EntryKind::NoOp | EntryKind::DigestRequest | EntryKind::CheckResult => return,
             // The lost majority may have applied commands of any session. The settings stay.
             EntryKind::Recovery => return self.table.begin(entry, ended),
-            EntryKind::EntryOne | EntryKind::Configuration => {
-                if entry.kind == EntryKind::EntryOne {
+            EntryKind::BootstrapEntry | EntryKind::Configuration => {
+                if entry.kind == EntryKind::BootstrapEntry {
                     self.table.begin(entry, ended);
                 }
                 self.table.expire(ended);
@@ -493,7 +493,7 @@ impl Place {
 /// The group settings in a configuration entry.
 fn settings_of(entry: &Entry) -> Option<GroupSettings> {
     let configuration = match entry.kind {
-        EntryKind::EntryOne => {
+        EntryKind::BootstrapEntry => {
             codec::decode::<(ClusterId, GroupId, Configuration, Option<Ballot>, Revision)>(&entry.payload).ok()?.2
         }
         _ => codec::decode::<Configuration>(&entry.payload).ok()?,

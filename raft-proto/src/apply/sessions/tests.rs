@@ -8,7 +8,7 @@ use super::digests::MAX_KEPT;
 use super::table::{MAX_ABANDONED, MAX_APPLIED};
 use super::*;
 use crate::types::{
-    CommandsBuilder, DigestAnswer, DigestCheck, HostDigest, Member, MemberRole, NewEntry, Position, ServerId,
+    CommandsBuilder, ConsistencyCheck, DigestAnswer, HostDigest, Member, MemberRole, NewEntry, Position, ServerId,
     StateDigest,
 };
 
@@ -103,7 +103,7 @@ impl Script {
             priority: 1,
             identity: crate::types::Identity([1; 16]),
             address: "a".into(),
-            context: Vec::new(),
+            metadata: Vec::new(),
             name: None,
         };
         let configuration = Configuration {
@@ -155,7 +155,7 @@ fn a_recovery_ends_all_sessions() {
 
 #[test]
 fn lineages_with_equal_revisions_share_no_session() {
-    for kind in [EntryKind::EntryOne, EntryKind::Recovery] {
+    for kind in [EntryKind::BootstrapEntry, EntryKind::Recovery] {
         let opening = |payload| {
             let mut script = Script::default();
             script.add(NewEntry::of_engine(kind, Bytes::from_static(payload)));
@@ -599,10 +599,10 @@ fn damaged_bytes_are_refused_and_never_panic() {
 
 const ME: ServerId = ServerId(2);
 
-/// A comparison at an entry: the digest of the majority, and the answer of this server.
-fn verdict(index: Index, majority: Option<StateDigest>, mine: DigestAnswer) -> DigestCheck {
+/// A consistency check at an entry: the digest of the majority, and the answer of this server.
+fn check_result(index: Index, majority: Option<StateDigest>, mine: DigestAnswer) -> ConsistencyCheck {
     let others = majority.map_or(DigestAnswer::Unable, DigestAnswer::Given);
-    DigestCheck { index, majority, replicas: vec![(ServerId(1), others), (ME, mine), (ServerId(3), others)] }
+    ConsistencyCheck { index, majority, replicas: vec![(ServerId(1), others), (ME, mine), (ServerId(3), others)] }
 }
 
 #[test]
@@ -610,7 +610,7 @@ fn a_state_is_judged_by_its_digest_at_the_request() {
     let (mut replica, _) = eventful().run();
     let own = replica.sessions.digested(9, HostDigest::from(1));
     let other = StateDigest { host: HostDigest::from(2), ..own };
-    let judge = |sessions: &Sessions, majority, mine| sessions.check_state(&verdict(9, majority, mine), ME);
+    let judge = |sessions: &Sessions, majority, mine| sessions.check_state(&check_result(9, majority, mine), ME);
     assert_eq!(judge(&replica.sessions, Some(own), DigestAnswer::Given(own)), Ok(()));
     let stopped = judge(&replica.sessions, Some(other), DigestAnswer::Given(own)).unwrap_err();
     assert_eq!((stopped.own, stopped.check.majority), (Some(own), Some(other)));
@@ -628,7 +628,7 @@ fn a_state_is_judged_by_its_digest_at_the_request() {
 fn a_state_without_a_digest_is_judged_by_its_servers_answer() {
     let sessions = Sessions::default();
     let [one, other] = [1, 2].map(|revision| StateDigest { host: HostDigest::from(revision), sessions: 0 });
-    let judge = |mine| sessions.check_state(&verdict(9, Some(one), mine), ME);
+    let judge = |mine| sessions.check_state(&check_result(9, Some(one), mine), ME);
     assert!(judge(DigestAnswer::Given(other)).is_err());
     for fine in [DigestAnswer::Given(one), DigestAnswer::Unable, DigestAnswer::Missing] {
         assert_eq!(judge(fine), Ok(()), "{fine:?}");
@@ -646,7 +646,7 @@ fn a_snapshot_holds_the_digests_of_its_state() {
     let restored = through_bytes(&mut replica.sessions, &mut random);
     for (index, own) in (1..).zip(given) {
         let other = StateDigest { host: HostDigest::from(0), ..own };
-        let judged = restored.check_state(&verdict(index, Some(other), DigestAnswer::Missing), ME);
+        let judged = restored.check_state(&check_result(index, Some(other), DigestAnswer::Missing), ME);
         assert_eq!(judged.is_err(), index > 2, "the latest {MAX_KEPT} digests are kept: {index}");
     }
 }

@@ -3,10 +3,10 @@
 //!
 //! A server cannot know by itself whether it still counts. So it asks its peers, once in an election timeout, whenever it lacks
 //! the group or has no leader. It changes nothing for that: it keeps its id, its votes and its entries, in this group and in all
-//! others. The leader decides (`raft/replacement.rs`). A server that lacks the group gets entry 1 only when it counts.
+//! others. The leader decides (`raft/replacement.rs`). A server that lacks the group gets the bootstrap entry only when it counts.
 
 use crate::endpoint::context::Context;
-use crate::endpoint::event::MemberArgument;
+use crate::endpoint::event::MemberSpec;
 use crate::raft::Raft;
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{Index, Member, ServerId, Time};
@@ -22,7 +22,7 @@ pub(crate) fn is_in_doubt(cx: &Context<'_>) -> bool {
 
 /// Asks a peer for the place of this server's name.
 pub(crate) fn ask(cx: &mut Context<'_>, peer: ServerId) {
-    let lineage = cx.common.active().map(|formed| formed.lineage);
+    let lineage = cx.common.active().map(|bootstrapped| bootstrapped.lineage);
     cx.send(peer, &PeerMessage::PlaceRequest { lineage });
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
             }
             format!(
                 "server {} has the place of {name}. The leader gives it to this server when that one was silent for {after:?}, \
-                 if the other voters are a majority, and if this server answers at {} or at the address in `founders`",
+                 if the other voters are a majority, and if this server answers at {} or at the address in `initial_members`",
                 holder.id, holder.address
             )
         }
@@ -76,12 +76,15 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
     false
 }
 
-/// The address at which a successor answers, with its context. Only an operator says where a place is: in the configuration, or
-/// in `founders` if the machine is another one now. Until the successor answers at one of the two, they are dialled in turns.
+/// The address at which a successor answers, with its metadata. Only an operator says where a place is: in the configuration, or
+/// in `initial_members` if the machine is another one now. Until the successor answers at one of the two, they are dialled in
+/// turns.
 fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, Vec<u8>)> {
-    let founder = cx.settings.founders.iter().find(|founder| Some(founder.name) == holder.name);
-    let mut places = vec![(holder.address.clone(), holder.context.clone())];
-    places.extend(founder.map(|founder| (founder.address.clone(), founder.context.clone())));
+    let initial_member =
+        cx.settings.initial_members.iter().find(|initial_member| Some(initial_member.name) == holder.name);
+    let mut places = vec![(holder.address.clone(), holder.metadata.clone())];
+    places
+        .extend(initial_member.map(|initial_member| (initial_member.address.clone(), initial_member.metadata.clone())));
     let is_reached = cx.peers.peer(peer.id).is_some_and(|dialled| dialled.identity == peer.identity);
     if is_reached {
         let dialled = cx.peers.address_of(peer.id)?;
@@ -100,9 +103,9 @@ pub(crate) fn on_not_member(cx: &mut Context<'_>, index: Index, leader: Option<(
         return;
     }
     cx.common.left_out = Some(reason);
-    // The leader may be no founder, and no member that this server knows.
+    // The leader may be no initial member, and no member that this server knows.
     let is_new = |(id, address): &(ServerId, String)| {
-        id.0 != 0 && cx.peers.address_of(*id).is_none() && MemberArgument::check_address(address).is_ok()
+        id.0 != 0 && cx.peers.address_of(*id).is_none() && MemberSpec::check_address(address).is_ok()
     };
     if let Some((id, address)) = leader.filter(is_new) {
         cx.know_peer(id, &address);

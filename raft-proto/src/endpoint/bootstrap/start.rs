@@ -1,15 +1,15 @@
 //! Starting a group at this server: a new one, one that runs elsewhere, or one that the data directory holds.
 
-use super::entry_one::{EntryOne, lineage_of};
-use super::forming::Forming;
-use super::founding::{Founding, check_voters};
+use super::bootstrap_entry::{BootstrapEntry, lineage_of};
+use super::fixed::Bootstrapping;
+use super::named::{NamedBootstrap, check_voters};
 use super::stages::{Bootstrap, Joining};
 use crate::codec;
 use crate::endpoint::Endpoint;
-use crate::endpoint::context::{Common, Formed, Machine};
-use crate::endpoint::event::{MemberArgument, StartHow};
+use crate::endpoint::context::{Bootstrapped, Common, Machine};
+use crate::endpoint::event::{MemberSpec, StartMode};
 use crate::endpoint::group::Group;
-use crate::endpoint::notices::Topic;
+use crate::endpoint::host_events::Topic;
 use crate::endpoint::settings::Settings;
 use crate::raft::{Raft, Restored, configuration_in};
 use crate::storage::RecoveredGroup;
@@ -21,7 +21,7 @@ use crate::types::{
 /// The configurations in a group's log, by the index of their entries, ascending. The last one is in force.
 pub(crate) fn configurations_of(
     snapshot: Option<&(SnapshotMeta, FileName)>,
-    payload: &EntryOne,
+    payload: &BootstrapEntry,
     entries: &[Entry],
 ) -> Result<Vec<(Index, Configuration)>, String> {
     let mut configurations = match snapshot {
@@ -39,7 +39,7 @@ impl Endpoint {
     /// Before any group is started: whether the log has a damaged entry of a group that has no other member.
     pub fn has_damage_alone(&self) -> bool {
         let is_alone = |group: &RecoveredGroup| {
-            let payload = EntryOne::read(group.entry_one.as_ref()?).ok()?;
+            let payload = BootstrapEntry::read(group.bootstrap_entry.as_ref()?).ok()?;
             let configurations = configurations_of(group.snapshot.as_ref(), &payload, &group.configurations).ok()?;
             Some(configurations.last()?.1.members.len() == 1)
         };
@@ -52,7 +52,7 @@ impl Endpoint {
         &mut self,
         now: Time,
         id: GroupId,
-        how: StartHow,
+        mode: StartMode,
         applied: Revision,
     ) -> Result<(), String> {
         if self.groups.get(id).is_some() {
@@ -69,56 +69,58 @@ impl Endpoint {
             ));
         }
         let me = &server.me;
-        let recovered = self.recovered.get(&id).filter(|recovered| recovered.entry_one.is_some());
-        let forming = match &how {
-            StartHow::Restart | StartHow::Join { .. } => None,
-            StartHow::Bootstrap { members, .. } if self.shared.settings.name.is_some() => {
+        let recovered = self.recovered.get(&id).filter(|recovered| recovered.bootstrap_entry.is_some());
+        let bootstrapping = match &mode {
+            StartMode::Restart | StartMode::Join { .. } => None,
+            StartMode::Bootstrap { members, .. } if self.shared.settings.name.is_some() => {
                 if !members.is_empty() {
                     return Err(
-                        "a server with `id` = auto takes no list of members by id: set `founders` instead".into()
+                        "a server with `id` = auto takes no list of members by id: set `initial_members` instead"
+                            .into(),
                     );
                 }
                 None
             }
-            StartHow::Bootstrap { members, settings } => {
-                Some(Forming::new(&me.cluster, id, me.id, members.clone(), settings.clone())?)
+            StartMode::Bootstrap { members, settings } => {
+                Some(Bootstrapping::new(&me.cluster, id, me.id, members.clone(), settings.clone())?)
             }
         };
-        match (recovered, forming, how) {
-            (Some(recovered), forming, _) => {
-                check_restart(recovered, forming.as_ref(), applied)?;
-                check_recovered_founder(recovered, &self.shared.settings)?;
+        match (recovered, bootstrapping, mode) {
+            (Some(recovered), bootstrapping, _) => {
+                check_restart(recovered, bootstrapping.as_ref(), applied)?;
+                check_recovered_initial_member(recovered, &self.shared.settings)?;
                 let recovered = self.recovered.remove(&id).ok_or("the group was recovered")?;
                 self.continue_group(now, recovered, applied)
             }
             (None, _, _) if applied > 0 => {
-                let why = self.forms_no_group.as_ref().map(|why| format!(". Remove the host's own state, too: {why}"));
+                let why =
+                    self.bootstraps_no_group.as_ref().map(|why| format!(". Remove the host's own state, too: {why}"));
                 let why = why.unwrap_or_default();
                 Err(format!(
                     "the host has applied command {applied} of group {id}, which is not in the data directory{why}"
                 ))
             }
-            (None, Some(forming), _) => {
-                forming.check_new(&self.shared.settings)?;
-                self.begin_forming(now, id, forming);
+            (None, Some(bootstrapping), _) => {
+                bootstrapping.check_new(&self.shared.settings)?;
+                self.begin_bootstrapping(now, id, bootstrapping);
                 Ok(())
             }
-            (None, None, StartHow::Join { contacts }) => self.begin_joining(now, id, contacts, None),
-            (None, None, StartHow::Bootstrap { settings, .. }) => self.begin_founding(now, id, settings),
+            (None, None, StartMode::Join { contacts }) => self.begin_joining(now, id, contacts, None),
+            (None, None, StartMode::Bootstrap { settings, .. }) => self.begin_named_bootstrap(now, id, settings),
             (None, None, _) if self.shared.settings.name.is_some() => {
-                self.begin_founding(now, id, GroupSettings::default())
+                self.begin_named_bootstrap(now, id, GroupSettings::default())
             }
             (None, None, _) => {
-                Err(format!("group {id} is not in the data directory: give the members that form it, or join it"))
+                Err(format!("group {id} is not in the data directory: give the members that bootstrap it, or join it"))
             }
         }
     }
 
-    /// Begins to form a new group.
-    fn begin_forming(&mut self, now: Time, id: GroupId, forming: Forming) {
+    /// Begins to bootstrap a new group.
+    fn begin_bootstrapping(&mut self, now: Time, id: GroupId, bootstrapping: Bootstrapping) {
         let me = self.shared.server.me.id;
-        let members = forming.members.clone();
-        self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Forming(forming)));
+        let members = bootstrapping.members.clone();
+        self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Bootstrapping(bootstrapping)));
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return };
         members.iter().for_each(|member| cx.know_peer(member.id, &member.address));
         let others = members.iter().map(|member| member.id).filter(|&other| other != me);
@@ -126,17 +128,17 @@ impl Endpoint {
         group.bootstrap.form_if_complete(&mut cx);
     }
 
-    /// A named server lacks a group: it asks the founders for it, and forms it with them if it does not exist.
-    fn begin_founding(&mut self, now: Time, id: GroupId, group: GroupSettings) -> Result<(), String> {
+    /// A named server lacks a group: it asks the initial members for it, and bootstraps it with them if it does not exist.
+    fn begin_named_bootstrap(&mut self, now: Time, id: GroupId, group: GroupSettings) -> Result<(), String> {
         let (cluster, settings) = (&self.shared.server.me.cluster, &self.shared.settings);
-        let Some(name) = settings.name.filter(|_| !settings.founders.is_empty()) else {
-            return Err(format!("group {id} is not in the data directory: set `founders`, or join it"));
+        let Some(name) = settings.name.filter(|_| !settings.initial_members.is_empty()) else {
+            return Err(format!("group {id} is not in the data directory: set `initial_members`, or join it"));
         };
         settings.check_new_group(&group)?;
-        let founding = Founding::new((cluster, id), name, settings.founders.clone(), group)
-            .filter(|_| self.forms_no_group.is_none());
-        let others = settings.founders.iter().filter(|founder| founder.name != name);
-        self.begin_joining(now, id, others.map(|founder| founder.address.clone()).collect(), founding)
+        let named = NamedBootstrap::new((cluster, id), name, settings.initial_members.clone(), group)
+            .filter(|_| self.bootstraps_no_group.is_none());
+        let others = settings.initial_members.iter().filter(|initial_member| initial_member.name != name);
+        self.begin_joining(now, id, others.map(|initial_member| initial_member.address.clone()).collect(), named)
     }
 
     /// Begins to join a group that runs elsewhere.
@@ -145,13 +147,13 @@ impl Endpoint {
         now: Time,
         id: GroupId,
         contacts: Vec<String>,
-        founding: Option<Founding>,
+        named: Option<NamedBootstrap>,
     ) -> Result<(), String> {
-        if contacts.is_empty() && founding.is_none() {
+        if contacts.is_empty() && named.is_none() {
             return Err("joining needs the address of at least one member".into());
         }
-        contacts.iter().try_for_each(|address| MemberArgument::check_address(address))?;
-        self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Joining(Joining::new(founding))));
+        contacts.iter().try_for_each(|address| MemberSpec::check_address(address))?;
+        self.groups.insert(Common::new(id, None), Group::new(now, Bootstrap::Joining(Joining::new(named))));
         for address in contacts {
             let seed = self.shared.random.u64(..);
             self.shared.peers.know_contact(address, seed);
@@ -168,8 +170,8 @@ impl Endpoint {
     /// Continues a group that the data directory holds.
     fn continue_group(&mut self, now: Time, recovered: RecoveredGroup, applied: Revision) -> Result<(), String> {
         let id = recovered.group;
-        let entry_one = recovered.entry_one.ok_or("entry 1 is missing")?;
-        let payload = EntryOne::read(&entry_one)?;
+        let bootstrap_entry = recovered.bootstrap_entry.ok_or("the bootstrap entry is missing")?;
+        let payload = BootstrapEntry::read(&bootstrap_entry)?;
         let configurations = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations)?;
         let restored = Restored {
             longest_lease: recovered.longest_lease.max(payload.lease()),
@@ -179,25 +181,27 @@ impl Endpoint {
             last: recovered.last.index,
             last_log_time: recovered.last_log_time,
             last_revision: recovered.last_revision,
-            commit: recovered.commit.max(entry_one.index),
+            commit: recovered.commit.max(bootstrap_entry.index),
             configurations,
             tail: recovered.tail,
         };
         let me = self.shared.server.me.id;
         let seed = self.shared.random.u64(..);
         let raft = Raft::new(me, self.shared.settings.raft_options(), restored, seed, now);
-        let lineage = recovered.lineage.unwrap_or_else(|| lineage_of(&entry_one));
+        let lineage = recovered.lineage.unwrap_or_else(|| lineage_of(&bootstrap_entry));
         let recovery = recovered.configurations.iter().rfind(|entry| lineage_of(entry) == lineage);
         let recovery = recovery.and_then(|entry| codec::decode::<QuorumRecovery>(&entry.payload).ok());
         let are_holders_gone = recovery.is_some_and(|recovery| recovery.options.are_holders_gone);
-        let may_have_old_holders = lineage != lineage_of(&entry_one) && !are_holders_gone;
-        let mut common =
-            Common::new(id, Some(Formed { raft, entry_one, lineage, digest: payload.digest(), may_have_old_holders }));
+        let may_have_old_holders = lineage != lineage_of(&bootstrap_entry) && !are_holders_gone;
+        let mut common = Common::new(
+            id,
+            Some(Bootstrapped { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders }),
+        );
         common.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..Machine::default() };
         let mut group = Group::new(now, Bootstrap::Done);
         self.shared.log.set_recorded_commit(id, recovered.commit);
-        // The host may hold its own state already, but its sessions do not: they begin at the snapshot or at entry 1,
+        // The host may hold its own state already, but its sessions do not: they begin at the snapshot or at the bootstrap entry,
         // and take every entry from there on.
         if let Some((meta, file)) = recovered.snapshot {
             group.snapshots.starts_from(meta.file_bytes);
@@ -206,26 +210,29 @@ impl Endpoint {
         self.groups.insert(common, group);
         let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { return Ok(()) };
         cx.know_members();
-        // A member that waits for entry 1 may have asked before the group was started here.
+        // A member that waits for the bootstrap entry may have asked before the group was started here.
         let members = cx.common.raft().map(|raft| raft.configuration().members.clone()).unwrap_or_default();
         let others = members.iter().map(|member| member.id).filter(|&other| other != me);
         others.for_each(|other| group.bootstrap.introduce(&mut cx, other));
         let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
         if let Err(reason) = check_voters(cx.settings, voters.map(|voter| (voter.id, voter.name))) {
-            cx.warn_about(me, Topic::Founders, reason);
+            cx.warn_about(me, Topic::InitialMembers, reason);
         }
         Ok(())
     }
 }
 
-/// A recovery makes this server the only voter, even if it was a learner that the founders do not know. They would form a second
-/// group beside it.
-fn check_recovered_founder(recovered: &RecoveredGroup, settings: &Settings) -> Result<(), String> {
+/// A recovery makes this server the only voter, even if it was a learner that the initial members do not know. They would bootstrap
+/// a second group beside it.
+fn check_recovered_initial_member(recovered: &RecoveredGroup, settings: &Settings) -> Result<(), String> {
     let is_alone = recovered.configurations.last().is_some_and(|entry| entry.kind == EntryKind::Recovery);
-    match settings.name.filter(|&name| settings.founders.iter().all(|founder| founder.name != name)) {
-        Some(name) if is_alone && !settings.founders.is_empty() => Err(format!(
-            "a recovery has made {name} the only voter of group {}, and the setting `founders` does not name it. Empty founders \
-             would form a second group: add it to `founders` on every server, before you start any",
+    match settings
+        .name
+        .filter(|&name| settings.initial_members.iter().all(|initial_member| initial_member.name != name))
+    {
+        Some(name) if is_alone && !settings.initial_members.is_empty() => Err(format!(
+            "a recovery has made {name} the only voter of group {}, and the setting `initial_members` does not name it. Empty initial members \
+             would bootstrap a second group: add it to `initial_members` on every server, before you start any",
             recovered.group
         )),
         _ => Ok(()),
@@ -233,21 +240,25 @@ fn check_recovered_founder(recovered: &RecoveredGroup, settings: &Settings) -> R
 }
 
 /// Whether a group in the data directory can continue with these arguments.
-fn check_restart(recovered: &RecoveredGroup, forming: Option<&Forming>, applied: Revision) -> Result<(), String> {
+fn check_restart(
+    recovered: &RecoveredGroup,
+    bootstrapping: Option<&Bootstrapping>,
+    applied: Revision,
+) -> Result<(), String> {
     let id = recovered.group;
-    let entry_one = recovered.entry_one.as_ref().ok_or("entry 1 is missing")?;
-    let payload = EntryOne::read(entry_one)?;
-    if forming.is_some_and(|forming| forming.digest != payload.digest()) {
-        let reason = "the group was formed with other arguments (cluster, group or member list): start it with those, or \
+    let bootstrap_entry = recovered.bootstrap_entry.as_ref().ok_or("the bootstrap entry is missing")?;
+    let payload = BootstrapEntry::read(bootstrap_entry)?;
+    if bootstrapping.is_some_and(|bootstrapping| bootstrapping.digest != payload.digest()) {
+        let reason = "the group was bootstrapped with other arguments (cluster, group or member list): start it with those, or \
                       without a member list. To change its members, ask the leader of the running group, and let new \
                       servers join";
         return Err(reason.into());
     }
-    if applied > 0 && !(entry_one.last_revision..=recovered.last_revision).contains(&applied) {
+    if applied > 0 && !(bootstrap_entry.last_revision..=recovered.last_revision).contains(&applied) {
         return Err(format!(
             "the host has applied command {applied}, but the log of group {id} begins after command {} and ends at \
              command {}: its state and this data directory do not belong together",
-            entry_one.last_revision, recovered.last_revision
+            bootstrap_entry.last_revision, recovered.last_revision
         ));
     }
     // Other members would never get the commands that only the host's own state has.

@@ -77,7 +77,7 @@ impl LogLength {
         }
         let storage = &shared.log.storage;
         // A full disk gets its free segments at once, and may need no more.
-        let is_too_long = if storage.has_room() {
+        let is_too_long = if storage.has_capacity() {
             bytes_in_use(storage) > shared.settings.log_bytes
         } else {
             storage.freed_bytes() == 0
@@ -96,11 +96,11 @@ impl LogLength {
             self.has_begun = false;
             limit_retained(now, groups, shared);
             let storage = &shared.log.storage;
-            let is_half_dead = 2 * storage.live_bytes() <= bytes_in_use(storage) && storage.has_room();
+            let is_half_dead = 2 * storage.live_bytes() <= bytes_in_use(storage) && storage.has_capacity();
             let may_copy = oldest.saturating_sub(*self.too_long_since.get_or_insert(oldest)) < MOST_FREED_IN_VAIN;
             self.steps =
                 if is_half_dead { free_oldest(groups, shared, may_copy) } else { snapshot_longest(groups, shared) };
-            if self.steps.is_empty() && !storage.has_room() {
+            if self.steps.is_empty() && !storage.has_capacity() {
                 self.steps = move_unapplied(groups, storage);
                 // Their length is an estimate. Storage gives the copies up if it has read more than fits.
                 self.look_again_at = now + LOOK_AGAIN_AFTER;
@@ -129,10 +129,10 @@ impl LogLength {
 
     /// Whether another snapshot may begin. On a full disk, a round ends before the next one begins.
     fn may_snapshot(&mut self, groups: &Groups, storage: &Storage) -> bool {
-        if storage.has_room() || !self.is_taking(groups) {
+        if storage.has_capacity() || !self.is_taking(groups) {
             self.taking.retain(|&id| is_taken(groups, id));
         }
-        self.taking.len() < MOST_TAKING && !storage.is_probing_room()
+        self.taking.len() < MOST_TAKING && !storage.is_probing_capacity()
     }
 
     /// Takes a step. Returns false if it must wait for others.
@@ -189,7 +189,7 @@ fn is_taken(groups: &Groups, id: GroupId) -> bool {
 /// then: a host that stands still never ends one.
 fn is_overdue(shared: &Shared) -> bool {
     let storage = &shared.log.storage;
-    storage.has_room() && bytes_in_use(storage) / 3 > shared.settings.log_bytes / 2
+    storage.has_capacity() && bytes_in_use(storage) / 3 > shared.settings.log_bytes / 2
 }
 
 /// Steps that free the oldest segment.
@@ -215,11 +215,11 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
         !slot.group.snapshots.has_failed() && is_behind
     };
     let lengths = groups.iter().filter(has_news).map(|slot| (slot, storage.group_log_bytes(slot.common.id)));
-    let pinned = if storage.has_room() { Vec::new() } else { storage.groups_in_oldest_segment() };
+    let pinned = if storage.has_capacity() { Vec::new() } else { storage.groups_in_oldest_segment() };
     let pinned: BTreeSet<_> = pinned.into_iter().map(|pinned| pinned.group).collect();
     let is_worth = |slot: &Slot, bytes: u64| {
         let state_bytes = slot.group.snapshots.last_bytes();
-        match storage.has_room() {
+        match storage.has_capacity() {
             true => bytes >= state_bytes.min(shared.settings.log_bytes / 8),
             // Short entries take much more of the disk than they have bytes, because each write takes whole blocks.
             // A snapshot of a group that is not in the oldest segment frees nothing, and takes of the last room.

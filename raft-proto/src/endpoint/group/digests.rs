@@ -1,11 +1,11 @@
-//! Comparing replicas ([`crate::types::DigestCheck`]): a request in the log, the answer of every replica, and a
-//! verdict.
+//! Consistency checks ([`crate::types::ConsistencyCheck`]): a request in the log, the answer of every replica, and a
+//! check result.
 //!
 //! 1. The leader appends a digest request. Each replica hashes its state when it applies that entry, and reports the
 //!    digest to the leader. The leader asks silent replicas again.
 //! 2. When all have answered, or when the operator's time is over, the leader compares the digests.
-//! 3. If they differ, the leader appends a verdict with all answers. Each replica judges itself when it comes to the
-//!    verdict: if its digest is not the majority's, it stops there. The operator is answered when the verdict is
+//! 3. If they differ, the leader appends a check result with all answers. Each replica judges itself when it comes to the
+//!    check result: if its digest is not the majority's, it stops there. The operator is answered when the check result is
 //!    committed.
 //!
 //! Reports that come later, for example from a server that was down, are compared too, for as long as the leader leads.
@@ -16,15 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::apply::digest_check;
+use crate::apply::consistency_check;
 use crate::codec;
 use crate::endpoint::context::Context;
-use crate::endpoint::event::Notice;
-use crate::endpoint::notices::Topic;
+use crate::endpoint::event::HostEvent;
+use crate::endpoint::host_events::Topic;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::transport::PeerMessage;
 use crate::types::{
-    DigestAnswer, DigestCheck, Divergence, Entry, EntryKind, Index, NewEntry, ServerId, StateDigest, Term, Time,
+    ConsistencyCheck, DigestAnswer, Divergence, Entry, EntryKind, Index, NewEntry, ServerId, StateDigest, Term, Time,
 };
 
 /// How often silent replicas are asked again once the operator is answered.
@@ -43,8 +43,8 @@ pub(crate) struct Digests {
     own: BTreeMap<Index, Option<Option<StateDigest>>>,
     /// The latest check of this server as the leader.
     check: Option<Check>,
-    /// The latest result that this server knows of: its own, or a verdict in the log.
-    pub(crate) latest: Option<Arc<DigestCheck>>,
+    /// The latest result that this server knows of: its own, or a check result in the log.
+    pub(crate) latest: Option<Arc<ConsistencyCheck>>,
     /// Why the group stopped, if this replica differs from the majority.
     pub(crate) divergence: Option<Arc<Divergence>>,
 }
@@ -64,8 +64,8 @@ struct Check {
     replicas: BTreeMap<ServerId, Answer>,
     /// An answer has come that is not compared yet.
     has_news: bool,
-    /// The last difference that was found, and the entry of its verdict.
-    logged: Option<(Index, DigestCheck)>,
+    /// The last difference that was found, and the entry of its check result.
+    logged: Option<(Index, ConsistencyCheck)>,
 }
 
 impl Check {
@@ -73,7 +73,7 @@ impl Check {
         self.replicas.iter().filter(|(_, answer)| answer.is_none()).map(|(&id, _)| id)
     }
 
-    /// The operator still waits, and no verdict is on its way.
+    /// The operator still waits, and no check result is on its way.
     fn is_waiting(&self) -> bool {
         self.request_id.is_some() && self.logged.is_none()
     }
@@ -93,7 +93,7 @@ impl Check {
     }
 
     /// Compares all answers. `is_quorum` tells whether the servers for which a condition holds are a majority.
-    fn compare(&self, is_quorum: impl Fn(&dyn Fn(ServerId) -> bool) -> bool) -> DigestCheck {
+    fn compare(&self, is_quorum: impl Fn(&dyn Fn(ServerId) -> bool) -> bool) -> ConsistencyCheck {
         let given = |id: ServerId| self.replicas.get(&id).copied().flatten().and_then(|(_, digest)| digest);
         let different: BTreeSet<_> = self.replicas.keys().filter_map(|&id| given(id)).collect();
         let majority = different.into_iter().find(|digest| is_quorum(&|id| given(id) == Some(*digest)));
@@ -103,7 +103,7 @@ impl Check {
             Some((_, Some(digest))) => DigestAnswer::Given(*digest),
         };
         let replicas = self.replicas.iter().map(|(&id, said)| (id, answer(said))).collect();
-        DigestCheck { index: self.index, majority, replicas }
+        ConsistencyCheck { index: self.index, majority, replicas }
     }
 }
 
@@ -114,7 +114,7 @@ impl Digests {
         check.ask_at.min(if check.is_waiting() { check.deadline } else { Time::NEVER })
     }
 
-    /// An operator asks for a comparison.
+    /// An operator asks for a consistency check.
     pub(crate) fn check(&mut self, cx: &mut Context<'_>, request_id: RequestId, abort_after: Duration) {
         if let Err(refusal) = cx.check_open().and_then(|()| self.begin(cx, request_id, abort_after)) {
             cx.refuse([request_id], refusal);
@@ -129,7 +129,7 @@ impl Digests {
         if self.check.as_ref().is_some_and(|check| check.request_id.is_some()) {
             return Err(NotApplied::Busy);
         }
-        if let Some(refusal) = cx.lacks_room() {
+        if let Some(refusal) = cx.lacks_capacity() {
             return Err(refusal);
         }
         let members = raft.configuration().members.iter().map(|member| member.id);
@@ -149,7 +149,7 @@ impl Digests {
         Ok(())
     }
 
-    /// A digest request or a verdict goes to the state machine, as the last entry of its batch.
+    /// A digest request or a check result goes to the state machine, as the last entry of its batch.
     pub(crate) fn delivered(&mut self, cx: &mut Context<'_>, entry: &Entry) {
         if entry.kind == EntryKind::DigestRequest {
             self.own.insert(entry.index, None);
@@ -158,12 +158,12 @@ impl Digests {
             }
             return;
         }
-        let Some(verdict) = digest_check(entry).map(Arc::new) else { return };
-        self.latest = Some(verdict.clone());
-        cx.notice(Notice::Diverged { group: cx.id(), check: verdict.clone() });
+        let Some(check_result) = consistency_check(entry).map(Arc::new) else { return };
+        self.latest = Some(check_result.clone());
+        cx.host_event(HostEvent::Diverged { group: cx.id(), check: check_result.clone() });
         let is_own = |check: &&mut Check| check.logged.as_ref().is_some_and(|(at, _)| *at == entry.index);
         let request_id = self.check.as_mut().filter(is_own).and_then(|check| check.request_id.take());
-        cx.complete(request_id, Outcome::DigestsChecked(verdict));
+        cx.complete(request_id, Outcome::ConsistencyChecked(check_result));
     }
 
     /// The state machine gave its digest at a request.
@@ -222,7 +222,7 @@ impl Digests {
                 let reason = format!("entry {} was not applied here in time: nothing was compared", check.index);
                 let request_id = check.request_id.take();
                 self.check = None;
-                cx.refuse(request_id, NotApplied::GivenUp(reason));
+                cx.refuse(request_id, NotApplied::DeadlineExceeded(reason));
             }
             return;
         }
@@ -243,13 +243,13 @@ impl Digests {
         }
     }
 
-    /// Compares the answers. If replicas differ, a verdict goes into the log; otherwise the operator is answered.
+    /// Compares the answers. If replicas differ, a check result goes into the log; otherwise the operator is answered.
     fn conclude(&mut self, cx: &mut Context<'_>) {
         let (Some(check), Some(raft)) = (&mut self.check, cx.common.raft()) else { return };
         let result = check.compare(|agrees| raft.is_quorum(agrees));
         let is_logged = check.logged.as_ref().is_some_and(|(_, logged)| *logged == result);
         if result.is_difference() && !is_logged {
-            match append(cx, EntryKind::DigestVerdict, codec::encode(&result)) {
+            match append(cx, EntryKind::CheckResult, codec::encode(&result)) {
                 Ok(index) => (check.logged, check.has_news) = (Some((index, result)), false),
                 // Try again soon.
                 Err(_) => check.deadline = cx.now + cx.settings.heartbeat_interval,
@@ -260,11 +260,11 @@ impl Digests {
         if check.logged.is_none() {
             let result = Arc::new(result);
             self.latest = Some(result.clone());
-            cx.complete(check.request_id.take(), Outcome::DigestsChecked(result));
+            cx.complete(check.request_id.take(), Outcome::ConsistencyChecked(result));
         }
     }
 
-    /// The verdict at `index` says that this replica differs from the majority. Returns the reason for which the group
+    /// The check result at `index` says that this replica differs from the majority. Returns the reason for which the group
     /// stops. A leader first tells a voter whose state is the majority's to campaign.
     pub(crate) fn diverged(&mut self, cx: &mut Context<'_>, divergence: Divergence) {
         let agrees = |id: ServerId| {

@@ -87,11 +87,11 @@ pub(crate) fn reaches_leader(cx: &Context<'_>) -> bool {
 /// The route to the leader that this server follows, if both connections are open. A removed server has none: its former
 /// leader does not answer it any more.
 fn route(cx: &Context<'_>) -> Option<Route> {
-    let formed = cx.common.active().filter(|formed| formed.raft.removed().is_none())?;
-    let leader = formed.raft.leader().filter(|&leader| leader != cx.me())?;
+    let bootstrapped = cx.common.active().filter(|bootstrapped| bootstrapped.raft.removed().is_none())?;
+    let leader = bootstrapped.raft.leader().filter(|&leader| leader != cx.me())?;
     let identity = cx.common.identity_of(leader)?;
-    let (there, back) = cx.peers.route(cx.common.id, formed.lineage, leader, identity)?;
-    Some(Route { leader, term: formed.raft.hard_state().term, there, back })
+    let (there, back) = cx.peers.route(cx.common.id, bootstrapped.lineage, leader, identity)?;
+    Some(Route { leader, term: bootstrapped.raft.hard_state().term, there, back })
 }
 
 impl Forwarding {
@@ -189,7 +189,7 @@ impl Forwarding {
                 // These and all that follow wait until the connection has room.
                 let PeerMessage::Forward { proposals, .. } = message else { return };
                 self.fresh = request_ids.into_iter().zip(proposals).chain(rest).collect();
-                return cx.peers.wait_for_room();
+                return cx.peers.wait_for_capacity();
             } else {
                 // The connection has room, and refuses the message all the same: nothing would tell when to try again.
                 self.bytes -= bytes;
@@ -283,8 +283,10 @@ impl Forwarding {
         let Some(index) = index else {
             let is_placed = cx.common.raft().is_some_and(|raft| raft.is_placed(cx.me()) || raft.removed().is_some());
             let leader = cx.common.leader();
-            return cx
-                .refuse(request_ids, if is_placed { NotApplied::NotLeader { leader } } else { NotApplied::Forming });
+            return cx.refuse(
+                request_ids,
+                if is_placed { NotApplied::NotLeader { leader } } else { NotApplied::Bootstrapping },
+            );
         };
         cx.counts.forwards.reads += request_ids.len() as u64;
         request_ids.into_iter().for_each(|request_id| cx.read_ready(request_id, ReadPoint::Index(index)));
@@ -368,7 +370,7 @@ fn append(
         ForwardRefusal::NotLeader(None)
     } else if proposals.iter().any(|entry| entry.has_longer_command(most_bytes)) {
         ForwardRefusal::TooLarge
-    } else if let Some(refusal) = cx.lacks_room() {
+    } else if let Some(refusal) = cx.lacks_capacity() {
         if refusal == NotApplied::DiskFull { ForwardRefusal::DiskFull } else { ForwardRefusal::Overloaded }
     } else if !is_next {
         ForwardRefusal::Overloaded

@@ -115,7 +115,7 @@ impl Group {
         }
         match forwarding::forwards(cx) {
             // The entries would come back too late: their results are those of this server's state machine.
-            true if let Some(refusal) = cx.lacks_room() => cx.refuse(entries.into_iter().map(|it| it.0), refusal),
+            true if let Some(refusal) = cx.lacks_capacity() => cx.refuse(entries.into_iter().map(|it| it.0), refusal),
             true => self.forwarding.propose(cx, entries),
             false => self.proposals.propose(cx, entries),
         }
@@ -144,7 +144,7 @@ impl Group {
             Request::CancelChange => self.membership.cancel_change(cx, request_id),
             Request::TransferLeadership { to } => self.membership.transfer(cx, request_id, to, abort_after),
             Request::CancelTransfer => self.membership.cancel_transfer(cx, request_id),
-            Request::CheckDigests => self.digests.check(cx, request_id, abort_after),
+            Request::CheckConsistency => self.digests.check(cx, request_id, abort_after),
         }
     }
 

@@ -3,12 +3,12 @@
 use super::forwarding::Taken;
 use super::reads::PeerRead;
 use super::{Group, forwarding, snapshots};
-use crate::endpoint::bootstrap::forming::Introduction;
+use crate::endpoint::bootstrap::fixed::Introduction;
 use crate::endpoint::bootstrap::replacement;
 use crate::endpoint::bootstrap::stages::Bootstrap;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
-use crate::endpoint::notices::Topic;
+use crate::endpoint::host_events::Topic;
 use crate::endpoint::peers::validation::Follows;
 use crate::endpoint::requests::outcome::{Outcome, Unknown};
 use crate::transport::PeerMessage;
@@ -25,7 +25,7 @@ impl Group {
         cx.common.run(|raft| raft.peer_reconnected(now, peer));
     }
 
-    /// A message about the forming of the group.
+    /// A message about the bootstrapping of the group.
     pub(crate) fn bootstrap_message(
         &mut self,
         cx: &mut Context<'_>,
@@ -35,8 +35,9 @@ impl Group {
     ) {
         let Some(peer) = cx.peers.peer_at(connection).cloned() else { return };
         match message {
-            PeerMessage::Introduce { digest, formed } => {
-                let said = Introduction { identity: peer.identity, is_formed: formed.is_some(), connection };
+            PeerMessage::Introduce { digest, bootstrapped } => {
+                let said =
+                    Introduction { identity: peer.identity, is_bootstrapped: bootstrapped.is_some(), connection };
                 match cx.settings.name {
                     Some(_) => self.bootstrap.ask_to_join(cx, from),
                     None => self.bootstrap.on_introduce(cx, from, digest, said),
@@ -44,24 +45,24 @@ impl Group {
                 // From now on, the peer can answer. Before, its vote had no connection on which to leave.
                 cx.common.run(|raft| raft.ask_again(from));
             }
-            PeerMessage::Founding { digest, ballot } => {
-                self.bootstrap.on_founding(cx, (&peer, connection), digest, ballot)
+            PeerMessage::NamedBootstrap { digest, ballot } => {
+                self.bootstrap.on_named_bootstrap(cx, (&peer, connection), digest, ballot)
             }
-            PeerMessage::EntryOneRequest { digest } => Bootstrap::on_entry_one_request(cx, from, digest),
+            PeerMessage::BootstrapEntryRequest { digest } => Bootstrap::on_bootstrap_entry_request(cx, from, digest),
             PeerMessage::PlaceRequest { lineage } => {
                 let is_counted = replacement::on_request(cx, &peer);
                 if is_counted && lineage.is_none() {
-                    Bootstrap::on_entry_one_request(cx, from, None);
+                    Bootstrap::on_bootstrap_entry_request(cx, from, None);
                 }
             }
             PeerMessage::NotMember { index, leader, reason } => {
-                self.bootstrap.end_founding();
+                self.bootstrap.end_named_bootstrap();
                 replacement::on_not_member(cx, index, leader, reason);
             }
-            PeerMessage::EntryOne { lineage, is_chosen, entry } => {
-                self.bootstrap.on_entry_one(cx, from, entry, lineage, is_chosen)
+            PeerMessage::BootstrapEntry { lineage, is_chosen, entry } => {
+                self.bootstrap.on_bootstrap_entry(cx, from, entry, lineage, is_chosen)
             }
-            PeerMessage::FormationRefused { reason } => self.bootstrap.on_refused(cx, from, reason),
+            PeerMessage::BootstrapRefused { reason } => self.bootstrap.on_refused(cx, from, reason),
             // A server that names a lineage is a member, and may not have heard yet that this one is to join.
             PeerMessage::Lineage(_) => self.bootstrap.ask_to_join(cx, from),
             _ => {}
@@ -98,13 +99,13 @@ impl Group {
     ) {
         match message {
             PeerMessage::Raft(message) => {
-                let (now, has_room) = (cx.now, cx.lacks_room().is_none());
+                let (now, has_capacity) = (cx.now, cx.lacks_capacity().is_none());
                 cx.common.run(|raft| {
-                    raft.note_room(has_room);
+                    raft.note_capacity(has_capacity);
                     raft.receive(now, from, message);
                 });
             }
-            PeerMessage::SnapshotStart { term, number, meta, entry_one: _ } => {
+            PeerMessage::SnapshotStart { term, number, meta, bootstrap_entry: _ } => {
                 self.snapshots.on_start(cx, from, connection, snapshots::Start { term, number, meta });
             }
             PeerMessage::SnapshotChunk { position, offset, crc, bytes } => {

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use crate::endpoint::bootstrap::founding::check_voters;
+use crate::endpoint::bootstrap::named::check_voters;
 use crate::endpoint::context::Context;
-use crate::endpoint::event::MemberArgument;
+use crate::endpoint::event::MemberSpec;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::raft::{ChangeEnd, ChangeRefusal, Identities, TransferEnd};
 use crate::types::{Configuration, Index, MemberChange, MemberRole, ServerId, ServerName, Term, Time};
@@ -82,20 +82,20 @@ fn unless_not_ready(begun: Result<(), ChangeRefusal>) -> Result<Option<()>, Chan
 
 /// Checks the parts of a change that Raft never reads.
 fn check(changes: &[MemberChange]) -> Result<(), NotApplied> {
-    const MAX_CONTEXT_BYTES: usize = MemberArgument::MAX_CONTEXT_BYTES;
+    const MAX_METADATA_BYTES: usize = MemberSpec::MAX_METADATA_BYTES;
     for change in changes {
-        let (address, context) = match change {
+        let (address, metadata) = match change {
             MemberChange::Add { id, .. } if id.0 == 0 => {
                 return Err(NotApplied::Invalid("server id 0 is not valid: ids begin at 1".into()));
             }
-            MemberChange::Add { address, context, .. } => (Some(address), Some(context)),
+            MemberChange::Add { address, metadata, .. } => (Some(address), Some(metadata)),
             MemberChange::SetAddress { address, .. } => (Some(address), None),
-            MemberChange::SetContext { context, .. } => (None, Some(context)),
+            MemberChange::SetMetadata { metadata, .. } => (None, Some(metadata)),
             _ => (None, None),
         };
-        address.map_or(Ok(()), |address| MemberArgument::check_address(address)).map_err(NotApplied::Invalid)?;
-        if context.is_some_and(|context| context.len() > MAX_CONTEXT_BYTES) {
-            return Err(NotApplied::Invalid(format!("a context is longer than {MAX_CONTEXT_BYTES} bytes")));
+        address.map_or(Ok(()), |address| MemberSpec::check_address(address)).map_err(NotApplied::Invalid)?;
+        if metadata.is_some_and(|metadata| metadata.len() > MAX_METADATA_BYTES) {
+            return Err(NotApplied::Invalid(format!("metadata is longer than {MAX_METADATA_BYTES} bytes")));
         }
     }
     Ok(())
@@ -203,10 +203,10 @@ impl Membership {
                 let reason = "the change was done before it could be cancelled";
                 (Outcome::MembersChanged { index }, Outcome::NotApplied(NotApplied::Invalid(reason.into())))
             }
-            ChangeEnd::GivenUp => {
+            ChangeEnd::DeadlineExceeded => {
                 let reason =
                     "the new voters did not catch up in time: the servers that the change added are removed again";
-                (Outcome::NotApplied(NotApplied::GivenUp(reason.into())), Outcome::ChangeCancelled { index })
+                (Outcome::NotApplied(NotApplied::DeadlineExceeded(reason.into())), Outcome::ChangeCancelled { index })
             }
             ChangeEnd::Cancelled => (Outcome::NotApplied(NotApplied::Cancelled), Outcome::ChangeCancelled { index }),
         };
@@ -259,9 +259,13 @@ impl Membership {
     pub(crate) fn transfer_ended(&mut self, cx: &mut Context<'_>, to: ServerId, end: TransferEnd) {
         let Some(transfer) = self.transfer.take_if(|transfer| transfer.to == to) else { return };
         let reason = match end {
-            TransferEnd::TimedOut => NotApplied::GivenUp(format!("server {to} did not become the leader in time")),
-            TransferEnd::Silent => NotApplied::GivenUp(format!("server {to} stopped answering")),
-            TransferEnd::NotVoter => NotApplied::GivenUp(format!("server {to} is no longer a voter of the group")),
+            TransferEnd::TimedOut => {
+                NotApplied::DeadlineExceeded(format!("server {to} did not become the leader in time"))
+            }
+            TransferEnd::Silent => NotApplied::DeadlineExceeded(format!("server {to} stopped answering")),
+            TransferEnd::NotVoter => {
+                NotApplied::DeadlineExceeded(format!("server {to} is no longer a voter of the group"))
+            }
             TransferEnd::Cancelled => NotApplied::Cancelled,
         };
         cx.refuse([transfer.request_id], reason);
@@ -281,9 +285,9 @@ impl Membership {
                 .collect();
             let reason = match is_leader {
                 true if absent.is_empty() => {
-                    NotApplied::GivenUp("the leader could not commit an entry in its term".into())
+                    NotApplied::DeadlineExceeded("the leader could not commit an entry in its term".into())
                 }
-                true => NotApplied::GivenUp(absent.join("; ")),
+                true => NotApplied::DeadlineExceeded(absent.join("; ")),
                 false => NotApplied::NotLeader { leader },
             };
             cx.refuse([change.request_id], reason);
@@ -300,7 +304,7 @@ impl Membership {
                 Some(leader) if leader == to => Outcome::LeadershipTransferred { to },
                 Some(other) => {
                     let reason = format!("server {other} was elected instead of server {to}");
-                    Outcome::NotApplied(NotApplied::GivenUp(reason))
+                    Outcome::NotApplied(NotApplied::DeadlineExceeded(reason))
                 }
                 None => Outcome::Unknown(Unknown::LeadershipLost),
             };

@@ -6,7 +6,7 @@
 //!
 //! | part | does |
 //! |---|---|
-//! | `../bootstrap/` | gets entry 1: the server forms the group, joins it, or takes the place of a member |
+//! | `../bootstrap/` | gets the bootstrap entry: the server bootstraps the group, joins it, or takes the place of a member |
 //! | `proposals` | completes proposals whose entries are in the log |
 //! | `reads` | says when a read may be answered |
 //! | `forwarding` | takes proposals and reads to the leader |
@@ -15,13 +15,13 @@
 //! | `digests` | compares replicas |
 //! | `elections` | remembers why this server campaigns |
 //! | `repair` | gets copies of entries that the disk has damaged, and gives such copies |
-//! | `rest` | stops the timers of an idle group |
+//! | `quiescence` | stops the timers of an idle group |
 //! | `snapshots` | takes, sends and receives snapshots, and truncates the log |
 //! | `wall_time` | warns when the wall time jumps, or is far from the clocks |
 //!
-//! *Entry 1* is the first entry of a group's log. It holds the arguments with which the group was formed. Its hash is
-//! the group's *lineage*, unless the group was recovered from the loss of its quorum. An *iteration* is any number of events
-//! and the one [`Endpoint::flush`](super::Endpoint::flush) that ends it.
+//! *The bootstrap entry* is the first entry of a group's log. It holds the arguments with which the group was bootstrapped. Its
+//! hash is the group's *lineage*, unless the group was recovered from the loss of its quorum. An *iteration* is any number of
+//! events and the one [`Endpoint::flush`](super::Endpoint::flush) that ends it.
 
 mod apply;
 mod digests;
@@ -31,9 +31,9 @@ mod from_host;
 mod from_peers;
 mod membership;
 mod proposals;
+mod quiescence;
 mod reads;
 mod repair;
-mod rest;
 mod snapshots;
 mod wall_time;
 
@@ -47,23 +47,23 @@ use self::forwarding::Forwarding;
 pub(super) use self::from_host::propose_in_session;
 use self::membership::Membership;
 use self::proposals::Proposals;
+use self::quiescence::Quiescence;
 use self::reads::{PeerRead, Reads};
 use self::repair::Repair;
-use self::rest::Rest;
 use self::snapshots::Snapshots;
 use self::wall_time::WallTimeWarnings;
 use super::bootstrap::stages::Bootstrap;
 use super::context::{Context, WARN_AFTER};
-use super::event::Notice;
+use super::event::HostEvent;
+use super::host_events::Topic;
 use super::log::ReadPurpose;
 use super::multi::campaigns::Campaign;
-use super::notices::Topic;
 use super::peers::Served;
 use super::peers::validation::Claims;
 use super::requests::outcome::{NotApplied, Outcome, Unknown};
 use super::requests::table::Prospect;
 use crate::apply::Work;
-use crate::raft::{self, Persist, Raft, Room};
+use crate::raft::{self, Capacity, Persist, Raft};
 use crate::storage::{ReadError, Record, SnapshotOrigin, StorageError};
 use crate::transport::PeerMessage;
 use crate::types::{
@@ -73,7 +73,7 @@ use crate::types::{
 /// Entries read from the log for one peer at a time, in bytes.
 const FETCH_BYTES: usize = 512 << 10;
 
-/// While a group is not formed, its server introduces itself anew after this time. An answer can be lost on a connection
+/// While a group is not bootstrapped, its server introduces itself anew after this time. An answer can be lost on a connection
 /// without room.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
@@ -93,9 +93,9 @@ struct Notified {
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) bootstrap: Bootstrap,
-    /// When to warn the host that the group is still not formed, or still has no leader.
+    /// When to warn the host that the group is still not bootstrapped, or still has no leader.
     pub(super) warn_at: Time,
-    /// When to ask the other members again for what forms the group, or for a place in it.
+    /// When to ask the other members again for what bootstraps the group, or for a place in it.
     pub(super) ask_at: Time,
     /// This named server has the group, and has asked for its place since it last had a leader.
     pub(super) asks_for_place: bool,
@@ -107,7 +107,7 @@ pub(super) struct Group {
     pub(super) digests: Digests,
     pub(super) snapshots: Snapshots,
     pub(super) repair: Repair,
-    pub(super) rest: Rest,
+    pub(super) quiescence: Quiescence,
     pub(super) wall_time: WallTimeWarnings,
     pub(super) campaign: Campaign,
     elections: Elections,
@@ -125,11 +125,11 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) fn new(now: Time, bootstrap: Bootstrap) -> Self {
-        let is_formed = matches!(bootstrap, Bootstrap::Done);
+        let is_bootstrapped = matches!(bootstrap, Bootstrap::Done);
         Self {
             bootstrap,
             warn_at: now + WARN_AFTER,
-            ask_at: if is_formed { Time::NEVER } else { now + ASK_AGAIN_AFTER },
+            ask_at: if is_bootstrapped { Time::NEVER } else { now + ASK_AGAIN_AFTER },
             asks_for_place: false,
             proposals: Proposals::default(),
             reads: Reads::default(),
@@ -139,12 +139,12 @@ impl Group {
             digests: Digests::default(),
             snapshots: Snapshots::default(),
             repair: Repair::default(),
-            rest: Rest::default(),
+            quiescence: Quiescence::default(),
             wall_time: WallTimeWarnings::default(),
             campaign: Campaign::default(),
             elections: Elections::default(),
             notified: Notified {
-                role: Role::Forming,
+                role: Role::Bootstrapping,
                 term: 0,
                 leader: None,
                 configuration_index: 0,
@@ -161,8 +161,11 @@ impl Group {
 
     /// When Raft or a part must be looked at next.
     pub(super) fn deadline(&self, raft: &Raft) -> Time {
-        let of_raft =
-            if self.campaign.waits() { Time::NEVER } else { self.rest.until().unwrap_or_else(|| raft.deadline()) };
+        let of_raft = if self.campaign.waits() {
+            Time::NEVER
+        } else {
+            self.quiescence.until().unwrap_or_else(|| raft.deadline())
+        };
         let of_raft = of_raft.min(self.repair.deadline());
         of_raft.min(self.membership.deadline()).min(self.snapshots.deadline()).min(self.digests.deadline())
     }
@@ -174,10 +177,10 @@ impl Group {
         self.advance_requests(cx);
         self.digests.advance(cx);
         self.membership.begin_if_ready(cx);
-        let (now, has_room) = (cx.now, cx.lacks_room().is_none());
+        let (now, has_capacity) = (cx.now, cx.lacks_capacity().is_none());
         let may_tick = self.may_tick(cx);
         cx.replicate(|raft| {
-            raft.note_room(has_room);
+            raft.note_capacity(has_capacity);
             if may_tick {
                 raft.tick(now);
             }
@@ -227,9 +230,9 @@ impl Group {
 
     /// Asks the other members for the group while this server lacks it, and for a place in it while a named server has no leader.
     fn ask_again(&mut self, cx: &mut Context<'_>) {
-        let is_formed = matches!(self.bootstrap, Bootstrap::Done);
+        let is_bootstrapped = matches!(self.bootstrap, Bootstrap::Done);
         let pause = if cx.settings.name.is_some() { cx.settings.election_timeout } else { ASK_AGAIN_AFTER };
-        if is_formed && !super::bootstrap::replacement::is_in_doubt(cx) {
+        if is_bootstrapped && !super::bootstrap::replacement::is_in_doubt(cx) {
             (self.ask_at, cx.common.left_out) = (Time::NEVER, None);
             if std::mem::take(&mut self.asks_for_place) {
                 cx.peers.choose_again();
@@ -240,7 +243,7 @@ impl Group {
         } else if cx.now >= self.ask_at {
             self.ask_at = cx.now + pause;
             self.bootstrap.ask_again(cx);
-            if is_formed && !std::mem::replace(&mut self.asks_for_place, true) {
+            if is_bootstrapped && !std::mem::replace(&mut self.asks_for_place, true) {
                 cx.peers.choose_again();
             }
         }
@@ -256,21 +259,27 @@ impl Group {
     }
 
     /// Between steps 2 and 3, groups that wait for room on a connection send one after another. This group sends about
-    /// `share_bytes` to a peer, within `room`.
-    pub(super) fn send_share(&mut self, cx: &mut Context<'_>, to: ServerId, room: Room, share_bytes: usize) -> Served {
+    /// `share_bytes` to a peer, within `capacity`.
+    pub(super) fn send_share(
+        &mut self,
+        cx: &mut Context<'_>,
+        to: ServerId,
+        capacity: Capacity,
+        share_bytes: usize,
+    ) -> Served {
         let now = cx.now;
         let served = cx.common.run(|raft| {
-            raft.set_room(to, room);
+            raft.set_capacity(to, capacity);
             raft.replicate_to(now, to, share_bytes);
-            let waits = raft.waits_for_room(to);
-            let is_too_small = waits && raft.room(to) == Some(room);
+            let waits = raft.waits_for_capacity(to);
+            let is_too_small = waits && raft.capacity(to) == Some(capacity);
             Served { is_fetching: raft.is_fetching(to), is_too_small, waits }
         });
         self.carry_out(cx);
         served.unwrap_or_default()
     }
 
-    /// Step 3: hands committed entries to the state machine, notifies the host, and rests if it can.
+    /// Step 3: hands committed entries to the state machine, notifies the host, and quiesces if it can.
     pub(super) fn finish(&mut self, cx: &mut Context<'_>) {
         while let Some(entries) = self.apply.next_batch(cx) {
             self.deliver(cx, entries);
@@ -282,7 +291,7 @@ impl Group {
             cx.common.requests.plan(cx.now, prospect);
         }
         if cx.peers.has_heartbeats() {
-            self.rest.decide(cx, self.wall_time.is_behind());
+            self.quiescence.decide(cx, self.wall_time.is_behind());
         }
     }
 
@@ -297,8 +306,8 @@ impl Group {
 
     /// Carries out the effects of Raft. Records go to the log before any message is sent.
     pub(super) fn carry_out(&mut self, cx: &mut Context<'_>) {
-        let Some(formed) = &mut cx.common.formed else { return };
-        let effects = formed.raft.take_effects();
+        let Some(bootstrapped) = &mut cx.common.bootstrapped else { return };
+        let effects = bootstrapped.raft.take_effects();
         let mut rest = Vec::new();
         for effect in effects {
             if cx.common.stopped.is_some() {
@@ -325,15 +334,15 @@ impl Group {
     }
 
     fn persist(&self, cx: &mut Context<'_>, write_id: raft::WriteId, record: Persist) {
-        let Some(formed) = &cx.common.formed else { return };
+        let Some(bootstrapped) = &cx.common.bootstrapped else { return };
         let group = cx.common.id;
         let record = match record {
             Persist::HardState(state) => Record::HardState { group, state },
             Persist::Entries(entries) => Record::Entries { group, entries },
             Persist::Truncate { from } => Record::Truncate { group, from },
             Persist::Snapshot(meta) => {
-                let (entry_one, lineage) = (formed.entry_one.clone(), formed.lineage);
-                Record::Snapshot { group, meta, entry_one, lineage }
+                let (bootstrap_entry, lineage) = (bootstrapped.bootstrap_entry.clone(), bootstrapped.lineage);
+                Record::Snapshot { group, meta, bootstrap_entry, lineage }
             }
         };
         cx.log.persist(group, write_id, record);
@@ -366,8 +375,8 @@ impl Group {
     /// Notifies the host of what has changed.
     fn notify(&mut self, cx: &mut Context<'_>) {
         self.bind_members(cx);
-        let Some(formed) = &cx.common.formed else { return };
-        let raft = &formed.raft;
+        let Some(bootstrapped) = &cx.common.bootstrapped else { return };
+        let raft = &bootstrapped.raft;
         let present = Notified {
             role: cx.common.role(),
             term: raft.hard_state().term,
@@ -387,7 +396,7 @@ impl Group {
         let Notified { role, term, leader, .. } = present;
         if (before.role, before.term, before.leader) != (role, term, leader) {
             let reason = self.elections.note(raft);
-            cx.notice(Notice::Role { group, role, term, leader, reason });
+            cx.host_event(HostEvent::Role { group, role, term, leader, reason });
         }
         if before.leader.is_some() != leader.is_some() {
             self.warn_at = if leader.is_some() { Time::NEVER } else { cx.now + WARN_AFTER };
@@ -400,21 +409,21 @@ impl Group {
             };
             if !configuration.is_joint() && !self.told_configuration.as_ref().is_some_and(is_known) {
                 self.told_configuration = Some(configuration.clone());
-                cx.notice(Notice::Configuration { group, configuration });
+                cx.host_event(HostEvent::Configuration { group, configuration });
             }
             cx.know_members();
         }
         if let Some(index) = present.removed.filter(|_| before.removed.is_none()) {
-            cx.notice(Notice::Removed { group, index });
+            cx.host_event(HostEvent::Removed { group, index });
         }
         if before.snapshot != present.snapshot {
-            cx.notice(Notice::Snapshot { group, revision: present.snapshot });
+            cx.host_event(HostEvent::Snapshot { group, revision: present.snapshot });
         }
         if let Some(reason) = cx.common.stopped.clone()
             && !std::mem::replace(&mut self.is_stop_notified, true)
         {
             self.stop(cx, reason.clone());
-            cx.notice(Notice::GroupStopped { group, reason });
+            cx.host_event(HostEvent::GroupStopped { group, reason });
         }
     }
 
@@ -487,12 +496,12 @@ impl Group {
         &mut self,
         cx: &mut Context<'_>,
         origin: SnapshotOrigin,
-        (meta, entry_one, lineage): (SnapshotMeta, Entry, Lineage),
+        (meta, bootstrap_entry, lineage): (SnapshotMeta, Entry, Lineage),
         file: FileName,
     ) {
         match origin {
-            SnapshotOrigin::Host => self.snapshots.on_taken(cx, snapshots::Stored { meta, entry_one, lineage }),
-            SnapshotOrigin::Peer => self.snapshots.on_received(cx, meta, &entry_one, file),
+            SnapshotOrigin::Host => self.snapshots.on_taken(cx, snapshots::Stored { meta, bootstrap_entry, lineage }),
+            SnapshotOrigin::Peer => self.snapshots.on_received(cx, meta, &bootstrap_entry, file),
         }
     }
 
@@ -534,6 +543,6 @@ fn prospect(cx: &Context<'_>) -> Prospect {
         term: raft.map_or(0, |raft| raft.hard_state().term),
         leader: cx.common.leader(),
         is_reachable: forwarding::reaches_leader(cx),
-        has_room: cx.lacks_room().is_none(),
+        has_capacity: cx.lacks_capacity().is_none(),
     }
 }

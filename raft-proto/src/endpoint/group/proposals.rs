@@ -30,7 +30,7 @@ impl Proposals {
         let (request_ids, entries): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
         let leads = cx.common.raft().is_some_and(Raft::is_leader);
         let appended = match cx.check_open() {
-            Ok(()) if leads && let Some(refusal) = cx.lacks_room() => Err(refusal),
+            Ok(()) if leads && let Some(refusal) = cx.lacks_capacity() => Err(refusal),
             Ok(()) => cx.ask(|raft| {
                 let term = raft.hard_state().term;
                 raft.propose(now, entries).map(|indexes| (term, indexes.start))

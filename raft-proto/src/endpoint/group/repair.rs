@@ -112,8 +112,8 @@ impl Repair {
         let (others, is_blocked, is_late) =
             (others(raft), raft.blocked_at().is_some(), now.since(waiting.since) >= timeout);
         if is_blocked && is_late && from == FIRST_INDEX {
-            // No member has helped, but every server keeps entry 1 a second time.
-            cx.log.storage.repair(cx.common.id, vec![cx.common.active()?.entry_one.clone()]);
+            // No member has helped, but every server keeps the bootstrap entry a second time.
+            cx.log.storage.repair(cx.common.id, vec![cx.common.active()?.bootstrap_entry.clone()]);
             return None;
         }
         let source = waiting.next_source(now, timeout, sender).filter(|_| is_blocked && is_late);

@@ -2,7 +2,7 @@
 //!
 //! Servers tell each other in their heartbeats how many groups they lead, and how many they could. A server that leads a tenth
 //! more than its share transfers leadership, one group at a time, to a voter that leads less and has no lower priority.
-//! It prefers groups that rest, because a transfer delays proposals.
+//! It prefers groups thquiescent, because a transfer delays proposals.
 
 use super::groups::{Groups, Slot};
 use crate::endpoint::context::Shared;
@@ -73,7 +73,7 @@ impl Balance {
             self.next = slot.common.id.0.wrapping_add(1);
             if let Some(&to) = targets.iter().find(|&&to| can_take(slot, to)) {
                 chosen = Some((slot.common.id, to));
-                if slot.is_resting() {
+                if slot.is_quiescent() {
                     break;
                 }
             }

@@ -44,11 +44,13 @@ struct Wants {
 impl Wants {
     fn of(slot: &Slot) -> Self {
         let mut wants = Self { others: slot.group.membership.awaited().collect(), ..Self::default() };
-        match (&slot.group.bootstrap, &slot.common.formed) {
-            (Bootstrap::Forming(forming), _) => wants.others.extend(forming.members.iter().map(|member| member.id)),
+        match (&slot.group.bootstrap, &slot.common.bootstrapped) {
+            (Bootstrap::Bootstrapping(bootstrapping), _) => {
+                wants.others.extend(bootstrapping.members.iter().map(|member| member.id))
+            }
             (Bootstrap::Joining(_), _) => wants.is_joining = true,
-            (_, Some(formed)) => {
-                wants.configuration = Some(formed.raft.configuration().clone());
+            (_, Some(bootstrapped)) => {
+                wants.configuration = Some(bootstrapped.raft.configuration().clone());
                 wants.is_joining = slot.group.asks_for_place;
             }
             _ => {}
@@ -69,9 +71,9 @@ impl Wants {
 }
 
 impl Slot {
-    /// Whether the group rests.
-    pub(crate) fn is_resting(&self) -> bool {
-        self.group.rest.until().is_some()
+    /// Whether the group quiesces.
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.group.quiescence.until().is_some()
     }
 
     /// What the group adds to the load of the server.
@@ -169,7 +171,7 @@ impl Groups {
     ) -> Option<(&'a mut Group, Context<'a>)> {
         let slot = self.touched_slot(id)?;
         let cx = shared.context(now, &mut slot.common);
-        slot.group.rest.wake(now, cx.common);
+        slot.group.quiescence.wake(now, cx.common);
         Some((&mut slot.group, cx))
     }
 

@@ -1,8 +1,8 @@
 //! What follows when a handshake is done or refused: which older connections close, and what is learned of the peer.
 
 use super::{Link, Peers, Stream};
-use crate::endpoint::event::{ConnectionId, Effect, Notice};
-use crate::endpoint::notices::Topic;
+use crate::endpoint::event::{ConnectionId, Effect, HostEvent};
+use crate::endpoint::host_events::Topic;
 use crate::transport::{Peer, Purpose, Refusal, RefusalKind, RefusedBy};
 use crate::types::{Identity, Incarnation, Member, ServerId, Time};
 
@@ -190,9 +190,9 @@ impl Peers {
             link.backoff.refused(now);
         }
         let about = self.about_connection(id);
-        if let Some(reason) = self.notices.tell(now, about, Topic::Refusal, &reason) {
+        if let Some(reason) = self.host_events.tell(now, about, Topic::Refusal, &reason) {
             let identity = peer.map(|(_, identity)| identity);
-            effects.push(Effect::Notice(Notice::Refused { group: None, peer: peer_id, identity, reason }));
+            effects.push(Effect::HostEvent(HostEvent::Refused { group: None, peer: peer_id, identity, reason }));
         }
         peer_id.filter(|_| !is_replaced).map(|id| (id, reason))
     }

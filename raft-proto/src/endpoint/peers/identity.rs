@@ -66,10 +66,10 @@ impl Identities {
     /// other servers: anybody can make up new ones without end.
     pub(crate) fn remember(&mut self, peer: &Peer) -> bool {
         let is_member = self.bound.get(&peer.id) == Some(&peer.identity);
-        let has_room = self.remembered.len() < MAX_REMEMBERED || self.remembered.contains_key(&peer.identity);
+        let has_capacity = self.remembered.len() < MAX_REMEMBERED || self.remembered.contains_key(&peer.identity);
         peer.may_remember
             && is_member
-            && has_room
+            && has_capacity
             && self.remembered.insert(peer.identity, peer.incarnation) != Some(peer.incarnation)
     }
 

@@ -1,4 +1,4 @@
-//! Heartbeats between servers. They stand for the heartbeats of all groups that rest (`group/rest.rs`).
+//! Heartbeats between servers. They stand for the heartbeats of all groups thquiescent (`group/quiescence.rs`).
 //!
 //! A server tells each peer which groups are idle, and at which entry. It says so once. The statement holds until the server
 //! withdraws it, or until the connection ends. Statements and withdrawals travel inside the server's heartbeats, in order. So a
@@ -6,7 +6,7 @@
 //!
 //! A peer is *present* if it is connected in both directions, and has sent bytes within an election timeout.
 //!
-//! Servers with few groups send no such heartbeats until they get one, and their groups never rest: it would save nothing.
+//! Servers with few groups send no such heartbeats until they get one, and their groups never quiesce: it would save nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,19 +44,19 @@ pub(super) struct Statements {
     idle: BTreeMap<GroupId, Position>,
     /// At the sender: the groups whose change in `idle` is not sent yet.
     unsent: BTreeSet<GroupId>,
-    /// At the receiver: when the last bytes came. Groups that rest share this.
+    /// At the receiver: when the last bytes came. Groups thquiescent share this.
     pub(super) heard: LeaderContact,
     /// At the receiver: the load in the last heartbeat.
     load: Load,
 }
 
 impl Peers {
-    /// From now on, this server sends heartbeats, and its groups may rest.
+    /// From now on, this server sends heartbeats, and its groups may quiesce.
     pub(crate) fn begin_heartbeats(&mut self) {
         self.liveness.get_or_insert_default();
     }
 
-    /// Whether groups may rest.
+    /// Whether groups may quiesce.
     pub(crate) fn has_heartbeats(&self) -> bool {
         self.liveness.is_some()
     }

@@ -76,8 +76,8 @@ impl Peers {
         if !stream.forwards.contains(&group) {
             stream.forwards.push_back(group);
         }
-        let has_room = stream.forwarded_bytes == 0 || stream.forwarded_bytes + bytes <= most_bytes;
-        has_room && stream.forwards.front() == Some(&group)
+        let has_capacity = stream.forwarded_bytes == 0 || stream.forwarded_bytes + bytes <= most_bytes;
+        has_capacity && stream.forwards.front() == Some(&group)
     }
 
     /// The group whose turn it was sent its proposals. They count until [`Peers::answered`].
@@ -111,7 +111,7 @@ impl Peers {
     }
 
     /// Proposals for a leader wait until a connection has room: says so then, by [`Peers::take_changed`].
-    pub(crate) fn wait_for_room(&mut self) {
+    pub(crate) fn wait_for_capacity(&mut self) {
         self.do_forwards_wait = true;
     }
 

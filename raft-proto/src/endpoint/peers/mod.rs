@@ -5,13 +5,13 @@
 //!
 //! This folder knows no groups. What a peer says of a group goes back to the endpoint, which finds the group.
 
+mod capacity;
 mod failure_detector;
 mod handshake;
 pub(super) mod identity;
 mod liveness;
 mod messages;
 mod newcomers;
-mod room;
 mod unknown_peers;
 pub(super) mod validation;
 
@@ -21,18 +21,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::capacity::Queue;
 use self::identity::Identities;
 use self::liveness::{Liveness, Statements};
-use self::room::Queue;
 use self::unknown_peers::UNKNOWN_PEERS_PAUSE;
 use super::event::{ConnectionId, Effect};
-use super::notices::NoticeLimit;
+use super::host_events::EventLimit;
 use super::settings::Settings;
 use crate::transport::{Backoff, Connection, ConnectionEvent, ConnectionLimits, Local, Peer, Purpose};
 use crate::types::{GroupId, Identity, Incarnation, Lineage, ServerId, Subject, Time};
 
+pub(super) use self::capacity::Served;
 pub(super) use self::handshake::Established;
-pub(super) use self::room::Served;
 
 /// How long before [`Peers::deadline`] a server that is awake anyway looks at its connections. It is longer than the usual
 /// time between two heartbeats, so an idle server never wakes up for this look alone.
@@ -147,7 +147,7 @@ pub(super) struct Peers {
     named: BTreeSet<ServerId>,
     /// This server waits to join a group, and any server may be a member.
     is_joining: bool,
-    pub(super) notices: NoticeLimit,
+    pub(super) host_events: EventLimit,
     /// How many connections this server dialled.
     dials: u64,
     /// No server that no group names is dialled before this time.
@@ -187,7 +187,7 @@ impl Peers {
             contacts: Vec::new(),
             named: BTreeSet::new(),
             is_joining: true,
-            notices: NoticeLimit::default(),
+            host_events: EventLimit::default(),
             dials: 0,
             next_unknown_peer_at: Time(0),
             is_outdated: false,
@@ -504,8 +504,8 @@ impl Peers {
     pub(super) fn sent(&mut self, now: Time, id: ConnectionId, bytes: usize) {
         if let Some(connection) = self.connection_mut(id) {
             connection.sent(bytes, now);
-            let has_room = connection.room_for_entries() > 0;
-            self.have_changed |= has_room && std::mem::take(&mut self.do_forwards_wait);
+            let has_capacity = connection.capacity_for_entries() > 0;
+            self.have_changed |= has_capacity && std::mem::take(&mut self.do_forwards_wait);
         }
     }
 

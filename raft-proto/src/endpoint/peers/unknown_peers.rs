@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Peers, Stream};
 use crate::endpoint::event::{ConnectionId, Effect};
-use crate::endpoint::notices::About;
+use crate::endpoint::host_events::About;
 use crate::transport::Connection;
 use crate::types::{ServerId, Time};
 
@@ -34,13 +34,13 @@ impl Peers {
         self.is_joining || self.named.contains(&id)
     }
 
-    /// Which peer a notice about this server is about.
+    /// Which peer an event about this server is about.
     pub(crate) fn about(&self, id: ServerId) -> About {
         let is_at_contact = || self.contacts.iter().any(|contact| contact.leads_to == Some(id));
         if self.named.contains(&id) || is_at_contact() { About::Server(id) } else { About::UnknownPeer }
     }
 
-    /// Which peer a notice about this connection is about. Before its handshake is done, a dialler may say that it is any
+    /// Which peer an event about this connection is about. Before its handshake is done, a dialler may say that it is any
     /// server.
     pub(crate) fn about_connection(&self, id: ConnectionId) -> About {
         if let Some(contact) = self.contacts.iter().find(|contact| contact.dialled == Some(id)) {
@@ -108,7 +108,7 @@ impl Peers {
     }
 
     /// Ends the oldest connection of an unknown peer if there are too many. Returns it.
-    pub(crate) fn make_room(&mut self, effects: &mut Vec<Effect>) -> Option<ConnectionId> {
+    pub(crate) fn make_capacity(&mut self, effects: &mut Vec<Effect>) -> Option<ConnectionId> {
         let unknown_peers = || self.streams.iter().filter(|(_, stream)| !self.is_named(stream)).map(|(&id, _)| id);
         let oldest = unknown_peers().next().filter(|_| unknown_peers().count() >= MAX_UNKNOWN_PEERS)?;
         self.close(oldest, effects);

@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::apply::digest_check;
-use crate::endpoint::event::MemberArgument;
+use crate::apply::consistency_check;
+use crate::endpoint::event::MemberSpec;
 use crate::raft::{FOR_REPAIR, MAX_PAUSE, Raft, configuration_in};
 use crate::transport::{Peer, PeerMessage};
 use crate::types::{
@@ -228,11 +228,11 @@ pub(crate) fn check_configuration(configuration: &Configuration) -> Result<(), &
     {
         return Err("a joint configuration whose former voters are no members");
     }
-    let is_too_long = |address: &str, context: &[u8]| {
-        address.len() > MemberArgument::MAX_ADDRESS_BYTES || context.len() > MemberArgument::MAX_CONTEXT_BYTES
+    let is_too_long = |address: &str, metadata: &[u8]| {
+        address.len() > MemberSpec::MAX_ADDRESS_BYTES || metadata.len() > MemberSpec::MAX_METADATA_BYTES
     };
-    if all().any(|member| is_too_long(&member.address, &member.context)) {
-        return Err("a configuration with an address or a context that is too long");
+    if all().any(|member| is_too_long(&member.address, &member.metadata)) {
+        return Err("a configuration with an address or metadata that is too long");
     }
     Ok(())
 }
@@ -354,8 +354,8 @@ pub(crate) fn check_entry(before: &Before, term: Term, entry: &Entry) -> Result<
     if !follows || entry.last_revision >= MAX_INDEX || entry.last_revision < count {
         return Err("its revisions do not follow those before it");
     }
-    let is_verdict = entry.kind == EntryKind::DigestVerdict;
-    if !entry.kind.admits(&entry.payload, entry.count) || (is_verdict && digest_check(entry).is_none()) {
+    let is_check_result = entry.kind == EntryKind::CheckResult;
+    if !entry.kind.admits(&entry.payload, entry.count) || (is_check_result && consistency_check(entry).is_none()) {
         return Err("its payload does not match its kind");
     }
     match configuration_in(entry) {

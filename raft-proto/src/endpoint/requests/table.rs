@@ -1,7 +1,7 @@
 //! The table of open requests: every request with a deadline, from the host's call until it ends or the state machine has it.
 //! Proposals and reads are tried again until they succeed or their time is over.
 //!
-//! An attempt fails for a reason that passes by itself: the group is being formed, has no leader at the moment, or has too
+//! An attempt fails for a reason that passes by itself: the group is being bootstrapped, has no leader at the moment, or has too
 //! much to do. The next attempt comes when a leader appears or the group has room again, and otherwise after a pause.
 //!
 //! Two rules make this safe. After an attempt with an unknown end, only reads and commands of sessions are tried again,
@@ -117,7 +117,7 @@ pub(crate) struct Prospect {
     pub(crate) leader: Option<ServerId>,
     /// The leader is this server, or can be reached.
     pub(crate) is_reachable: bool,
-    pub(crate) has_room: bool,
+    pub(crate) has_capacity: bool,
 }
 
 /// The open requests of a group.
@@ -132,7 +132,7 @@ pub(crate) struct Requests {
     /// What the refused ones hold.
     refused_bytes: usize,
     /// They ended at their deadline during an attempt, whose end counts no more.
-    given_up: BTreeSet<RequestId>,
+    late: BTreeSet<RequestId>,
     /// The refused ones wait until then, or until the prospect changes. `None` at the iteration of the refusal.
     next: Option<(Time, Prospect)>,
     pause: Duration,
@@ -187,7 +187,7 @@ impl Requests {
     /// Whether no request is open.
     #[cfg(test)]
     pub(crate) fn is_idle(&self) -> bool {
-        let is_empty = self.open.is_empty() && self.deadlines.is_empty() && self.given_up.is_empty();
+        let is_empty = self.open.is_empty() && self.deadlines.is_empty() && self.late.is_empty();
         is_empty && self.refused_bytes == 0 && self.next.is_none() && self.reads.is_empty() && self.sessions.is_empty()
     }
 
@@ -228,7 +228,7 @@ impl Requests {
         if self.refused.is_empty() {
             self.pause = Duration::ZERO;
         }
-        self.given_up.is_empty() || !self.given_up.remove(&request_id)
+        self.late.is_empty() || !self.late.remove(&request_id)
     }
 
     /// The executor gets the entry of a request: the one at this index, and at this position of its batch. `None` if the
@@ -292,12 +292,12 @@ impl Requests {
         request_ids: Vec<RequestId>,
         outcome: Outcome,
     ) -> Vec<(Vec<RequestId>, Outcome)> {
-        if self.open.is_empty() && self.given_up.is_empty() {
+        if self.open.is_empty() && self.late.is_empty() {
             return vec![(request_ids, outcome)];
         }
-        let (mut ended, mut unknown, mut without_room) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut ended, mut unknown, mut without_capacity) = (Vec::new(), Vec::new(), Vec::new());
         for request_id in request_ids {
-            if self.given_up.remove(&request_id) {
+            if self.late.remove(&request_id) {
                 continue;
             }
             let can_be_repeated = self.can_be_repeated(now, settings, request_id, &outcome);
@@ -310,14 +310,14 @@ impl Requests {
             let may_be_applied = removed.is_some_and(|request| request.may_be_applied);
             match outcome {
                 Outcome::NotApplied(_) if may_be_applied => unknown.push(request_id),
-                Outcome::NotApplied(_) if can_be_repeated => without_room.push(request_id),
+                Outcome::NotApplied(_) if can_be_repeated => without_capacity.push(request_id),
                 _ => ended.push(request_id),
             }
         }
         vec![
             (ended, outcome),
             (unknown, Outcome::Unknown(Unknown::LeadershipLost)),
-            (without_room, Outcome::NotApplied(NotApplied::Overloaded)),
+            (without_capacity, Outcome::NotApplied(NotApplied::Overloaded)),
         ]
     }
 
@@ -368,15 +368,16 @@ impl Requests {
         while let Some(&(_, request_id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             let ahead = self.refusal();
             let Some(request) = self.remove(request_id, None) else { break };
-            let outcome = match (request.stage, request.refusal) {
-                (Stage::Refused, Some(refusal)) if !request.may_be_applied => Outcome::NotApplied(refusal),
-                (Stage::WaitsForKeys, _) => Outcome::NotApplied(
-                    ahead.unwrap_or_else(|| NotApplied::GivenUp("the session had no place for it in time".into())),
-                ),
-                _ => Outcome::Unknown(Unknown::TimedOut),
-            };
+            let outcome =
+                match (request.stage, request.refusal) {
+                    (Stage::Refused, Some(refusal)) if !request.may_be_applied => Outcome::NotApplied(refusal),
+                    (Stage::WaitsForKeys, _) => Outcome::NotApplied(ahead.unwrap_or_else(|| {
+                        NotApplied::DeadlineExceeded("the session had no place for it in time".into())
+                    })),
+                    _ => Outcome::Unknown(Unknown::TimedOut),
+                };
             if request.stage == Stage::Attempt {
-                self.given_up.insert(request_id);
+                self.late.insert(request_id);
             }
             late.push((request_id, outcome));
         }

@@ -1,14 +1,14 @@
-//! Comparing replicas, as the hosts of a group see it.
+//! Consistency checks, as the hosts of a group see it.
 
 use std::time::Duration;
 
 use super::super::{NotApplied, Unknown};
 use super::*;
-use crate::apply::digest_check;
-use crate::types::{DigestAnswer, DigestCheck, DigestVerdict, Divergence, HostDigest, StateDigest};
+use crate::apply::consistency_check;
+use crate::types::{CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, StateDigest};
 
 /// The digest of a state whose host gave this number. All replicas have the same sessions.
-fn digest(check: &DigestCheck, number: u64) -> StateDigest {
+fn digest(check: &ConsistencyCheck, number: u64) -> StateDigest {
     StateDigest { host: HostDigest::from(number), ..check.majority.expect("a majority") }
 }
 
@@ -23,7 +23,7 @@ impl Cluster {
             Event::Request {
                 group: GROUP,
                 request_id,
-                request: Request::CheckDigests,
+                request: Request::CheckConsistency,
                 deadline: Some(self.now + timeout),
             },
         );
@@ -31,11 +31,11 @@ impl Cluster {
         self.last_tag
     }
 
-    /// The result of a comparison.
+    /// The result of a consistency check.
     #[track_caller]
-    fn checked(&self, id: u64, tag: u64) -> DigestCheck {
+    fn checked(&self, id: u64, tag: u64) -> ConsistencyCheck {
         match self.end_of(id, tag) {
-            Some(End::Ended(Outcome::DigestsChecked(check))) => DigestCheck::clone(check),
+            Some(End::Ended(Outcome::ConsistencyChecked(check))) => ConsistencyCheck::clone(check),
             other => panic!("{other:?}"),
         }
     }
@@ -45,23 +45,23 @@ impl Cluster {
     }
 }
 
-fn answers(check: &DigestCheck) -> Vec<DigestAnswer> {
+fn answers(check: &ConsistencyCheck) -> Vec<DigestAnswer> {
     check.replicas.iter().map(|(_, answer)| *answer).collect()
 }
 
 #[test]
-fn a_comparison_of_equal_replicas_logs_no_verdict() {
+fn a_comparison_of_equal_replicas_logs_no_check_result() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
     (1..=3).for_each(|id| cluster.digests.insert(id, Some(7)).map_or((), drop));
     let before = cluster.endpoint(leader).observe(GROUP).unwrap().last.index;
     let tag = cluster.compare(leader, 1_000);
     let check = cluster.checked(leader, tag);
-    assert_eq!(check.verdict(), DigestVerdict::Agreed);
+    assert_eq!(check.result(), CheckResult::Agreed);
     assert_eq!((check.index, check.majority), (before + 1, Some(digest(&check, 7))));
     assert_eq!(answers(&check), [DigestAnswer::Given(digest(&check, 7)); 3]);
     assert_eq!(cluster.endpoint(leader).observe(GROUP).unwrap().last.index, before + 1, "the log got only the request");
-    assert_eq!(*cluster.endpoint(leader).group_status(GROUP).unwrap().digest_check.unwrap(), check);
+    assert_eq!(*cluster.endpoint(leader).group_status(GROUP).unwrap().consistency_check.unwrap(), check);
     let tag = cluster.compare(follower, 1_000);
     let refused = Outcome::NotApplied(NotApplied::NotLeader { leader: Some(ServerId(leader)) });
     assert_eq!(cluster.end_of(follower, tag), Some(&End::Ended(refused)));
@@ -74,7 +74,7 @@ fn the_replica_that_differs_stops_and_the_others_continue() {
     cluster.digests = [(leader, Some(7)), (different, Some(8)), (other, Some(7))].into();
     let tag = cluster.compare(leader, 1_000);
     let check = cluster.checked(leader, tag);
-    assert_eq!(check.verdict(), DigestVerdict::Diverged);
+    assert_eq!(check.result(), CheckResult::Diverged);
     assert!(
         check.differs_from_majority(ServerId(different))
             && !check.differs_from_majority(ServerId(other))
@@ -91,7 +91,7 @@ fn the_replica_that_differs_stops_and_the_others_continue() {
     assert_eq!((cluster.stopped(leader), cluster.stopped(other)), (None, None));
     for id in [leader, other] {
         assert_eq!(
-            *cluster.endpoint(id).group_status(GROUP).unwrap().digest_check.unwrap(),
+            *cluster.endpoint(id).group_status(GROUP).unwrap().consistency_check.unwrap(),
             check,
             "every replica has the result"
         );
@@ -100,7 +100,7 @@ fn the_replica_that_differs_stops_and_the_others_continue() {
     cluster.settle();
     assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))));
 
-    // After a restart it has no digest of its own. It stops there again, because the verdict has the one that it gave.
+    // After a restart it has no digest of its own. It stops there again, because the check result has the one that it gave.
     cluster.digests.insert(different, None);
     cluster.kill(different);
     cluster.start(different);
@@ -108,7 +108,7 @@ fn the_replica_that_differs_stops_and_the_others_continue() {
     let divergence =
         cluster.endpoint(different).group_status(GROUP).unwrap().divergence.expect("the replica stops again");
     assert_eq!((divergence.own, divergence.check.index), (None, check.index));
-    assert!(!cluster.applied(different).contains(&&b"on"[..]), "it applies nothing after the verdict");
+    assert!(!cluster.applied(different).contains(&&b"on"[..]), "it applies nothing after the check result");
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn a_replica_continues_if_its_state_is_right_after_a_restart() {
     cluster.pass(1_000);
     assert_eq!(cluster.stopped(different), None);
     let tag = cluster.compare(cluster.leader().unwrap(), 1_000);
-    assert_eq!(cluster.checked(cluster.leader().unwrap(), tag).verdict(), DigestVerdict::Agreed);
+    assert_eq!(cluster.checked(cluster.leader().unwrap(), tag).result(), CheckResult::Agreed);
 }
 
 #[test]
@@ -154,11 +154,11 @@ fn without_a_majority_digest_no_replica_stops() {
     cluster.digests = [(leader, Some(7)), (one, Some(8)), (other, Some(9))].into();
     let tag = cluster.compare(leader, 1_000);
     let check = cluster.checked(leader, tag);
-    assert_eq!((check.verdict(), check.majority), (DigestVerdict::Split, None));
+    assert_eq!((check.result(), check.majority), (CheckResult::Split, None));
     cluster.pass(200);
     for id in 1..=3 {
         assert_eq!(cluster.stopped(id), None);
-        assert_eq!(*cluster.endpoint(id).group_status(GROUP).unwrap().digest_check.unwrap(), check);
+        assert_eq!(*cluster.endpoint(id).group_status(GROUP).unwrap().consistency_check.unwrap(), check);
     }
 }
 
@@ -170,7 +170,7 @@ fn two_equal_digests_of_five_stop_no_replica() {
     // Two digests are equal, one differs, and two replicas give none.
     cluster.digests = [(leader, Some(7)), (others[0], Some(7)), (others[1], Some(8))].into();
     let tag = cluster.compare(leader, 1_000);
-    assert_eq!(cluster.checked(leader, tag).verdict(), DigestVerdict::Split);
+    assert_eq!(cluster.checked(leader, tag).result(), CheckResult::Split);
     cluster.pass(200);
     assert!((1..=5).all(|id| cluster.stopped(id).is_none()));
 }
@@ -182,11 +182,11 @@ fn a_replica_without_a_digest_is_not_compared() {
     cluster.digests = [(leader, Some(7)), (one, None), (other, Some(7))].into();
     let tag = cluster.compare(leader, 1_000);
     let check = cluster.checked(leader, tag);
-    assert_eq!(check.verdict(), DigestVerdict::Agreed);
+    assert_eq!(check.result(), CheckResult::Agreed);
     assert_eq!(check.answer_of(ServerId(one)), Some(DigestAnswer::Unable));
     cluster.digests.clear();
     let tag = cluster.compare(leader, 1_000);
-    assert_eq!(cluster.checked(leader, tag).verdict(), DigestVerdict::Undecided);
+    assert_eq!(cluster.checked(leader, tag).result(), CheckResult::Undecided);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_late_digest_is_compared_too() {
     assert_eq!(cluster.end_of(leader, tag), None, "the leader waits for the silent replica");
     cluster.pass(310);
     let check = cluster.checked(leader, tag);
-    assert_eq!(check.verdict(), DigestVerdict::Agreed);
+    assert_eq!(check.result(), CheckResult::Agreed);
     assert_eq!(check.answer_of(ServerId(different)), Some(DigestAnswer::Missing));
     cluster.start(different);
     cluster.pass(3_000);
@@ -215,7 +215,7 @@ fn a_lost_digest_is_requested_again() {
     let (leader, lost, _) = cluster.roles();
     (1..=3).for_each(|id| cluster.digests.insert(id, Some(7)).map_or((), drop));
     let tag = cluster.compare(leader, 5_000);
-    assert_eq!(cluster.checked(leader, tag).verdict(), DigestVerdict::Agreed);
+    assert_eq!(cluster.checked(leader, tag).result(), CheckResult::Agreed);
     // The follower applies the request, but its report is lost.
     cluster.held.insert((lost, leader));
     let tag = cluster.compare(leader, 5_000);
@@ -253,11 +253,11 @@ fn a_comparison_is_given_up_if_its_entry_is_not_applied() {
     let tag = cluster.compare(leader, 50);
     cluster.pass(100);
     let ended = cluster.end_of(leader, tag);
-    assert!(matches!(ended, Some(End::Ended(Outcome::NotApplied(NotApplied::GivenUp(_))))), "{ended:?}");
+    assert!(matches!(ended, Some(End::Ended(Outcome::NotApplied(NotApplied::DeadlineExceeded(_))))), "{ended:?}");
 }
 
 #[test]
-fn digest_requests_and_verdicts_end_their_batch() {
+fn digest_requests_and_check_results_end_their_batch() {
     let mut cluster = Cluster::new(3);
     let (leader, different, other) = cluster.roles();
     cluster.digests = [(leader, Some(7)), (different, Some(8)), (other, Some(7))].into();
@@ -265,7 +265,7 @@ fn digest_requests_and_verdicts_end_their_batch() {
     cluster.propose_one(leader, b"before");
     cluster.last_tag += 1;
     let request_id = RequestId(cluster.last_tag);
-    let request = Request::CheckDigests;
+    let request = Request::CheckConsistency;
     cluster.handle(leader, Event::Request { group: GROUP, request_id, request, deadline: None });
     cluster.propose_one(leader, b"after");
     cluster.settle();
@@ -276,6 +276,6 @@ fn digest_requests_and_verdicts_end_their_batch() {
         assert!(batches.iter().any(|batch| batch.last() == Some(&EntryKind::DigestRequest)));
     }
     let bytes = crate::codec::encode(&cluster.checked(leader, request_id.0));
-    let entry = Entry::new(Default::default(), crate::types::LogTime(0), EntryKind::DigestVerdict, bytes.into());
-    assert!(digest_check(&entry).is_some());
+    let entry = Entry::new(Default::default(), crate::types::LogTime(0), EntryKind::CheckResult, bytes.into());
+    assert!(consistency_check(&entry).is_some());
 }

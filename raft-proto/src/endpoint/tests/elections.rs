@@ -1,6 +1,6 @@
 //! Elections while connections come and go, and their reasons.
 
-use super::{Cluster, Event, GROUP, Notice, Request, RequestId, Role};
+use super::{Cluster, Event, GROUP, HostEvent, Request, RequestId, Role};
 use crate::types::{ElectionReason, ServerId};
 
 #[test]
@@ -35,8 +35,9 @@ fn a_candidate_asks_again_when_a_voter_can_answer() {
 fn next_leader(cluster: &mut Cluster) -> (u64, Option<ElectionReason>) {
     cluster.pass(3_000);
     let leader = cluster.until_led();
-    let last_role = cluster.servers[&leader].notices.iter().rfind(|notice| matches!(notice, Notice::Role { .. }));
-    let Some(&Notice::Role { role: Role::Leader, reason, .. }) = last_role else { panic!("{last_role:?}") };
+    let last_role =
+        cluster.servers[&leader].host_events.iter().rfind(|host_event| matches!(host_event, HostEvent::Role { .. }));
+    let Some(&HostEvent::Role { role: Role::Leader, reason, .. }) = last_role else { panic!("{last_role:?}") };
     (leader, reason)
 }
 

@@ -515,7 +515,7 @@ fn without_forwarding_a_refusal_names_the_leader() {
 }
 
 #[test]
-fn an_answer_that_finds_no_room_closes_the_connection() {
+fn an_answer_that_finds_no_capacity_closes_the_connection() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
     let tag = cluster.propose_one(follower, b"x");
@@ -524,8 +524,8 @@ fn an_answer_that_finds_no_room_closes_the_connection() {
     // The leader's connection to the follower is full, with its reserve for short messages.
     let payload = Bytes::from(vec![0; 8 << 20]);
     let position = Position { term: 0, index: 1 };
-    let entry = Entry::new(position, LogTime(0), EntryKind::EntryOne, payload);
-    cluster.say(leader, follower, &PeerMessage::EntryOne { lineage: Lineage([0; 32]), is_chosen: true, entry });
+    let entry = Entry::new(position, LogTime(0), EntryKind::BootstrapEntry, payload);
+    cluster.say(leader, follower, &PeerMessage::BootstrapEntry { lineage: Lineage([0; 32]), is_chosen: true, entry });
     let question = PeerMessage::ReadIndex { request: ForwardId { incarnation: 9, number: 9 }, term: 1 };
     while cluster.say(leader, follower, &question) {}
     let (_, to, connection, bytes) = cluster.wire.pop_front().expect("a forward");

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::{Cluster, GROUP};
 use crate::apply::Stop;
-use crate::endpoint::{Event, MemberArgument, Report, Request, RequestId, Role, StartHow};
+use crate::endpoint::{Event, MemberSpec, Report, Request, RequestId, Role, StartMode};
 use crate::types::{GroupId, GroupSettings, Message, NewEntry, ServerId, Time};
 
-/// Three servers with this many idle groups, too few to rest. Only their heartbeats are due.
+/// Three servers with this many idle groups, too few to quiesce. Only their heartbeats are due.
 fn idle_groups(groups: u64) -> Cluster {
     let mut cluster = Cluster::of_groups(3, groups, |_, settings| settings.many_groups = usize::MAX);
     cluster.pass(2_000);
@@ -294,11 +294,11 @@ fn a_group_forms_although_messages_were_lost() {
     let mut cluster = Cluster::new(3);
     // A connection without room drops what server 1 says about the new group.
     cluster.held.extend([(1, 2), (1, 3)]);
-    let members: Vec<_> = (1..=3).map(|id| MemberArgument::new(ServerId(id), format!("host:{id}"))).collect();
+    let members: Vec<_> = (1..=3).map(|id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
     cluster.groups = 2;
     for id in 1..=3 {
-        let how = StartHow::Bootstrap { members: members.clone(), settings: GroupSettings::default() };
-        cluster.handle(id, Event::StartGroup { group: GroupId(GROUP.0 + 1), how, applied: 0 });
+        let mode = StartMode::Bootstrap { members: members.clone(), settings: GroupSettings::default() };
+        cluster.handle(id, Event::StartGroup { group: GroupId(GROUP.0 + 1), mode, applied: 0 });
     }
     cluster.pass(50);
     cluster.wire.clear();

@@ -19,7 +19,7 @@ fn few_groups_campaign_at_once_and_each_gets_its_turn() {
     cluster.held.extend([(2, 1), (3, 1)]);
     cluster.pass(1_000);
     for group in cluster.group_ids() {
-        assert_eq!(cluster.endpoint(1).observe(group).expect("formed").leader, None, "also while it waits");
+        assert_eq!(cluster.endpoint(1).observe(group).expect("bootstrapped").leader, None, "also while it waits");
     }
     let mut all = BTreeSet::new();
     for _ in 0..30 {

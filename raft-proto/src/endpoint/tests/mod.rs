@@ -10,8 +10,8 @@ mod many_leaders;
 mod membership;
 mod payloads;
 mod peers;
+mod quiescence;
 mod requests;
-mod rest;
 mod wall_time;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,8 +20,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    ConnectionId, Consistency, Effect, Endpoint, Event, Frame, Me, MemberArgument, Notice, Outcome, Report, Request,
-    RequestId, Role, Settings, StartHow, raft_messages,
+    ConnectionId, Consistency, Effect, Endpoint, Event, Frame, HostEvent, Me, MemberSpec, Outcome, Report, Request,
+    RequestId, Role, Settings, StartMode, raft_messages,
 };
 use crate::apply::{self, Completion, Ends, Executor, Recipient, Stop, Task, TaskResult, Work};
 use crate::memory_disk::Disk;
@@ -51,7 +51,7 @@ struct Server {
     /// The kinds of the entries in each batch that it was given.
     batches: Vec<Vec<EntryKind>>,
     /// What its host was notified of.
-    notices: Vec<Notice>,
+    host_events: Vec<HostEvent>,
     /// The addresses that it dialled.
     dialled: Vec<String>,
     /// How its requests ended, by request id.
@@ -183,10 +183,10 @@ impl Cluster {
         let files = self.files.get_mut(&id).expect("a directory");
         let endpoint = Endpoint::open(self.settings[&id].clone(), me, files, seed).expect("a directory");
         self.servers.insert(id, Server::new(endpoint));
-        let members = self.files.keys().map(|&id| MemberArgument::new(ServerId(id), format!("host:{id}")));
-        let how = StartHow::Bootstrap { members: members.collect(), settings: GroupSettings::default() };
+        let members = self.files.keys().map(|&id| MemberSpec::new(ServerId(id), format!("host:{id}")));
+        let mode = StartMode::Bootstrap { members: members.collect(), settings: GroupSettings::default() };
         for group in self.group_ids() {
-            self.handle(id, Event::StartGroup { group, how: how.clone(), applied: 0 });
+            self.handle(id, Event::StartGroup { group, mode: mode.clone(), applied: 0 });
         }
         self.settle();
     }
@@ -270,7 +270,7 @@ impl Cluster {
                 request_ids.into_iter().for_each(|request_id| server.end(request_id, End::Ended(outcome.clone())));
             }
             Effect::Started { result, .. } => result.expect("the group starts"),
-            Effect::Notice(notice) => server.notices.push(notice),
+            Effect::HostEvent(host_event) => server.host_events.push(host_event),
             other => panic!("unexpected effect: {other:?}"),
         }
     }
@@ -540,7 +540,7 @@ impl Server {
             endpoint,
             applied: Vec::new(),
             batches: Vec::new(),
-            notices: Vec::new(),
+            host_events: Vec::new(),
             dialled: Vec::new(),
             ends: BTreeMap::new(),
             next_accepted: 1,

@@ -1,22 +1,22 @@
 //! The exact bytes of the entries that the engine itself appends. They must never change: every later version reads
-//! them, and the hashes of entry 1 and of a recovery are lineages. The expected bytes come from a script that was
+//! them, and the hashes of the bootstrap entry and of a recovery are lineages. The expected bytes come from a script that was
 //! written after docs/wire-format.md and docs/disk-format.md.
 
 use crate::codec;
-use crate::endpoint::bootstrap::entry_one::EntryOne;
+use crate::endpoint::bootstrap::bootstrap_entry::BootstrapEntry;
 use crate::types::{
     Change, ClusterId, Configuration, GroupId, GroupSettings, Identity, Incarnation, Lineage, LogTime, Member,
     MemberRole, Position, QuorumRecovery, RecoveryOptions, ServerId,
 };
 
-fn member(id: u64, role: MemberRole, byte: u8, address: &str, context: &[u8]) -> Member {
+fn member(id: u64, role: MemberRole, byte: u8, address: &str, metadata: &[u8]) -> Member {
     Member {
         id: ServerId(id),
         role,
         priority: byte,
         identity: Identity([byte; 16]),
         address: address.to_owned(),
-        context: context.to_vec(),
+        metadata: metadata.to_vec(),
         name: None,
     }
 }
@@ -43,7 +43,7 @@ fn entry_1_has_the_documented_bytes() {
     let bytes: Vec<u8> = (0..FORMATION.len() / 2)
         .map(|at| u8::from_str_radix(&FORMATION[2 * at..2 * at + 2], 16).expect("hexadecimal digits"))
         .collect();
-    let payload: EntryOne = codec::decode(&bytes).expect("an entry 1");
+    let payload: BootstrapEntry = codec::decode(&bytes).expect("a bootstrap entry");
     assert_eq!(payload.check_join(&ClusterId::new("golden").unwrap(), GroupId(7)), Ok(()));
     assert_eq!(hex(&codec::encode(&payload)), FORMATION);
 }

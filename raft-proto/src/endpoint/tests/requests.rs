@@ -300,7 +300,7 @@ fn a_change_is_aborted_in_time_to_say_so_by_its_deadline() {
     let change = cluster.ask_for(leader, set_role(MemberRole::Voter), 2_000);
     cluster.pass(1_995);
     let end = cluster.end_of(leader, change);
-    assert!(matches!(end, Some(End::Ended(Outcome::NotApplied(NotApplied::GivenUp(_))))), "{end:?}");
+    assert!(matches!(end, Some(End::Ended(Outcome::NotApplied(NotApplied::DeadlineExceeded(_))))), "{end:?}");
 
     // If not even the abort can be committed, the request ends all the same.
     cluster.held.insert((follower, leader));

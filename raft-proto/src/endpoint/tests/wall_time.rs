@@ -17,8 +17,8 @@ impl Cluster {
     /// Takes the warnings that a server gave, without the remedy, and returns them with the fault in its status.
     fn said_of_time(&mut self, id: u64) -> (Vec<String>, Option<String>) {
         let server = self.servers.get_mut(&id).expect("a server");
-        let warnings = server.notices.drain(..).filter_map(|notice| match notice {
-            Notice::Warning { message, .. } if message.contains("raftctl reset-time") => {
+        let warnings = server.host_events.drain(..).filter_map(|host_event| match host_event {
+            HostEvent::Warning { message, .. } if message.contains("raftctl reset-time") => {
                 Some(message.split(['.', ',']).next()?.split_once("the wall time ")?.1.to_owned())
             }
             _ => None,

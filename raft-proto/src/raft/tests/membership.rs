@@ -5,7 +5,7 @@ use crate::raft::{ChangeEnd, ChangeRefusal};
 use crate::types::{GroupSettings, MemberChange};
 
 fn add(id: u64, role: MemberRole) -> MemberChange {
-    MemberChange::Add { id: ServerId(id), role, priority: 1, address: String::new(), context: Vec::new() }
+    MemberChange::Add { id: ServerId(id), role, priority: 1, address: String::new(), metadata: Vec::new() }
 }
 
 pub(super) fn remove(id: u64) -> MemberChange {
@@ -384,7 +384,7 @@ fn a_stuck_change_is_given_up_by_log_time() {
     cluster.pass(500);
     assert_eq!(cluster.ends(1), []);
     cluster.pass(1_000);
-    assert_eq!(cluster.ends(1), [ChangeEnd::GivenUp]);
+    assert_eq!(cluster.ends(1), [ChangeEnd::DeadlineExceeded]);
     assert_eq!(cluster.configurations(1).last(), Some(&(vec![1, 2, 3], vec![], vec![1, 2, 3])));
     assert_eq!(cluster.change(1, &[remove(3)]), Ok(()), "the next change may begin");
 }
@@ -399,7 +399,7 @@ fn the_next_leader_continues_a_change_until_its_deadline() {
     cluster.pass(500);
     assert!(cluster.raft(2).configuration().change.is_some());
     cluster.pass(3_000);
-    assert_eq!(cluster.ends(2), [ChangeEnd::GivenUp]);
+    assert_eq!(cluster.ends(2), [ChangeEnd::DeadlineExceeded]);
 
     let mut cluster = led_by_1(3);
     cluster.change(1, &[add(10, MemberRole::Voter)]).expect("a valid change");
@@ -570,7 +570,7 @@ fn a_change_waits_for_a_majority_of_its_new_voters() {
     assert!(!cluster.raft(1).configuration().is_joint());
     assert!(cluster.can_commit());
     cluster.pass(1_500);
-    assert_eq!(cluster.ends(1), [ChangeEnd::GivenUp]);
+    assert_eq!(cluster.ends(1), [ChangeEnd::DeadlineExceeded]);
     assert_eq!(cluster.voters(1), [1, 2, 3]);
 }
 

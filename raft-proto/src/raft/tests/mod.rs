@@ -33,7 +33,7 @@ pub(super) fn configuration(ids: impl IntoIterator<Item = u64>) -> Configuration
         priority: 1,
         identity: Identity([id as u8; 16]),
         address: String::new(),
-        context: Vec::new(),
+        metadata: Vec::new(),
         name: None,
     };
     Configuration {
@@ -51,12 +51,12 @@ fn proposal(payload: &[u8]) -> NewEntry {
 }
 
 fn entry(index: Index, term: Term) -> Entry {
-    let kind = if index == 1 { EntryKind::EntryOne } else { EntryKind::Commands };
+    let kind = if index == 1 { EntryKind::BootstrapEntry } else { EntryKind::Commands };
     let payload = Bytes::from(format!("{index} of term {term}"));
     Entry::new(Position { term, index }, LogTime(index), kind, payload)
 }
 
-/// A server's disk: entry 1, which formed the group, and entries of these terms after it.
+/// A server's disk: entry 1, which bootstrapped the group, and entries of these terms after it.
 fn restored(voters: u64, term: Term, terms: &[Term]) -> Restored {
     let tail: Vec<_> = std::iter::once(&0).chain(terms).zip(1..).map(|(&term, index)| entry(index, term)).collect();
     let mut term_runs: Vec<(Index, Term)> = Vec::new();

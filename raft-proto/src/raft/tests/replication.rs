@@ -1,6 +1,6 @@
 //! Log replication (§5.3): the follower's rules, acknowledgements and the disk, and what the leader sends to each peer.
 
-use super::super::Room;
+use super::super::Capacity;
 use super::*;
 use crate::types::AppendOutcome;
 
@@ -64,15 +64,15 @@ fn a_late_request_truncates_nothing() {
 }
 
 #[test]
-fn a_follower_without_room_takes_no_entries() {
+fn a_follower_without_capacity_takes_no_entries() {
     let mut node = follower(2, &[1, 1, 1]);
-    node.raft.note_room(false);
+    node.raft.note_capacity(false);
     node.raft.receive(Time(0), LEADER, append(2, 1, (4, 1), &[(5, 2), (6, 2)], 5));
     assert!(answers(&mut node).is_empty(), "the leader tries again later");
     assert_eq!((node.raft.last().index, node.raft.commit_index()), (4, 4), "it learns what is committed");
     node.raft.receive(Time(0), LEADER, append(2, 2, (3, 1), &[(4, 1), (5, 2)], 5));
     assert_eq!(answers(&mut node), vec![AppendOutcome::Matched { through: 4 }], "it had entry 4 before");
-    node.raft.note_room(true);
+    node.raft.note_capacity(true);
     node.raft.receive(Time(0), LEADER, append(2, 3, (4, 1), &[(5, 2), (6, 2)], 5));
     answers(&mut node);
     assert!(node.complete_write(Time(0)));
@@ -80,9 +80,9 @@ fn a_follower_without_room_takes_no_entries() {
 }
 
 #[test]
-fn a_follower_without_room_still_truncates() {
+fn a_follower_without_capacity_still_truncates() {
     let mut node = follower(3, &[1, 1, 2, 2]);
-    node.raft.note_room(false);
+    node.raft.note_capacity(false);
     node.raft.receive(Time(0), LEADER, append(3, 1, (2, 1), &[(3, 1), (4, 3)], 0));
     assert_eq!(answers(&mut node), vec![AppendOutcome::Matched { through: 3 }]);
     assert_eq!(node.raft.last().index, 3);
@@ -327,7 +327,7 @@ fn a_restarted_peer_gets_no_commit_index_before_it_answers() {
 }
 
 #[test]
-fn entries_wait_in_the_log_for_room() {
+fn entries_wait_in_the_log_for_capacity() {
     let mut cluster = Cluster::new(3);
     cluster.elect(1);
     cluster.pass(100);
@@ -338,19 +338,23 @@ fn entries_wait_in_the_log_for_room() {
     };
     let raft = cluster.raft(1);
     raft.propose(now, vec![proposal(&[0; 1_000]); 3]).expect("it leads");
-    raft.set_room(ServerId(2), Room { bytes: 1_000, is_idle: false });
+    raft.set_capacity(ServerId(2), Capacity { bytes: 1_000, is_idle: false });
     raft.flush(now);
-    assert_eq!((entries_to_2(raft), raft.waits_for_room(ServerId(2))), (0, true));
-    raft.set_room(ServerId(2), Room { bytes: 2_500, is_idle: false });
+    assert_eq!((entries_to_2(raft), raft.waits_for_capacity(ServerId(2))), (0, true));
+    raft.set_capacity(ServerId(2), Capacity { bytes: 2_500, is_idle: false });
     raft.flush(now);
-    assert_eq!((entries_to_2(raft), raft.waits_for_room(ServerId(2))), (2, true), "as many as fit");
-    raft.set_room(ServerId(2), Room { bytes: 10, is_idle: true });
+    assert_eq!((entries_to_2(raft), raft.waits_for_capacity(ServerId(2))), (2, true), "as many as fit");
+    raft.set_capacity(ServerId(2), Capacity { bytes: 10, is_idle: true });
     raft.flush(now);
-    assert_eq!((entries_to_2(raft), raft.waits_for_room(ServerId(2))), (1, false), "any entry fits an idle connection");
+    assert_eq!(
+        (entries_to_2(raft), raft.waits_for_capacity(ServerId(2))),
+        (1, false),
+        "any entry fits an idle connection"
+    );
 }
 
 #[test]
-fn an_entry_that_found_no_room_is_not_read_again_before_it_fits() {
+fn an_entry_that_found_no_capacity_is_not_read_again_before_it_fits() {
     let mut cluster = Cluster::new(3);
     cluster.elect(1);
     cluster.pass(100);
@@ -362,7 +366,7 @@ fn an_entry_that_found_no_room_is_not_read_again_before_it_fits() {
     raft.shrink_cache(0);
     raft.peer_reconnected(now, ServerId(2));
     let mut reads = |bytes, is_idle| {
-        raft.set_room(ServerId(2), Room { bytes, is_idle });
+        raft.set_capacity(ServerId(2), Capacity { bytes, is_idle });
         raft.flush(now);
         let effects = raft.take_effects();
         let reads = effects.iter().filter(|it| matches!(it, Effect::Fetch { to: ServerId(2), .. })).count();
@@ -381,12 +385,12 @@ fn entries_from_the_disk_keep_to_frames_and_the_window() {
     cluster.pass(100);
     let (now, last) = (cluster.now, cluster.raft(1).last().index);
     // Twice as much as the window of server 2 takes. It leaves the memory before it can be sent.
-    cluster.raft(1).set_room(ServerId(2), Room { bytes: 0, is_idle: false });
+    cluster.raft(1).set_capacity(ServerId(2), Capacity { bytes: 0, is_idle: false });
     (0..64).for_each(|_| _ = cluster.propose(1, &[0; 64 << 10]));
     let entries = cluster.nodes[&1].log[last as usize..].to_vec();
     let raft = cluster.raft(1);
     raft.shrink_cache(0);
-    raft.set_room(ServerId(2), Room { bytes: usize::MAX, is_idle: true });
+    raft.set_capacity(ServerId(2), Capacity { bytes: usize::MAX, is_idle: true });
     raft.flush(now);
     assert!(raft.is_fetching(ServerId(2)));
     raft.fetched(now, ServerId(2), entries);

@@ -100,8 +100,8 @@ fn a_transfer_to_a_dead_server_ends_soon() {
 #[test]
 fn a_transfer_to_a_server_that_does_not_take_over_ends_soon() {
     let mut cluster = led_by_1();
-    for (id, has_room) in [(2, true), (3, false)] {
-        cluster.raft(id).note_room(has_room);
+    for (id, has_capacity) in [(2, true), (3, false)] {
+        cluster.raft(id).note_capacity(has_capacity);
     }
     let now = cluster.now;
     // Both have the whole log. The leader does not know that the disk of server 3 is full.
@@ -138,7 +138,7 @@ fn a_leader_whose_disk_is_stuck_makes_way_at_once() {
 #[test]
 fn a_stuck_leader_steps_down_if_no_voter_takes_over() {
     let mut cluster = led_by_1();
-    [2, 3].into_iter().for_each(|id| cluster.raft(id).note_room(false));
+    [2, 3].into_iter().for_each(|id| cluster.raft(id).note_capacity(false));
     stick_disk(&mut cluster, 1);
     cluster.settle();
     assert_eq!(cluster.leader(), Some(1));
@@ -287,10 +287,10 @@ fn a_leader_of_priority_0_transfers_as_soon_as_it_can() {
 }
 
 #[test]
-fn a_leader_with_a_full_disk_makes_way_for_one_with_room() {
+fn a_leader_with_a_full_disk_makes_way_for_one_with_capacity() {
     let mut cluster = led_by_1();
-    cluster.raft(1).note_room(false);
-    cluster.raft(2).note_room(false);
+    cluster.raft(1).note_capacity(false);
+    cluster.raft(2).note_capacity(false);
     cluster.pass(10_000);
     assert_eq!(cluster.leader(), Some(3));
     // Without it, one of the others leads all the same.
@@ -303,7 +303,7 @@ fn a_leader_with_a_full_disk_makes_way_for_one_with_room() {
 fn a_leader_of_priority_0_passes_over_a_full_disk() {
     let mut cluster = with_priorities([0, 1, 1]);
     // It would be the first choice.
-    cluster.raft(3).note_room(false);
+    cluster.raft(3).note_capacity(false);
     cluster.pass(10_000);
     assert_eq!(cluster.leader(), Some(2));
 }

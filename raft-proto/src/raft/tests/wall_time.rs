@@ -185,7 +185,7 @@ fn jumps_have_their_limit_again_after_a_reset() {
 fn the_first_command_after_a_full_disk_has_the_time_of_day() {
     let mut cluster = Cluster::with_clocks(&[0]);
     assert_eq!(cluster.error_at(1), 0);
-    cluster.raft(1).note_room(false);
+    cluster.raft(1).note_capacity(false);
     cluster.set_clock(1, HOUR);
     cluster.pass(200);
     // Commands that have waited come before Raft is told of the room.

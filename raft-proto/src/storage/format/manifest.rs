@@ -28,7 +28,7 @@ pub(crate) struct Manifest {
     pub(crate) accepted: u64,
     /// The groups that were recovered since. If there are any, no other group starts here.
     pub(crate) recovered: Vec<GroupId>,
-    /// The ballot whose entry 1 this server takes as a founder (`endpoint/bootstrap/founding.rs`).
+    /// The ballot whose bootstrap entry this server takes as an initial member (`endpoint/bootstrap/named.rs`).
     pub(crate) promised: Option<Ballot>,
     /// The live segments, in order and without gaps. Writes go to the last one.
     pub(crate) segments: Vec<LiveSegment>,

@@ -60,8 +60,8 @@ pub enum Record {
         group: GroupId,
         /// From [`crate::storage::StorageEvent::SnapshotStored`].
         meta: SnapshotMeta,
-        /// Entry 1 of the group.
-        entry_one: Entry,
+        /// The bootstrap entry of the group.
+        bootstrap_entry: Entry,
         /// The group's lineage.
         lineage: Lineage,
     },
@@ -90,7 +90,7 @@ pub(crate) enum Control {
     /// The group's lineage.
     Lineage { group: GroupId, lineage: Lineage },
     /// A snapshot mark.
-    Snapshot { group: GroupId, meta: SnapshotMeta, entry_one: StoredEntry, lineage: Lineage },
+    Snapshot { group: GroupId, meta: SnapshotMeta, bootstrap_entry: StoredEntry, lineage: Lineage },
 }
 
 /// An entry as a control record, a checkpoint or a snapshot's header holds it.

@@ -21,7 +21,7 @@ const HEADER_BYTES: usize = 24;
 pub(crate) const BLOCK_HEADER_BYTES: usize = 12;
 pub(crate) const FOOTER_BYTES: usize = 24;
 
-/// The longest header body in bytes. It holds entry 1 and a configuration.
+/// The longest header body in bytes. It holds the bootstrap entry and a configuration.
 const MAX_BODY_BYTES: u64 = 8 << 20;
 
 /// The content of the header.
@@ -33,7 +33,7 @@ pub(crate) struct FileHead {
     pub(crate) last_revision: Revision,
     pub(crate) configuration: Configuration,
     pub(crate) configuration_index: Index,
-    entry_one: StoredEntry,
+    bootstrap_entry: StoredEntry,
     pub(crate) lineage: Lineage,
 }
 
@@ -47,7 +47,7 @@ impl FileHead {
             last_revision: head.last_revision,
             configuration: head.configuration.clone(),
             configuration_index: head.configuration_index,
-            entry_one: StoredEntry::from(&head.entry_one),
+            bootstrap_entry: StoredEntry::from(&head.bootstrap_entry),
             lineage: head.lineage,
         }
     }
@@ -66,9 +66,9 @@ impl FileHead {
         }
     }
 
-    /// Entry 1; `None` if it is damaged.
-    pub(crate) fn entry_one(&self) -> Option<Entry> {
-        self.entry_one.entry()
+    /// The bootstrap entry; `None` if it is damaged.
+    pub(crate) fn bootstrap_entry(&self) -> Option<Entry> {
+        self.bootstrap_entry.entry()
     }
 }
 
@@ -266,8 +266,8 @@ impl SnapshotReader {
             return Err(self.damaged("the checksum of its header is wrong"));
         }
         let head: FileHead = codec::decode(&header[HEADER_BYTES..]).map_err(|error| self.damaged(error))?;
-        if head.group != self.group || head.entry_one().is_none() {
-            return Err(self.damaged("it belongs to another group, or its entry 1 is damaged"));
+        if head.group != self.group || head.bootstrap_entry().is_none() {
+            return Err(self.damaged("it belongs to another group, or its bootstrap entry is damaged"));
         }
         self.head = Some(head);
         Ok(true)

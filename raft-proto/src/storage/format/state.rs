@@ -40,7 +40,7 @@ pub(crate) struct ServerState {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct GroupState {
     pub(crate) hard_state: HardState,
-    pub(crate) entry_one: Option<StoredEntry>,
+    pub(crate) bootstrap_entry: Option<StoredEntry>,
     pub(crate) lineage: Option<Lineage>,
     pub(crate) snapshot: Option<SnapshotMeta>,
     pub(crate) outline: LogOutline,
@@ -99,14 +99,14 @@ impl State {
                 state.commit = state.commit.max(*index);
             }
             Control::Lineage { group, lineage } => self.group(*group).lineage = Some(*lineage),
-            Control::Snapshot { group, meta, entry_one, lineage } => {
+            Control::Snapshot { group, meta, bootstrap_entry, lineage } => {
                 let state = self.group(*group);
                 let keeps = state.outline.mark(meta.position)?;
                 state.note_lease(&meta.configuration);
                 state.configurations.retain(|entry| keeps && entry.index > meta.position.index);
                 state.commit = state.commit.max(meta.position.index);
                 state.snapshot = Some(meta.clone());
-                state.entry_one = Some(entry_one.clone());
+                state.bootstrap_entry = Some(bootstrap_entry.clone());
                 state.lineage = Some(*lineage);
                 return Ok(match keeps {
                     true => LogChange::Marked { group: *group, through: meta.position.index },
@@ -170,7 +170,7 @@ impl GroupState {
     ) -> Result<(), String> {
         self.outline.push(index, term)?;
         if index == FIRST_INDEX {
-            self.entry_one = Some(StoredEntry::from(&entry()));
+            self.bootstrap_entry = Some(StoredEntry::from(&entry()));
         } else if keeps_payload(index, kind) {
             let entry = entry();
             let configuration = match kind {

@@ -21,7 +21,7 @@ impl Storage {
     }
 
     /// If the open has found damaged entries in a group: the entry before the first one, and the last revision through that.
-    /// Entry 1 does not count: the checkpoint has a copy, from which a server repairs it.
+    /// The bootstrap entry does not count: the checkpoint has a copy, from which a server repairs it.
     pub fn before_damage(&self, group: GroupId) -> Option<(Position, Revision)> {
         let log = self.groups.get(&group)?;
         let row = log.locations.damaged.0.get(&self.damaged(group).find(|&index| index > FIRST_INDEX)?)?.as_ref()?;

@@ -370,7 +370,7 @@ impl Storage {
         let fit = |found: &Found| {
             let damaged = found.damaged.iter().filter_map(|(_, _, entry)| entry.as_ref());
             let copies = found.entries.iter().map(|(entry, _)| entry).chain(damaged);
-            !self.rotation.lacks_room || self.can_spare(copies.map(|entry| entry.cost_bytes() as u64).sum(), 1)
+            !self.rotation.lacks_capacity || self.can_spare(copies.map(|entry| entry.cost_bytes() as u64).sum(), 1)
         };
         match entries {
             Some(Ok(found)) if fit(&found) && found.damaged.iter().all(|it| it.2.is_some()) => {

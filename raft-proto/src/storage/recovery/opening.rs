@@ -277,7 +277,7 @@ impl Storage {
         Ok(RecoveredGroup {
             group,
             hard_state: state.hard_state,
-            entry_one: state.entry_one.as_ref().map(entries).transpose()?,
+            bootstrap_entry: state.bootstrap_entry.as_ref().map(entries).transpose()?,
             lineage: state.lineage,
             snapshot: snapshot.map(|meta| (meta.clone(), snapshot_name(group, meta.into()))),
             term_runs: state.outline.runs().to_vec(),

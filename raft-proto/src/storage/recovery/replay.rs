@@ -181,8 +181,8 @@ impl<'a> SegmentReader<'a> {
         let header = batch::header(self.bytes(offset, batch::HEADER_BYTES)?, id).ok();
         let header = header.filter(|header| header.head.sequence == sequence);
         let length = header.map_or(batch::LEAST_BYTES, |header| header.total_bytes);
-        let has_room = offset + batch::LEAST_BYTES <= self.segment.bytes;
-        if has_room && !is_torn(self.bytes(offset, length as usize)?, Stamp::new(id, sequence)) {
+        let has_capacity = offset + batch::LEAST_BYTES <= self.segment.bytes;
+        if has_capacity && !is_torn(self.bytes(offset, length as usize)?, Stamp::new(id, sequence)) {
             return Ok(None);
         }
         let rest = self.rest(offset, sequence)?;

@@ -318,7 +318,7 @@ impl Storage {
         announced: Option<SnapshotMeta>,
         (file_bytes, crc): (u64, u32),
     ) -> u64 {
-        if self.rotation.lacks_room {
+        if self.rotation.lacks_capacity {
             self.give_way();
         }
         self.snapshots.last_attempt += 1;
@@ -446,7 +446,7 @@ impl Storage {
     fn stored(&mut self, group: GroupId, origin: SnapshotOrigin) {
         let Some(storing) = self.snapshots.storing.remove(&(group, origin)) else { return };
         let Some(head) = storing.verified.reader.head() else { return };
-        let Some(entry_one) = head.entry_one() else { return };
+        let Some(bootstrap_entry) = head.bootstrap_entry() else { return };
         let Some(meta) = storing.verified.reader.meta(storing.file_bytes, storing.expected_crc()) else { return };
         let key = SnapshotKey::from(&meta);
         let lineage = head.lineage;
@@ -456,7 +456,7 @@ impl Storage {
             self.snapshots.damaged.remove(&group);
         }
         let file = snapshot_name(group, key);
-        self.events.push(StorageEvent::SnapshotStored { group, origin, meta, entry_one, lineage, file });
+        self.events.push(StorageEvent::SnapshotStored { group, origin, meta, bootstrap_entry, lineage, file });
     }
 
     pub(super) fn complete_snapshot_read(

@@ -142,7 +142,7 @@ fn bytes_that_a_later_batch_names_as_synced_are_kept() {
         disk.damage(&file(FIRST), |bytes| bytes[offsets[at]..offsets[at] + 4096].fill(BLANK));
         disk
     };
-    assert_eq!(refused(&revert(2)), (file(FIRST), offsets[2] as u64), "entry 1 is not repaired");
+    assert_eq!(refused(&revert(2)), (file(FIRST), offsets[2] as u64), "the bootstrap entry is not repaired");
     assert_eq!([0, 1, 3].map(|at| kept(&revert(at))), [(3, vec![]), (3, vec![]), (3, vec![2])]);
     assert_eq!(kept(&revert(4)), (2, vec![]), "no header names the last batch as synced yet");
     // The header of a torn batch counts, too.

@@ -59,18 +59,18 @@ fn a_directory_that_its_log_has_filled_recovers() {
     disk.names().iter().filter(|name| name.0.starts_with("spare-")).for_each(|name| disk.remove(name));
     disk.step(&DiskStep::CreateBlank { file: file("spare-99"), length: 700 << 10 }).unwrap();
     disk.step(&DiskStep::SyncDirectory).unwrap();
-    disk.set_room(Some(0));
+    disk.set_capacity(Some(0));
     let mut world = World::open_with(disk, 2, long_segments()).unwrap();
     pass(&mut world);
     assert_eq!((world.is_ready, last_of(&world)), (true, last));
-    assert!(!world.storage.has_room(), "there is room for votes, and not for entries");
+    assert!(!world.storage.has_capacity(), "there is room for votes, and not for entries");
     assert!((0..10).all(|_| votes(&mut world)));
     let segments = world.storage.manifest.segments.iter().map(|segment| segment.bytes);
     assert!(segments.min() < Some(64 << 10), "the last one is short");
     let owner = Storage::owner(&mut world.disk).unwrap().unwrap();
     assert_eq!(owner.segment_bytes, 64 << 10, "the directory can be inspected with this setting");
     assert!(takes_snapshot(&mut world, last, &[7; 200_000]));
-    assert!(world.storage.has_room());
+    assert!(world.storage.has_capacity());
     write(&mut world, last + 1, last + 1_000, 1, 1_000);
     assert_eq!(world.storage.durable_index(GROUP), last + 1_000);
 }
@@ -85,7 +85,7 @@ fn spare_files_give_way_to_a_snapshot() {
             last += 1;
             write(&mut world, last, last, 1, 1_000);
         }
-        world.disk.set_room(Some(0));
+        world.disk.set_capacity(Some(0));
         assert!(takes_snapshot(&mut world, last, &[7; 200_000]), "at the first attempt");
         write(&mut world, last + 1, last + 1_500, 1, 1_000);
         assert_eq!(world.storage.durable_index(GROUP), last + 1_500);
@@ -94,33 +94,33 @@ fn spare_files_give_way_to_a_snapshot() {
 
 /// The disk may end anywhere, also right behind a segment.
 #[test]
-fn a_log_longer_than_planned_leaves_room_for_a_snapshot() {
+fn a_log_longer_than_planned_leaves_capacity_for_a_snapshot() {
     for more_bytes in [4 << 10, 100 << 10, 600 << 10, 1 << 20] {
         let mut disk = Disk::default();
-        disk.set_room(Some((5 << 20) + more_bytes));
+        disk.set_capacity(Some((5 << 20) + more_bytes));
         let options = StorageOptions { planned_bytes: 3 << 20, ..long_segments() };
         let mut world = World::open_with(disk, 1, options).unwrap();
         world.settle();
         let mut last = 0;
-        while world.storage.has_room() {
+        while world.storage.has_capacity() {
             last += 1;
             write(&mut world, last, last, 1, 10_000);
         }
         pass(&mut world);
-        assert!(!world.storage.has_room(), "entries do not get the reserve");
+        assert!(!world.storage.has_capacity(), "entries do not get the reserve");
         assert!(takes_snapshot(&mut world, last, &[7; 900_000]), "{more_bytes} bytes behind the last segment");
-        assert!(world.storage.has_room());
+        assert!(world.storage.has_capacity());
         write(&mut world, last + 1, last + 100, 1, 10_000);
         assert_eq!(world.storage.durable_index(GROUP), last + 100);
     }
 }
 
 #[test]
-fn entries_leave_room_for_votes_on_a_full_disk() {
+fn entries_leave_capacity_for_votes_on_a_full_disk() {
     let mut world = ready(Disk::default(), 1);
-    world.disk.set_room(Some(200 << 10));
+    world.disk.set_capacity(Some(200 << 10));
     let mut last = 0;
-    while world.storage.has_room() {
+    while world.storage.has_capacity() {
         last += 1;
         // Entries gather, and count before they are written.
         append(&mut world, last, last, 1, 1_000);
@@ -136,13 +136,13 @@ fn entries_leave_room_for_votes_on_a_full_disk() {
 
 /// Writes to the log can be much faster than the job that finds the disk full.
 #[test]
-fn the_log_leaves_room_for_a_mark_until_a_spare_file_begins() {
+fn the_log_leaves_capacity_for_a_mark_until_a_spare_file_begins() {
     let mut world = World::open(Disk::default(), 1).unwrap();
     let mut random = fastrand::Rng::with_seed(1);
     while world.storage.manifest.segments.is_empty() || world.disk.content(&file("manifest")).is_none() {
         world.step(&mut random);
     }
-    world.disk.set_room(Some(4 << 10));
+    world.disk.set_capacity(Some(4 << 10));
     while !world.storage.rotation.is_idle() {
         world.step(&mut random);
     }
@@ -163,7 +163,7 @@ fn the_log_leaves_room_for_a_mark_until_a_spare_file_begins() {
 
 /// Many records wait when the disk turns out to be full. Together they need a longer segment than there is room for.
 #[test]
-fn records_that_wait_need_no_room_for_all_of_them() {
+fn records_that_wait_need_no_capacity_for_all_of_them() {
     let options = StorageOptions { batch_bytes: 4 << 20, ..long_segments() };
     let mut world = World::open_with(Disk::default(), 1, options).unwrap();
     world.settle();
@@ -172,7 +172,7 @@ fn records_that_wait_need_no_room_for_all_of_them() {
         last += 1;
         write(&mut world, last, last, 1, 1_000);
     }
-    world.disk.set_room(Some(0));
+    world.disk.set_capacity(Some(0));
     append(&mut world, last + 1, last + 800, 1, 1_000);
     assert!(
         votes(&mut world),
@@ -198,9 +198,11 @@ fn copies_of_entries_give_way_to_a_snapshot() {
     let (mut disk, ..) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1));
     disk.names().iter().filter(|name| name.0.starts_with("spare-")).for_each(|name| disk.remove(name));
     disk.step(&DiskStep::SyncDirectory).unwrap();
-    for (room_bytes, seed) in [56 << 10, 4 << 10].into_iter().flat_map(|room| (0..64).map(move |seed| (room, seed))) {
+    for (capacity_bytes, seed) in
+        [56 << 10, 4 << 10].into_iter().flat_map(|capacity| (0..64).map(move |seed| (capacity, seed)))
+    {
         let mut disk = disk.clone();
-        disk.set_room(Some(room_bytes));
+        disk.set_capacity(Some(capacity_bytes));
         let mut world = World::open_with(disk, 2, long_segments()).unwrap();
         // The copies are read before or after the disk turns out to be full.
         let mut random = fastrand::Rng::with_seed(seed);
@@ -212,15 +214,15 @@ fn copies_of_entries_give_way_to_a_snapshot() {
             world.storage.write_next();
         }
         pass(&mut world);
-        assert_eq!((world.storage.has_room(), world.storage.moving_groups()), (false, 0));
-        assert!(takes_snapshot(&mut world, last, &[7; 2_000]), "room for {room_bytes} bytes, seed {seed}");
-        assert!(world.storage.has_room());
+        assert_eq!((world.storage.has_capacity(), world.storage.moving_groups()), (false, 0));
+        assert!(takes_snapshot(&mut world, last, &[7; 2_000]), "room for {capacity_bytes} bytes, seed {seed}");
+        assert!(world.storage.has_capacity());
     }
 }
 
 /// The file is given up during another attempt to fill it. Dead segments become the next spare files, so none is filled later.
 #[test]
-fn a_spare_file_that_was_given_up_lacks_no_room() {
+fn a_spare_file_that_was_given_up_lacks_no_capacity() {
     let mut world = ready(Disk::default(), 1);
     let mut last = 0;
     while world.storage.active.id.number < 3 || world.storage.active.offset < 96 << 10 {
@@ -233,16 +235,16 @@ fn a_spare_file_that_was_given_up_lacks_no_room() {
     assert_eq!(world.mark_stored(), 1);
     world.settle_all();
     // Other files take half of the room of the spare file.
-    world.disk.set_room(Some(0));
+    world.disk.set_capacity(Some(0));
     world.disk.capacity_bytes = world.disk.capacity_bytes.map(|bytes| bytes - (64 << 10));
     world.storage.give_way();
     world.settle();
-    assert!(!world.storage.has_room());
+    assert!(!world.storage.has_capacity());
     [0, 1].into_iter().for_each(|seconds| world.storage.tick(Time(0) + Duration::from_secs(seconds)));
     world.storage.compact(GROUP, last, &[]);
     world.storage.release_dead_segments();
     pass(&mut world);
-    assert!(world.storage.has_room());
+    assert!(world.storage.has_capacity());
 }
 
 /// On btrfs, there may be room to create the file, and none to write its header.
@@ -251,9 +253,9 @@ fn a_spare_file_without_its_header_gives_way() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 3, 1, 100);
     world.disk.copies_on_write = true;
-    world.disk.set_room(Some(0));
+    world.disk.set_capacity(Some(0));
     world.storage.give_way();
     world.settle();
-    assert!(!world.storage.has_room());
+    assert!(!world.storage.has_capacity());
     assert!(takes_snapshot(&mut world, 3, b"small"));
 }

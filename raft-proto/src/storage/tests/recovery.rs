@@ -207,7 +207,7 @@ fn missing_damaged_and_swapped_files_are_refused() {
 fn an_entry_that_no_segment_holds_is_reported() {
     let world = short_log(1);
     let mut disk = world.disk.clone();
-    // As if the segment had been removed too early: the checkpoint behind it knows entry 1, but no segment holds it.
+    // As if the segment had been removed too early: the checkpoint behind it knows the bootstrap entry, but no segment holds it.
     forge_manifest(&mut disk, |manifest| {
         manifest.segments.remove(0);
     });

@@ -138,7 +138,7 @@ fn an_entry_is_repaired_on_a_full_disk() {
     world.disk.is_full = true;
     world.storage.give_way();
     world.settle();
-    assert_eq!((world.storage.has_room(), damaged(&world)), (false, vec![2]));
+    assert_eq!((world.storage.has_capacity(), damaged(&world)), (false, vec![2]));
     world.storage.repair(GROUP, vec![entry(2, 1, 100)]);
     // Other work finds the disk full before the copy is written.
     world.storage.give_way();

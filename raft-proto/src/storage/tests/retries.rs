@@ -82,7 +82,7 @@ fn a_write_is_not_durable_before_an_earlier_one_that_waits() {
 }
 
 #[test]
-fn a_start_on_a_full_disk_continues_when_there_is_room() {
+fn a_start_on_a_full_disk_continues_when_there_is_capacity() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 5, 1, 100);
     // A new directory, and one that holds a log.
@@ -92,10 +92,10 @@ fn a_start_on_a_full_disk_continues_when_there_is_room() {
         let mut now = Time(0);
         world.settle();
         pass(&mut world, &mut now, 30);
-        assert_eq!((world.is_ready, world.storage.has_room(), world.storage.failure()), (false, false, None));
+        assert_eq!((world.is_ready, world.storage.has_capacity(), world.storage.failure()), (false, false, None));
         world.disk.is_full = false;
         pass(&mut world, &mut now, 30);
-        assert_eq!((world.is_ready, world.storage.has_room(), last_of(&world)), (true, true, last));
+        assert_eq!((world.is_ready, world.storage.has_capacity(), last_of(&world)), (true, true, last));
     }
 }
 
@@ -122,7 +122,7 @@ fn a_spare_file_that_fails_is_no_full_disk() {
         _ => None,
     });
     assert_eq!((failures, lacks.collect::<Vec<_>>()), (1, vec![(Lack::Spare, "EIO".to_owned())]));
-    assert!(world.storage.has_room(), "the log continues in the active segment");
+    assert!(world.storage.has_capacity(), "the log continues in the active segment");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn a_failed_sync_of_any_file_of_the_log_is_final() {
 }
 
 #[test]
-fn dead_segments_end_a_lack_of_room() {
+fn dead_segments_end_a_lack_of_capacity() {
     let mut world = ready(Disk::default(), 1);
     let mut now = Time(0);
     let mut last = 0;
@@ -160,8 +160,8 @@ fn dead_segments_end_a_lack_of_room() {
         write(&mut world, last, last, 1, 1500);
     }
     // Enough for a snapshot or a manifest, but not for a segment.
-    world.disk.set_room(Some(16 << 10));
-    while world.storage.has_room() {
+    world.disk.set_capacity(Some(16 << 10));
+    while world.storage.has_capacity() {
         last += 1;
         write(&mut world, last, last, 1, 1500);
         assert!(last < 200, "the disk has room for every segment");
@@ -171,19 +171,19 @@ fn dead_segments_end_a_lack_of_room() {
     assert_eq!(world.mark_stored(), 1);
     world.settle_all();
     pass(&mut world, &mut now, 20);
-    assert!(!world.storage.has_room(), "the log still needs the entries");
+    assert!(!world.storage.has_capacity(), "the log still needs the entries");
     append(&mut world, last + 1, last + 1, 1, 100);
     world.storage.write_next().unwrap();
     let writes = world.take_writes();
     world.storage.compact(GROUP, last, &[]);
     pass(&mut world, &mut now, 20);
-    assert!(!world.storage.has_room(), "a write is in flight");
+    assert!(!world.storage.has_capacity(), "a write is in flight");
     for (id, work) in writes {
         world.carry_out(&work);
         world.storage.complete(id, Ok(DiskDone::Done));
     }
     pass(&mut world, &mut now, 20);
-    assert!(world.storage.has_room());
+    assert!(world.storage.has_capacity());
     write(&mut world, last + 2, last + 60, 1, 1500);
     assert_eq!(world.storage.durable_index(GROUP), last + 60);
     let (disk, history, written) = world.crash(Crash::PowerCut, &mut fastrand::Rng::with_seed(1));
@@ -193,7 +193,7 @@ fn dead_segments_end_a_lack_of_room() {
 }
 
 #[test]
-fn dead_segments_of_any_length_make_room() {
+fn dead_segments_of_any_length_make_capacity() {
     let mut world = ready(Disk::default(), 1);
     let mut now = Time(0);
     // Each of these entries has a segment of its own, which is longer than a spare file.
@@ -204,8 +204,8 @@ fn dead_segments_of_any_length_make_room() {
     world.settle();
     assert_eq!(world.mark_stored(), 1);
     world.settle_all();
-    world.disk.set_room(Some(16 << 10));
-    while world.storage.has_room() {
+    world.disk.set_capacity(Some(16 << 10));
+    while world.storage.has_capacity() {
         let next = world.storage.last_index(GROUP) + 1;
         append(&mut world, next, next, 1, 120_000);
         world.settle_all();

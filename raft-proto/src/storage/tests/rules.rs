@@ -280,12 +280,12 @@ fn a_segment_is_recycled_only_after_the_manifest_drops_it() {
     let (disk, history, written) = world.crash(Crash::PowerCut, &mut random);
     let world = World::open(disk, 6).unwrap();
     assert!(is_explained(&world.recovered, &history, written));
-    assert_eq!(world.recovered.groups[0].entry_one.as_ref(), Some(&entry(1, 0, 1500)));
+    assert_eq!(world.recovered.groups[0].bootstrap_entry.as_ref(), Some(&entry(1, 0, 1500)));
     assert_eq!(last_of(&world), index - 1);
 }
 
 #[test]
-fn a_full_disk_stops_proposals_until_there_is_room() {
+fn a_full_disk_stops_proposals_until_there_is_capacity() {
     let mut world = ready(Disk::default(), 1);
     world.settle();
     let mut index = 1;
@@ -295,7 +295,7 @@ fn a_full_disk_stops_proposals_until_there_is_room() {
         index += 1;
     }
     // The rotation itself needs disk space only for the manifest, which waits.
-    assert!(!world.storage.has_room());
+    assert!(!world.storage.has_capacity());
     assert_eq!(world.storage.write_next(), None);
     assert_eq!(world.storage.failure(), None);
     assert_eq!(world.storage.deadline(), Time(0));
@@ -304,7 +304,7 @@ fn a_full_disk_stops_proposals_until_there_is_room() {
         world.storage.tick(now);
         now = world.storage.deadline().max(now + Duration::from_secs(1));
         world.settle();
-        assert!(!world.storage.has_room());
+        assert!(!world.storage.has_capacity());
     }
     world.disk.is_full = false;
     for _ in 0..6 {
@@ -312,7 +312,7 @@ fn a_full_disk_stops_proposals_until_there_is_room() {
         world.settle();
         now = now + Duration::from_secs(2);
     }
-    assert!(world.storage.has_room());
+    assert!(world.storage.has_capacity());
     assert_eq!(world.storage.deadline(), Time::NEVER);
     write(&mut world, index, index + 40, 1, 1500);
     assert_eq!(world.storage.durable_index(GROUP), index + 40);

@@ -40,7 +40,7 @@ pub(super) fn configuration() -> Configuration {
 pub(super) fn entry(index: Index, term: u64, length: usize) -> Entry {
     let payload: Vec<u8> = (0..length).map(|at| (at as u64 * 7 + index * 31 + term) as u8).collect();
     let kind = match index {
-        1 => EntryKind::EntryOne,
+        1 => EntryKind::BootstrapEntry,
         _ if index.is_multiple_of(11) => EntryKind::Configuration,
         _ => EntryKind::Commands,
     };
@@ -58,7 +58,7 @@ pub(super) const LINEAGE: Lineage = Lineage([7; 32]);
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct GroupModel {
     pub(super) hard_state: HardState,
-    pub(super) entry_one: Option<Entry>,
+    pub(super) bootstrap_entry: Option<Entry>,
     pub(super) snapshot: Option<SnapshotMeta>,
     /// The entries after the snapshot.
     pub(super) entries: BTreeMap<Index, Entry>,
@@ -148,7 +148,7 @@ impl World {
                 for entry in entries {
                     let log = model.entry(group).or_default();
                     if entry.index == 1 {
-                        log.entry_one = Some(entry.clone());
+                        log.bootstrap_entry = Some(entry.clone());
                     }
                     log.entries.insert(entry.index, entry);
                     self.history.push(model.clone());
@@ -162,14 +162,14 @@ impl World {
                 let log = model.entry(group).or_default();
                 log.commit = log.commit.max(index);
             }
-            Record::Snapshot { group, meta, entry_one, .. } => {
+            Record::Snapshot { group, meta, bootstrap_entry, .. } => {
                 let log = model.entry(group).or_default();
                 let index = meta.position.index;
                 let keeps = log.entries.get(&index).is_some_and(|entry| entry.term == meta.position.term);
                 log.entries = if keeps { log.entries.split_off(&(index + 1)) } else { BTreeMap::new() };
                 log.commit = log.commit.max(index);
                 log.snapshot = Some(meta);
-                log.entry_one = Some(entry_one);
+                log.bootstrap_entry = Some(bootstrap_entry);
             }
             Record::Lineage { group, .. } => drop(model.entry(group).or_default()),
             Record::PeerIncarnation { .. } => {}
@@ -285,7 +285,7 @@ impl World {
             last_revision: at.last_revision,
             configuration: configuration(),
             configuration_index: 1,
-            entry_one: log.entry_one.unwrap(),
+            bootstrap_entry: log.bootstrap_entry.unwrap(),
             lineage: LINEAGE,
         };
         self.storage.begin_snapshot(group, head);
@@ -295,10 +295,10 @@ impl World {
     pub(super) fn mark_stored(&mut self) -> usize {
         let mut marked = 0;
         for event in std::mem::take(&mut self.events) {
-            if let StorageEvent::SnapshotStored { group, meta, entry_one, lineage, .. } = event
+            if let StorageEvent::SnapshotStored { group, meta, bootstrap_entry, lineage, .. } = event
                 && meta.position.index > self.group(group).snapshot_index()
             {
-                self.append(Record::Snapshot { group, meta, entry_one, lineage });
+                self.append(Record::Snapshot { group, meta, bootstrap_entry, lineage });
                 marked += 1;
             }
         }
@@ -403,7 +403,7 @@ pub(super) fn model_of(recovered: &Recovered) -> Model {
     let groups = recovered.groups.iter().map(|group| {
         let model = GroupModel {
             hard_state: group.hard_state,
-            entry_one: group.entry_one.clone(),
+            bootstrap_entry: group.bootstrap_entry.clone(),
             snapshot: group.snapshot.as_ref().map(|(meta, _)| meta.clone()),
             entries: group.tail.iter().map(|entry| (entry.index, entry.clone())).collect(),
             commit: group.commit,

@@ -57,8 +57,8 @@ impl Storage {
             Record::Truncate { group, from } => Control::Truncate { group, from },
             Record::Commit { group, index } => Control::Commit { group, index },
             Record::Lineage { group, lineage } => Control::Lineage { group, lineage },
-            Record::Snapshot { group, meta, entry_one, lineage } => {
-                Control::Snapshot { group, meta, entry_one: StoredEntry::from(&entry_one), lineage }
+            Record::Snapshot { group, meta, bootstrap_entry, lineage } => {
+                Control::Snapshot { group, meta, bootstrap_entry: StoredEntry::from(&bootstrap_entry), lineage }
             }
             Record::PeerIncarnation { identity, incarnation } => Control::PeerIncarnation { identity, incarnation },
         };

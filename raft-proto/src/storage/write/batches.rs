@@ -73,9 +73,9 @@ impl Storage {
         if !self.is_open() || self.pending.is_empty() {
             return None;
         }
-        let plan = self.plan(self.room_for_records());
+        let plan = self.plan(self.capacity_for_records());
         let left_bytes = self.active.bytes - self.active.offset;
-        if left_bytes >= MARK_BYTES && left_bytes < MARK_BYTES + plan.total_bytes && self.keeps_room_for_mark() {
+        if left_bytes >= MARK_BYTES && left_bytes < MARK_BYTES + plan.total_bytes && self.keeps_capacity_for_mark() {
             return None;
         }
         if plan.total_bytes > left_bytes {
@@ -87,9 +87,11 @@ impl Storage {
 
     /// How many bytes the next write may have. On a full disk, it takes only what the active segment has left, so that it needs
     /// no other one.
-    pub(in crate::storage) fn room_for_records(&self) -> u64 {
-        match self.rotation.lacks_room {
-            true if self.keeps_room_for_mark() => (self.active.bytes - self.active.offset).saturating_sub(MARK_BYTES),
+    pub(in crate::storage) fn capacity_for_records(&self) -> u64 {
+        match self.rotation.lacks_capacity {
+            true if self.keeps_capacity_for_mark() => {
+                (self.active.bytes - self.active.offset).saturating_sub(MARK_BYTES)
+            }
             true => self.active.bytes - self.active.offset,
             false => u64::MAX,
         }
@@ -98,7 +100,7 @@ impl Storage {
     /// Whether the last room of the active segment is for the mark of a snapshot, which frees some. If the mark waits already,
     /// the records before it come first. If a part of a spare file can give way, there is room for a short segment. Before
     /// the first part is written, the disk may already be full.
-    pub(in crate::storage) fn keeps_room_for_mark(&self) -> bool {
+    pub(in crate::storage) fn keeps_capacity_for_mark(&self) -> bool {
         let is_mark = |record: &Pending| match record {
             Pending::Control(control) => matches!(**control, Control::Snapshot { .. }),
             Pending::Entry { .. } | Pending::Moved { .. } => false,
@@ -115,7 +117,7 @@ impl Storage {
     /// [`Storage::write_watermark`], so that recovery never cuts these records, even if the disk goes back to older bytes.
     pub fn watermark_due(&self) -> bool {
         self.is_open()
-            && !self.rotation.lacks_room
+            && !self.rotation.lacks_capacity
             && self.pending.is_empty()
             && self.in_flight.is_empty()
             && self.active.named < self.active.content_end
@@ -135,8 +137,8 @@ impl Storage {
         Some(self.write(plan))
     }
 
-    /// As many pending records as fit one write of `room_bytes`, and at least one.
-    pub(in crate::storage) fn plan(&self, room_bytes: u64) -> Plan {
+    /// As many pending records as fit one write of `capacity_bytes`, and at least one.
+    pub(in crate::storage) fn plan(&self, capacity_bytes: u64) -> Plan {
         let mut plan = Plan::watermark();
         let (mut rows, mut records_bytes, mut payload_bytes) = (0, 0, 0);
         for pending in &self.pending {
@@ -148,7 +150,7 @@ impl Storage {
             payload_bytes += pending.row().map_or(0, |(_, entry, _)| entry.payload.len());
             let total_bytes = batch::batch_bytes(records_bytes, payload_bytes);
             if plan.records > 0
-                && (records_bytes + payload_bytes > self.options.batch_bytes || total_bytes > room_bytes)
+                && (records_bytes + payload_bytes > self.options.batch_bytes || total_bytes > capacity_bytes)
             {
                 break;
             }

@@ -48,8 +48,8 @@ impl Storage {
             return;
         }
         let watermark = Plan::watermark();
-        let has_room = watermark.total_bytes <= self.active.bytes - self.active.offset;
-        if self.active.named < self.active.content_end && has_room {
+        let has_capacity = watermark.total_bytes <= self.active.bytes - self.active.offset;
+        if self.active.named < self.active.content_end && has_capacity {
             self.write(watermark);
             return;
         }

@@ -1,4 +1,4 @@
-//! The ballot that a named server has promised to the maker of its groups. The manifest holds it.
+//! The ballot that a named server has promised to the bootstrap coordinator of its groups. The manifest holds it.
 
 use crate::storage::Storage;
 use crate::types::Ballot;

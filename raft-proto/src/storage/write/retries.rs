@@ -15,7 +15,7 @@ use crate::storage::{Storage, StorageEvent};
 use crate::types::{DiskError, DiskStep, DiskWork, Lack, Lacking, Time};
 
 /// How long work waits for disk space before it is tried again.
-const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+const CAPACITY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long work waits for descriptors or memory. They may be free again at any moment, and a try costs little.
 const OTHER_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ impl Retries {
     }
 
     /// Whether this work waits to be tried again, because the log cannot grow.
-    pub(crate) fn waits_for_room(&self, purpose: &Purpose) -> bool {
+    pub(crate) fn waits_for_capacity(&self, purpose: &Purpose) -> bool {
         self.waiting.iter().any(|waiting| waiting.purpose == *purpose && waiting.what.stops_growth())
     }
 
@@ -63,7 +63,7 @@ impl Retries {
     }
 
     /// Whether such work is not done yet because the log cannot grow.
-    pub(crate) fn lack_room(&self, is_such: impl Fn(&Purpose) -> bool) -> bool {
+    pub(crate) fn lack_capacity(&self, is_such: impl Fn(&Purpose) -> bool) -> bool {
         self.undone.iter().any(|(purpose, what)| what.stops_growth() && is_such(purpose))
     }
 
@@ -87,7 +87,7 @@ impl Storage {
             self.fill_later(lacking);
             return Ok(());
         }
-        let has_given_way = lacking.what == Lack::Room && self.give_way();
+        let has_given_way = lacking.what == Lack::Space && self.give_way();
         if has_given_way && !self.work.continues(purpose) {
             // Jobs run in order, so the spare files are removed before.
             self.work.submit(lacking.rest, purpose.clone());
@@ -135,7 +135,7 @@ impl Storage {
             return;
         }
         let is_due = |waiting: &mut Waiting| {
-            let interval = if waiting.what.stops_growth() { ROOM_INTERVAL } else { OTHER_INTERVAL };
+            let interval = if waiting.what.stops_growth() { CAPACITY_INTERVAL } else { OTHER_INTERVAL };
             *waiting.due.get_or_insert(now + interval) <= now
         };
         let due: Vec<_> = self.retries.waiting.extract_if(.., is_due).collect();

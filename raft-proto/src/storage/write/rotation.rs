@@ -72,7 +72,7 @@ pub(crate) struct Rotation {
     /// The disk had no room for something, and there were not enough spare files since. So it is not certain that there is a
     /// next segment. Until then, the spare files give way to all other work, and entries leave the rest of the active
     /// segment to votes and to records that free room.
-    pub(crate) lacks_room: bool,
+    pub(crate) lacks_capacity: bool,
     /// What to do when the next manifest is durable.
     goals: Vec<Goal>,
     /// What to do when the manifest that is being written is durable.
@@ -226,7 +226,7 @@ impl Storage {
             return;
         }
         self.release_dead_segments();
-        if self.rotation.lacks_room && !self.rotation.is_recycling() {
+        if self.rotation.lacks_capacity && !self.rotation.is_recycling() {
             if self.can_continue() {
                 self.rotation.stage = Stage::Idle;
                 return;
@@ -240,19 +240,19 @@ impl Storage {
     /// Whether the active segment has room for some of the records that wait, though not for all of a write. Copies of
     /// entries that needed the next segment may have given way.
     fn can_continue(&self) -> bool {
-        self.plan(self.room_for_records()).total_bytes <= self.active.bytes - self.active.offset
+        self.plan(self.capacity_for_records()).total_bytes <= self.active.bytes - self.active.offset
     }
 
     /// The disk has no room for something. Copies of entries, which would free the oldest segment, give way: a snapshot frees
     /// more, and its mark would wait behind them.
-    fn lack_room(&mut self) {
-        self.rotation.lacks_room = true;
+    fn lack_capacity(&mut self) {
+        self.rotation.lacks_capacity = true;
         self.give_up_moves();
     }
 
     /// Removes the spare files, so that other work has their room. Returns whether there were any.
     pub(in crate::storage) fn give_way(&mut self) -> bool {
-        self.lack_room();
+        self.lack_capacity();
         let rotation = &mut self.rotation;
         let mut files: Vec<FileName> = rotation.ready.drain(..).map(|(file, _)| file).collect();
         let is_waiting = self.retries.cancel(&Purpose::Fill);
@@ -320,8 +320,8 @@ impl Storage {
             Some(DiskStep::CreateBlank { file, .. }) => (file.clone(), 0, true),
             _ => return false,
         };
-        let need = self.plan(0).total_bytes + if self.keeps_room_for_mark() { MARK_BYTES } else { 0 };
-        if lacking.what != Lack::Room || next.bytes <= file_bytes.max(offset + need) {
+        let need = self.plan(0).total_bytes + if self.keeps_capacity_for_mark() { MARK_BYTES } else { 0 };
+        if lacking.what != Lack::Space || next.bytes <= file_bytes.max(offset + need) {
             return false;
         }
         self.submit_segment(need, file, file_bytes, is_new);
@@ -366,14 +366,14 @@ impl Storage {
     /// If the disk has no room for a spare file or for the next segment, uses dead segments at once. They would else wait for
     /// the next rotation, which waits for that room.
     pub(in crate::storage) fn release_dead_segments(&mut self) {
-        let has_no_room = match self.rotation.stage {
+        let has_no_capacity = match self.rotation.stage {
             Stage::Idle | Stage::Draining { .. } => {
-                self.rotation.lacks_room || self.retries.waits_for_room(&Purpose::Fill)
+                self.rotation.lacks_capacity || self.retries.waits_for_capacity(&Purpose::Fill)
             }
-            Stage::Segment { .. } => self.retries.waits_for_room(&Purpose::Segment),
+            Stage::Segment { .. } => self.retries.waits_for_capacity(&Purpose::Segment),
             Stage::Opening | Stage::Manifest => false,
         };
-        if !has_no_room || self.closing != Closing::No || !self.in_flight.is_empty() {
+        if !has_no_capacity || self.closing != Closing::No || !self.in_flight.is_empty() {
             return;
         }
         let dead = self.take_dead();
@@ -476,7 +476,7 @@ impl Storage {
     fn ensure_spare(&mut self) {
         let is_coming = self.rotation.filling.is_some() || self.rotation.is_recycling();
         if self.has_enough_spares() {
-            self.rotation.lacks_room = false;
+            self.rotation.lacks_capacity = false;
         } else if !is_coming && self.failure.is_none() {
             self.rotation.filling = Some(self.new_filling());
         }
@@ -486,17 +486,17 @@ impl Storage {
     /// After a lack of room: fills a spare file again, unless a snapshot needs the room.
     pub(in crate::storage) fn fill_again(&mut self) {
         let may_fill = matches!(self.rotation.stage, Stage::Idle | Stage::Draining { .. });
-        if self.rotation.lacks_room && may_fill && self.closing == Closing::No {
+        if self.rotation.lacks_capacity && may_fill && self.closing == Closing::No {
             self.ensure_spare();
         }
     }
 
     /// Writes the next piece of the spare file if the log has come far enough, or waits for the file.
     pub(in crate::storage) fn continue_filling(&mut self) {
-        if self.rotation.lacks_room && self.snapshots.is_storing() {
+        if self.rotation.lacks_capacity && self.snapshots.is_storing() {
             return;
         }
-        let is_awaited = matches!(self.rotation.stage, Stage::Draining { .. }) || self.rotation.lacks_room;
+        let is_awaited = matches!(self.rotation.stage, Stage::Draining { .. }) || self.rotation.lacks_capacity;
         let Some(filling) = &mut self.rotation.filling else { return };
         if !filling.is_under_way && (is_awaited || filling.filled < filling.goal(&self.active)) {
             filling.is_under_way = true;
@@ -534,9 +534,9 @@ impl Storage {
         if self.rotation.drop_given_up() {
             return self.retries.ended(&Purpose::Fill);
         }
-        let has_no_room = matches!(lacking.what, Lack::Room | Lack::Length);
-        if has_no_room && !self.has_enough_spares() {
-            self.lack_room();
+        let has_no_capacity = matches!(lacking.what, Lack::Space | Lack::Length);
+        if has_no_capacity && !self.has_enough_spares() {
+            self.lack_capacity();
         }
         self.postpone(lacking, Purpose::Fill);
         self.advance_rotation();
@@ -599,7 +599,7 @@ impl Storage {
     /// Whether the log has room for entries. `false` while a full disk prevents a write, or the next segment. The rest of the
     /// active one is then for votes, truncations and the marks of snapshots. Storage tries again by itself
     /// ([`Storage::tick`]).
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         let is_near_end = self.active.bytes - self.active.offset < self.options.segment_bytes / 4;
         let is_needed = |purpose: &Purpose| match purpose {
             // Writing a spare file failed for another cause than room. The log continues in the active segment until that ends.
@@ -607,23 +607,23 @@ impl Storage {
             Purpose::Write(_) | Purpose::Recovery | Purpose::Segment | Purpose::Manifest => true,
             _ => false,
         };
-        !self.rotation.lacks_room && !self.retries.lack_room(is_needed)
+        !self.rotation.lacks_capacity && !self.retries.lack_capacity(is_needed)
     }
 
     /// Whether storage is finding out if a full disk has room again: it fills a spare file. A snapshot that begins ends that.
-    pub fn is_probing_room(&self) -> bool {
+    pub fn is_probing_capacity(&self) -> bool {
         let is_written = |filling: &Filling| filling.is_under_way && !filling.is_given_up;
-        self.rotation.lacks_room
+        self.rotation.lacks_capacity
             && self.rotation.filling.as_ref().is_some_and(is_written)
             && !self.retries.has_undone(|purpose| *purpose == Purpose::Fill)
     }
 
-    /// Reports a change of [`Storage::has_room`].
-    pub(in crate::storage) fn note_room(&mut self) {
-        let has_room = self.has_room();
-        if has_room != self.has_room {
-            self.has_room = has_room;
-            self.events.push(StorageEvent::Room { has_room });
+    /// Reports a change of [`Storage::has_capacity`].
+    pub(in crate::storage) fn note_capacity(&mut self) {
+        let has_capacity = self.has_capacity();
+        if has_capacity != self.has_capacity {
+            self.has_capacity = has_capacity;
+            self.events.push(StorageEvent::Capacity { has_capacity });
         }
     }
 }

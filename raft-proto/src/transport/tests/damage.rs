@@ -18,17 +18,23 @@ fn flipped(bytes: &Bytes) -> impl Iterator<Item = (usize, Bytes)> + '_ {
 #[test]
 fn every_flipped_bit_of_a_message_is_detected() {
     let entries = || vec![entry(13, 4, EntryKind::Commands, "hello"), entry(14, 4, EntryKind::Commands, "world")];
-    let form = entry(1, 0, EntryKind::EntryOne, "form");
+    let form = entry(1, 0, EntryKind::BootstrapEntry, "form");
     let position = snapshot_meta().position;
     let chunk = Bytes::from("piece of a snapshot");
     let crc = crc32c::crc32c(&chunk);
     let samples = [
         (Purpose::Messages, append(12, entries())),
         (Purpose::Messages, heartbeat(1)),
-        (Purpose::Messages, PeerMessage::Introduce { digest: [1; 32], formed: None }),
-        (Purpose::Messages, PeerMessage::EntryOne { lineage: super::LINEAGE, is_chosen: true, entry: form.clone() }),
+        (Purpose::Messages, PeerMessage::Introduce { digest: [1; 32], bootstrapped: None }),
+        (
+            Purpose::Messages,
+            PeerMessage::BootstrapEntry { lineage: super::LINEAGE, is_chosen: true, entry: form.clone() },
+        ),
         (Purpose::Snapshot, PeerMessage::SnapshotChunk { position, offset: 5, crc, bytes: chunk }),
-        (Purpose::Snapshot, PeerMessage::SnapshotStart { term: 4, number: 1, meta: snapshot_meta(), entry_one: form }),
+        (
+            Purpose::Snapshot,
+            PeerMessage::SnapshotStart { term: 4, number: 1, meta: snapshot_meta(), bootstrap_entry: form },
+        ),
     ];
     for (purpose, message) in samples {
         let (mut dialler, mut acceptor) = open(purpose, limits());

@@ -70,29 +70,29 @@ const FRAMES: &[(&str, &str)] = &[
          000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
     ),
     (
-        "Introduce, not formed",
+        "Introduce, not bootstrapped",
         "726674 01 18 000000 0700000000000000 21000000 00000000 e129cd69 \
          dddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddd 00",
     ),
     (
-        "Introduce, formed",
+        "Introduce, bootstrapped",
         "726674 01 18 000000 0700000000000000 41000000 00000000 0d4dd631 \
          dddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddd 01 \
          000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f",
     ),
     (
-        "EntryOneRequest",
+        "BootstrapEntryRequest",
         "726674 01 19 000000 0700000000000000 21000000 00000000 0ac72c9a 01 \
          dddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddd",
     ),
     (
-        "EntryOne",
+        "BootstrapEntry",
         "726674 01 1a 000000 0700000000000000 46000000 04000000 97aec5bf \
          0001020304050607 08090a0b0c0d0e0f 1011121314151617 18191a1b1c1d1e1f 0100000000000000 0000000000000000 \
          0000000000000000 0000000000010400 00006008d3dc666f 726d",
     ),
     (
-        "FormationRefused",
+        "BootstrapRefused",
         "726674 01 1b 000000 0700000000000000 15000000 00000000 ceee2b2c 0d00000000000000 \
          6f74686572206d656d62657273",
     ),
@@ -107,7 +107,7 @@ const FRAMES: &[(&str, &str)] = &[
          0100010203040506 0708090a0b0c0d0e 0f10111213141516 1718191a1b1c1d1e 1f",
     ),
     (
-        "Founding",
+        "NamedBootstrap",
         "726674 01 1e 000000 0700000000000000 30000000 00000000 f8e0970f \
          dddddddddddddddd dddddddddddddddd dddddddddddddddd dddddddddddddddd 0300000000000000 0200000000000000",
     ),
@@ -308,7 +308,8 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
     let position = Position { term: 5, index: 90 };
     let lineage = Lineage(std::array::from_fn(|at| at as u8));
     let digest = [0xdd; 32];
-    let form = || Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::EntryOne, Bytes::from("form"));
+    let form =
+        || Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::BootstrapEntry, Bytes::from("form"));
     let no_op = NewEntry::of_engine(EntryKind::NoOp, Bytes::new());
     let entries = vec![
         Entry::numbered(Position { term: 4, index: 13 }, LogTime(1000), 60, no_op),
@@ -323,17 +324,20 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
     vec![
         ("Lineage", PeerMessage::Lineage(lineage)),
         ("LineageRefused", PeerMessage::LineageRefused(lineage)),
-        ("Introduce, not formed", PeerMessage::Introduce { digest, formed: None }),
-        ("Introduce, formed", PeerMessage::Introduce { digest, formed: Some(lineage) }),
-        ("EntryOneRequest", PeerMessage::EntryOneRequest { digest: Some(digest) }),
-        ("EntryOne", PeerMessage::EntryOne { lineage, is_chosen: true, entry: form() }),
-        ("FormationRefused", PeerMessage::FormationRefused { reason: "other members".to_owned() }),
+        ("Introduce, not bootstrapped", PeerMessage::Introduce { digest, bootstrapped: None }),
+        ("Introduce, bootstrapped", PeerMessage::Introduce { digest, bootstrapped: Some(lineage) }),
+        ("BootstrapEntryRequest", PeerMessage::BootstrapEntryRequest { digest: Some(digest) }),
+        ("BootstrapEntry", PeerMessage::BootstrapEntry { lineage, is_chosen: true, entry: form() }),
+        ("BootstrapRefused", PeerMessage::BootstrapRefused { reason: "other members".to_owned() }),
         (
             "NotMember",
             PeerMessage::NotMember { index: 9, leader: Some((ServerId(2), "b:2".into())), reason: "wait".into() },
         ),
         ("PlaceRequest", PeerMessage::PlaceRequest { lineage: Some(lineage) }),
-        ("Founding", PeerMessage::Founding { digest, ballot: Ballot { number: 3, maker: ServerId(2) } }),
+        (
+            "NamedBootstrap",
+            PeerMessage::NamedBootstrap { digest, ballot: Ballot { number: 3, coordinator: ServerId(2) } },
+        ),
         ("PreVote", raft(Message::PreVote { campaign_term: 4, last })),
         ("PreVoteReply", raft(Message::PreVoteReply { term: 3, campaign_term: 4, granted: true })),
         ("Vote", raft(Message::Vote { term: 4, last, is_transfer: true })),
@@ -372,7 +376,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("TimeoutNow", raft(Message::TimeoutNow { term: 4 })),
         ("Removed", raft(Message::Removed { index: 15 })),
         ("SnapshotStart", {
-            PeerMessage::SnapshotStart { term: 6, number: 2, meta: snapshot_meta(), entry_one: form() }
+            PeerMessage::SnapshotStart { term: 6, number: 2, meta: snapshot_meta(), bootstrap_entry: form() }
         }),
         ("SnapshotChunk", {
             let crc = crc32c::crc32c(&chunk);

@@ -93,7 +93,7 @@ fn a_frame_of_heartbeats_has_rows_and_no_group() {
 }
 
 #[test]
-fn a_heartbeat_without_room_is_dropped_and_reported() {
+fn a_heartbeat_without_capacity_is_dropped_and_reported() {
     let small = crate::transport::ConnectionLimits { connection_bytes: 4_096, ..limits() };
     let (mut dialler, _) = open(Purpose::Messages, small);
     let mut taken = 0;

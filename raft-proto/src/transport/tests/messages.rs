@@ -32,7 +32,7 @@ fn random_message(random: &mut fastrand::Rng) -> PeerMessage {
         }
         _ => {
             let previous = Position { term: random.u64(..), index: random.u64(..1 << 60) };
-            let kinds = [EntryKind::EntryOne, EntryKind::NoOp, EntryKind::Configuration, EntryKind::Commands];
+            let kinds = [EntryKind::BootstrapEntry, EntryKind::NoOp, EntryKind::Configuration, EntryKind::Commands];
             let entries = (1..=random.u64(..40)).map(|after| {
                 let longest = if random.u8(..) < 20 { 3000 } else { 200 };
                 let length = random.usize(..longest);
@@ -125,14 +125,14 @@ fn impossible_values_are_refused() {
 #[test]
 fn a_long_reason_is_cut_at_a_character() {
     let reason = "é".repeat(2_000);
-    let read = round_trip(&PeerMessage::FormationRefused { reason: reason.clone() }).unwrap();
-    assert_eq!(read, PeerMessage::FormationRefused { reason: reason[..1024].to_owned() });
+    let read = round_trip(&PeerMessage::BootstrapRefused { reason: reason.clone() }).unwrap();
+    assert_eq!(read, PeerMessage::BootstrapRefused { reason: reason[..1024].to_owned() });
 }
 
 #[test]
 fn control_characters_in_a_reason_are_replaced() {
-    let read = round_trip(&PeerMessage::FormationRefused { reason: "no\n\x1b[2Jyes".to_owned() }).unwrap();
-    assert_eq!(read, PeerMessage::FormationRefused { reason: "no\u{fffd}\u{fffd}[2Jyes".to_owned() });
+    let read = round_trip(&PeerMessage::BootstrapRefused { reason: "no\n\x1b[2Jyes".to_owned() }).unwrap();
+    assert_eq!(read, PeerMessage::BootstrapRefused { reason: "no\u{fffd}\u{fffd}[2Jyes".to_owned() });
 }
 
 #[test]

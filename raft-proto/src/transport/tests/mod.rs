@@ -219,13 +219,13 @@ pub(super) fn heartbeats(rounds: &[(GroupId, u64)]) -> PeerMessage {
 }
 
 pub(super) fn snapshot_meta() -> SnapshotMeta {
-    let member = |id, role, byte, address: &str, context: &[u8]| Member {
+    let member = |id, role, byte, address: &str, metadata: &[u8]| Member {
         id: ServerId(id),
         role,
         priority: byte,
         identity: Identity([byte; 16]),
         address: address.to_owned(),
-        context: context.to_vec(),
+        metadata: metadata.to_vec(),
         name: None,
     };
     SnapshotMeta {

@@ -16,7 +16,7 @@ use super::super::{
 use super::golden::hex;
 use super::{Book, CHALLENGE, ConnectionEvent, GROUP, NOW, Purpose, Side, limits};
 use crate::types::{
-    Change, ClusterId, Configuration, DigestAnswer, DigestCheck, Divergence, Election, ElectionReason, EventKind,
+    Change, ClusterId, Configuration, ConsistencyCheck, DigestAnswer, Divergence, Election, ElectionReason, EventKind,
     EventReport, GroupId, GroupSettings, GroupStatus, GroupSummary, HostDigest, Identity, Incarnation, LogLevel,
     LogTime, Member, MemberChange, MemberRole, NotApplied, Outcome, PeerLink, Role, ServerHealth, ServerId,
     ServerStatus, StateDigest, Subject, Unknown,
@@ -50,7 +50,7 @@ pub(super) const FRAMES: &[(&str, &str)] = &[
     ),
     ("request: cancel transfer", "726674 01 70 000000 0700000000000000 04000000 00000000 bc206695 05000000"),
     (
-        "request: check digests",
+        "request: check consistency",
         "726674 01 70 000000 0700000000000000 0c000000 00000000 8cfbac88 0600000000f2052a 01000000",
     ),
     ("request: snapshot", "726674 01 70 000000 0700000000000000 04000000 00000000 3d03012a 07000000"),
@@ -160,12 +160,12 @@ fn pinned(name: &str) -> String {
 fn requests() -> Vec<(&'static str, OperatorRequest)> {
     let (id, role, timeout) = (ServerId(2), MemberRole::Voter, Duration::from_secs(5));
     let changes = vec![
-        MemberChange::Add { id: ServerId(4), role, priority: 1, address: "d:4".into(), context: b"c".to_vec() },
+        MemberChange::Add { id: ServerId(4), role, priority: 1, address: "d:4".into(), metadata: b"c".to_vec() },
         MemberChange::Remove { id: ServerId(3) },
         MemberChange::SetRole { id, role },
         MemberChange::SetPriority { id, priority: 9 },
         MemberChange::SetAddress { id, address: "e:5".into() },
-        MemberChange::SetContext { id, context: b"x".to_vec() },
+        MemberChange::SetMetadata { id, metadata: b"x".to_vec() },
         MemberChange::SetSettings(GroupSettings::default()),
     ];
     vec![
@@ -175,7 +175,7 @@ fn requests() -> Vec<(&'static str, OperatorRequest)> {
         ("request: cancel change", OperatorRequest::CancelChange),
         ("request: transfer leadership", OperatorRequest::TransferLeadership { to: Some(id), timeout }),
         ("request: cancel transfer", OperatorRequest::CancelTransfer),
-        ("request: check digests", OperatorRequest::CheckDigests { timeout }),
+        ("request: check consistency", OperatorRequest::CheckConsistency { timeout }),
         ("request: snapshot", OperatorRequest::Snapshot),
         ("request: health", OperatorRequest::Health),
         ("request: events", OperatorRequest::Events { least: LogLevel::Warning }),
@@ -184,20 +184,20 @@ fn requests() -> Vec<(&'static str, OperatorRequest)> {
     ]
 }
 
-fn digest_check() -> DigestCheck {
+fn consistency_check() -> ConsistencyCheck {
     let digest = StateDigest { host: HostDigest([0xdd; 32]), sessions: 7 };
     let answers = [DigestAnswer::Given(digest), DigestAnswer::Unable, DigestAnswer::Missing];
-    DigestCheck { index: 15, majority: Some(digest), replicas: (1..).map(ServerId).zip(answers).collect() }
+    ConsistencyCheck { index: 15, majority: Some(digest), replicas: (1..).map(ServerId).zip(answers).collect() }
 }
 
 fn group_status() -> GroupStatus {
-    let member = |id: u8, role, priority, address: &str, context: &[u8]| Member {
+    let member = |id: u8, role, priority, address: &str, metadata: &[u8]| Member {
         id: ServerId(id.into()),
         role,
         priority,
         identity: Identity([id * 0x11; 16]),
         address: address.into(),
-        context: context.to_vec(),
+        metadata: metadata.to_vec(),
         name: None,
     };
     let configuration = Configuration {
@@ -220,13 +220,13 @@ fn group_status() -> GroupStatus {
         durable: 20,
         snapshot: 2,
         stopped: Some("why".into()),
-        not_formed: None,
+        not_bootstrapped: None,
         configuration: Some(Arc::new(configuration)),
         followers: vec![(ServerId(2), 9)],
         transferring_to: Some(ServerId(2)),
         removed: Some(16),
-        digest_check: Some(Arc::new(digest_check())),
-        divergence: Some(Arc::new(Divergence { check: digest_check(), own: None })),
+        consistency_check: Some(Arc::new(consistency_check())),
+        divergence: Some(Arc::new(Divergence { check: consistency_check(), own: None })),
         ..GroupStatus::default()
     }
 }
@@ -261,7 +261,7 @@ fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         ("answer: change cancelled", ended(Outcome::ChangeCancelled { index })),
         ("answer: leadership transferred", ended(Outcome::LeadershipTransferred { to })),
         ("answer: transfer cancelled", ended(Outcome::TransferCancelled { to })),
-        ("answer: replicas compared", ended(Outcome::DigestsChecked(Arc::new(digest_check())))),
+        ("answer: replicas compared", ended(Outcome::ConsistencyChecked(Arc::new(consistency_check())))),
         ("answer: ask the leader", OperatorAnswer::AskLeader { leader: to, address: "b:2".into() }),
         ("answer: health", OperatorAnswer::Health(health)),
         ("answer: events", OperatorAnswer::Events(vec![event(99, "no")])),
@@ -414,7 +414,7 @@ fn a_malformed_request_is_a_violation() {
     long[16..20].copy_from_slice(&(64_u32 << 10).to_le_bytes());
     let refused = met().1.receive(Bytes::from(long).slice(..28));
     assert!(matches!(refused, Err(Violation::FrameTooLong { limit: OperatorRequest::MAX_BYTES, .. })), "{refused:?}");
-    let changes = vec![MemberChange::SetContext { id: ServerId(1), context: vec![0; 64 << 10] }];
+    let changes = vec![MemberChange::SetMetadata { id: ServerId(1), metadata: vec![0; 64 << 10] }];
     let long = OperatorRequest::ChangeMembers { changes, timeout: Duration::ZERO };
     assert_eq!(OperatorClient::request(GROUP, &long), None);
 }
@@ -476,7 +476,7 @@ fn the_status_of_the_largest_group_arrives() {
         priority: 1,
         identity: Identity([1; 16]),
         address: "a".repeat(512),
-        context: vec![7; 1024],
+        metadata: vec![7; 1024],
         name: None,
     };
     let mut configuration = Configuration::clone(status.configuration.as_ref().unwrap());

@@ -42,7 +42,7 @@ impl CommandsBuilder {
     }
 
     /// Whether this many bytes of further commands fit. Any command fits an empty entry.
-    pub fn has_room(&self, more_bytes: usize) -> bool {
+    pub fn has_capacity(&self, more_bytes: usize) -> bool {
         self.lengths.is_empty() || self.payload_bytes() + more_bytes <= Self::MOST_BYTES
     }
 
@@ -233,9 +233,9 @@ mod tests {
     #[test]
     fn an_entry_takes_commands_until_it_is_full() {
         let mut builder = CommandsBuilder::default();
-        assert!(builder.has_room(CommandsBuilder::MOST_BYTES * 2), "a long command goes alone");
+        assert!(builder.has_capacity(CommandsBuilder::MOST_BYTES * 2), "a long command goes alone");
         builder.push(None, &[0; 1000]);
         let left = CommandsBuilder::MOST_BYTES - builder.payload_bytes();
-        assert_eq!((builder.has_room(left), builder.has_room(left + 1)), (true, false));
+        assert_eq!((builder.has_capacity(left), builder.has_capacity(left + 1)), (true, false));
     }
 }

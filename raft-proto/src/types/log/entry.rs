@@ -11,8 +11,8 @@ use crate::types::{
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// Entry 1: the arguments that the group was formed with, and the identity of every member.
-    EntryOne = 1,
+    /// The bootstrap entry: the arguments that the group was bootstrapped with, and the identity of every member.
+    BootstrapEntry = 1,
     /// The first entry of a leader's term. Once it is committed, so are the entries of earlier terms (§5.4.2, §8).
     /// An idle leader also appends one an hour, for its log time. Empty, a [`Reading`] of the clocks, or
     /// [`Reading::RESET`].
@@ -33,15 +33,15 @@ pub enum EntryKind {
     Recovery = 8,
     /// Asks every replica for a digest of its state at this entry. The leader compares the digests. Empty.
     DigestRequest = 9,
-    /// A [`crate::types::DigestCheck`] in which replicas differ. A replica whose state differs from the majority's stops here.
-    DigestVerdict = 10,
+    /// A [`crate::types::ConsistencyCheck`] in which replicas differ. A replica whose state differs from the majority's stops here.
+    CheckResult = 10,
 }
 
 impl EntryKind {
     /// The kind with this number; `None` if there is none.
     pub fn from_number(number: u8) -> Option<Self> {
         match number {
-            1 => Some(Self::EntryOne),
+            1 => Some(Self::BootstrapEntry),
             2 => Some(Self::NoOp),
             3 => Some(Self::Configuration),
             4 => Some(Self::Commands),
@@ -50,7 +50,7 @@ impl EntryKind {
             7 => Some(Self::SessionClose),
             8 => Some(Self::Recovery),
             9 => Some(Self::DigestRequest),
-            10 => Some(Self::DigestVerdict),
+            10 => Some(Self::CheckResult),
             _ => None,
         }
     }
@@ -63,13 +63,13 @@ impl EntryKind {
     /// Whether such an entry is the last one in a batch for the state machine, because it concerns the state exactly
     /// there.
     pub fn ends_batch(self) -> bool {
-        matches!(self, Self::DigestRequest | Self::DigestVerdict)
+        matches!(self, Self::DigestRequest | Self::CheckResult)
     }
 
     /// Whether an entry of this kind can have this payload, and take so many revisions. Checks only the form.
     pub fn admits(self, payload: &[u8], count: u32) -> bool {
         match self {
-            Self::EntryOne | Self::Configuration | Self::Recovery | Self::DigestVerdict => count == 0,
+            Self::BootstrapEntry | Self::Configuration | Self::Recovery | Self::CheckResult => count == 0,
             Self::NoOp => (matches!(payload, [] | Reading::RESET) || Reading::read(payload).is_some()) && count == 0,
             Self::DigestRequest => payload.is_empty() && count == 0,
             Self::Commands => Commands::read(payload).is_some_and(|commands| commands.count() == count),

@@ -36,8 +36,8 @@ impl Log {
 pub(super) struct Copy {
     /// What the present process showed last.
     pub(super) view: Option<View>,
-    /// Entry 1, once synced.
-    pub(super) entry_one: Option<EntryId>,
+    /// The bootstrap entry, once synced.
+    pub(super) bootstrap_entry: Option<EntryId>,
     /// The directory was wiped after the server could have voted. The server never takes part again.
     pub(super) is_out: bool,
     /// The group was recovered without this server.
@@ -81,7 +81,7 @@ impl Copy {
     /// The directory is wiped.
     pub(super) fn wipe(&mut self, is_out: bool) {
         self.is_out |= is_out;
-        self.entry_one = None;
+        self.bootstrap_entry = None;
         self.said_term = 0;
         let log = std::mem::take(&mut self.log);
         // The entries that it had while it took part still count: they were counted then.
@@ -163,10 +163,10 @@ impl Copy {
             // An entry that is not in memory was seen when it was appended, here or at its leader.
             let known = match rest {
                 Some(entry) => Some(EntryId { term, entry }),
-                // If one iteration brings entry 1 and more entries than the cache holds, entry 1 is the one that formed the
-                // group.
+                // If one iteration brings the bootstrap entry and more entries than the cache holds, the bootstrap entry is the one
+                // that bootstrapped the group.
                 None if index == FIRST_INDEX => {
-                    self.entry_one.or(record.committed(FIRST_INDEX)).filter(|first| first.term == term)
+                    self.bootstrap_entry.or(record.committed(FIRST_INDEX)).filter(|first| first.term == term)
                 }
                 None => record.known(index, term),
             };
@@ -193,7 +193,7 @@ impl Copy {
 
     /// The entry at an index.
     pub(super) fn entry(&self, index: Index) -> Option<EntryId> {
-        self.log.entry(index).or(self.entry_one.filter(|_| index == FIRST_INDEX))
+        self.log.entry(index).or(self.bootstrap_entry.filter(|_| index == FIRST_INDEX))
     }
 
     /// Whether the server's disk has this entry, in its present log or in the log that it is recovering.

@@ -79,8 +79,8 @@ pub struct Changed {
     pub truncated: bool,
     /// How many entries were committed for the first time at any server.
     pub committed: u64,
-    /// A majority has the group's entry 1.
-    pub formed: bool,
+    /// A majority has the group's the bootstrap entry.
+    pub bootstrapped: bool,
     /// How many joint configurations took effect.
     pub joint: u64,
     /// A truncation removed a configuration.
@@ -106,10 +106,10 @@ pub struct Lost {
 
 /// The record of one group, and a copy of each server's log.
 pub struct Invariants {
-    /// How many servers form the group: the first ones.
+    /// How many servers bootstrap the group: the first ones.
     initial: usize,
     /// How many of the first servers may be among these: all, if the servers have names.
-    founders: usize,
+    initial_members: usize,
     limits: Limits,
     record: Record,
     copies: Vec<Copy>,
@@ -124,12 +124,12 @@ impl Invariants {
     /// The invariants of a group that the first `initial` servers will form.
     pub fn new(servers: usize, initial: usize, limits: Limits) -> Self {
         let copies = (0..servers).map(|_| Copy::default()).collect();
-        Self { initial, founders: initial, limits, record: Record::default(), copies, waits_for_harm: false }
+        Self { initial, initial_members: initial, limits, record: Record::default(), copies, waits_for_harm: false }
     }
 
     /// The servers have names, so any of them may be one of the initial members.
     pub(crate) fn let_any_server_found(&mut self) {
-        self.founders = self.copies.len();
+        self.initial_members = self.copies.len();
     }
 
     /// There is one more server.
@@ -148,8 +148,8 @@ impl Invariants {
         self.limits = limits;
     }
 
-    /// Whether a majority has entry 1 on its disks.
-    pub fn is_formed(&self) -> bool {
+    /// Whether a majority has the bootstrap entry on its disks.
+    pub fn is_bootstrapped(&self) -> bool {
         self.record.committed(FIRST_INDEX).is_some()
     }
 
@@ -158,7 +158,8 @@ impl Invariants {
         self.record.last_committed()
     }
 
-    /// The revision of the last command up to a committed index. 0 also while entry 1 is not on the disks of a majority.
+    /// The revision of the last command up to a committed index. 0 also while the bootstrap entry is not on the disks of a
+    /// majority.
     pub fn revision_at(&self, index: Index) -> Revision {
         self.record.committed(index).map_or(0, |id| id.entry.last_revision)
     }
@@ -168,29 +169,29 @@ impl Invariants {
         self.record.committed(self.record.last_recovery.max(FIRST_INDEX)).map(|id| id.entry.last_revision)
     }
 
-    /// Whether a server has synced an entry 1 and still has it.
-    pub fn has_entry_one(&self, server: usize) -> bool {
-        self.copies[server].entry_one.is_some() && self.takes_part(server)
+    /// Whether a server has synced a bootstrap entry and still has it.
+    pub fn has_bootstrap_entry(&self, server: usize) -> bool {
+        self.copies[server].bootstrap_entry.is_some() && self.takes_part(server)
     }
 
-    /// How many different versions of entry 1 there are.
+    /// How many different versions of the bootstrap entry there are.
     pub fn first_entries(&self) -> usize {
         let mut all: Vec<_> =
-            self.copies.iter().filter_map(|copy| copy.entry_one).map(|id| id.entry.payload_crc).collect();
+            self.copies.iter().filter_map(|copy| copy.bootstrap_entry).map(|id| id.entry.payload_crc).collect();
         all.sort_unstable();
         all.dedup();
         all.len()
     }
 
-    /// Whether the server belongs to the group: it was not wiped, and its entry 1 is that of the group.
+    /// Whether the server belongs to the group: it was not wiped, and its bootstrap entry is that of the group.
     pub fn takes_part(&self, server: usize) -> bool {
-        !self.copies[server].is_out && !self.has_other_entry_one(server)
+        !self.copies[server].is_out && !self.has_other_bootstrap_entry(server)
     }
 
-    /// Whether the group has formed, and the server has another entry 1.
-    pub(crate) fn has_other_entry_one(&self, server: usize) -> bool {
-        let both = self.record.committed(FIRST_INDEX).zip(self.copies[server].entry_one);
-        both.is_some_and(|(formed, own)| formed.entry != own.entry)
+    /// Whether the group has bootstrapped, and the server has another bootstrap entry.
+    pub(crate) fn has_other_bootstrap_entry(&self, server: usize) -> bool {
+        let both = self.record.committed(FIRST_INDEX).zip(self.copies[server].bootstrap_entry);
+        both.is_some_and(|(bootstrapped, own)| bootstrapped.entry != own.entry)
     }
 
     /// A process starts on a server's directory.
@@ -209,13 +210,13 @@ impl Invariants {
         self.copies[clone] = self.copies[original].clone();
     }
 
-    /// A server's directory is wiped. If the group has formed, the server can never take part again under its id.
+    /// A server's directory is wiped. If the group has bootstrapped, the server can never take part again under its id.
     pub fn wiped(&mut self, server: usize) {
-        let is_out = self.is_formed();
+        let is_out = self.is_bootstrapped();
         self.copies[server].wipe(is_out);
     }
 
-    /// The group has formed, and its entry 1 names another identity for this server.
+    /// The group has bootstrapped, and its bootstrap entry names another identity for this server.
     pub fn not_named(&mut self, server: usize) {
         self.copies[server].wipe(true);
     }
@@ -256,10 +257,10 @@ impl Invariants {
     }
 
     /// A server has made durable what it found on its disk. Everything that was durable before must be there. Returns
-    /// whether this formed the group.
+    /// whether this bootstrapped the group.
     pub fn ready(&mut self, server: usize) -> Checked<bool> {
         self.copies[server].ready(server)?;
-        self.copies[server].view.map_or(Ok(false), |view| self.note_entry_one(server, &view))
+        self.copies[server].view.map_or(Ok(false), |view| self.note_bootstrap_entry(server, &view))
     }
 
     /// Checks a server after a step, by what it shows.
@@ -308,7 +309,7 @@ impl Invariants {
             self.elected(server, view, configurations)?;
             changed.elected = true;
         }
-        changed.formed = self.note_entry_one(server, view)?;
+        changed.bootstrapped = self.note_bootstrap_entry(server, view)?;
         if before.is_none_or(|before| before.commit < view.commit) {
             let from = before.map_or(0, |before| before.commit);
             changed.committed = self.advance(server, from, view, configurations, history)?;
@@ -351,16 +352,16 @@ impl Invariants {
         Ok(())
     }
 
-    /// Entry 1 counts as committed when a majority of the members has synced it.
-    fn note_entry_one(&mut self, server: usize, view: &View) -> Checked<bool> {
+    /// The bootstrap entry counts as committed when a majority of the members has synced it.
+    fn note_bootstrap_entry(&mut self, server: usize, view: &View) -> Checked<bool> {
         let copy = &mut self.copies[server];
-        if !copy.is_ready || view.durable < FIRST_INDEX || copy.entry_one.is_some() {
+        if !copy.is_ready || view.durable < FIRST_INDEX || copy.bootstrap_entry.is_some() {
             return Ok(false);
         }
         let Some(first) = copy.entry(FIRST_INDEX) else { return Ok(false) };
-        copy.entry_one = Some(first);
-        let initial = &self.copies[..self.founders];
-        let holders = initial.iter().filter(|copy| copy.entry_one == Some(first)).count();
+        copy.bootstrap_entry = Some(first);
+        let initial = &self.copies[..self.initial_members];
+        let holders = initial.iter().filter(|copy| copy.bootstrap_entry == Some(first)).count();
         if holders <= self.initial / 2 {
             return Ok(false);
         }
@@ -499,7 +500,7 @@ impl Invariants {
             let id = EntryId::of(entry);
             let is_right = match self.record.committed(entry.index) {
                 Some(committed) => committed == id && entry.is_intact(),
-                // The server that makes entry 1 applies it before a majority has it.
+                // The server that makes the bootstrap entry applies it before a majority has it.
                 None => entry.index == FIRST_INDEX && copy.entry(FIRST_INDEX) == Some(id),
             };
             if !is_right && (entry.index != FIRST_INDEX || self.takes_part(server)) {
@@ -531,11 +532,11 @@ impl Invariants {
         Ok(())
     }
 
-    /// Whether a state belongs to this group. A server applies its entry 1 at once, also one that never gets a majority. So
-    /// a snapshot at entry 1 may have a state that was never recorded.
+    /// Whether a state belongs to this group. A server applies its bootstrap entry at once, also one that never gets a majority. So
+    /// a snapshot at the bootstrap entry may have a state that was never recorded.
     fn is_comparable(&self, server: usize, index: Index, is_restored: bool) -> bool {
         let has_chosen =
-            || self.record.committed(FIRST_INDEX).is_some_and(|it| self.copies[server].entry_one == Some(it));
+            || self.record.committed(FIRST_INDEX).is_some_and(|it| self.copies[server].bootstrap_entry == Some(it));
         !self.copies[server].is_of_old_group && (index != FIRST_INDEX || (has_chosen() && !is_restored))
     }
 
@@ -600,9 +601,9 @@ impl Invariants {
     /// A server sends a message that names its term and that only members send.
     pub fn speaks(&mut self, server: usize, term: Term) -> Checked {
         let copy = &mut self.copies[server];
-        if copy.is_out || copy.entry_one.is_none() || !self.takes_part(server) {
+        if copy.is_out || copy.bootstrap_entry.is_none() || !self.takes_part(server) {
             return broken(
-                "only a member with its entry 1 synced votes and acknowledges",
+                "only a member with its bootstrap entry synced votes and acknowledges",
                 format!("server {server} speaks in term {term}"),
             );
         }

@@ -87,13 +87,16 @@ impl Record {
                 format!("server {server} commits {index} after {}", self.last_committed()),
             );
         }
-        if (index == FIRST_INDEX) != (id.entry.kind == EntryKind::EntryOne) {
-            return broken("entry 1 forms the group", format!("server {server} commits {id:?} at {index}"));
+        if (index == FIRST_INDEX) != (id.entry.kind == EntryKind::BootstrapEntry) {
+            return broken(
+                "the bootstrap entry bootstraps the group",
+                format!("server {server} commits {id:?} at {index}"),
+            );
         }
         let last_revision = self.committed.last().map_or(0, |(last, _)| last.entry.last_revision);
         let ObservedEntry { kind, last_revision: revision, count, .. } = id.entry;
         let is_numbered = match kind {
-            EntryKind::EntryOne => true,
+            EntryKind::BootstrapEntry => true,
             EntryKind::Recovery => revision > self.highest_revision,
             // What a recovery commits may have the revisions of what it loses.
             _ if index < self.last_recovery => revision == last_revision + u64::from(count),
@@ -163,7 +166,7 @@ impl Record {
         id: EntryId,
     ) -> Result<(), Violation> {
         if index == FIRST_INDEX {
-            // A wipe during formation can leave several versions. The first one on the disks of a majority counts.
+            // A wipe during bootstrap can leave several versions. The first one on the disks of a majority counts.
             return Ok(());
         }
         if previous.is_some_and(|previous| previous > id.term) {

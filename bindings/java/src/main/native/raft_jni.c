@@ -119,26 +119,26 @@ NATIVE(jlong, open)
 
 /* Returns the group; or, with settings for coordination, its client. */
 NATIVE(jlong, start)
-(JNIEnv *env, jclass class, jlong server, jlong group, jint how, jlongArray ids, jobjectArray addresses,
+(JNIEnv *env, jclass class, jlong server, jlong group, jint mode, jlongArray ids, jobjectArray addresses,
  jobjectArray shared, jobjectArray coordination) {
     list contacts = borrow_all(env, addresses);
     size_t count = contacts.count;
     jlong *numbers = (*env)->GetLongArrayElements(env, ids, NULL);
     raft_member *members = calloc(count + 1, sizeof *members);
-    for (size_t i = 0; i < count && how == RAFT_START_BOOTSTRAP; i++) {
+    for (size_t i = 0; i < count && mode == RAFT_START_BOOTSTRAP; i++) {
         members[i] = (raft_member){.id = (uint64_t)numbers[i], .address = contacts.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
-    raft_start start = {RAFT_START_INIT, .group = (uint64_t)group, .how = (uint32_t)how};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)group, .mode = (uint32_t)how};
     list settings = borrow_all(env, shared);
-    if (how == RAFT_START_BOOTSTRAP) {
+    if (mode == RAFT_START_BOOTSTRAP) {
         start.members = members, start.member_count = count;
         start.settings = SETTINGS(settings), start.setting_count = settings.count / 2;
     }
-    if (how == RAFT_START_JOIN) start.contacts = contacts.texts, start.contact_count = count;
+    if (mode == RAFT_START_JOIN) start.contacts = contacts.texts, start.contact_count = count;
     raft_group *started = NULL;
-    raft_client *client = NULL;
+    raft_kv *client = NULL;
     if (coordination == NULL) {
-        TRY(raft_server_start_pulled_group((raft_server *)(intptr_t)server, &start, &started, &error));
+        TRY(raft_server_start_polled_group((raft_server *)(intptr_t)server, &start, &started, &error));
     } else {
         list own = borrow_all(env, coordination);
         TRY(raft_server_start_coordination((raft_server *)(intptr_t)server, &start, SETTINGS(own), own.count / 2, &client, &error));
@@ -189,7 +189,7 @@ NATIVE(jbyteArray, version)(JNIEnv *env, jclass class) {
 NATIVE(jobjectArray, next)(JNIEnv *env, jclass class, jlong server, jlongArray into) {
     const raft_work *work = NULL;
     while (work == NULL) {
-        if (raft_server_next((raft_server *)(intptr_t)server, sizeof(raft_work_item), -1, &work, NULL) != RAFT_OK) return NULL;
+        if (raft_server_poll((raft_server *)(intptr_t)server, sizeof(raft_work_item), -1, &work, NULL) != RAFT_OK) return NULL;
     }
     jlong fields[] = {(jlong)(intptr_t)work, work->kind, (jlong)work->item_count, (jlong)(intptr_t)work->writer};
     (*env)->SetLongArrayRegion(env, into, 0, sizeof fields / sizeof *fields, fields);
@@ -205,13 +205,13 @@ NATIVE(jobjectArray, next)(JNIEnv *env, jclass class, jlong server, jlongArray i
     return buffers;
 }
 
-/* The struct of a notice, and its message. */
-NATIVE(jobjectArray, notice)(JNIEnv *env, jclass class, jlong work) {
-    const raft_notice *notice = ((const raft_work *)(intptr_t)work)->notice;
+/* The struct of an event, and its message. */
+NATIVE(jobjectArray, event)(JNIEnv *env, jclass class, jlong work) {
+    const raft_event *event = ((const raft_work *)(intptr_t)work)->event;
     jobjectArray parts = (*env)->NewObjectArray(env, 2, (*env)->FindClass(env, "[B"), NULL);
     if (parts == NULL) return NULL;
-    (*env)->SetObjectArrayElement(env, parts, 0, copy(env, notice, sizeof *notice));
-    (*env)->SetObjectArrayElement(env, parts, 1, copy(env, notice->message, strlen(notice->message)));
+    (*env)->SetObjectArrayElement(env, parts, 0, copy(env, event, sizeof *event));
+    (*env)->SetObjectArrayElement(env, parts, 1, copy(env, event->message, strlen(event->message)));
     return parts;
 }
 
@@ -284,7 +284,7 @@ NATIVE(void, read)
     bytes query = borrow(env, request);
     raft_read read = {.tag = (uint64_t)tag, .consistency = (uint32_t)consistency, .revision = (uint64_t)revision};
     if (request == NULL) {
-        TRY(raft_group_read_submit((raft_group *)(intptr_t)group, &read, 1, sizeof(raft_read), timeout_ms, &error));
+        TRY(raft_group_read_barrier_submit((raft_group *)(intptr_t)group, &read, 1, sizeof(raft_read), timeout_ms, &error));
     } else {
         if (query.length > 0) read.data = (const uint8_t *)query.data, read.length = (size_t)query.length;
         TRY(raft_group_query_submit((raft_group *)(intptr_t)group, &read, 1, sizeof(raft_read), timeout_ms, &error));
@@ -299,12 +299,12 @@ NATIVE(void, operate)(JNIEnv *env, jclass class, jlong handle, jlong tag, jint w
     case 1: TRY(raft_group_cancel_change_submit(group, (uint64_t)tag, -1, &error)); break;
     case 2: TRY(raft_group_transfer_leadership_submit(group, (uint64_t)tag, (uint64_t)to, timeout_ms, &error)); break;
     case 3: TRY(raft_group_cancel_transfer_submit(group, (uint64_t)tag, -1, &error)); break;
-    default: TRY(raft_group_check_digests_submit(group, (uint64_t)tag, timeout_ms, &error)); break;
+    default: TRY(raft_group_check_consistency_submit(group, (uint64_t)tag, timeout_ms, &error)); break;
     }
 }
 
 NATIVE(void, change)
-(JNIEnv *env, jclass class, jlong group, jlong tag, jlongArray numbers, jobjectArray addresses, jobjectArray contexts,
+(JNIEnv *env, jclass class, jlong group, jlong tag, jlongArray numbers, jobjectArray addresses, jobjectArray all_metadata,
  jlong timeout_ms) {
     /* Four numbers for each change: kind, id, role, priority. */
     size_t count = (size_t)(*env)->GetArrayLength(env, addresses);
@@ -313,15 +313,15 @@ NATIVE(void, change)
     bytes *texts = calloc(2 * count + 1, sizeof *texts);
     for (size_t i = 0; i < count; i++) {
         texts[2 * i] = borrow(env, (*env)->GetObjectArrayElement(env, addresses, (jsize)i));
-        texts[2 * i + 1] = borrow(env, (*env)->GetObjectArrayElement(env, contexts, (jsize)i));
+        texts[2 * i + 1] = borrow(env, (*env)->GetObjectArrayElement(env, all_metadata, (jsize)i));
         changes[i] = (raft_member_change){
             .kind = (uint32_t)given[4 * i],
             .id = (uint64_t)given[4 * i + 1],
             .role = (uint32_t)given[4 * i + 2],
             .priority = (int32_t)given[4 * i + 3],
             .address = text(texts[2 * i]),
-            .context = (const uint8_t *)texts[2 * i + 1].data,
-            .context_length = (size_t)texts[2 * i + 1].length,
+            .metadata = (const uint8_t *)texts[2 * i + 1].data,
+            .metadata_length = (size_t)texts[2 * i + 1].length,
         };
     }
     TRY(raft_group_change_members_submit((raft_group *)(intptr_t)group, (uint64_t)tag, changes, count, sizeof(raft_member_change), timeout_ms, &error));
@@ -339,7 +339,7 @@ NATIVE(jbyteArray, status)(JNIEnv *env, jclass class, jlong group) {
     return (*env)->ExceptionCheck(env) ? NULL : copy(env, &info, sizeof info);
 }
 
-/* For each member its struct, its address and its context. Releases the members. */
+/* For each member its struct, its address and its metadata. Releases the members. */
 static jobjectArray take_members(JNIEnv *env, raft_members *members) {
     if (members == NULL) return NULL;
     size_t count = raft_members_count(members);
@@ -349,7 +349,7 @@ static jobjectArray take_members(JNIEnv *env, raft_members *members) {
         const raft_member *member = raft_members_at(members, i);
         (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i), copy(env, member, sizeof *member));
         (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i + 1), copy(env, member->address, strlen(member->address)));
-        (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i + 2), copy(env, member->context, member->context_length));
+        (*env)->SetObjectArrayElement(env, texts, (jsize)(3 * i + 2), copy(env, member->metadata, member->metadata_length));
     }
     raft_members_free(members);
     return texts;
@@ -363,20 +363,20 @@ NATIVE(jobjectArray, members)(JNIEnv *env, jclass class, jlong group) {
 
 /* ---- Coordination ---- */
 
-#define CLIENT ((raft_client *)(intptr_t)client)
+#define CLIENT ((raft_kv *)(intptr_t)client)
 
 NATIVE(jlong, connect)(JNIEnv *env, jclass class, jbyteArray cluster, jbyteArray addresses, jobjectArray settings) {
     bytes given[] = {borrow(env, cluster), borrow(env, addresses)};
     list words = borrow_all(env, settings);
-    raft_client *client = NULL;
-    TRY(raft_client_connect(text(given[0]), text(given[1]), SETTINGS(words), words.count / 2, &client, &error));
+    raft_kv *client = NULL;
+    TRY(raft_kv_connect(text(given[0]), text(given[1]), SETTINGS(words), words.count / 2, &client, &error));
     give_back_all(env, words);
     for (int i = 0; i < 2; i++) give_back(env, given[i]);
     return (jlong)(intptr_t)client;
 }
 
 NATIVE(void, freeClient)(JNIEnv *env, jclass class, jlong client) {
-    raft_client_free(CLIENT);
+    raft_kv_free(CLIENT);
 }
 
 static void store(JNIEnv *env, jobjectArray parts, size_t place, const void *data, size_t length) {
@@ -403,14 +403,14 @@ static jobjectArray take_items(JNIEnv *env, raft_answer *answer) {
     return parts;
 }
 
-/* Each step has three numbers (kind, revision, lease), and two arrays (key, value). */
-NATIVE(jobjectArray, transact)(JNIEnv *env, jclass class, jlong client, jlongArray numbers, jobjectArray arrays, jlong timeout_ms) {
+/* Each op has three numbers (kind, revision, lease), and two arrays (key, value). */
+NATIVE(jobjectArray, txn)(JNIEnv *env, jclass class, jlong client, jlongArray numbers, jobjectArray arrays, jlong timeout_ms) {
     list parts = borrow_all(env, arrays);
     size_t count = parts.count / 2;
     jlong *given = (*env)->GetLongArrayElements(env, numbers, NULL);
-    raft_step *steps = calloc(count + 1, sizeof *steps);
+    raft_op *ops = calloc(count + 1, sizeof *ops);
     for (size_t i = 0; i < count; i++) {
-        steps[i] = (raft_step){
+        ops[i] = (raft_op){
             .kind = (uint32_t)given[3 * i],
             .key = parts.texts[2 * i],
             .value = (const uint8_t *)parts.arrays[2 * i + 1].data,
@@ -420,8 +420,8 @@ NATIVE(jobjectArray, transact)(JNIEnv *env, jclass class, jlong client, jlongArr
         };
     }
     raft_answer *answer = NULL;
-    TRY(raft_client_transact(CLIENT, steps, count, sizeof(raft_step), timeout_ms, &answer, &error));
-    free(steps);
+    TRY(raft_kv_txn(CLIENT, ops, count, sizeof(raft_op), timeout_ms, &answer, &error));
+    free(ops);
     (*env)->ReleaseLongArrayElements(env, numbers, given, JNI_ABORT);
     give_back_all(env, parts);
     return take_items(env, answer);
@@ -430,30 +430,30 @@ NATIVE(jobjectArray, transact)(JNIEnv *env, jclass class, jlong client, jlongArr
 NATIVE(jobjectArray, changes)(JNIEnv *env, jclass class, jlong client, jbyteArray prefix, jlong after, jlong timeout_ms) {
     bytes given = borrow(env, prefix);
     raft_answer *answer = NULL;
-    TRY(raft_client_changes(CLIENT, text(given), (uint64_t)after, timeout_ms, &answer, &error));
+    TRY(raft_kv_watch(CLIENT, text(given), (uint64_t)after, timeout_ms, &answer, &error));
     give_back(env, given);
     return take_items(env, answer);
 }
 
 NATIVE(jobjectArray, clientMetrics)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
     raft_answer *answer = NULL;
-    TRY(raft_client_metrics(CLIENT, timeout_ms, &answer, &error));
+    TRY(raft_kv_metrics(CLIENT, timeout_ms, &answer, &error));
     return take_items(env, answer);
 }
 
 NATIVE(jobjectArray, clientMembers)(JNIEnv *env, jclass class, jlong client, jlong timeout_ms) {
     raft_members *members = NULL;
-    TRY(raft_client_members(CLIENT, timeout_ms, &members, &error));
+    TRY(raft_kv_members(CLIENT, timeout_ms, &members, &error));
     return take_members(env, members);
 }
 
-/* Without a name, a lease that is no office. */
+/* Without a name, a lease that is no lock. */
 NATIVE(jlong, acquire)
 (JNIEnv *env, jclass class, jlong client, jbyteArray name, jbyteArray value, jlong ttl_ms, jint flags, jlong timeout_ms) {
     bytes key = borrow(env, name), data = borrow(env, value);
     uint64_t lease = 0;
-    TRY(name == NULL ? raft_client_grant(CLIENT, ttl_ms, (uint32_t)flags, timeout_ms, &lease, &error)
-                     : raft_client_acquire(CLIENT, text(key), (const uint8_t *)data.data, (size_t)data.length, ttl_ms,
+    TRY(name == NULL ? raft_lease_grant(CLIENT, ttl_ms, (uint32_t)flags, timeout_ms, &lease, &error)
+                     : raft_lock_acquire(CLIENT, text(key), (const uint8_t *)data.data, (size_t)data.length, ttl_ms,
                                            (uint32_t)flags, timeout_ms, &lease, &error));
     give_back(env, key);
     give_back(env, data);
@@ -461,17 +461,17 @@ NATIVE(jlong, acquire)
 }
 
 NATIVE(void, renew)(JNIEnv *env, jclass class, jlong client, jlong lease, jlong timeout_ms) {
-    TRY(raft_client_renew(CLIENT, (uint64_t)lease, timeout_ms, &error));
+    TRY(raft_lease_renew(CLIENT, (uint64_t)lease, timeout_ms, &error));
 }
 
 NATIVE(void, release)(JNIEnv *env, jclass class, jlong client, jlong lease, jlong timeout_ms) {
-    TRY(raft_client_release(CLIENT, (uint64_t)lease, timeout_ms, &error));
+    TRY(raft_lease_release(CLIENT, (uint64_t)lease, timeout_ms, &error));
 }
 
 NATIVE(jlong, remainingMs)(JNIEnv *env, jclass class, jlong client, jlong lease) {
-    return raft_client_remaining_ms(CLIENT, (uint64_t)lease);
+    return raft_lease_remaining_ms(CLIENT, (uint64_t)lease);
 }
 
 NATIVE(void, waitLost)(JNIEnv *env, jclass class, jlong client, jlong lease) {
-    raft_client_wait_lost(CLIENT, (uint64_t)lease, -1);
+    raft_lease_wait_lost(CLIENT, (uint64_t)lease, -1);
 }

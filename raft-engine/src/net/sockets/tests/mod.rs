@@ -477,20 +477,20 @@ fn remote_addresses_are_dialled_only_if_allowed() {
     }
     let closed = |event: &Event| matches!(event, Event::Closed { connection: DIALLED, refused: false });
     assert!(side.events.len() == 2 && side.events.iter().all(closed), "{:?}", side.events);
-    let notices = side.sockets.take_notices();
-    let is_about = |notice: &Notice| format!("{notice:?}").contains("192.0.2.1:9 is not dialled");
-    assert!(notices.len() == 1 && is_about(&notices[0]), "each address is reported once: {notices:?}");
+    let host_events = side.sockets.take_host_events();
+    let is_about = |host_event: &HostEvent| format!("{host_event:?}").contains("192.0.2.1:9 is not dialled");
+    assert!(host_events.len() == 1 && is_about(&host_events[0]), "each address is reported once: {host_events:?}");
 }
 
 #[test]
 fn unknown_peers_suppress_no_warning_about_credentials() {
     let mut side = Side::new();
     for number in 0..1_000 {
-        side.sockets.notice_refusal(About::UnknownPeer, format!("unknown peer {number}"));
+        side.sockets.report_refusal(About::UnknownPeer, format!("unknown peer {number}"));
     }
-    side.sockets.take_notices();
+    side.sockets.take_host_events();
     side.sockets.warn("the certificate of this server expires".into());
-    assert_eq!(side.sockets.take_notices().len(), 1);
+    assert_eq!(side.sockets.take_host_events().len(), 1);
 }
 
 /// When a process dies, its listener closes last. Connections that wait in its backlog are then reset.

@@ -56,8 +56,8 @@ fn dialled(side: &Side) -> Option<Option<u64>> {
     })
 }
 
-fn notices(side: &mut Side) -> String {
-    side.sockets.take_notices().iter().map(|notice| format!("{notice:?}\n")).collect()
+fn host_events(side: &mut Side) -> String {
+    side.sockets.take_host_events().iter().map(|host_event| format!("{host_event:?}\n")).collect()
 }
 
 fn frame(length: usize) -> Frame {
@@ -122,17 +122,17 @@ fn a_peer_that_ends_its_session_ends_the_connection() {
 }
 
 #[test]
-fn another_secret_is_refused_on_both_sides_with_a_notice() {
+fn another_secret_is_refused_on_both_sides_with_an_event() {
     let (mut one, mut two) = (secure(&secret(), 1), secure(&secret(), 2));
     dial(&mut two, &one);
     wait_until(&mut [&mut one, &mut two], |ends| ends[1].refused(DIALLED).is_some());
     assert_eq!((accepted(&one), dialled(&two)), (None, None));
-    let reason = notices(&mut two);
+    let reason = host_events(&mut two);
     assert!(reason.contains("no secure connection to 127.0.0.1") && reason.contains("another secret"), "{reason}");
     let mut reason = String::new();
     while reason.is_empty() {
         one.iteration();
-        reason = notices(&mut one);
+        reason = host_events(&mut one);
     }
     assert!(reason.contains("refused a connection from 127.0.0.1: it does not trust"), "{reason}");
 }
@@ -141,12 +141,12 @@ fn another_secret_is_refused_on_both_sides_with_a_notice() {
 fn unknown_peers_hide_no_member_with_another_secret() {
     let (mut one, mut two) = (secure(&secret(), 1), secure(&secret(), 2));
     for number in 0..1_000 {
-        one.sockets.notice_refusal(About::UnknownPeer, format!("unknown peer {number}"));
+        one.sockets.report_refusal(About::UnknownPeer, format!("unknown peer {number}"));
     }
-    assert_eq!(one.sockets.take_notices().len(), 1);
+    assert_eq!(one.sockets.take_host_events().len(), 1);
     dial(&mut one, &two);
     wait_until(&mut [&mut one, &mut two], |ends| ends[0].refused(DIALLED).is_some());
-    assert!(notices(&mut one).contains("another secret"));
+    assert!(host_events(&mut one).contains("another secret"));
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_server_without_tls_learns_nothing() {
     assert_eq!(accepted(&one), None);
     let answer = plain.received(DIALLED);
     assert!(answer.len() == 7 && answer[0] == 21, "only an alert comes back: {answer:?}");
-    assert!(notices(&mut one).contains("does not speak TLS"));
+    assert!(host_events(&mut one).contains("does not speak TLS"));
 
     // And it is not told anything when it is dialled.
     let (mut one, mut plain) = (secure(&secret(), 1), Side::new());
@@ -168,7 +168,7 @@ fn a_server_without_tls_learns_nothing() {
     plain.sockets.close(ACCEPTED);
     wait_until(&mut [&mut one, &mut plain], |ends| ends[0].refused(DIALLED).is_some());
     assert_eq!((dialled(&one), one.refused(DIALLED)), (None, Some(false)));
-    assert!(notices(&mut one).contains("instead of answering in TLS"));
+    assert!(host_events(&mut one).contains("instead of answering in TLS"));
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn a_migration_accepts_both_and_dials_tls_first() {
     dial(&mut two, &one);
     wait_until(&mut [&mut one, &mut two], |ends| accepted(ends[0]).is_some() && dialled(ends[1]).is_some());
     assert_eq!((accepted(&one).unwrap().1, dialled(&two).unwrap()), (Some(2), Some(1)));
-    assert_eq!((notices(&mut one), notices(&mut two)), (String::new(), String::new()));
+    assert_eq!((host_events(&mut one), host_events(&mut two)), (String::new(), String::new()));
 
     one.events.clear();
     dial(&mut plain, &one);
@@ -187,7 +187,7 @@ fn a_migration_accepts_both_and_dials_tls_first() {
     wait_until(&mut [&mut one, &mut plain], |ends| accepted(ends[0]).is_some());
     let (at, authenticated) = accepted(&one).unwrap();
     assert_eq!((authenticated, &one.received(at)[..]), (None, &b"rft hello"[..]));
-    assert!(notices(&mut one).contains("connected without encryption"));
+    assert!(host_events(&mut one).contains("connected without encryption"));
 
     // The old server closes the connection when it sees TLS. The next one is plain.
     let mut plain = Side::new();
@@ -197,7 +197,7 @@ fn a_migration_accepts_both_and_dials_tls_first() {
     one.events.clear();
     wait_until(&mut [&mut one, &mut plain], |ends| dialled(ends[0]).is_some());
     assert_eq!((dialled(&one), one.refused(DIALLED)), (Some(None), None));
-    assert!(notices(&mut one).contains("does not speak TLS"));
+    assert!(host_events(&mut one).contains("does not speak TLS"));
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn new_credentials_close_connections_that_they_do_not_trust() {
     assert_eq!(one.refused(at), None);
     one.sockets.use_credentials(credentials(&new, 1), &mut one.events);
     assert_eq!(one.refused(at), Some(false));
-    assert!(notices(&mut one).contains("not trusted any more"));
+    assert!(host_events(&mut one).contains("not trusted any more"));
     wait_until(&mut [&mut one, &mut two], |ends| ends[1].refused(DIALLED).is_some());
 }
 

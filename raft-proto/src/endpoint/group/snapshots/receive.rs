@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::Snapshots;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
-use crate::endpoint::notices::Topic;
+use crate::endpoint::host_events::Topic;
 use crate::endpoint::peers::validation::check_received;
 use crate::raft::{FOR_REPAIR, Offer};
 use crate::storage::{SnapshotError, SnapshotOrigin};
@@ -49,8 +49,8 @@ struct Stream {
 #[derive(Debug, Default)]
 pub(super) struct Receiving {
     stream: Option<Stream>,
-    /// A snapshot that was complete only after its stream had ended: what describes it, entry 1 in it, and its file. The next
-    /// stream of it needs to bring nothing.
+    /// A snapshot that was complete only after its stream had ended: what describes it, the bootstrap entry in it, and its file.
+    /// The next stream of it needs to bring nothing.
     complete: Option<(SnapshotMeta, Entry, FileName)>,
     /// The complete file, until the record of the snapshot is durable.
     installing: Option<(FileName, Stream)>,
@@ -110,12 +110,12 @@ impl Snapshots {
         older.into_iter().for_each(|older| cx.close(older.connection));
         let complete = self.receiving.complete.take();
         let complete = complete.filter(|(meta, ..)| *meta == start.meta && cx.log.storage.holds_snapshot(id, meta));
-        if let Some((meta, entry_one, file)) = complete {
+        if let Some((meta, bootstrap_entry, file)) = complete {
             cx.counts.rare.snapshots_kept += 1;
             let stream = Stream { from, connection, start, moved_at: now, asked_through: None };
             stream.report(cx, meta.file_bytes, false);
             self.receiving.stream = Some(stream);
-            return self.on_received(cx, meta, &entry_one, file);
+            return self.on_received(cx, meta, &bootstrap_entry, file);
         }
         let storage = &mut cx.log.storage;
         if storage.received_bytes(id, &start.meta).is_none() {
@@ -148,20 +148,26 @@ impl Snapshots {
         stream.moved_at = cx.now.min(stream.moved_at + SLOW_BYTE * bytes.len() as u32);
         match cx.log.storage.receive_chunk(cx.common.id, offset, bytes, crc) {
             Ok(()) => {}
-            Err(SnapshotError::Behind { .. }) => self.receiving.refuse(cx, SnapshotRefusal::NoRoom),
+            Err(SnapshotError::Behind { .. }) => self.receiving.refuse(cx, SnapshotRefusal::NoCapacity),
             Err(_) => self.receiving.refuse(cx, SnapshotRefusal::OutOfOrder),
         }
     }
 
     /// The file is complete and verified.
-    pub(crate) fn on_received(&mut self, cx: &mut Context<'_>, meta: SnapshotMeta, entry_one: &Entry, file: FileName) {
+    pub(crate) fn on_received(
+        &mut self,
+        cx: &mut Context<'_>,
+        meta: SnapshotMeta,
+        bootstrap_entry: &Entry,
+        file: FileName,
+    ) {
         let Some(stream) = self.receiving.stream.take() else {
-            self.receiving.complete = Some((meta, entry_one.clone(), file));
+            self.receiving.complete = Some((meta, bootstrap_entry.clone(), file));
             return;
         };
         // The lineage in the file is not compared: a recovery from the loss of a quorum keeps the snapshots from before
         // it. The leader named its present lineage on the connection.
-        let is_own = cx.common.active().is_some_and(|formed| formed.entry_one == *entry_one);
+        let is_own = cx.common.active().is_some_and(|bootstrapped| bootstrapped.bootstrap_entry == *bootstrap_entry);
         if !is_own || stream.start.meta.position != meta.position {
             return;
         }
@@ -217,7 +223,7 @@ impl Receiving {
             SnapshotError::Damaged { .. } => {
                 (SnapshotRefusal::Damaged, "That server checks its file. If it reports no damage, check this disk")
             }
-            _ => (SnapshotRefusal::NoRoom, "Check this disk"),
+            _ => (SnapshotRefusal::NoCapacity, "Check this disk"),
         };
         let text = format_args!("a snapshot of server {from} was not stored: {error}. {advice}");
         cx.warn_about(from, Topic::Snapshot(cx.id()), text);

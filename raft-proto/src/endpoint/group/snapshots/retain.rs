@@ -125,7 +125,7 @@ impl Snapshots {
 
     /// Truncates the log up to the latest snapshot, except for entries that servers still need to catch up.
     pub(crate) fn compact(&mut self, cx: &mut Context<'_>) {
-        let needed = if cx.log.storage.has_room() { self.needed(cx) } else { None };
+        let needed = if cx.log.storage.has_capacity() { self.needed(cx) } else { None };
         self.compact_through(cx, needed.map_or(self.recorded, |needed| needed.min(self.recorded)));
     }
 
@@ -141,7 +141,7 @@ impl Snapshots {
         kept.retain(|meta| meta.position.index < recorded);
         kept.sort_by_key(|meta| Reverse(meta.position.index));
         kept.dedup();
-        kept.truncate(if cx.log.storage.has_room() { MOST_OLDER } else { 0 });
+        kept.truncate(if cx.log.storage.has_capacity() { MOST_OLDER } else { 0 });
         for given in self.retained.given.values_mut() {
             given.is_kept = given.meta.position.index >= recorded || kept.contains(&given.meta);
         }

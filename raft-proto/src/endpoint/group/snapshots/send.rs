@@ -12,8 +12,8 @@ use super::Snapshots;
 use super::window::Window;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
+use crate::endpoint::host_events::Topic;
 use crate::endpoint::log::ReadPurpose;
-use crate::endpoint::notices::Topic;
 use crate::raft::{FOR_REPAIR, TIMEOUTS_OF_A_SNAPSHOT};
 use crate::transport::{PeerMessage, Purpose, SnapshotRefusal};
 use crate::types::{ServerId, SnapshotMeta, Term, Time};
@@ -121,15 +121,15 @@ impl Snapshots {
 
     /// The connection for a snapshot is open.
     pub(crate) fn on_connected(&mut self, cx: &mut Context<'_>, connection: ConnectionId) {
-        let Some(formed) = cx.common.active() else { return };
-        let (lineage, entry_one) = (formed.lineage, formed.entry_one.clone());
+        let Some(bootstrapped) = cx.common.active() else { return };
+        let (lineage, bootstrap_entry) = (bootstrapped.lineage, bootstrapped.bootstrap_entry.clone());
         let Some(stream) = self.sending.streams.values_mut().find(|stream| stream.connection == connection) else {
             return;
         };
         stream.offered_at = cx.now;
         let (term, number, meta) = (stream.term, stream.number, stream.meta.clone());
         cx.send_on(connection, &PeerMessage::Lineage(lineage));
-        cx.send_on(connection, &PeerMessage::SnapshotStart { term, number, meta, entry_one });
+        cx.send_on(connection, &PeerMessage::SnapshotStart { term, number, meta, bootstrap_entry });
     }
 
     /// The receiver says how much it has stored.

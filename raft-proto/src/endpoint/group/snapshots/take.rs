@@ -31,7 +31,7 @@ const NOT_YET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_
 #[derive(Debug)]
 pub(crate) struct Stored {
     pub(crate) meta: SnapshotMeta,
-    pub(crate) entry_one: Entry,
+    pub(crate) bootstrap_entry: Entry,
     pub(crate) lineage: Lineage,
 }
 
@@ -72,15 +72,15 @@ impl Writing {
     /// Whether the next piece is due.
     fn wants_piece(&mut self, cx: &Context<'_>) -> bool {
         // On a full disk, the log waits for the snapshot. And only the last write can be done again when there is room.
-        let overlaps = self.is_long && cx.log.storage.has_room();
+        let overlaps = self.is_long && cx.log.storage.has_capacity();
         let (began, log_writes) = self.slice;
         if cx.now >= began + SLICE {
             let pauses = overlaps && !self.is_paused && cx.log.writes() > log_writes;
             self.slice = (if pauses { cx.now + SLICE } else { cx.now }, cx.log.writes());
         }
         self.is_paused = cx.now < self.slice.0;
-        let has_room = self.unwritten < if overlaps { MOST_UNWRITTEN } else { 1 };
-        has_room && !self.is_paused && !self.is_complete
+        let has_capacity = self.unwritten < if overlaps { MOST_UNWRITTEN } else { 1 };
+        has_capacity && !self.is_paused && !self.is_complete
     }
 
     /// The host has nothing to give yet.
@@ -111,8 +111,8 @@ impl Snapshots {
     /// nothing new, or if it must wait.
     pub(crate) fn take(&mut self, cx: &mut Context<'_>) -> bool {
         let (id, machine) = (cx.id(), cx.common.machine);
-        let Some(formed) = cx.common.active() else { return false };
-        let index = formed.raft.delivered_index();
+        let Some(bootstrapped) = cx.common.active() else { return false };
+        let index = bootstrapped.raft.delivered_index();
         let stored = cx.log.storage.snapshot(id).map_or(0, |(meta, _)| meta.position.index);
         // The sessions are at `index`, but the host's own state is ahead of it until the log has reached that state.
         let is_host_ahead = machine.given.last_revision < machine.included;
@@ -120,19 +120,19 @@ impl Snapshots {
             || self.is_under_way()
             || machine.is_restoring
             || self.taking.retry_at.is_some_and(|at| cx.now < at);
-        let Some(term) = formed.raft.term_at(index) else { return false };
+        let Some(term) = bootstrapped.raft.term_at(index) else { return false };
         if is_busy || !is_newer(cx, index, stored) {
             return false;
         }
-        let (configuration_index, configuration) = formed.raft.configuration_at(index);
+        let (configuration_index, configuration) = bootstrapped.raft.configuration_at(index);
         let head = SnapshotHead {
             position: Position { term, index },
             log_time: machine.given.log_time,
             last_revision: machine.given.last_revision,
             configuration: configuration.clone(),
             configuration_index,
-            entry_one: formed.entry_one.clone(),
-            lineage: formed.lineage,
+            bootstrap_entry: bootstrapped.bootstrap_entry.clone(),
+            lineage: bootstrapped.lineage,
         };
         self.taking.writing = Some(Writing {
             index,
@@ -152,7 +152,7 @@ impl Snapshots {
     /// The file of this server's own snapshot is complete.
     pub(crate) fn on_taken(&mut self, cx: &mut Context<'_>, stored: Stored) {
         let Some(writing) = self.taking.writing.take() else { return };
-        let Stored { meta, entry_one, lineage } = stored;
+        let Stored { meta, bootstrap_entry, lineage } = stored;
         assert_eq!(writing.index, meta.position.index, "the snapshot stored is the one that was taken");
         // If a newer snapshot from the leader was installed in the meantime, the log has nothing left that this one
         // covers.
@@ -163,7 +163,7 @@ impl Snapshots {
         self.last_bytes = meta.file_bytes;
         self.taking.recording = Some((writing.index, meta.last_revision));
         let group = cx.id();
-        cx.log.record_snapshot(group, Record::Snapshot { group, meta, entry_one, lineage });
+        cx.log.record_snapshot(group, Record::Snapshot { group, meta, bootstrap_entry, lineage });
     }
 
     /// The record of this server's own snapshot is durable: the log can be truncated up to it.

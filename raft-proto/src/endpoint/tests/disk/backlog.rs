@@ -52,7 +52,7 @@ fn a_replica_that_stands_still_keeps_a_limited_log() {
         assert_eq!(write(&mut cluster, 10), 0, "the others go on");
         let log_bytes = cluster.endpoint(still).server_status().log_bytes;
         assert!(log_bytes < 3 * LOG_BYTES, "{log_bytes}");
-        if !cluster.endpoint(still).has_room(GROUP) {
+        if !cluster.endpoint(still).has_capacity(GROUP) {
             refused += 1;
             let tag = cluster.propose_one(still, b"x");
             cluster.settle();
@@ -96,7 +96,7 @@ fn a_leader_whose_state_machine_stands_still_makes_way() {
 fn a_log_that_fills_its_disk_is_shortened() {
     let mut cluster = Cluster::new(3);
     // Far less than `log_bytes` and `snapshot_log_bytes`.
-    cluster.files.values_mut().for_each(|disk| disk.set_room(Some(6 << 20)));
+    cluster.files.values_mut().for_each(|disk| disk.set_capacity(Some(6 << 20)));
     write(&mut cluster, 400);
     cluster.pass(3_000);
     let applied: Vec<_> = (1..=3).map(|id| applied_index(&mut cluster, id)).collect();
@@ -109,14 +109,14 @@ fn uncommitted_entries_do_not_keep_a_disk_full() {
     let mut cluster = Cluster::new(3);
     let (leader, one, other) = cluster.roles();
     [one, other].into_iter().for_each(|id| cluster.kill(id));
-    cluster.files.get_mut(&leader).expect("a directory").set_room(Some(1 << 20));
+    cluster.files.get_mut(&leader).expect("a directory").set_capacity(Some(1 << 20));
     // Each write takes 8 KiB of the log, so these are more than the disk holds.
     for _ in 0..500 {
         cluster.propose_one(leader, b"short");
         cluster.settle();
     }
     cluster.pass(3_000);
-    assert!(cluster.endpoint(leader).has_room_on_disk());
+    assert!(cluster.endpoint(leader).has_capacity_on_disk());
 }
 
 /// Each of these entries takes a write of 8 KiB, also as a copy.

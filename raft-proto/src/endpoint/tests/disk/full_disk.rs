@@ -10,7 +10,7 @@ fn a_start_on_a_full_disk_wakes_up_to_try_again() {
     let mut disk = Disk::default();
     let mut endpoint = Endpoint::open(settings, me, &mut disk, [1; 32]).unwrap();
     let mut now = Time(0);
-    let mut notices = 0;
+    let mut host_events = 0;
     let mut iterations = 0;
     while !endpoint.server_status().ready {
         iterations += 1;
@@ -22,7 +22,7 @@ fn a_start_on_a_full_disk_wakes_up_to_try_again() {
         for effect in effects {
             match effect {
                 Effect::Disk { id, work } => endpoint.handle(now, Event::Disk { id, result: disk.perform(work) }),
-                Effect::Notice(_) => notices += 1,
+                Effect::HostEvent(_) => host_events += 1,
                 other => panic!("{other:?}"),
             }
         }
@@ -31,7 +31,7 @@ fn a_start_on_a_full_disk_wakes_up_to_try_again() {
         }
     }
     assert_eq!(endpoint.server_status().stopped, None);
-    assert!((1..=3).contains(&notices), "the host is not warned at every attempt: {notices} notices");
+    assert!((1..=3).contains(&host_events), "the host is not warned at every attempt: {host_events} events");
 }
 
 /// A vote needs room, too. If a group has no leader, a full disk may be the cause.
@@ -39,8 +39,8 @@ fn a_start_on_a_full_disk_wakes_up_to_try_again() {
 fn a_group_that_has_no_leader_names_the_full_disk() {
     let mut cluster = Cluster::new(3);
     let (leader, ..) = cluster.roles();
-    cluster.files.get_mut(&leader).expect("a directory").set_room(Some(0));
-    while cluster.endpoint(leader).shared.log.storage.has_room() {
+    cluster.files.get_mut(&leader).expect("a directory").set_capacity(Some(0));
+    while cluster.endpoint(leader).shared.log.storage.has_capacity() {
         cluster.propose_one(leader, &vec![7; 100_000]);
         cluster.pass(10);
     }
@@ -57,12 +57,12 @@ fn a_group_that_has_no_leader_names_the_full_disk() {
 
 /// Snapshots of all groups would take minutes, and the server takes no entries meanwhile.
 #[test]
-fn room_is_noticed_between_the_snapshots_of_many_groups() {
+fn capacity_is_noticed_between_the_snapshots_of_many_groups() {
     let mut cluster = Cluster::of_groups(1, 100, |_, _| {});
-    cluster.files.get_mut(&1).expect("a directory").set_room(Some(1 << 20));
+    cluster.files.get_mut(&1).expect("a directory").set_capacity(Some(1 << 20));
     cluster.not_yet = Some(0);
     for group in cluster.group_ids().into_iter().cycle() {
-        if !cluster.endpoint(1).shared.log.storage.has_room() {
+        if !cluster.endpoint(1).shared.log.storage.has_capacity() {
             break;
         }
         cluster.propose_in(group, 1, &[&[7; 1_000]]);
@@ -70,10 +70,10 @@ fn room_is_noticed_between_the_snapshots_of_many_groups() {
     }
     let begun = cluster.snapshots.len();
     assert!(begun > 0, "a full disk calls for snapshots");
-    cluster.files.get_mut(&1).expect("a directory").set_room(None);
+    cluster.files.get_mut(&1).expect("a directory").set_capacity(None);
     cluster.not_yet = None;
     cluster.pass(1_000);
-    assert!(cluster.endpoint(1).shared.log.storage.has_room());
+    assert!(cluster.endpoint(1).shared.log.storage.has_capacity());
     assert_eq!(cluster.snapshots.len(), begun, "the disk has room again, so no more are needed");
 }
 
@@ -87,8 +87,8 @@ fn a_full_disk_first_snapshots_the_oldest_segment() {
     cluster.take_snapshot(1);
     cluster.snapshots.clear();
     cluster.not_yet = Some(0);
-    cluster.files.get_mut(&1).expect("a directory").set_room(Some(2 << 20));
-    while cluster.endpoint(1).has_room_on_disk() {
+    cluster.files.get_mut(&1).expect("a directory").set_capacity(Some(2 << 20));
+    while cluster.endpoint(1).has_capacity_on_disk() {
         cluster.propose_one(1, &[7; 100_000]);
         cluster.pass(10);
     }
@@ -102,8 +102,8 @@ fn the_commit_index_outlives_a_restart_on_full_disks() {
     let mut cluster = Cluster::new(3);
     let (leader, ..) = cluster.roles();
     cluster.not_yet = Some(0);
-    cluster.files.values_mut().for_each(|disk| disk.set_room(Some(0)));
-    while cluster.endpoint(leader).has_room_on_disk() {
+    cluster.files.values_mut().for_each(|disk| disk.set_capacity(Some(0)));
+    while cluster.endpoint(leader).has_capacity_on_disk() {
         cluster.propose_one(leader, &[7; 100_000]);
         cluster.pass(10);
     }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::codec;
-use crate::endpoint::bootstrap::entry_one::{EntryOne, lineage_of};
-use crate::endpoint::{GroupReport, MemberArgument, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
+use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
+use crate::endpoint::{GroupReport, MemberSpec, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::memory_disk::{self, Disk, Ending};
 use crate::storage::{Record, Storage, StorageError, StorageOptions};
 use crate::types::{
@@ -77,7 +77,7 @@ fn configuration(identity: Identity) -> Configuration {
         priority: 1,
         identity: if id == ME.0 { identity } else { Identity([id as u8; 16]) },
         address: format!("host:{id}"),
-        context: vec![id as u8],
+        metadata: vec![id as u8],
         name: None,
     };
     Configuration {
@@ -115,13 +115,13 @@ fn directory_with(
     let (mut storage, recovered) = Storage::open(options, &mut io_queues.disk, [3; 32]).unwrap();
     settle(&mut storage, &mut io_queues);
     for group in [LOST, OTHER] {
-        let members: Vec<_> = (1..=3).map(|id| MemberArgument::new(ServerId(id), format!("host:{id}"))).collect();
+        let members: Vec<_> = (1..=3).map(|id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
         let identities = (1..=3).map(ServerId).map(|id| match id {
             ME => (id, recovered.identity),
             ServerId(other) => (id, Identity([other as u8; 16])),
         });
         let settings = GroupSettings::default();
-        let first = EntryOne::new(&cluster(), group, &members, &settings, &identities.collect(), 0).to_entry();
+        let first = BootstrapEntry::new(&cluster(), group, &members, &settings, &identities.collect(), 0).to_entry();
         let lineage = lineage_of(&first);
         storage.append(Record::Entries { group, entries: vec![first] });
         storage.append(Record::Lineage { group, lineage });
@@ -317,7 +317,7 @@ fn a_recovery_on_a_full_disk_fails_and_changes_nothing() {
     spares.iter().for_each(|spare| disk.remove(spare));
     disk.is_full = true;
     let (io_queues, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(4));
-    assert!(matches!(outcome, Some(Err(RecoveryRefusal::Lacking { what: Lack::Room, .. }))), "{outcome:?}");
+    assert!(matches!(outcome, Some(Err(RecoveryRefusal::Lacking { what: Lack::Space, .. }))), "{outcome:?}");
     assert!(!is_recovered(&io_queues.disk, &disk));
 }
 

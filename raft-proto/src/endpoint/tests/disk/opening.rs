@@ -1,8 +1,8 @@
-//! Which notices a host gets about the data directory of its server.
+//! Which events a host gets about the data directory of its server.
 
 use super::offline::{LOST, ME, cluster, directory};
 use crate::endpoint::log::Log;
-use crate::endpoint::{Effect, Endpoint, Event, Me, Notice, Settings, StartHow};
+use crate::endpoint::{Effect, Endpoint, Event, HostEvent, Me, Settings, StartMode};
 use crate::memory_disk::Disk;
 use crate::storage::{Record, Storage, StorageOptions};
 use crate::types::{BLANK, Entry, EntryKind, GroupId, HardState, Lineage, LogTime, Position, ReadFiles, Time};
@@ -19,12 +19,12 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     let mut endpoint = Endpoint::open(Settings::default(), me, &mut disk, [5; 32]).unwrap();
     assert_eq!(endpoint.take_effects(), []);
     let mut start = |group| {
-        endpoint.handle(Time(0), Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
-        let notices = endpoint.take_effects().into_iter().filter_map(|effect| match effect {
-            Effect::Notice(Notice::Warning { message, .. }) => Some(message),
+        endpoint.handle(Time(0), Event::StartGroup { group, mode: StartMode::Restart, applied: 0 });
+        let host_events = endpoint.take_effects().into_iter().filter_map(|effect| match effect {
+            Effect::HostEvent(HostEvent::Warning { message, .. }) => Some(message),
             _ => None,
         });
-        notices.collect::<Vec<_>>()
+        host_events.collect::<Vec<_>>()
     };
     let warnings = start(LOST);
     let [message] = &warnings[..] else { panic!("{warnings:?}") };
@@ -34,12 +34,12 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     assert_eq!(start(super::offline::OTHER), [""; 0]);
 }
 
-/// A server joins a group that was recovered once, so its lineage cannot be computed from entry 1. A crash may come between
-/// two log writes.
+/// A server joins a group that was recovered once, so its lineage cannot be computed from the bootstrap entry. A crash may come
+/// between two log writes.
 #[test]
-fn a_crash_never_keeps_entry_one_without_the_lineage() {
+fn a_crash_never_keeps_bootstrap_entry_without_the_lineage() {
     let (group, lineage) = (GroupId(3), Lineage([9; 32]));
-    let entry = Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::EntryOne, vec![1; 300].into());
+    let entry = Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::BootstrapEntry, vec![1; 300].into());
     let options = StorageOptions {
         cluster: cluster(),
         server: ME,
@@ -65,12 +65,12 @@ fn a_crash_never_keeps_entry_one_without_the_lineage() {
         for other in 0..others {
             log.storage.append(Record::HardState { group: GroupId(100 + other), state: HardState::default() });
         }
-        log.form(group, entry.clone(), lineage);
+        log.bootstrap(group, entry.clone(), lineage);
         assert!(log.storage.write_next().is_some());
         carry_out(&mut log, &mut disk);
         let recovered = Storage::open(options.clone(), &mut disk, [6; 32]).unwrap().1;
         match recovered.groups.iter().find(|found| found.group == group) {
-            Some(found) if found.entry_one.is_some() => assert_eq!(found.lineage, Some(lineage)),
+            Some(found) if found.bootstrap_entry.is_some() => assert_eq!(found.lineage, Some(lineage)),
             found => interrupted += usize::from(found.is_some()),
         }
     }

@@ -89,8 +89,9 @@ impl Cluster {
     }
 
     pub(in crate::endpoint::tests) fn was_warned(&self, id: u64, part: &str) -> bool {
-        let has_part = |notice: &Notice| matches!(notice, Notice::Warning { message, .. } if message.contains(part));
-        self.servers[&id].notices.iter().any(has_part)
+        let has_part =
+            |host_event: &HostEvent| matches!(host_event, HostEvent::Warning { message, .. } if message.contains(part));
+        self.servers[&id].host_events.iter().any(has_part)
     }
 }
 
@@ -177,7 +178,7 @@ fn a_state_with_dropped_commands_is_refused() {
         let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(1) };
         let files = cluster.files.get_mut(&1).expect("a directory");
         let mut endpoint = Endpoint::open(cluster.settings[&1].clone(), me, files, [2; 32]).expect("it opens");
-        endpoint.start_group(Time(0), GROUP, StartHow::Restart, applied).is_ok()
+        endpoint.start_group(Time(0), GROUP, StartMode::Restart, applied).is_ok()
     });
     assert_eq!(Vec::from_iter(starts), [true, false, false]);
 }
@@ -265,7 +266,8 @@ fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
         cluster.pass(5);
     }
     let endpoint = cluster.endpoint(1);
-    let payload = endpoint.groups.get(GROUP).and_then(|slot| slot.common.active()).unwrap().entry_one.payload.clone();
+    let payload =
+        endpoint.groups.get(GROUP).and_then(|slot| slot.common.active()).unwrap().bootstrap_entry.payload.clone();
     let piece = payload.windows(8).rfind(|piece| !piece.contains(&0)).expect("an identity");
     cluster.kill(1);
     let disk = cluster.files.get_mut(&1).expect("a directory");
@@ -274,7 +276,7 @@ fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
         let find = |block: &[u8], text: &[u8]| block.windows(text.len()).position(|window| window == text);
         disk.damage(&file, |bytes| {
             for block in bytes.chunks_mut(4096).filter(|block| find(block, COMMANDS[0]).is_some()) {
-                block[find(block, piece).expect("entry 1")] ^= 4;
+                block[find(block, piece).expect("the bootstrap entry")] ^= 4;
             }
         });
     }
@@ -282,7 +284,7 @@ fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
     assert_eq!(report.groups[0].behind_damage, 0, "a recovery would drop nothing");
     cluster.start(1);
     cluster.pass(2_000);
-    assert!(cluster.was_warned(1, "the disk has damaged entry 1"));
+    assert!(cluster.was_warned(1, "the disk has damaged bootstrap entry"));
     assert!(cluster.applied(1).ends_with(&COMMANDS));
 }
 

@@ -52,7 +52,7 @@ impl Busy {
 
     /// How many committed entries the slow follower lacks.
     fn lag(&self) -> u64 {
-        let commit = |id: u64| self.cluster.servers[&id].endpoint.observe(GROUP).expect("formed").commit;
+        let commit = |id: u64| self.cluster.servers[&id].endpoint.observe(GROUP).expect("bootstrapped").commit;
         commit(self.leader) - commit(self.slow)
     }
 
@@ -113,7 +113,7 @@ fn a_log_that_is_too_long_is_truncated_despite_slow_servers() {
             endpoint.shared.log.storage.log_bytes()
         );
         assert!(busy.snapshot_files() <= 4, "{}", busy.snapshot_files());
-        commits.push(busy.cluster.servers[&busy.slow].endpoint.observe(GROUP).expect("formed").commit);
+        commits.push(busy.cluster.servers[&busy.slow].endpoint.observe(GROUP).expect("bootstrapped").commit);
     }
     assert!(busy.cluster.servers[&busy.leader].endpoint.observe_rare().logs_cut > 0);
     commits.dedup();
@@ -277,12 +277,12 @@ fn with_many_groups_left_behind(snapshot_bytes_per_second: u64) -> Cluster {
 
 /// Whether server 3 has everything of these groups.
 fn has_caught_up(cluster: &Cluster, groups: &[GroupId]) -> bool {
-    let commit = |id: u64, group| cluster.servers[&id].endpoint.observe(group).expect("formed").commit;
+    let commit = |id: u64, group| cluster.servers[&id].endpoint.observe(group).expect("bootstrapped").commit;
     groups.iter().all(|&group| commit(3, group) == commit(1, group))
 }
 
 #[test]
-fn snapshots_of_groups_that_do_not_run_leave_room_for_others() {
+fn snapshots_of_groups_that_do_not_run_leave_capacity_for_others() {
     let mut cluster = with_many_groups_left_behind(0);
     let groups = cluster.group_ids();
     let (stopped, healthy) = groups.split_at(26);

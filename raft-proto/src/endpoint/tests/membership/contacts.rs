@@ -10,9 +10,11 @@ impl Cluster {
     }
 
     /// What the hosts were told is wrong.
-    fn complaints(&self) -> Vec<&Notice> {
-        let notices = self.servers.values().flat_map(|server| &server.notices);
-        notices.filter(|notice| matches!(notice, Notice::Refused { .. } | Notice::Warning { .. })).collect()
+    fn complaints(&self) -> Vec<&HostEvent> {
+        let host_events = self.servers.values().flat_map(|server| &server.host_events);
+        host_events
+            .filter(|host_event| matches!(host_event, HostEvent::Refused { .. } | HostEvent::Warning { .. }))
+            .collect()
     }
 }
 
@@ -26,7 +28,7 @@ fn a_server_can_have_its_own_address_among_its_contacts() {
     cluster.add_4();
     cluster.pass(1_000);
     assert_eq!((cluster.dials(4, "host:4"), cluster.dials(4, "own-name:7000")), (1, 1));
-    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+    assert_eq!(cluster.complaints(), [] as [&HostEvent; 0]);
 }
 
 #[test]
@@ -35,7 +37,7 @@ fn a_server_that_reaches_only_itself_joins_when_it_is_added() {
     cluster.start_joiner_with(4, 4, &["host:4"]);
     cluster.pass(1_000);
     cluster.add_4();
-    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+    assert_eq!(cluster.complaints(), [] as [&HostEvent; 0]);
 }
 
 #[test]
@@ -46,7 +48,7 @@ fn two_contacts_may_lead_to_one_server() {
     cluster.pass(2_000);
     assert!(cluster.servers[&4].dialled.len() <= 4, "{:?}", cluster.servers[&4].dialled);
     assert!(cluster.endpoint(4).shared.peers.peer(ServerId(1)).is_some());
-    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+    assert_eq!(cluster.complaints(), [] as [&HostEvent; 0]);
 }
 
 /// So does the name of a headless service.
@@ -61,7 +63,7 @@ fn a_contact_may_lead_to_one_server_after_the_other() {
         cluster.pass(1_000);
         assert!(cluster.endpoint(4).shared.peers.peer(ServerId(next)).is_some(), "server {next}");
     }
-    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+    assert_eq!(cluster.complaints(), [] as [&HostEvent; 0]);
     cluster.add_4();
 }
 
@@ -75,7 +77,7 @@ fn contacts_are_dialled_only_while_a_server_waits_to_join() {
     assert!(dials > 1, "a contact that is down is dialled again");
     cluster.pass(2_000);
     assert_eq!(cluster.dials(4, "host:99"), dials);
-    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+    assert_eq!(cluster.complaints(), [] as [&HostEvent; 0]);
 }
 
 /// A server dials its contacts before a configuration tells it its own address.
@@ -106,5 +108,5 @@ fn a_contact_need_not_be_a_member_of_the_group() {
     cluster.start_joiner_with(4, 4, &["host:5", &format!("host:{removed}")]);
     cluster.pass(1_000);
     cluster.add_4();
-    assert_eq!(cluster.complaints(), [] as [&Notice; 0]);
+    assert_eq!(cluster.complaints(), [] as [&HostEvent; 0]);
 }

@@ -2,7 +2,7 @@
 //! makes a server believe that its directory is a copy.
 
 use crate::endpoint::tests::*;
-use crate::endpoint::{Notice, OpenError, Recovery, RecoveryRequest, admit_group, inspect};
+use crate::endpoint::{HostEvent, OpenError, Recovery, RecoveryRequest, admit_group, inspect};
 use crate::transport::{Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Purpose, Refusal, Registry};
 use crate::types::{Identity, Incarnation, MemberChange, MemberRole};
 
@@ -22,8 +22,8 @@ impl Cluster {
         self.settings.insert(key, settings);
         self.files.insert(key, files);
         self.servers.insert(key, Server::new(endpoint));
-        let how = StartHow::Join { contacts: contacts.iter().map(|&contact| contact.into()).collect() };
-        self.handle(key, Event::StartGroup { group: GROUP, how, applied: 0 });
+        let mode = StartMode::Join { contacts: contacts.iter().map(|&contact| contact.into()).collect() };
+        self.handle(key, Event::StartGroup { group: GROUP, mode, applied: 0 });
         self.settle();
     }
 
@@ -35,7 +35,7 @@ impl Cluster {
             role: MemberRole::Voter,
             priority: 1,
             address: "host:4".into(),
-            context: Vec::new(),
+            metadata: Vec::new(),
         };
         let request_id = RequestId(1_000_000);
         let timeout = Duration::from_secs(20);
@@ -213,9 +213,9 @@ fn unknown_peers_never_take_the_place_of_members() {
 }
 
 #[test]
-fn unknown_peers_cause_few_notices() {
+fn unknown_peers_cause_few_events() {
     let mut cluster = Cluster::new(3);
-    let mut notices = Vec::new();
+    let mut host_events = Vec::new();
     for number in 0..300 {
         let connection = ConnectionId(1_000_001 + 2 * number);
         cluster.handle(1, Event::Accepted { connection, authenticated: None });
@@ -223,11 +223,12 @@ fn unknown_peers_cause_few_notices() {
             1,
             Event::Received { connection, bytes: Bytes::from_static(b"GET / HTTP/1.1\r\nHost: example\r\n\r\n") },
         );
-        notices.extend(cluster.endpoint(1).take_effects().into_iter().filter(|it| matches!(it, Effect::Notice(_))));
+        host_events
+            .extend(cluster.endpoint(1).take_effects().into_iter().filter(|it| matches!(it, Effect::HostEvent(_))));
         cluster.pass(10);
     }
-    assert_eq!(notices.len(), 2, "{notices:?}");
-    assert!(format!("{:?}", notices[1]).contains("99 similar notices"), "{notices:?}");
+    assert_eq!(host_events.len(), 2, "{host_events:?}");
+    assert!(format!("{:?}", host_events[1]).contains("99 similar events"), "{host_events:?}");
 }
 
 #[test]
@@ -278,14 +279,14 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     cluster.pass(1_000);
     cluster.meet_unknown_peer(3, 77, Some(latest));
     let now = cluster.now;
-    let (endpoint, join) = (cluster.endpoint(3), StartHow::Join { contacts: vec!["host:1".into()] });
+    let (endpoint, join) = (cluster.endpoint(3), StartMode::Join { contacts: vec!["host:1".into()] });
     let status = endpoint.group_status(GROUP).expect("a group");
     assert!(status.role == Role::Leader && status.lineage != Some(old.lineage), "{status:?}");
     assert_eq!(endpoint.server_status().stopped, None);
     // The copy has the first one. It may be older than the second.
-    for (group, how) in [(1, StartHow::Restart), (2, join)] {
+    for (group, mode) in [(1, StartMode::Restart), (2, join)] {
         assert!(
-            endpoint.start_group(now, GroupId(GROUP.0 + group), how, 0).is_err_and(|why| why.contains("is a copy"))
+            endpoint.start_group(now, GroupId(GROUP.0 + group), mode, 0).is_err_and(|why| why.contains("is a copy"))
         );
     }
     // The old members have met the recovered directory, and still detect the copy.
@@ -304,8 +305,9 @@ fn a_server_that_waits_for_long_says_for_whom() {
         cluster.now = cluster.now + Duration::from_secs(pause);
         let now = cluster.now;
         cluster.endpoint(4).flush(now);
-        let notices = cluster.endpoint(4).take_effects();
-        let waits = notices.iter().filter(|effect| format!("{effect:?}").contains("until the group's leader adds it"));
+        let host_events = cluster.endpoint(4).take_effects();
+        let waits =
+            host_events.iter().filter(|effect| format!("{effect:?}").contains("until the group's leader adds it"));
         assert_eq!(waits.count(), count, "after {pause} more seconds");
     }
 }
@@ -323,7 +325,7 @@ fn a_group_without_a_leader_says_who_is_missing() {
         let now = cluster.now;
         cluster.endpoint(1).flush(now);
         for effect in cluster.endpoint(1).take_effects() {
-            if let Effect::Notice(Notice::Warning { message, .. }) = &effect {
+            if let Effect::HostEvent(HostEvent::Warning { message, .. }) = &effect {
                 warnings.push((tenths, message.clone()));
             }
             cluster.carry_out(1, effect);

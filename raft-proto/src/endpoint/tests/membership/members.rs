@@ -43,9 +43,9 @@ fn a_group_that_removed_a_server_does_not_bring_its_old_address_back() {
 fn a_configuration_that_replaces_another_at_its_index_is_noticed() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, other) = cluster.roles();
-    let observed = cluster.endpoint(follower).observe(GROUP).expect("a formed group");
+    let observed = cluster.endpoint(follower).observe(GROUP).expect("a bootstrapped group");
     let members = cluster.endpoint(follower).groups.get(GROUP).and_then(|slot| slot.common.raft());
-    let configuration = members.expect("a formed group").configuration().clone();
+    let configuration = members.expect("a bootstrapped group").configuration().clone();
     for (from, term, address) in [(other, observed.term + 1, "host:03"), (leader, observed.term + 2, "host:003")] {
         let mut configuration = (*configuration).clone();
         configuration.members.iter_mut().for_each(|member| {
@@ -84,8 +84,12 @@ fn the_end_of_an_inherited_change_answers_no_later_request() {
     let mut is_over = false;
     while !is_over {
         cluster.settle();
-        let raft =
-            cluster.endpoint(second).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a formed group");
+        let raft = cluster
+            .endpoint(second)
+            .groups
+            .get(GROUP)
+            .and_then(|slot| slot.common.raft())
+            .expect("a bootstrapped group");
         // The next answer commits the last configuration of the change.
         is_over = raft.configuration().member(ServerId(first)).is_none() && raft.configuration().change.is_none();
         while let Some(at) = cluster.wire.iter().position(|(from, to, ..)| (*from, *to) == (third, second)) {
@@ -96,7 +100,8 @@ fn the_end_of_an_inherited_change_answers_no_later_request() {
     cluster.ask_to_change(GROUP, REQUEST_ID + 1, moves(third, "host:03"));
     cluster.held.clear();
     cluster.pass(1_000);
-    let raft = cluster.endpoint(second).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a formed group");
+    let raft =
+        cluster.endpoint(second).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a bootstrapped group");
     let index = raft.configuration_at(u64::MAX).0;
     assert_eq!(cluster.end_of(second, REQUEST_ID + 1), Some(&End::Ended(Outcome::MembersChanged { index })));
 }
@@ -108,9 +113,10 @@ fn hosts_hear_once_of_each_change_that_they_can_see() {
     cluster.add_4();
     cluster.ask_to_change(GROUP, REQUEST_ID + 1, MemberChange::Remove { id: ServerId(4) });
     cluster.pass(1_000);
-    let is_of_members = |notice: &&Notice| matches!(notice, Notice::Configuration { .. });
+    let is_of_members = |host_event: &&HostEvent| matches!(host_event, HostEvent::Configuration { .. });
     for id in 1..=3 {
-        let told: Vec<_> = cluster.servers[&id].notices.iter().filter(is_of_members).map(Notice::to_string).collect();
+        let told: Vec<_> =
+            cluster.servers[&id].host_events.iter().filter(is_of_members).map(HostEvent::to_string).collect();
         let told: Vec<_> =
             told.iter().filter_map(|text| text.split_once(" are ")).map(|(_, members)| members).collect();
         assert_eq!(told, ["1, 2, 3", "1, 2, 3, 4 (learner)", "1, 2, 3, 4", "1, 2, 3"]);

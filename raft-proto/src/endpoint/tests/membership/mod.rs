@@ -1,8 +1,8 @@
 //! Who is a member: new groups, names, copies of directories, changes and removals.
 
+mod bootstrapping;
 mod clones;
 mod contacts;
-mod forming;
 mod identities;
 mod members;
 mod named;

@@ -1,7 +1,7 @@
-//! Named servers: how they form a group, and how one that the group does not count takes the place of its name.
+//! Named servers: how they bootstrap a group, and how one that the group does not count takes the place of its name.
 
 use crate::endpoint::tests::*;
-use crate::endpoint::{Founder, NotApplied};
+use crate::endpoint::{InitialMember, NotApplied};
 use crate::transport::PeerMessage;
 use crate::types::{Ballot, Configuration, MemberChange, MemberRole, ServerName};
 
@@ -14,21 +14,24 @@ fn name(place: u64) -> ServerName {
 }
 
 impl Cluster {
-    /// No server runs yet. Servers will have so many founders.
+    /// No server runs yet. Servers will have so many initial members.
     fn of_places(places: u64) -> Self {
         let mut cluster = Self::new(1);
         cluster.kill(1);
         cluster.files.clear();
-        let founder =
-            |place| Founder { name: name(place), address: format!("shop-{place}:1"), context: vec![place as u8] };
+        let initial_member = |place| InitialMember {
+            name: name(place),
+            address: format!("shop-{place}:1"),
+            metadata: vec![place as u8],
+        };
         let settings = cluster.settings.get_mut(&1).unwrap();
-        settings.founders = (1..=places).map(founder).collect();
+        settings.initial_members = (1..=places).map(initial_member).collect();
         settings.replace_after = Some(Duration::from_millis(AFTER_MS));
         cluster.names = (1..=places).map(|place| (format!("shop-{place}:1"), 0)).collect();
         cluster
     }
 
-    /// A group whose founders have their places as ids. Server 1 leads.
+    /// A group whose initial members have their places as ids. Server 1 leads.
     pub(in crate::endpoint::tests) fn founded(places: u64) -> Self {
         let mut cluster = Self::of_places(places);
         (1..=places).for_each(|place| cluster.start_at(place, place));
@@ -61,7 +64,7 @@ impl Cluster {
         self.servers.insert(server, Server::new(Endpoint::open(settings, me, files, seed).unwrap()));
         self.names.insert(format!("shop-{place}:1"), server);
         for group in self.group_ids() {
-            self.handle(server, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+            self.handle(server, Event::StartGroup { group, mode: StartMode::Restart, applied: 0 });
         }
     }
 
@@ -76,7 +79,7 @@ impl Cluster {
 
     /// The voters and the learners that a server knows.
     fn seats(&mut self, server: u64) -> [Vec<u64>; 2] {
-        let configuration = self.known_members(server).expect("a formed group");
+        let configuration = self.known_members(server).expect("a bootstrapped group");
         let of = |role| configuration.members.iter().filter(|it| it.role == role).map(|it| it.id.0).collect();
         [of(MemberRole::Voter), of(MemberRole::Learner)]
     }
@@ -92,10 +95,10 @@ impl Cluster {
         panic!("server {learner} was not added");
     }
 
-    /// Delivers one frame after the other, until this server has entry 1.
-    fn until_formed(&mut self, server: u64) {
+    /// Delivers one frame after the other, until this server has the bootstrap entry.
+    fn until_bootstrapped(&mut self, server: u64) {
         while self.known_members(server).is_none() {
-            assert!(self.now < Time(0) + Duration::from_secs(60), "server {server} got no entry 1");
+            assert!(self.now < Time(0) + Duration::from_secs(60), "server {server} got no bootstrap entry");
             if !self.deliver_one() {
                 self.now = self.now + Duration::from_millis(5);
             }
@@ -103,7 +106,7 @@ impl Cluster {
     }
 
     fn waits_for(&mut self, server: u64) -> String {
-        self.endpoint(server).group_status(GROUP).unwrap().not_formed.expect("a server that waits")
+        self.endpoint(server).group_status(GROUP).unwrap().not_bootstrapped.expect("a server that waits")
     }
 
     fn change(&mut self, changes: Vec<MemberChange>) -> String {
@@ -121,15 +124,15 @@ impl Cluster {
         self.end_of(server, self.last_tag).expect("an end").clone()
     }
 
-    /// The notices of all servers that have this text.
-    fn notices_with(&self, text: &str) -> Vec<String> {
-        let notices = self.servers.values().flat_map(|server| &server.notices).map(Notice::to_string);
-        notices.filter(|notice| notice.contains(text)).collect()
+    /// The events of all servers that have this text.
+    fn events_with(&self, text: &str) -> Vec<String> {
+        let host_events = self.servers.values().flat_map(|server| &server.host_events).map(HostEvent::to_string);
+        host_events.filter(|host_event| host_event.contains(text)).collect()
     }
 }
 
 fn add(place: u64, id: u64, role: MemberRole) -> MemberChange {
-    MemberChange::Add { id: ServerId(id), role, priority: 1, address: format!("shop-{place}:1"), context: Vec::new() }
+    MemberChange::Add { id: ServerId(id), role, priority: 1, address: format!("shop-{place}:1"), metadata: Vec::new() }
 }
 
 #[test]
@@ -145,8 +148,8 @@ fn an_empty_server_replaces_its_namesake_in_its_time() {
     assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
     assert_eq!(cluster.applied(13), [b"kept"]);
     let successor = cluster.known_members(1).unwrap().member(ServerId(13)).unwrap().clone();
-    assert_eq!((successor.name, &*successor.address, successor.context), (Some(name(3)), "shop-3:1", vec![3]));
-    assert_eq!(cluster.notices_with("address"), [""; 0], "every address is right");
+    assert_eq!((successor.name, &*successor.address, successor.metadata), (Some(name(3)), "shop-3:1", vec![3]));
+    assert_eq!(cluster.events_with("address"), [""; 0], "every address is right");
 }
 
 #[test]
@@ -275,7 +278,7 @@ fn a_replaced_directory_gets_its_place_back() {
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(3), [vec![1, 2, 3], vec![]]);
     assert_eq!(cluster.applied(3), [b"meanwhile"]);
-    assert_eq!(cluster.notices_with("removed"), [""; 0]);
+    assert_eq!(cluster.events_with("removed"), [""; 0]);
 }
 
 #[test]
@@ -295,7 +298,7 @@ fn a_successor_that_was_dropped_asks_again() {
     let mut cluster = Cluster::founded(5);
     cluster.kill(5);
     cluster.lose_volume(4, 14);
-    cluster.until_formed(14);
+    cluster.until_bootstrapped(14);
     cluster.kill(14);
     cluster.start_at(4, 4);
     cluster.pass(AFTER_MS + SOON_MS);
@@ -306,19 +309,19 @@ fn a_successor_that_was_dropped_asks_again() {
 }
 
 #[test]
-fn a_successor_is_found_at_the_address_of_its_member_or_of_its_founder() {
-    for (address, context) in [("shop-3:1", 3), ("elsewhere:1", 9)] {
+fn a_successor_is_found_at_the_address_of_its_member_or_of_its_initial_member() {
+    for (address, metadata) in [("shop-3:1", 3), ("elsewhere:1", 9)] {
         let mut cluster = Cluster::founded(3);
         cluster.kill(3);
-        cluster.settings.get_mut(&1).unwrap().founders[2] =
-            Founder { name: name(3), address: "elsewhere:1".into(), context: vec![9] };
+        cluster.settings.get_mut(&1).unwrap().initial_members[2] =
+            InitialMember { name: name(3), address: "elsewhere:1".into(), metadata: vec![9] };
         [1, 2].into_iter().for_each(|place| cluster.lose_volume(place, place));
         cluster.start_at(3, 13);
         cluster.names.extend([("shop-3:1".into(), 0), ("elsewhere:1".into(), 0), (address.into(), 13)]);
         cluster.pass(3 * AFTER_MS);
         assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
         let successor = cluster.known_members(13).unwrap().member(ServerId(13)).unwrap().clone();
-        assert_eq!((&*successor.address, successor.context), (address, vec![context]));
+        assert_eq!((&*successor.address, successor.metadata), (address, vec![metadata]));
     }
 }
 
@@ -378,36 +381,36 @@ fn a_successor_serves_no_read_before_it_votes() {
     cluster.held.clear();
     cluster.pass(AFTER_MS / 2);
     assert_eq!(cluster.seats(13), [vec![1, 2, 3], vec![13]], "it has caught up");
-    assert_eq!(cluster.read_at(13), End::Ended(Outcome::NotApplied(NotApplied::Forming)));
+    assert_eq!(cluster.read_at(13), End::Ended(Outcome::NotApplied(NotApplied::Bootstrapping)));
     cluster.pass(AFTER_MS);
     assert!(matches!(cluster.read_at(13), End::Read(_)));
 }
 
 #[test]
-fn only_a_founder_gets_a_vote() {
+fn only_an_initial_member_gets_a_vote() {
     let mut cluster = Cluster::of_places(1);
     cluster.start_at(1, 1);
     cluster.start_at(2, 2);
     cluster.pass(SOON_MS);
-    let refusal = "`founders` does not name server 2 (shop-2)";
+    let refusal = "`initial_members` does not name server 2 (shop-2)";
     assert!(cluster.change(vec![add(2, 2, MemberRole::Voter)]).contains(refusal));
     assert!(cluster.change(vec![add(2, 2, MemberRole::Learner)]).contains("MembersChanged"));
     let promote = || vec![MemberChange::SetRole { id: ServerId(2), role: MemberRole::Voter }];
     assert!(cluster.change(promote()).contains(refusal));
 
-    let second = Founder { name: name(2), address: "shop-2:1".into(), context: Vec::new() };
-    cluster.settings.get_mut(&1).unwrap().founders.push(second);
+    let second = InitialMember { name: name(2), address: "shop-2:1".into(), metadata: Vec::new() };
+    cluster.settings.get_mut(&1).unwrap().initial_members.push(second);
     cluster.lose_volume(1, 1);
     cluster.pass(SOON_MS);
     assert!(cluster.change(promote()).contains("MembersChanged"));
     // The setting is taken back.
-    cluster.settings.get_mut(&1).unwrap().founders.pop();
+    cluster.settings.get_mut(&1).unwrap().initial_members.pop();
     cluster.lose_volume(1, 1);
     cluster.pass(100);
-    assert_eq!(cluster.notices_with(refusal).len(), 1);
+    assert_eq!(cluster.events_with(refusal).len(), 1);
 }
 
-/// Only a learner that is no founder is left, and the group is recovered there.
+/// Only a learner that is no initial member is left, and the group is recovered there.
 fn recovered_at_a_learner() -> Cluster {
     let mut cluster = Cluster::founded(3);
     cluster.start_at(4, 4);
@@ -419,18 +422,18 @@ fn recovered_at_a_learner() -> Cluster {
 }
 
 #[test]
-#[should_panic(expected = "add it to `founders` on every server, before you start any")]
-fn only_a_founder_continues_a_recovered_group() {
+#[should_panic(expected = "add it to `initial_members` on every server, before you start any")]
+fn only_an_initial_member_continues_a_recovered_group() {
     let mut cluster = recovered_at_a_learner();
     cluster.start_at(4, 4);
     cluster.pass(100);
 }
 
 #[test]
-fn empty_founders_wait_for_a_recovered_one() {
+fn empty_initial_members_wait_for_a_recovered_one() {
     let mut cluster = recovered_at_a_learner();
-    let fourth = Founder { name: name(4), address: "shop-4:1".into(), context: Vec::new() };
-    cluster.settings.get_mut(&1).unwrap().founders.push(fourth);
+    let fourth = InitialMember { name: name(4), address: "shop-4:1".into(), metadata: Vec::new() };
+    cluster.settings.get_mut(&1).unwrap().initial_members.push(fourth);
     cluster.start_at(4, 4);
     (1..=3).for_each(|place| cluster.start_at(place, 10 + place));
     cluster.pass(AFTER_MS);
@@ -446,7 +449,7 @@ fn a_server_without_a_leader_promises_no_place() {
 }
 
 #[test]
-fn empty_servers_form_no_group_while_a_founder_has_it() {
+fn empty_servers_bootstrap_no_group_while_an_initial_member_has_it() {
     for (kept, is_down) in [(1, false), (3, false), (1, true), (3, true)] {
         let mut cluster = Cluster::founded(3);
         let lost: Vec<_> = (1..=3).filter(|&place| place != kept).collect();
@@ -471,19 +474,19 @@ fn a_server_that_has_heard_of_the_group_forms_no_other() {
 }
 
 #[test]
-fn two_makers_never_form_two_groups() {
+fn two_coordinators_never_form_two_groups() {
     let mut cluster = Cluster::of_places(3);
     (1..=3).for_each(|place| cluster.start_at(place, place));
-    cluster.until_formed(1);
-    // Only the maker has entry 1. It is cut off, its name passes on, and server 2 restarts.
+    cluster.until_bootstrapped(1);
+    // Only the bootstrap coordinator has the bootstrap entry. It is cut off, its name passes on, and server 2 restarts.
     cluster.held.extend([(1, 2), (1, 3), (11, 2)]);
     cluster.kill(2);
     cluster.start_at(2, 2);
     cluster.break_streams(1, 3);
     cluster.held.remove(&(11, 2));
     cluster.start_at(1, 11);
-    cluster.until_formed(11);
-    // Server 2 has not got it, restarts again, and finds the first maker.
+    cluster.until_bootstrapped(11);
+    // Server 2 has not got it, restarts again, and finds the first bootstrap coordinator.
     cluster.kill(2);
     cluster.held = BTreeSet::from([(11, 2), (3, 2), (1, 3)]);
     cluster.names.insert("shop-1:1".into(), 1);
@@ -492,26 +495,27 @@ fn two_makers_never_form_two_groups() {
     assert_eq!(cluster.known_members(2), None);
 }
 
-/// The maker and server 2 have entry 1. Server 3 said that it is empty, and then met only the next maker.
-fn founder_turns_away(places: u64, pause_ms: u64) -> Cluster {
+/// The bootstrap coordinator and server 2 have the bootstrap entry. Server 3 said that it is empty, and then met only the next
+/// bootstrap coordinator.
+fn initial_member_turns_away(places: u64, pause_ms: u64) -> Cluster {
     let mut cluster = Cluster::of_places(places);
     (1..=places).for_each(|place| cluster.start_at(place, place));
-    cluster.until_formed(1);
+    cluster.until_bootstrapped(1);
     cluster.kill(3);
-    cluster.until_formed(2);
+    cluster.until_bootstrapped(2);
     cluster.pass(pause_ms);
     (1..=places).for_each(|place| cluster.kill(place));
     cluster.start_at(1, 11);
     cluster.start_at(3, 3);
     cluster.pass(SOON_MS);
-    assert_eq!(cluster.endpoint(3).shared.log.storage.promised().unwrap().maker, ServerId(11));
+    assert_eq!(cluster.endpoint(3).shared.log.storage.promised().unwrap().coordinator, ServerId(11));
     cluster
 }
 
 #[test]
-fn a_founder_keeps_its_vote_in_a_chosen_group() {
+fn an_initial_member_keeps_its_vote_in_a_chosen_group() {
     for (places, pause_ms) in [(3, 0), (3, SOON_MS), (4, SOON_MS)] {
-        let mut cluster = founder_turns_away(places, pause_ms);
+        let mut cluster = initial_member_turns_away(places, pause_ms);
         (2..=places).filter(|&place| place != 3).for_each(|place| cluster.start_at(place, place));
         cluster.pass(AFTER_MS + 3 * SOON_MS);
         assert_eq!(cluster.seats(3), [Vec::from_iter((2..=places).chain([11])), vec![]], "{places} {pause_ms}");
@@ -519,7 +523,7 @@ fn a_founder_keeps_its_vote_in_a_chosen_group() {
 }
 
 #[test]
-fn a_later_maker_outbids_an_earlier_one_with_a_higher_id() {
+fn a_later_coordinator_outbids_an_earlier_one_with_a_higher_id() {
     let mut cluster = Cluster::of_places(3);
     [(1, 11), (2, 2)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
     cluster.pass(SOON_MS);
@@ -530,18 +534,19 @@ fn a_later_maker_outbids_an_earlier_one_with_a_higher_id() {
 }
 
 #[test]
-fn the_greatest_ballot_keeps_no_group_from_forming() {
+fn the_greatest_ballot_keeps_no_group_from_bootstrapping() {
     let mut cluster = Cluster::of_places(3);
     [(1, 11), (2, 2)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
     cluster.pass(SOON_MS);
     let (settings, cluster_id) = (&cluster.settings[&1], ClusterId::new("test").unwrap());
-    let digest = crate::endpoint::bootstrap::entry_one::digest_of_founders(
+    let digest = crate::endpoint::bootstrap::bootstrap_entry::digest_of_initial_members(
         &cluster_id,
         GROUP,
-        &settings.founders,
+        &settings.initial_members,
         &GroupSettings::default(),
     );
-    let greatest = PeerMessage::Founding { digest, ballot: Ballot { number: u64::MAX, maker: ServerId(11) } };
+    let greatest =
+        PeerMessage::NamedBootstrap { digest, ballot: Ballot { number: u64::MAX, coordinator: ServerId(11) } };
     cluster.say(11, 2, &greatest);
     cluster.pass(SOON_MS);
     assert!(cluster.endpoint(2).shared.log.storage.promised().unwrap().number > 0);
@@ -552,7 +557,7 @@ fn the_greatest_ballot_keeps_no_group_from_forming() {
 }
 
 #[test]
-fn a_maker_that_lost_its_address_keeps_no_founder_busy() {
+fn a_coordinator_that_lost_its_address_keeps_no_initial_member_busy() {
     let mut cluster = Cluster::of_places(3);
     (1..=2).for_each(|place| cluster.start_at(place, place));
     cluster.pass(SOON_MS);
@@ -578,22 +583,22 @@ fn a_maker_that_lost_its_address_keeps_no_founder_busy() {
 }
 
 #[test]
-fn a_passing_maker_does_not_keep_a_new_group_from_forming() {
+fn a_passing_coordinator_does_not_keep_a_new_group_from_bootstrapping() {
     let mut cluster = Cluster::founded(3);
     let group = GroupId(GROUP.0 + 1);
     cluster.groups = 2;
-    cluster.handle(2, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
-    // The volume of the maker is away, and comes back before it is replaced.
+    cluster.handle(2, Event::StartGroup { group, mode: StartMode::Restart, applied: 0 });
+    // The volume of the bootstrap coordinator is away, and comes back before it is replaced.
     cluster.lose_volume(1, 11);
     cluster.pass(SOON_MS);
     cluster.lose_volume(1, 1);
-    cluster.handle(3, Event::StartGroup { group, how: StartHow::Restart, applied: 0 });
+    cluster.handle(3, Event::StartGroup { group, mode: StartMode::Restart, applied: 0 });
     cluster.pass(2 * SOON_MS);
     assert!(cluster.leader_of(group).is_some());
 }
 
 #[test]
-fn the_former_ids_of_a_founder_are_not_dialled_for_ever() {
+fn the_former_ids_of_an_initial_member_are_not_dialled_for_ever() {
     let mut cluster = Cluster::of_places(3);
     (1..=2).for_each(|place| cluster.start_at(place, place));
     cluster.pass(SOON_MS);
@@ -608,14 +613,14 @@ fn the_former_ids_of_a_founder_are_not_dialled_for_ever() {
 }
 
 #[test]
-fn founders_with_other_lists_form_no_group() {
+fn initial_members_with_other_lists_bootstrap_no_group() {
     let mut cluster = Cluster::of_places(2);
     cluster.start_at(1, 1);
-    cluster.settings.get_mut(&1).unwrap().founders[0].context = vec![9];
+    cluster.settings.get_mut(&1).unwrap().initial_members[0].metadata = vec![9];
     cluster.start_at(2, 2);
     cluster.pass(SOON_MS);
     for server in [1, 2] {
-        assert!(cluster.waits_for(server).contains("different `founders`"));
+        assert!(cluster.waits_for(server).contains("different `initial_members`"));
     }
 }
 
@@ -626,5 +631,5 @@ fn a_directory_under_another_name_is_refused() {
     cluster.start_at(4, 3);
     cluster.pass(SOON_MS);
     assert_eq!(cluster.endpoint(3).server_status().connected_peers, []);
-    assert!(cluster.servers[&3].notices.iter().any(|notice| notice.to_string().contains("another name")));
+    assert!(cluster.servers[&3].host_events.iter().any(|host_event| host_event.to_string().contains("another name")));
 }

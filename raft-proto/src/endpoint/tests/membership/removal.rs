@@ -29,10 +29,10 @@ fn a_removed_server_ends_requests_also_after_a_restart() {
 #[test]
 fn addresses_have_a_host_and_a_port() {
     for address in ["host:1", "10.0.0.1:7100", "[::1]:65535"] {
-        assert_eq!(MemberArgument::check_address(address), Ok(()), "{address}");
+        assert_eq!(MemberSpec::check_address(address), Ok(()), "{address}");
     }
-    let long = format!("{}:1", "a".repeat(MemberArgument::MAX_ADDRESS_BYTES));
+    let long = format!("{}:1", "a".repeat(MemberSpec::MAX_ADDRESS_BYTES));
     for address in ["", "host", ":7100", "host:", "host:0", "host:65536", "host:http", "a\nb:1", "\x1b[2J:1", &long] {
-        assert!(MemberArgument::check_address(address).is_err(), "{address}");
+        assert!(MemberSpec::check_address(address).is_err(), "{address}");
     }
 }

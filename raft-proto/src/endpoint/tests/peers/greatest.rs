@@ -17,7 +17,7 @@ const DAY: LogTime = LogTime(24 * 3_600_000_000_000);
 
 impl Cluster {
     fn raft(&mut self, id: u64) -> &Raft {
-        self.endpoint(id).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a formed group")
+        self.endpoint(id).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a bootstrapped group")
     }
 
     fn configuration(&mut self, id: u64) -> Configuration {
@@ -134,8 +134,12 @@ fn a_snapshot_uses_up_neither_indexes_nor_revisions() {
     let mut cluster = Cluster::new(3);
     let (_, confused, follower) = cluster.roles();
     let (configuration, to) = (cluster.configuration(follower), cluster.observed(follower));
-    let formed =
-        cluster.endpoint(follower).groups.get(GROUP).and_then(|slot| slot.common.active()).expect("a formed group");
+    let bootstrapped = cluster
+        .endpoint(follower)
+        .groups
+        .get(GROUP)
+        .and_then(|slot| slot.common.active())
+        .expect("a bootstrapped group");
     let check = |index, last_revision| {
         let meta = SnapshotMeta {
             position: Position { term: to.term, index },
@@ -147,9 +151,9 @@ fn a_snapshot_uses_up_neither_indexes_nor_revisions() {
             file_crc: 0,
             hashes_end: 0,
         };
-        let entry_one = formed.entry_one.clone();
-        let offer = PeerMessage::SnapshotStart { term: to.term + 1, number: 1, meta, entry_one };
-        check(&formed.raft, ServerId(confused), &offer)
+        let bootstrap_entry = bootstrapped.bootstrap_entry.clone();
+        let offer = PeerMessage::SnapshotStart { term: to.term + 1, number: 1, meta, bootstrap_entry };
+        check(&bootstrapped.raft, ServerId(confused), &offer)
     };
     let (index, known) = (to.last.index + 1, to.last.index);
     assert_eq!(check(index, 0), Ok(()));

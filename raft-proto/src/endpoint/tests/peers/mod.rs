@@ -1,8 +1,8 @@
 //! What members, unknown peers and operators send, and what it may cost.
 
+mod capacity;
 mod greatest;
-mod notices;
+mod host_events;
 mod operators;
-mod room;
 mod unknown_peers;
 mod validation;

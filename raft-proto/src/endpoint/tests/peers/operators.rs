@@ -64,7 +64,7 @@ impl Cluster {
 /// A change that waits for a server that does not exist.
 fn endless_change() -> OperatorRequest {
     let (role, address) = (MemberRole::Voter, "host:99".to_owned());
-    let add = MemberChange::Add { id: ServerId(99), role, priority: 1, address, context: Vec::new() };
+    let add = MemberChange::Add { id: ServerId(99), role, priority: 1, address, metadata: Vec::new() };
     OperatorRequest::ChangeMembers { changes: vec![add], timeout: Duration::from_secs(600) }
 }
 

@@ -40,8 +40,12 @@ fn a_leader_may_send_long_entries_before_it_is_named() {
     let mut cluster = Cluster::new(3);
     [2, 3].into_iter().for_each(|id| cluster.kill(id));
     cluster.pass(2_000);
-    let lineage =
-        cluster.endpoint(1).groups.get(GROUP).and_then(|slot| slot.common.active()).map(|formed| formed.lineage);
+    let lineage = cluster
+        .endpoint(1)
+        .groups
+        .get(GROUP)
+        .and_then(|slot| slot.common.active())
+        .map(|bootstrapped| bootstrapped.lineage);
     let Observed { term, last, .. } = cluster.observed(1);
     let heartbeat = Message::Heartbeat { term: term + 1, round: 1, commit: 0, log_time: LogTime(0) };
     let entry = Entry::numbered(
@@ -96,7 +100,7 @@ fn answers_that_an_unknown_peer_does_not_read_have_a_limit() {
     let mut most_bytes = 0;
     for _ in 0..3_000 {
         if cluster.streams.iter().any(|stream| stream.ends.map(|(id, _)| id) == [4, 1]) {
-            cluster.forge(4, 1, &PeerMessage::EntryOneRequest { digest: None });
+            cluster.forge(4, 1, &PeerMessage::BootstrapEntryRequest { digest: None });
         }
         most_bytes = most_bytes.max(cluster.endpoint(1).shared.peers.pending_bytes().0);
     }
@@ -142,18 +146,18 @@ fn only_unknown_peers_that_no_group_has_listened_to_wait() {
 }
 
 #[test]
-fn an_unknown_peer_does_not_flood_the_host_with_notices() {
+fn an_unknown_peer_does_not_flood_the_host_with_events() {
     let mut cluster = Cluster::new(3);
     cluster.let_in(1, 100, None);
-    let introduction = PeerMessage::Introduce { digest: [1; 32], formed: None };
-    let mut notices = 0;
+    let introduction = PeerMessage::Introduce { digest: [1; 32], bootstrapped: None };
+    let mut host_events = 0;
     for _ in 0..1_000 {
         for message in [&PeerMessage::LineageRefused(Lineage([7; 32])), &introduction] {
             let bytes = frame_of(GROUP, message).to_bytes();
             cluster.handle(1, Event::Received { connection: connection(100), bytes });
         }
         let effects = cluster.endpoint(1).take_effects();
-        notices += effects.iter().filter(|effect| matches!(effect, Effect::Notice(_))).count();
+        host_events += effects.iter().filter(|effect| matches!(effect, Effect::HostEvent(_))).count();
     }
-    assert!(notices <= 2, "{notices}");
+    assert!(host_events <= 2, "{host_events}");
 }

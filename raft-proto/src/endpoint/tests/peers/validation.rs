@@ -3,7 +3,7 @@
 
 use crate::endpoint::peers::validation::{GroupViolation, check_received};
 use crate::endpoint::tests::*;
-use crate::endpoint::{Notice, Observed};
+use crate::endpoint::{HostEvent, Observed};
 use crate::transport::{PeerMessage, frame_of};
 use crate::types::{
     AppendOutcome, Configuration, Identity, LogTime, MAX_INDEX, MAX_TERM, Member, MemberChange, MemberRole, Position,
@@ -19,7 +19,7 @@ impl Cluster {
         let lineage = shared.peers.lineage(connection, GROUP).is_none().then(|| {
             let lineage =
                 self.endpoint(to).groups.get(GROUP).and_then(|slot| slot.common.active()).map(|it| it.lineage);
-            PeerMessage::Lineage(lineage.expect("a formed group"))
+            PeerMessage::Lineage(lineage.expect("a bootstrapped group"))
         });
         for message in lineage.iter().chain([message]) {
             self.handle(to, Event::Received { connection, bytes: frame_of(GROUP, message).to_bytes() });
@@ -28,7 +28,7 @@ impl Cluster {
     }
 
     pub(in crate::endpoint::tests) fn observed(&self, id: u64) -> Observed {
-        self.servers[&id].endpoint.observe(GROUP).expect("a formed group")
+        self.servers[&id].endpoint.observe(GROUP).expect("a bootstrapped group")
     }
 
     /// Whether these servers elect a leader, apply a new command, and none of them has stopped.
@@ -284,7 +284,7 @@ fn an_unknown_peer_cannot_replace_a_living_leader() {
 }
 
 #[test]
-fn a_refused_message_closes_its_connection_with_a_notice() {
+fn a_refused_message_closes_its_connection_with_an_event() {
     let mut cluster = Cluster::new(3);
     let (leader, confused, _) = cluster.roles();
     let connection = cluster.heard_on(confused, leader);
@@ -293,11 +293,11 @@ fn a_refused_message_closes_its_connection_with_a_notice() {
     cluster.handle(leader, Event::Received { connection, bytes });
     let effects = cluster.endpoint(leader).take_effects();
     assert!(effects.contains(&Effect::Close { connection }), "{effects:?}");
-    let notice = effects.iter().find_map(|effect| match effect {
-        Effect::Notice(Notice::Refused { peer, reason, .. }) => Some((*peer, reason.clone())),
+    let host_event = effects.iter().find_map(|effect| match effect {
+        Effect::HostEvent(HostEvent::Refused { peer, reason, .. }) => Some((*peer, reason.clone())),
         _ => None,
     });
-    let (peer, reason) = notice.expect("a notice");
+    let (peer, reason) = host_event.expect("an event");
     assert_eq!(peer, Some(ServerId(confused)));
     assert!(reason.contains("term 9007199254740992 is not below 2^53"), "{reason}");
 }
@@ -311,7 +311,7 @@ fn an_address_that_could_forge_a_line_is_refused() {
         let (identity, address) = (Identity([1; 16]), "host:1\nall is well:1".into());
         let role = MemberRole::Voter;
         it.members =
-            vec![Member { id: ServerId(1), role, priority: 1, identity, address, context: vec![b'\n'], name: None }];
+            vec![Member { id: ServerId(1), role, priority: 1, identity, address, metadata: vec![b'\n'], name: None }];
     });
     let append = Message::Append { term, number: 1, previous: last, commit: 0, entries: vec![entry] };
     cluster.forge(leader, follower, &PeerMessage::Raft(append));

@@ -219,12 +219,12 @@ impl Words<'_> {
             clocks: _,      // No server has a wall clock.
             configurations,
             pending_restore,
-            has_room,
+            has_capacity,
             is_disk_stuck,
             damaged: _, // No disk is damaged.
             effects,
         } = replica;
-        assert!(effects.is_empty() && pending_restore.is_none() && *has_room && !is_disk_stuck);
+        assert!(effects.is_empty() && pending_restore.is_none() && *has_capacity && !is_disk_stuck);
         let in_force = replica.configuration();
         assert!(in_force.change.is_none() && in_force.settings.lease.is_zero(), "not in a small world");
         assert_eq!((configurations.len(), *compacted, log.base().index), (1, 0, 0), "not in a small world");
@@ -321,7 +321,7 @@ impl Words<'_> {
             promised_until: _, // For leases only.
             fetching,
             dropped: _,     // There is always room.
-            room: _,        // Likewise.
+            capacity: _,    // Likewise.
             commit_told: _, // No host waits for a commit here.
             commit_wanted: _,
         } = peer;

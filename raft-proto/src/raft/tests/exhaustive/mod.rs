@@ -63,50 +63,50 @@ fn explore(name: &str, bounds: Bounds, begin: [Server; 3]) {
     assert!(is_complete || states >= most, "a search ends when it is complete, or at the given number of states");
 }
 
-fn formed() -> [Server; 3] {
+fn bootstrapped() -> [Server; 3] {
     servers(0, [&[], &[], &[]])
 }
 
 #[test]
 fn elections() {
-    explore("elections", Bounds { in_flight: 3, ..SMALL }, formed());
+    explore("elections", Bounds { in_flight: 3, ..SMALL }, bootstrapped());
 }
 
 #[test]
 fn elections_with_a_crash() {
-    explore("elections with a crash", Bounds { crashes: 1, ..SMALL }, formed());
+    explore("elections with a crash", Bounds { crashes: 1, ..SMALL }, bootstrapped());
 }
 
 #[test]
 fn elections_with_a_duplicated_message() {
-    explore("elections with a duplicated message", Bounds { duplicates: 1, ..SMALL }, formed());
+    explore("elections with a duplicated message", Bounds { duplicates: 1, ..SMALL }, bootstrapped());
 }
 
 #[test]
 fn commands_and_heartbeats() {
-    explore("commands and heartbeats", Bounds { proposes: true, heartbeats: true, ..SMALL }, formed());
+    explore("commands and heartbeats", Bounds { proposes: true, heartbeats: true, ..SMALL }, bootstrapped());
 }
 
 #[test]
 fn commands_in_a_pipeline() {
     let bounds = Bounds { term: 1, index: 4, in_flight: 3, waiting: 3, proposes: true, ..SMALL };
-    explore("commands in a pipeline", bounds, formed());
+    explore("commands in a pipeline", bounds, bootstrapped());
 }
 
 #[test]
 fn lost_messages_sent_again() {
     let bounds = Bounds { term: 1, timeouts: 1, reconnects: 1, proposes: true, ..SMALL };
-    explore("lost messages sent again", bounds, formed());
+    explore("lost messages sent again", bounds, bootstrapped());
 }
 
 #[test]
 fn reads_across_two_terms() {
-    explore("reads across two terms", Bounds { reads: 1, ..SMALL }, formed());
+    explore("reads across two terms", Bounds { reads: 1, ..SMALL }, bootstrapped());
 }
 
 #[test]
 fn leadership_transfer() {
-    explore("leadership transfer", Bounds { transfers: 1, ..SMALL }, formed());
+    explore("leadership transfer", Bounds { transfers: 1, ..SMALL }, bootstrapped());
 }
 
 /// Figure 8 of the paper, from (b) on: in term 3, an entry of term 1 can reach a majority of the disks, and must not be

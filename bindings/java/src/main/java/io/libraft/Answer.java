@@ -7,7 +7,7 @@ import java.util.List;
  * The result of a transaction or of a read.
  *
  * @param revision that of the write, or of the state that was read; watch from it to miss no change
- * @param items what all reads found, in the order of the steps; a key that does not exist has no item
+ * @param items what all reads found, in the order of the ops; a key that does not exist has no item
  */
 public record Answer(long revision, List<Item> items) {
     /** Reads the revision, and for each item its struct, its key and its value. */

@@ -9,7 +9,7 @@ import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * The keys, watches, leases and offices of a group that runs the library's own state machine: a referee for programs that copy
+ * The keys, watches, leases and locks of a group that runs the library's own state machine: coordination for programs that copy
  * their data themselves. All threads may use it. Reads and writes are linearizable.
  *
  * <p>A request blocks for at most 10 seconds, or as {@link #withTimeout} says. It can throw a {@link RaftException} with {@link
@@ -50,7 +50,7 @@ public final class Client implements AutoCloseable {
 
     /**
      * Returns a client that is no member. It dials with its first request, and goes to another member if one fails. If the members
-     * do not accept the credentials, requests fail with {@link Status#REFUSED}.
+     * do not accept the credentials, requests fail with {@link Status#AUTH}.
      *
      * @param addresses the {@code client_listen} of one or more members
      * @param settings the credentials of clients, such as {@code client_secret_file}
@@ -72,77 +72,77 @@ public final class Client implements AutoCloseable {
 
     // ---- Keys ----
 
-    /** Carries out up to 128 steps as one: all of them, or none. Throws a {@link ConditionException} if a condition does not hold. */
-    public Answer transact(Step... steps) {
-        long[] numbers = new long[3 * steps.length];
-        byte[][] texts = new byte[2 * steps.length][];
-        for (int i = 0; i < steps.length; i++) {
-            steps[i].write(numbers, 3 * i, texts, 2 * i);
+    /** Carries out up to 128 ops as one: all of them, or none. Throws a {@link ConditionException} if a condition does not hold. */
+    public Answer txn(Op... ops) {
+        long[] numbers = new long[3 * ops.length];
+        byte[][] texts = new byte[2 * ops.length][];
+        for (int i = 0; i < ops.length; i++) {
+            ops[i].write(numbers, 3 * i, texts, 2 * i);
         }
-        return Answer.of(Native.transact(handle, numbers, texts, timeoutMs));
+        return Answer.of(Native.txn(handle, numbers, texts, timeoutMs));
     }
 
-    /** Returns a key, if it exists. For an office, it shows the holder. */
+    /** Returns a key, if it exists. For a lock, it shows the holder. */
     public Optional<Item> get(String key) {
-        return transact(Step.get(key)).items().stream().findFirst();
+        return txn(Op.get(key)).items().stream().findFirst();
     }
 
     /** Returns all keys that begin with a prefix, in ascending order, and the revision to watch from. */
     public Answer list(String prefix) {
-        return transact(Step.list(prefix));
+        return txn(Op.list(prefix));
     }
 
     /** Sets a key if all conditions hold, and returns its new revision. */
-    public long put(String key, byte[] value, Step... conditions) {
-        return write(Step.put(key, value), conditions);
+    public long put(String key, byte[] value, Op... conditions) {
+        return write(Op.put(key, value), conditions);
     }
 
     /** Deletes a key if all conditions hold, and returns the revision of this request. */
-    public long delete(String key, Step... conditions) {
-        return write(Step.delete(key), conditions);
+    public long delete(String key, Op... conditions) {
+        return write(Op.delete(key), conditions);
     }
 
-    private long write(Step step, Step[] conditions) {
-        Step[] steps = Arrays.copyOf(conditions, conditions.length + 1);
-        steps[conditions.length] = step;
-        return transact(steps).revision();
+    private long write(Op op, Op[] conditions) {
+        Op[] ops = Arrays.copyOf(conditions, conditions.length + 1);
+        ops[conditions.length] = op;
+        return txn(ops).revision();
     }
 
     /** Returns the changes of the keys with a prefix after a revision, such as that of {@link #list}. */
     public Watch watch(String prefix, long after) {
-        return new Watch(handle, Step.key(prefix), after);
+        return new Watch(handle, Op.key(prefix), after);
     }
 
-    // ---- Leases and offices ----
+    // ---- Leases and locks ----
 
-    /** Returns a new lease. The keys that belong to it vanish when it ends: see {@link Step#put(String, byte[], long)}. */
-    public Lease grant(Terms terms) {
-        return new Lease(this, Native.acquire(handle, null, null, terms.ttl().toMillis(), terms.flags(), timeoutMs));
+    /** Returns a new lease. The keys that belong to it vanish when it ends: see {@link Op#put(String, byte[], long)}. */
+    public Lease grant(LeaseOptions options) {
+        return new Lease(this, Native.acquire(handle, null, null, options.ttl().toMillis(), options.flags(), timeoutMs));
     }
 
     /**
-     * Waits until an office is free, and takes it. An office is an election or a lock: it has one holder at a time.
+     * Waits until a lock is free, and takes it. A lock also serves as an election.
      *
-     * @param name the key of the office; others see the holder by {@link #get} and {@link #watch}
+     * @param name the key of the lock; others see the holder by {@link #get} and {@link #watch}
      * @param value what they see, such as the holder's address
      */
-    public Lease acquire(String name, byte[] value, Terms terms) throws InterruptedException {
-        return acquire(name, value, terms, Wait.FOR_EVER).orElseThrow();
+    public Lease acquire(String name, byte[] value, LeaseOptions options) throws InterruptedException {
+        return acquire(name, value, options, Wait.FOR_EVER).orElseThrow();
     }
 
-    /** As the other {@code acquire}, but returns nothing if another holder keeps the office for this long. With zero, it asks once. */
-    public Optional<Lease> acquire(String name, byte[] value, Terms terms, Duration longest) throws InterruptedException {
-        byte[] key = Step.key(name);
+    /** As the other {@code acquire}, but returns nothing if another holder keeps the lock for this long. With zero, it asks once. */
+    public Optional<Lease> acquire(String name, byte[] value, LeaseOptions options, Duration longest) throws InterruptedException {
+        byte[] key = Op.key(name);
         byte[] copy = value.clone();
-        int flags = terms.flags() | (longest.isZero() ? Constants.LEASE_NO_WAIT : 0);
+        int flags = options.flags() | (longest.isZero() ? Constants.LEASE_NO_WAIT : 0);
         Wait wait = new Wait(longest);
-        // Such an attempt may still take the office, whatever a later one says.
+        // Such an attempt may still take the lock, whatever a later one says.
         RaftException unknown = null;
         while (true) {
             long ms = longest.isZero() ? timeoutMs : wait.sliceMs();
             try {
                 return Optional.of(Wait.interruptible(
-                        () -> new Lease(this, Native.acquire(handle, key, copy, terms.ttl().toMillis(), flags, ms)), Lease::close));
+                        () -> new Lease(this, Native.acquire(handle, key, copy, options.ttl().toMillis(), flags, ms)), Lease::close));
             } catch (RaftException failure) {
                 boolean isHeld = failure.status() == Status.HELD;
                 boolean mayPass = isHeld || failure.status() == Status.UNAVAILABLE || failure.outcome() == Outcome.UNKNOWN;

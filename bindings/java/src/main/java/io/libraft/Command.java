@@ -5,7 +5,7 @@ package io.libraft;
  *
  * @param revision unique and ascending in the group, and the same on every server: it can serve as a fencing token
  * @param term the term of the leader that appended the command
- * @param logTime the group's own time, in nanoseconds since the group was formed; the same on every server
+ * @param logTime the group's own time, in nanoseconds since the group was bootstrapped; the same on every server
  * @param wallTime the time of day, in nanoseconds since 1970; it is the same on every server, goes back only if an
  *     operator resets it, and follows the median of the voters' clocks
  * @param data what was proposed; yours to keep

@@ -4,15 +4,15 @@ package io.libraft;
 public final class ConditionException extends RaftException {
     private static final long serialVersionUID = 1;
 
-    private final int step;
+    private final int op;
 
-    ConditionException(String message, int step) {
+    ConditionException(String message, int op) {
         super(Status.CONDITION, Outcome.NOT_APPLIED, 0, message);
-        this.step = step;
+        this.op = op;
     }
 
-    /** The position of the condition among the steps, from 0. */
-    public int step() {
-        return step;
+    /** The position of the condition among the ops, from 0. */
+    public int op() {
+        return op;
     }
 }

@@ -10,44 +10,44 @@ import java.util.Map;
  *
  * @param cluster the name that all servers share
  * @param id this server's id, never used again for another directory; 0 is {@code auto}, with the settings {@code name} and
- *     {@code founders}
- * @param directory where the log and the snapshots are; it is made if it does not exist, and its parent must
- * @param members the servers that form the group, the same on each of them: addresses as {@code host:port}, by id
+ *     {@code initial_members}
+ * @param dataDir where the log and the snapshots are; it is made if it does not exist, and its parent must
+ * @param members the servers that bootstrap the group, the same on each of them: addresses as {@code host:port}, by id
  * @param listen the address for the other servers
- * @param join addresses of members of a group that runs, to join it instead of forming one
+ * @param join addresses of members of a group that runs, to join it instead of bootstrapping one
  * @param settings settings of the engine by name, such as {@code election_timeout_ms} or {@code secret_file}
  */
-public record Config(String cluster, long id, Path directory, Map<Long, String> members, String listen, List<String> join,
+public record Config(String cluster, long id, Path dataDir, Map<Long, String> members, String listen, List<String> join,
         Map<String, String> settings) {
 
     /** Leaves out the settings, which may hold the secret. */
     @Override
     public String toString() {
-        return "server " + id + " of the cluster " + cluster + " in " + directory;
+        return "server " + id + " of the cluster " + cluster + " in " + dataDir;
     }
 
     /** Begins a configuration. */
-    public static Builder of(String cluster, long id, Path directory) {
-        return new Builder(cluster, id, directory);
+    public static Builder of(String cluster, long id, Path dataDir) {
+        return new Builder(cluster, id, dataDir);
     }
 
     /** Collects the parts of a {@link Config}. */
     public static final class Builder {
         private final String cluster;
         private final long id;
-        private final Path directory;
+        private final Path dataDir;
         private final Map<Long, String> members = new LinkedHashMap<>();
         private final Map<String, String> settings = new LinkedHashMap<>();
         private List<String> join = List.of();
         private String listen;
 
-        private Builder(String cluster, long id, Path directory) {
+        private Builder(String cluster, long id, Path dataDir) {
             this.cluster = cluster;
             this.id = id;
-            this.directory = directory;
+            this.dataDir = dataDir;
         }
 
-        /** Adds a server that forms the group. */
+        /** Adds a server that bootstraps the group. */
         public Builder member(long id, String address) {
             members.put(id, address);
             return this;
@@ -70,7 +70,7 @@ public record Config(String cluster, long id, Path directory, Map<Long, String> 
 
         /**
          * Changes a setting. {@code lease_ms}, {@code session_expiry_ms}, {@code max_sessions} and {@code session_reply_bytes}
-         * are those of the group: they count when it is formed, and must be the same on all its members.
+         * are those of the group: they count when it is bootstrapped, and must be the same on all its members.
          */
         public Builder set(String key, Object value) {
             settings.put(key, String.valueOf(value));
@@ -83,7 +83,7 @@ public record Config(String cluster, long id, Path directory, Map<Long, String> 
             if (address == null) {
                 throw new IllegalArgumentException("give the address of server " + id + ", by member or by listen");
             }
-            return new Config(cluster, id, directory, Map.copyOf(members), address, join, Map.copyOf(settings));
+            return new Config(cluster, id, dataDir, Map.copyOf(members), address, join, Map.copyOf(settings));
         }
     }
 }

@@ -19,7 +19,7 @@ import java.util.function.LongConsumer;
  * One group of an open server. All threads may use it.
  *
  * <p>Every request returns a {@link CompletableFuture}. It fails with a {@link RaftException}, which says what became of the
- * request. While the group is being formed or has no leader, the library keeps a request, until its {@code timeout} is over.
+ * request. While the group is being bootstrapped or has no leader, the library keeps a request, until its {@code timeout} is over.
  * Without one, only the end of the server ends it: {@code get(5, SECONDS)} ends the wait, and the command may still be applied.
  * {@link Status#OVERLOADED} says that too much is in progress: wait for the end of other requests.
  *
@@ -268,12 +268,12 @@ public class Group {
      * Completes when the state on this server is fresh enough, with the revision of the last command in it. Then read your state
      * machine directly, under a lock of your own.
      */
-    public CompletableFuture<Long> read(Consistency consistency) {
+    public CompletableFuture<Long> readBarrier(Consistency consistency) {
         return read(null, consistency, NEVER_MS, End::revision);
     }
 
     /** As {@link #read(Consistency)}, but ends after this time. */
-    public CompletableFuture<Long> read(Consistency consistency, Duration timeout) {
+    public CompletableFuture<Long> readBarrier(Consistency consistency, Duration timeout) {
         return read(null, consistency, milliseconds(timeout), End::revision);
     }
 
@@ -293,14 +293,14 @@ public class Group {
     public CompletableFuture<Void> changeMembers(MemberChange... changes) {
         long[] numbers = new long[4 * changes.length];
         byte[][] addresses = new byte[changes.length][];
-        byte[][] contexts = new byte[changes.length][];
+        byte[][] all_metadata = new byte[changes.length][];
         for (int i = 0; i < changes.length; i++) {
             System.arraycopy(changes[i].numbers, 0, numbers, 4 * i, 4);
             addresses[i] = Native.text(changes[i].address);
-            contexts[i] = changes[i].context;
+            all_metadata[i] = changes[i].metadata;
         }
         return ask(end -> null, tag -> use(group -> {
-            Native.change(group, tag, numbers, addresses, contexts, TIMEOUT_MS);
+            Native.change(group, tag, numbers, addresses, all_metadata, TIMEOUT_MS);
             return null;
         }));
     }
@@ -321,8 +321,8 @@ public class Group {
     }
 
     /** Compares the states of all replicas, on the leader only. */
-    public CompletableFuture<DigestVerdict> checkDigests() {
-        return operate(4, 0).thenApply(end -> status().digestVerdict());
+    public CompletableFuture<CheckResult> checkConsistency() {
+        return operate(4, 0).thenApply(end -> status().checkResult());
     }
 
     /** Returns the state of the group. Does not wait. */
@@ -330,7 +330,7 @@ public class Group {
         return GroupStatus.read(Native.struct(use(Native::status)));
     }
 
-    /** Returns the members in force. Until the group is formed, this fails with {@link Status#FORMING}. */
+    /** Returns the members in force. Until the group is bootstrapped, this fails with {@link Status#BOOTSTRAPPING}. */
     public List<Member> members() {
         return membersOf(use(Native::members));
     }

@@ -20,17 +20,18 @@ import java.nio.ByteBuffer;
  * @param removedIndex The entry that removed this server from the group, as far as it knows; else 0.
  * @param transferringTo The server to which this leader is transferring leadership; else 0.
  * @param highestId The highest id of a member or of a removed server. Every higher one is free for a new server. 0
- *     before the group is formed.
+ *     before the group is bootstrapped.
  * @param changePhase How far the membership change in progress is; {@code members} tells what each member becomes.
- * @param changeDeadline When the change is given up if it is still in {@link Phase#LEARNING}, as a {@code logTime};
+ * @param changeDeadline When the change is aborted if it is still in {@link Phase#LEARNING}, as a {@code logTime};
  *     0 without a change.
  * @param divergedIndex If the group stopped because this server's state differs from that of a majority, the entry
  *     at which they were compared; else 0.
- * @param digestIndex The entry at which the replicas were last compared; 0 before the first comparison.
- * @param digestVerdict The verdict of that comparison; null before the first.
+ * @param digestIndex The entry at which the replicas were last compared; 0 before the first consistency check.
+ * @param checkResult The result of that check; null before the first.
  * @param firstIndex The first entry that the log still holds. Earlier entries are only in the snapshot.
  * @param appliedRevision The revision of the last command that the state machine has applied.
- * @param notFormedReason With {@link Role#FORMING}, why the group is not formed here yet; else empty.
+ * @param notBootstrappedReason With {@link Role#BOOTSTRAPPING}, why the group is not bootstrapped here yet; else
+ *     empty.
  * @param leaderSilenceMs For how many milliseconds this server has heard from no leader; 0 at the leader. If it
  *     never heard from one, since the server was opened.
  * @param damage If the disk has damaged the snapshot or entries: the file, or the entry that this server waits for
@@ -55,10 +56,10 @@ public record GroupStatus(
         long changeDeadline,
         long divergedIndex,
         long digestIndex,
-        DigestVerdict digestVerdict,
+        CheckResult checkResult,
         long firstIndex,
         long appliedRevision,
-        String notFormedReason,
+        String notBootstrappedReason,
         long leaderSilenceMs,
         String damage) {
     static GroupStatus read(ByteBuffer from) {
@@ -81,7 +82,7 @@ public record GroupStatus(
                 from.getLong(368),
                 from.getLong(376),
                 from.getLong(384),
-                DigestVerdict.of(from.getInt(392)),
+                CheckResult.of(from.getInt(392)),
                 from.getLong(400),
                 from.getLong(408),
                 Native.text(from, 416),

@@ -10,8 +10,8 @@ import java.nio.ByteBuffer;
  * @param value Its value; empty if it was deleted.
  * @param revision The revision of its last change.
  * @param created The revision at which it began to exist.
- * @param lease The lease that it belongs to, or 0. For an office, this is the fencing token.
- * @param isOffice Whether it is the key of an office.
+ * @param lease The lease that it belongs to, or 0. For a lock, this is the fencing token.
+ * @param isLock Whether it is the key of a lock.
  * @param isDeleted Whether this change deleted it.
  */
 public record Item(
@@ -20,7 +20,7 @@ public record Item(
         long revision,
         long created,
         long lease,
-        boolean isOffice,
+        boolean isLock,
         boolean isDeleted) {
     static Item read(ByteBuffer from, String key, byte[] value) {
         return new Item(

@@ -4,10 +4,10 @@ import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A lease, from {@link Client#grant}; or an office, from {@code Client.acquire}. All threads may use it.
+ * A lease, from {@link Client#grant}; or a lock, from {@code Client.acquire}. All threads may use it.
  *
  * <p>The library renews it until it is released, unless it is manual. The holder counts nine tenths of its time from before the last
- * renewal, and the group counts all of it. So the holder knows of the end before the group gives the office away.
+ * renewal, and the group counts all of it. So the holder knows of the end before the group gives the lock away.
  */
 public final class Lease implements AutoCloseable {
     private final Client client;
@@ -20,7 +20,7 @@ public final class Lease implements AutoCloseable {
     }
 
     /**
-     * Returns the id of the lease, which is also its fencing token: higher than that of every earlier holder of the office. A program
+     * Returns the id of the lease, which is also its fencing token: higher than that of every earlier holder of the lock. A program
      * can be paused between {@link #isHeld} and its write. So let what you protect refuse a lower token than it has seen.
      */
     public long token() {
@@ -50,7 +50,7 @@ public final class Lease implements AutoCloseable {
         Native.renew(client.handle, id, client.timeoutMs);
     }
 
-    /** Ends the lease now: its keys are deleted, and its office is free. After a failure, it ends with its time. */
+    /** Ends the lease now: its keys are deleted, and its lock is free. After a failure, it ends with its time. */
     public void release() {
         Native.release(client.handle, id, client.timeoutMs);
     }

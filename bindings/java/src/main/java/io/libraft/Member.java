@@ -8,7 +8,7 @@ import java.nio.ByteBuffer;
  *
  * @param id The server's id; not 0.
  * @param address The address that the other members connect to: "host:port".
- * @param context Bytes of yours that every member can read, such as an address for clients. The library does not
+ * @param metadata Bytes of yours that every member can read, such as an address for clients. The library does not
  *     interpret them.
  * @param role Whether it votes.
  * @param priority How much this voter is preferred as the leader: 1 to 255, -1 for the last choice, or 0 for the
@@ -21,12 +21,12 @@ import java.nio.ByteBuffer;
  *     far as the leader knows; else 0.
  * @param lagMs Set by {@code members} at the leader: how old the first entry is that the member lacks, in
  *     milliseconds, to a tenth of a second; at most a minute. 0 if it lacks none.
- * @param isAlive Set by {@code clientMembers}: whether the leader hears the member.
+ * @param isAlive Set by {@code kvMembers}: whether the leader hears the member.
  */
 public record Member(
         long id,
         String address,
-        byte[] context,
+        byte[] metadata,
         MemberRole role,
         int priority,
         MemberRole becomes,
@@ -34,11 +34,11 @@ public record Member(
         long durableIndex,
         long lagMs,
         boolean isAlive) {
-    static Member read(ByteBuffer from, String address, byte[] context) {
+    static Member read(ByteBuffer from, String address, byte[] metadata) {
         return new Member(
                 from.getLong(0),
                 address,
-                context,
+                metadata,
                 MemberRole.of(from.getInt(32)),
                 from.getInt(36),
                 MemberRole.of(from.getInt(40)),

@@ -4,12 +4,12 @@ package io.libraft;
 public final class MemberChange {
     final long[] numbers;
     final String address;
-    final byte[] context;
+    final byte[] metadata;
 
-    private MemberChange(int kind, long id, int role, int priority, String address, byte[] context) {
+    private MemberChange(int kind, long id, int role, int priority, String address, byte[] metadata) {
         this.numbers = new long[] {kind, id, role, priority};
         this.address = address;
-        this.context = context;
+        this.metadata = metadata;
     }
 
     /** Adds a server that votes once it has caught up. It runs already, opened with {@link Config.Builder#join}. */
@@ -48,7 +48,7 @@ public final class MemberChange {
     }
 
     /** Changes the bytes of your own that go with a member. */
-    public static MemberChange setContext(long id, byte[] context) {
-        return new MemberChange(Constants.CHANGE_SET_CONTEXT, id, 0, 0, null, context.clone());
+    public static MemberChange setMetadata(long id, byte[] metadata) {
+        return new MemberChange(Constants.CHANGE_SET_METADATA, id, 0, 0, null, metadata.clone());
     }
 }

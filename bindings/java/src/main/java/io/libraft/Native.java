@@ -78,7 +78,7 @@ final class Native {
 
     static native long open(byte[] cluster, long id, byte[] directory, byte[] listen, byte[][] settings);
 
-    static native long start(long server, long group, int how, long[] ids, byte[][] addresses, byte[][] settings, byte[][] coordination);
+    static native long start(long server, long group, int mode, long[] ids, byte[][] addresses, byte[][] settings, byte[][] coordination);
 
     static native void close(long server);
 
@@ -94,7 +94,7 @@ final class Native {
 
     static native ByteBuffer[] next(long server, long[] fields);
 
-    static native byte[][] notice(long work);
+    static native byte[][] event(long work);
 
     static native void done(long work, byte[] results, int count, byte[] data, int length, byte[] failure);
 
@@ -114,7 +114,7 @@ final class Native {
 
     static native void operate(long group, long tag, int what, long to, long timeoutMs);
 
-    static native void change(long group, long tag, long[] numbers, byte[][] addresses, byte[][] contexts, long timeoutMs);
+    static native void change(long group, long tag, long[] numbers, byte[][] addresses, byte[][] all_metadata, long timeoutMs);
 
     static native byte[] status(long group);
 
@@ -124,7 +124,7 @@ final class Native {
 
     static native void freeClient(long client);
 
-    static native byte[][] transact(long client, long[] numbers, byte[][] arrays, long timeoutMs);
+    static native byte[][] txn(long client, long[] numbers, byte[][] arrays, long timeoutMs);
 
     static native byte[][] changes(long client, byte[] prefix, long after, long timeoutMs);
 

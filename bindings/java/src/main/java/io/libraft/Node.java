@@ -12,8 +12,8 @@ public final class Node extends Group implements AutoCloseable {
     }
 
     /**
-     * Opens a server, recovers its log, and starts its group. The group may not be formed yet, because it needs all its members
-     * once. Requests wait for that.
+     * Opens a server, recovers its log, and starts its group. The group may not be bootstrapped yet, because it needs all its
+     * members once. Requests wait for that.
      */
     public static Node open(Config config, StateMachine machine) {
         long server = Opening.open(config, key -> true);

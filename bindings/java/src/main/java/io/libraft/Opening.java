@@ -14,7 +14,7 @@ final class Opening {
     /** Returns the handle of the server. It gets the chosen settings, except those of the group. */
     static long open(Config config, Predicate<String> isChosen) {
         byte[][] settings = words(config.settings(), key -> isChosen.test(key) && !GROUP_SETTINGS.contains(key));
-        return Native.open(Native.text(config.cluster()), config.id(), Native.text(config.directory().toString()),
+        return Native.open(Native.text(config.cluster()), config.id(), Native.text(config.dataDir().toString()),
                 Native.text(config.listen()), settings);
     }
 
@@ -22,12 +22,12 @@ final class Opening {
     static long start(long server, Config config, byte[][] coordination) {
         boolean joins = !config.join().isEmpty();
         var members = config.members();
-        boolean forms = !members.isEmpty() || config.settings().containsKey("founders");
-        int how = joins ? Constants.START_JOIN : forms ? Constants.START_BOOTSTRAP : Constants.START_RESTART;
+        boolean forms = !members.isEmpty() || config.settings().containsKey("initial_members");
+        int mode = joins ? Constants.START_JOIN : forms ? Constants.START_BOOTSTRAP : Constants.START_RESTART;
         long[] ids = members.keySet().stream().mapToLong(id -> id).toArray();
         var addresses = joins ? config.join().stream() : members.keySet().stream().map(members::get);
         byte[][] shared = words(config.settings(), GROUP_SETTINGS::contains);
-        return Native.start(server, 1, how, ids, addresses.map(Native::text).toArray(byte[][]::new), shared, coordination);
+        return Native.start(server, 1, mode, ids, addresses.map(Native::text).toArray(byte[][]::new), shared, coordination);
     }
 
     /** Returns the chosen settings: each key, and then its value. */

@@ -5,7 +5,7 @@ package io.libraft;
 public enum Phase {
     /** There is no membership change in progress. */
     NONE(0),
-    /** New voters catch up. The change can be cancelled, and is given up at its deadline. */
+    /** New voters catch up. The change can be cancelled, and is aborted at its deadline. */
     LEARNING(1),
     /**
      * The voters change: every decision needs a majority of the former voters and a majority of the new ones. The

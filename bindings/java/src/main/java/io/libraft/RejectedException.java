@@ -7,19 +7,19 @@ package io.libraft;
 public final class RejectedException extends RaftException {
     private static final long serialVersionUID = 1;
 
-    private final int code;
+    private final int rejectionCode;
 
     public RejectedException(String reason) {
         this(reason, 0);
     }
 
-    public RejectedException(String reason, int code) {
+    public RejectedException(String reason, int rejectionCode) {
         super(Status.REJECTED, Outcome.APPLIED, 0, reason == null ? "" : reason);
-        this.code = code;
+        this.rejectionCode = rejectionCode;
     }
 
     /** The code that the state machine gave. */
-    public int code() {
-        return code;
+    public int rejectionCode() {
+        return rejectionCode;
     }
 }

@@ -3,8 +3,8 @@ package io.libraft;
 
 /** What a server does in a group. */
 public enum Role {
-    /** The group is not formed yet, or has not added this server yet. */
-    FORMING(1),
+    /** The group is not bootstrapped yet, or has not added this server yet. */
+    BOOTSTRAPPING(1),
     /** The server follows a leader, or waits for one. */
     FOLLOWER(2),
     /** The server asks the others whether they would vote for it. */

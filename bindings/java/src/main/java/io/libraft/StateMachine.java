@@ -36,13 +36,13 @@ public interface StateMachine {
         throw new UnsupportedOperationException("the state machine answers no queries");
     }
 
-    /** Returns a hash of the state, at most 32 bytes, for {@link Group#checkDigests}; null if it has none. */
+    /** Returns a hash of the state, at most 32 bytes, for {@link Group#checkConsistency}; null if it has none. */
     default byte[] digest() throws Exception {
         return null;
     }
 
-    /** Takes a notice: the role, the members or the health of the group changed. */
-    default void notice(Notice notice) {}
+    /** Takes an event: the role, the members or the health of the group changed. */
+    default void event(Event event) {}
 
     /** The state at one moment. */
     @FunctionalInterface

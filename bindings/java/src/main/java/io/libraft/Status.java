@@ -38,8 +38,8 @@ public enum Status {
     /** The group is already started on this server. */
     GROUP_EXISTS(-14),
     /**
-     * The group cannot start in this way: there is nothing to restart, or the directory holds a group that was formed
-     * with other arguments.
+     * The group cannot start in this way: there is nothing to restart, or the directory holds a group that was
+     * bootstrapped with other arguments.
      */
     GROUP_START(-15),
     /**
@@ -69,8 +69,8 @@ public enum Status {
      * again.
      */
     BUSY(-20),
-    /** The group is not formed yet: its initial members have not all connected to each other. */
-    FORMING(-21),
+    /** The group is not bootstrapped yet: its initial members have not all connected to each other. */
+    BOOTSTRAPPING(-21),
     /** The group or the server stopped because of a failure. Its status says why. */
     STOPPED(-22),
     /** A callback of the state machine reported a failure, or a snapshot could not be written. The message says why. */
@@ -79,7 +79,7 @@ public enum Status {
      * The server lost leadership, or its connection to the leader, or its disk stalled, while the request was open. The
      * request may be applied or not.
      */
-    UNKNOWN(-24),
+    OUTCOME_UNKNOWN(-24),
     /** The timeout of a waiting call is over. The request continues: it may be applied or not. */
     TIMEOUT(-25),
     /** The server is closed, and all its work was taken. There will be no more. */
@@ -90,8 +90,8 @@ public enum Status {
     TRANSFERRING(-28),
     /** The request is impossible in the present state. The message says why, and what to do instead. */
     INVALID(-29),
-    /** The request was given up at its deadline. The message says what it waited for. */
-    GIVEN_UP(-30),
+    /** The request was aborted at its deadline. The message says what it waited for. */
+    DEADLINE_EXCEEDED(-30),
     /** The request was cancelled. */
     CANCELLED(-31),
     /**
@@ -130,27 +130,27 @@ public enum Status {
      */
     DISK_STALLED(-39),
     /**
-     * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that step.
+     * A condition of a transaction does not hold. Nothing was changed. The rejection code is the position of that op.
      */
     CONDITION(-40),
     /**
-     * Another lease holds the office. Nothing but the end of that lease changes its key. Or the group was recovered,
-     * and gives no lease until `max_ttl_ms` has passed.
+     * Another lease holds the lock. Nothing but the end of that lease changes its key. Or the group was recovered, and
+     * gives no lease until `max_ttl_ms` has passed.
      */
     HELD(-41),
     /** The lease has ended, or was never granted to this client. Ask for a new one. */
     LEASE_ENDED(-42),
     /**
-     * The revision is too old: the changes after it are forgotten, or the group was formed anew or recovered since. For
-     * a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
+     * The revision is too old: the changes after it are forgotten, or the group was bootstrapped anew or recovered
+     * since. For a watch, list the keys, and watch from the revision of that list. For a read, make a linearizable one.
      */
-    BEHIND(-43),
+    COMPACTED(-43),
     /** Keys and leases take all of `state_bytes`. Delete keys, or raise the limit. */
-    FULL(-44),
+    QUOTA(-44),
     /** No member could serve the request of a client in time. It was not applied. The message has the last reason. */
     UNAVAILABLE(-45),
     /** The members and a client do not accept each other: its credentials, its cluster or its addresses are wrong. */
-    REFUSED(-46);
+    AUTH(-46);
 
     final int number;
 

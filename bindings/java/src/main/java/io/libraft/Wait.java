@@ -10,7 +10,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
-/** A long wait of a {@link Client}: for an office, or for a change. */
+/** A long wait of a {@link Client}: for a lock, or for a change. */
 final class Wait {
     /** Bounds one native call. So a wait that was interrupted gives its thread back. */
     static final long SLICE_MS = 10_000;

@@ -23,7 +23,7 @@ public final class Watch {
         this.after = after;
     }
 
-    /** Waits for the next change. Fails with {@link Status#BEHIND} if the group has forgotten it: then list the keys again. */
+    /** Waits for the next change. Fails with {@link Status#COMPACTED} if the group has forgotten it: then list the keys again. */
     public Item next() throws InterruptedException {
         return next(Wait.FOR_EVER).orElseThrow();
     }

@@ -16,15 +16,15 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 
 /**
- * Takes the work of a server out of the library. One thread passes completions and notices on, and another one calls the state
+ * Takes the work of a server out of the library. One thread passes completions and events on, and another one calls the state
  * machine. The library itself calls no method of Java.
  */
 final class Worker {
     private static final int SNAPSHOT_BYTES = 256 << 10;
     private static final System.Logger LOGGER = System.getLogger("io.libraft");
 
-    /** A piece of work. A notice has gone back to the library already. */
-    private record Work(long handle, int kind, int count, long writer, ByteBuffer items, byte[] data, Notice notice) {}
+    /** A piece of work. An event has gone back to the library already. */
+    private record Work(long handle, int kind, int count, long writer, ByteBuffer items, byte[] data, Event event) {}
 
     private static final Work END = new Work(0, WORK_END, 0, 0, null, null, null);
 
@@ -102,7 +102,7 @@ final class Worker {
             Work piece = new Work(fields[0], (int) fields[1], (int) fields[2], fields[3], items, data, null);
             switch (piece.kind()) {
                 case WORK_COMPLETIONS -> group.completing(() -> complete(piece));
-                case WORK_NOTICE -> work.add(notice(piece));
+                case WORK_EVENT -> work.add(event(piece));
                 case WORK_END -> {}
                 default -> {
                     work.add(piece);
@@ -132,17 +132,17 @@ final class Worker {
         }
     }
 
-    /** Logs a notice, and returns it as work for the thread of the state machine. */
-    private static Work notice(Work piece) {
-        byte[][] given = Native.notice(piece.handle());
-        Notice notice = Notice.read(Native.struct(given[0]), Native.text(given[1]));
-        System.Logger.Level level = switch (notice.kind()) {
+    /** Logs an event, and returns it as work for the thread of the state machine. */
+    private static Work event(Work piece) {
+        byte[][] given = Native.event(piece.handle());
+        Event event = Event.read(Native.struct(given[0]), Native.text(given[1]));
+        System.Logger.Level level = switch (event.kind()) {
             case GROUP_STOPPED, SERVER_STOPPED, DIVERGED -> System.Logger.Level.ERROR;
             case REFUSED, WARNING -> System.Logger.Level.WARNING;
             default -> System.Logger.Level.DEBUG;
         };
-        LOGGER.log(level, notice.message());
-        return new Work(0, WORK_NOTICE, 0, 0, null, null, notice);
+        LOGGER.log(level, event.message());
+        return new Work(0, WORK_EVENT, 0, 0, null, null, event);
     }
 
     // ---- The state machine ----
@@ -172,7 +172,7 @@ final class Worker {
             int at = results.position();
             results.putLong(at + WORK_RESULT_OFFSET, length);
             results.putLong(at + WORK_RESULT_LENGTH, bytes.length);
-            results.putInt(at + WORK_RESULT_REJECTION_CODE, rejected != null ? rejected.code() : 0);
+            results.putInt(at + WORK_RESULT_REJECTION_CODE, rejected != null ? rejected.rejectionCode() : 0);
             results.putInt(at + WORK_RESULT_IS_REJECTED, rejected != null ? 1 : 0);
             results.position(at + WORK_RESULT_BYTES);
             append(bytes);
@@ -192,8 +192,8 @@ final class Worker {
         Answer answer = new Answer();
         try {
             for (Work piece = work.take(); piece != END; piece = work.take()) {
-                if (piece.notice() != null) {
-                    tell(piece.notice());
+                if (piece.event() != null) {
+                    tell(piece.event());
                     continue;
                 }
                 answer.clear();
@@ -214,11 +214,11 @@ final class Worker {
         }
     }
 
-    private void tell(Notice notice) {
+    private void tell(Event event) {
         try {
-            machine.notice(notice);
+            machine.event(event);
         } catch (RuntimeException | Error failure) {
-            LOGGER.log(System.Logger.Level.ERROR, "the method notice failed", failure);
+            LOGGER.log(System.Logger.Level.ERROR, "the method event failed", failure);
         }
     }
 

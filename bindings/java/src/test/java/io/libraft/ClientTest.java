@@ -23,7 +23,7 @@ import org.junit.jupiter.api.io.TempDir;
 
 @Timeout(60)
 class ClientTest {
-    private static final Terms LONG = Terms.of(Duration.ofMinutes(5));
+    private static final LeaseOptions LONG = LeaseOptions.of(Duration.ofMinutes(5));
     private static final byte[] EMPTY = {};
 
     @TempDir
@@ -62,14 +62,14 @@ class ClientTest {
     @Test
     void aTransactionHasAllEffectsOrNone() {
         long lease = client.grant(LONG).token();
-        long created = client.put("a/ключ", EMPTY, Step.ifRevision("a/ключ", 0));
-        long changed = client.transact(Step.put("a/ключ", new byte[] {0, -1}, lease), Step.put("b", "x".getBytes())).revision();
+        long created = client.put("a/ключ", EMPTY, Op.ifRevision("a/ключ", 0));
+        long changed = client.txn(Op.put("a/ключ", new byte[] {0, -1}, lease), Op.put("b", "x".getBytes())).revision();
         Item item = member.get("a/ключ").orElseThrow();
         assertEquals(List.of("a/ключ", changed, created, lease), List.of(item.key(), item.revision(), item.created(), item.lease()));
         assertArrayEquals(new byte[] {0, -1}, item.value());
-        Executable refused = () -> client.delete("b", Step.ifExists("b"), Step.ifValue("b", "y".getBytes()));
-        assertEquals(1, assertThrows(ConditionException.class, refused).step());
-        assertEquals(2, client.transact(Step.ifLease(lease), Step.list(""), Step.deletePrefix("a/"), Step.delete("b")).items().size());
+        Executable refused = () -> client.delete("b", Op.ifExists("b"), Op.ifValue("b", "y".getBytes()));
+        assertEquals(1, assertThrows(ConditionException.class, refused).op());
+        assertEquals(2, client.txn(Op.ifLease(lease), Op.list(""), Op.deletePrefix("a/"), Op.delete("b")).items().size());
         assertEquals(List.of(), client.list("").items());
         var members = client.members().stream().map(it -> List.of(it.id(), it.address(), it.role(), it.isAlive()));
         assertEquals(List.of(List.of(1L, "127.0.0.1:1", MemberRole.VOTER, true)), members.toList());
@@ -81,7 +81,7 @@ class ClientTest {
     void aWatchHasEveryChangeOnce() throws InterruptedException {
         Watch watch = client.watch("jobs/", member.put("jobs/old", EMPTY));
         assertEquals(Optional.empty(), watch.next(Duration.ofMillis(20)));
-        member.transact(Step.put("jobs/1", EMPTY), Step.put("other", EMPTY), Step.put("jobs/2", EMPTY));
+        member.txn(Op.put("jobs/1", EMPTY), Op.put("other", EMPTY), Op.put("jobs/2", EMPTY));
         member.delete("jobs/1");
         assertEquals(List.of("jobs/1", "jobs/2"), List.of(watch.next().key(), watch.next().key()));
         assertTrue(watch.next().isDeleted());
@@ -90,16 +90,16 @@ class ClientTest {
     }
 
     @Test
-    void anOfficePassesOnWithAHigherToken() throws Exception {
+    void aLockPassesOnWithAHigherToken() throws Exception {
         Lease first = member.acquire("primary", "a".getBytes(), LONG);
         assertTrue(first.isHeld());
-        assertTrue(client.get("primary").orElseThrow().isOffice());
+        assertTrue(client.get("primary").orElseThrow().isLock());
         assertEquals(Optional.empty(), client.acquire("primary", EMPTY, LONG, Duration.ZERO));
         Thread.currentThread().interrupt();
         assertThrows(InterruptedException.class, () -> client.acquire("primary", EMPTY, LONG));
         first.close();
         first.lost().get();
-        // The abandoned attempt has time to win, and must give the office back.
+        // The abandoned attempt has time to win, and must give the lock back.
         client.watch("primary", client.list("").revision()).next(Duration.ofMillis(300));
         assertTrue(client.acquire("primary", EMPTY, LONG).token() > first.token());
         assertFalse(first.isHeld());
@@ -107,22 +107,22 @@ class ClientTest {
 
     @Test
     void aManualLeaseEndsWithoutRenewals() throws Exception {
-        Lease lease = client.grant(new Terms(Duration.ofSeconds(1), true, false));
+        Lease lease = client.grant(new LeaseOptions(Duration.ofSeconds(1), true, false));
         lease.lost().get();
         assertFails(Status.LEASE_ENDED, lease::renew);
     }
 
     @Test
     void closeEndsAllWaitsAndReleasesNothing() throws Exception {
-        Lease office = client.acquire("primary", EMPTY, LONG);
-        CompletableFuture<Void> lost = office.lost();
-        var waiting = CompletableFuture.runAsync(() -> assertFails(Status.CLOSED, client.watch("other", office.token())::next));
-        office.renew();
+        Lease lock = client.acquire("primary", EMPTY, LONG);
+        CompletableFuture<Void> lost = lock.lost();
+        var waiting = CompletableFuture.runAsync(() -> assertFails(Status.CLOSED, client.watch("other", lock.token())::next));
+        lock.renew();
         client.withTimeout(Duration.ofSeconds(1)).close();
         CompletableFuture.allOf(lost, waiting).get();
         assertFails(Status.CLOSED, () -> client.get("primary"));
-        assertFalse(office.isHeld());
-        assertEquals(office.token(), member.get("primary").orElseThrow().lease());
+        assertFalse(lock.isHeld());
+        assertEquals(lock.token(), member.get("primary").orElseThrow().lease());
     }
 
     @Test

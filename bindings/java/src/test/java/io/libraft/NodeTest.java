@@ -39,7 +39,7 @@ class NodeTest {
     /** Keeps the data of all commands. The result of a command is the number of commands so far. */
     private static final class Journal implements StateMachine {
         private final List<String> applied = Collections.synchronizedList(new ArrayList<>());
-        /** Those that called `apply` or `notice`. */
+        /** Those that called `apply` or `event`. */
         private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
         private volatile int restored;
         /** Why a snapshot fails; null if it does not. */
@@ -60,9 +60,9 @@ class NodeTest {
         }
 
         @Override
-        public void notice(Notice notice) {
+        public void event(Event event) {
             threads.add(Thread.currentThread());
-            if (notice.kind() == NoticeKind.SNAPSHOT) {
+            if (event.kind() == EventKind.SNAPSHOT) {
                 throw new IllegalStateException("on request");
             }
         }
@@ -178,20 +178,20 @@ class NodeTest {
         assertArrayEquals("1".getBytes(), first.result());
         assertArrayEquals("2".getBytes(), get(node.session().propose(new byte[0])).result());
         RejectedException rejected = assertInstanceOf(RejectedException.class, failure(node.propose("reject".getBytes())));
-        assertEquals("on request 7", rejected.getMessage() + " " + rejected.code());
+        assertEquals("on request 7", rejected.getMessage() + " " + rejected.rejectionCode());
         assertEquals("", failure(node.propose("reject without a reason".getBytes())).getMessage());
         assertEquals(1, machine.threads.size());
         for (Consistency consistency : List.of(Consistency.LINEARIZABLE, Consistency.LEASE, Consistency.STALE,
                 Consistency.atLeast(first.revision()))) {
             assertArrayEquals("2".getBytes(), get(node.query(new byte[0], consistency)));
-            assertTrue(get(node.read(consistency)) >= first.revision());
+            assertTrue(get(node.readBarrier(consistency)) >= first.revision());
         }
-        assertEquals(DigestVerdict.AGREED, get(node.checkDigests()));
+        assertEquals(CheckResult.AGREED, get(node.checkConsistency()));
         GroupStatus status = node.status();
         assertEquals(Role.LEADER, status.role());
         assertFalse(status.stopped());
         assertEquals(Phase.NONE, status.changePhase());
-        assertEquals(DigestVerdict.AGREED, status.digestVerdict());
+        assertEquals(CheckResult.AGREED, status.checkResult());
         assertEquals(List.of(1L, 0L, 0L), List.of(status.highestId(), status.transferringTo(), status.divergedIndex()));
         assertTrue(node.metrics().contains("raft_applied_total"));
         node.reloadCredentials();
@@ -201,9 +201,9 @@ class NodeTest {
     }
 
     @Test
-    void aFounderGivesItsGroupSettings() throws Exception {
+    void aInitialMemberGivesItsGroupSettings() throws Exception {
         String address = addresses(1).get(1L);
-        Config.Builder named = config(0, Map.of()).listen(address).set("name", "shop").set("founders", "shop=" + address);
+        Config.Builder named = config(0, Map.of()).listen(address).set("name", "shop").set("initial_members", "shop=" + address);
         RaftException refused = assertThrows(RaftException.class, () -> open(named.set("lease_ms", 60_000), new Journal()));
         assertTrue(refused.getMessage().contains("lease"), refused.getMessage());
         Node node = open(named.set("lease_ms", 50), new Journal());
@@ -224,7 +224,7 @@ class NodeTest {
         assertEquals(Status.CLOSED, failure(node.propose("c".getBytes())).status());
         Journal machine = new Journal();
         node = open(config(1, one), machine);
-        get(node.read(Consistency.LINEARIZABLE));
+        get(node.readBarrier(Consistency.LINEARIZABLE));
         assertEquals(List.of("a", big, "b"), machine.applied);
         assertEquals(1, machine.restored);
     }
@@ -257,7 +257,7 @@ class NodeTest {
         Map<Long, String> one = addresses(1);
         Node node = Node.open(config(1, one).build(), new Journal());
         long revision = get(node.propose("a".getBytes())).revision();
-        CompletableFuture<Void> listener = node.read(Consistency.atLeast(revision + 1)).thenRun(node::close);
+        CompletableFuture<Void> listener = node.readBarrier(Consistency.atLeast(revision + 1)).thenRun(node::close);
         node.propose("b".getBytes());
         get(listener);
         get(CompletableFuture.runAsync(node::close));
@@ -268,7 +268,7 @@ class NodeTest {
     void aListenerCanCloseDuringAClose() throws Exception {
         Node node = Node.open(config(1, addresses(1)).build(), new Journal());
         get(node.propose("a".getBytes()));
-        CompletableFuture<Long> ended = node.read(Consistency.atLeast(1L << 53)).whenComplete((revision, failure) -> node.close());
+        CompletableFuture<Long> ended = node.readBarrier(Consistency.atLeast(1L << 53)).whenComplete((revision, failure) -> node.close());
         get(CompletableFuture.runAsync(node::close));
         assertEquals(Status.CLOSED, failure(ended).status());
     }
@@ -307,7 +307,7 @@ class NodeTest {
             get(end);
         }
         int other = (leader + 2) % 3;
-        get(nodes.get(other).read(Consistency.LINEARIZABLE));
+        get(nodes.get(other).readBarrier(Consistency.LINEARIZABLE));
         List<String> applied = new ArrayList<>(machines.get(other).applied);
         Collections.sort(applied);
         assertEquals(expected, applied);
@@ -322,11 +322,11 @@ class NodeTest {
         get(first.changeMembers(MemberChange.addVoter(2, all.get(2L))));
         get(second.propose("b".getBytes()));
         get(first.transferLeadership(2));
-        get(second.changeMembers(MemberChange.setContext(1, "context".getBytes()), MemberChange.demote(1)));
+        get(second.changeMembers(MemberChange.setMetadata(1, "metadata".getBytes()), MemberChange.demote(1)));
         List<Member> members = second.members();
         assertEquals(2, members.size());
         assertEquals(MemberRole.LEARNER, members.get(0).role());
-        assertArrayEquals("context".getBytes(), members.get(0).context());
+        assertArrayEquals("metadata".getBytes(), members.get(0).metadata());
         assertEquals(Status.INVALID, failure(second.changeMembers(MemberChange.remove(9))).status());
     }
 

@@ -54,7 +54,7 @@ impl Trio {
 
     /// Starts `member.rs`, with a client channel.
     pub(crate) fn start_member(&mut self, id: u64, task: &str, settings: &[String]) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_offices-member"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_locks-member"));
         let addresses = [1, 2, 3].map(|id| self.address(id).to_string()).join(",");
         let listen = format!("client_listen={}", self.address(id + 10));
         self.start(id, command.args([task, &id.to_string(), &id.to_string(), &addresses, &listen]).args(settings));

@@ -1,11 +1,11 @@
-//! Idle groups rest, and wake when anything needs them.
+//! Idle groups quiesce, and wake when anything needs them.
 
 use super::groups::led_by;
 use super::*;
 use crate::apply::Stop;
 
-/// Three servers with twenty groups that rest.
-fn at_rest() -> Cluster {
+/// Three servers with twenty groups thquiescent.
+fn quiescent() -> Cluster {
     let mut cluster = Cluster::of_groups(3, 20, |_, settings| settings.balance_leaders = false);
     cluster.pass(1_000);
     assert_eq!(awake(&cluster), []);
@@ -13,9 +13,9 @@ fn at_rest() -> Cluster {
     cluster
 }
 
-/// The groups that do not rest at every server.
+/// The groups that do not quiesce at every server.
 fn awake(cluster: &Cluster) -> Vec<GroupId> {
-    let is_awake = |group: &GroupId| cluster.servers.values().any(|server| !server.endpoint.observe_rest(*group));
+    let is_awake = |group: &GroupId| cluster.servers.values().any(|server| !server.endpoint.observe_quiescence(*group));
     cluster.group_ids().into_iter().filter(is_awake).collect()
 }
 
@@ -29,8 +29,8 @@ fn stop(cluster: &mut Cluster, id: u64) {
 }
 
 #[test]
-fn groups_at_rest_cost_no_message_and_no_look() {
-    let mut cluster = at_rest();
+fn quiescent_groups_cost_no_message_and_no_look() {
+    let mut cluster = quiescent();
     let (_, follower, _) = cluster.roles();
     let (published, mut changed) = (status(&cluster, follower), Vec::new());
     (1..=3).for_each(|id| cluster.endpoint(id).take_changed(&mut changed));
@@ -46,7 +46,7 @@ fn groups_at_rest_cost_no_message_and_no_look() {
 
 #[test]
 fn a_proposal_wakes_its_group_and_no_other() {
-    let mut cluster = at_rest();
+    let mut cluster = quiescent();
     let (leader, follower, other) = cluster.roles();
     cluster.pass(5_000);
     let tag = cluster.propose_one(follower, b"x");
@@ -61,22 +61,22 @@ fn a_proposal_wakes_its_group_and_no_other() {
 }
 
 #[test]
-fn a_read_at_rest_needs_a_round_and_keeps_the_leader_awake() {
-    let mut cluster = at_rest();
+fn a_read_quiescent_needs_a_round_and_keeps_the_leader_awake() {
+    let mut cluster = quiescent();
     let (leader, follower, other) = cluster.roles();
     cluster.held.extend([(follower, leader), (other, leader)]);
     let tag = cluster.read(leader);
     cluster.pass(100);
     assert_eq!(cluster.end_of(leader, tag), None);
-    assert!(!cluster.endpoint(leader).observe_rest(GROUP), "the round may be lost");
+    assert!(!cluster.endpoint(leader).observe_quiescence(GROUP), "the round may be lost");
     cluster.held.clear();
     cluster.settle();
     assert!(matches!(cluster.end_of(leader, tag), Some(End::Read(_))));
 }
 
 #[test]
-fn a_silent_server_loses_the_groups_that_it_led_at_rest() {
-    let mut cluster = at_rest();
+fn a_silent_server_loses_the_groups_that_it_led_quiescent() {
+    let mut cluster = quiescent();
     let (leader, follower, other) = cluster.roles();
     cluster.held.extend([(leader, follower), (leader, other)]);
     cluster.pass(700);
@@ -84,8 +84,8 @@ fn a_silent_server_loses_the_groups_that_it_led_at_rest() {
 }
 
 #[test]
-fn a_leader_at_rest_steps_down_when_it_hears_no_quorum() {
-    let mut cluster = at_rest();
+fn a_quiescent_leader_steps_down_when_it_hears_no_quorum() {
+    let mut cluster = quiescent();
     let (leader, follower, other) = cluster.roles();
     cluster.held.extend([(follower, leader), (other, leader)]);
     cluster.pass(800);
@@ -96,7 +96,7 @@ fn a_leader_at_rest_steps_down_when_it_hears_no_quorum() {
 
 #[test]
 fn a_group_that_stops_at_its_leader_gets_another_one() {
-    let mut cluster = at_rest();
+    let mut cluster = quiescent();
     let (leader, ..) = cluster.roles();
     stop(&mut cluster, leader);
     cluster.pass(700);
@@ -106,7 +106,7 @@ fn a_group_that_stops_at_its_leader_gets_another_one() {
 
 #[test]
 fn followers_that_have_stopped_are_no_quorum() {
-    let mut cluster = at_rest();
+    let mut cluster = quiescent();
     let (_, follower, other) = cluster.roles();
     stop(&mut cluster, follower);
     stop(&mut cluster, other);
@@ -115,8 +115,8 @@ fn followers_that_have_stopped_are_no_quorum() {
 }
 
 #[test]
-fn a_follower_at_rest_helps_no_server_against_its_leader() {
-    let mut cluster = at_rest();
+fn a_follower_quiescent_helps_no_server_against_its_leader() {
+    let mut cluster = quiescent();
     let (leader, follower, _) = cluster.roles();
     cluster.held.extend([(leader, follower), (follower, leader)]);
     cluster.pass(3_000);
@@ -124,8 +124,8 @@ fn a_follower_at_rest_helps_no_server_against_its_leader() {
 }
 
 #[test]
-fn groups_rest_without_a_member_and_wake_when_it_is_back() {
-    let mut cluster = at_rest();
+fn groups_quiesce_without_a_member_and_wake_when_it_is_back() {
+    let mut cluster = quiescent();
     let (leader, follower, _) = cluster.roles();
     cluster.kill(follower);
     cluster.propose_one(leader, b"x");
@@ -139,17 +139,17 @@ fn groups_rest_without_a_member_and_wake_when_it_is_back() {
 
 #[test]
 fn a_leader_stays_awake_for_a_member_that_lacks_entries() {
-    let mut cluster = at_rest();
+    let mut cluster = quiescent();
     let (leader, follower, _) = cluster.roles();
     cluster.slow_log = Some((follower, Vec::new()));
     cluster.propose_one(leader, b"x");
     cluster.pass(900);
-    assert!(!cluster.endpoint(leader).observe_rest(GROUP));
+    assert!(!cluster.endpoint(leader).observe_quiescence(GROUP));
 }
 
 #[test]
-fn a_group_at_rest_still_gets_an_entry_every_hour() {
-    let mut cluster = at_rest();
+fn a_quiescent_group_still_gets_an_entry_every_hour() {
+    let mut cluster = quiescent();
     let (leader, ..) = cluster.roles();
     let before = status(&cluster, leader);
     for _ in 0..3_610 * 4 {
@@ -161,8 +161,8 @@ fn a_group_at_rest_still_gets_an_entry_every_hour() {
 }
 
 #[test]
-fn a_group_that_wakes_reads_the_clocks_and_rests_again() {
-    let mut cluster = at_rest();
+fn a_group_that_wakes_reads_the_clocks_and_quiesces_again() {
+    let mut cluster = quiescent();
     let (leader, ..) = cluster.roles();
     let (before, now) = (status(&cluster, leader).commit, cluster.now);
     (1..=3).for_each(|id| cluster.endpoint(id).set_wall_clock(now, crate::types::WallTime(1 << 60)));
@@ -181,9 +181,9 @@ fn set_day(cluster: &mut Cluster, day: u64) {
 }
 
 #[test]
-fn clocks_that_were_ahead_before_a_rest_move_no_command() {
+fn clocks_that_were_ahead_before_quiescence_move_no_command() {
     for days in [30, 3_650] {
-        let mut cluster = at_rest();
+        let mut cluster = quiescent();
         let (leader, ..) = cluster.roles();
         set_day(&mut cluster, 0);
         for _ in 0..2 {
@@ -203,7 +203,7 @@ fn clocks_that_were_ahead_before_a_rest_move_no_command() {
         set_day(&mut cluster, 0);
         cluster.pass(6_000);
         assert_eq!((awake(&cluster), status(&cluster, leader).wall_time_fault), (vec![], None));
-        cluster.propose_one(leader, b"after the rest");
+        cluster.propose_one(leader, b"after quiescence");
         cluster.pass(1_000);
         assert!(clock(&cluster).shown() < before + Duration::from_secs(60));
     }
@@ -211,7 +211,7 @@ fn clocks_that_were_ahead_before_a_rest_move_no_command() {
 
 #[test]
 fn a_leader_whose_clock_is_behind_costs_no_entry_at_each_wake() {
-    let mut cluster = at_rest();
+    let mut cluster = quiescent();
     let (leader, follower, _) = cluster.roles();
     let (now, slow) = (cluster.now, crate::types::WallTime(cluster.now.0) + Duration::from_secs(22_000 * 24 * 3600));
     set_day(&mut cluster, 1);

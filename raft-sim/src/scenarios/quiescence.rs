@@ -1,5 +1,5 @@
-//! Runs in which groups rest. Clients make pauses, so that faults meet groups at rest. At the end, a leader that rests is cut
-//! off, in one direction or in both. No request wakes the group, and still another server must take over.
+//! Runs in which groups quiesce. Clients make pauses, so that faults meet quiescent groups. At the end, a leader that quiesces is
+//! cut off, in one direction or in both. No request wakes the group, and still another server must take over.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, group_id};
 use crate::network::Masks;
 
-/// An idle group rests within this time, and its leader is replaced within as long. A step of a slow disk takes seconds.
+/// An idle group quiesces within this time, and its leader is replaced within as long. A step of a slow disk takes seconds.
 const WITHIN: Duration = Duration::from_secs(12);
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -33,45 +33,48 @@ impl World {
         (left <= pause && ends_in_time).then_some(left)
     }
 
-    /// All servers have converged. If the group of this run can rest and lose its leader, begins. Returns whether it does.
-    pub(crate) fn let_rest(&mut self) -> bool {
+    /// All servers have converged. If the group of this run can quiesce and lose its leader, begins. Returns whether it does.
+    pub(crate) fn let_quiesce(&mut self) -> bool {
         let (Some(_), Some((leader, voters))) = (self.profile.client_pause.take(), self.leader_and_voters()) else {
             return false;
         };
-        if voters.len() < 3 || !self.at_rest(0, leader).is_ok_and(|it| it.settings.lease.is_zero()) {
+        if voters.len() < 3 || !self.quiescent(0, leader).is_ok_and(|it| it.settings.lease.is_zero()) {
             return false;
         }
-        self.phase = Phase::Resting(Cut { since: self.queue.now(), leader: None });
+        self.phase = Phase::Quiescent(Cut { since: self.queue.now(), leader: None });
         self.queue.after(INTERVAL, Scheduled::CheckConvergence);
         true
     }
 
-    /// Cuts the leader off as soon as it rests, and heals the links when it is replaced.
-    pub(crate) fn check_rest(&mut self, cut: Cut) -> Checked {
+    /// Cuts the leader off as soon as it quiesces, and heals the links when it is replaced.
+    pub(crate) fn check_quiescence(&mut self, cut: Cut) -> Checked {
         self.queue.after(INTERVAL, Scheduled::CheckConvergence);
         let leads = |server| self.invariants[0].view(server).is_some_and(|view| view.role == Role::Leader);
-        let rests = |server: usize| {
-            self.servers[server].process.as_ref().is_some_and(|it| it.endpoint.observe_rest(group_id(0)))
+        let quiesces = |server: usize| {
+            self.servers[server].process.as_ref().is_some_and(|it| it.endpoint.observe_quiescence(group_id(0)))
         };
         match (cut.leader, self.leader(0)) {
-            (None, Some(leader)) if rests(leader) => self.cut_off_at_rest(leader),
+            (None, Some(leader)) if quiesces(leader) => self.cut_off_quiescent(leader),
             (Some(former), Some(leader)) if leader != former && !leads(former) => {
                 self.expect_convergence();
                 self.heal();
             }
             _ if self.queue.now() < cut.since + WITHIN => {}
             (None, leader) => {
-                return Err(Violation::new("an idle group rests", format!("{leader:?} leads, and is awake")));
+                return Err(Violation::new("an idle group quiesces", format!("{leader:?} leads, and is awake")));
             }
             (Some(former), leader) => {
                 let what = format!("server {former} is cut off, and {leader:?} leads");
-                return Err(Violation::new("a leader that is cut off at rest steps down and is replaced", what));
+                return Err(Violation::new(
+                    "a leader that is cut off while quiescent steps down and is replaced",
+                    what,
+                ));
             }
         }
         Ok(())
     }
 
-    fn cut_off_at_rest(&mut self, leader: usize) {
+    fn cut_off_quiescent(&mut self, leader: usize) {
         let (is_mute, is_deaf) = [(true, true), (true, false), (false, true)][self.attack_rng.usize(..3)];
         let mut masks = Masks::default();
         for other in (0..self.profile.servers).filter(|&other| other != leader) {
@@ -79,7 +82,7 @@ impl World {
             masks[other] |= if is_deaf { 1 << leader } else { 0 };
         }
         self.block(masks);
-        self.coverage.rests_cut += 1;
-        self.phase = Phase::Resting(Cut { since: self.queue.now(), leader: Some(leader) });
+        self.coverage.quiesces_cut += 1;
+        self.phase = Phase::Quiescent(Cut { since: self.queue.now(), leader: Some(leader) });
     }
 }

@@ -1,4 +1,4 @@
-//! A group that cannot form yet says why, and forms once that is corrected.
+//! A group that cannot bootstrap yet says why, and bootstraps once that is corrected.
 
 use crate::endpoint::GroupStatus;
 use crate::endpoint::tests::*;
@@ -8,9 +8,9 @@ const NEW: GroupId = GroupId(GROUP.0 + 1);
 impl Cluster {
     /// Starts a new group at a server, with this member list.
     fn found(&mut self, id: u64, members: &[u64]) {
-        let members = members.iter().map(|&id| MemberArgument::new(ServerId(id), format!("host:{id}"))).collect();
-        let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
-        self.handle(id, Event::StartGroup { group: NEW, how, applied: 0 });
+        let members = members.iter().map(|&id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
+        let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+        self.handle(id, Event::StartGroup { group: NEW, mode, applied: 0 });
         self.pass(100);
     }
 
@@ -18,16 +18,16 @@ impl Cluster {
         self.endpoint(id).group_status(group).expect("the group is started")
     }
 
-    /// Why the group is not formed at a server where it has not stopped.
+    /// Why the group is not bootstrapped at a server where it has not stopped.
     fn obstacle(&mut self, id: u64, group: GroupId) -> String {
-        let GroupStatus { role, stopped, not_formed, .. } = self.status(id, group);
-        assert_eq!((role, stopped), (Role::Forming, None));
-        not_formed.expect("a reason")
+        let GroupStatus { role, stopped, not_bootstrapped, .. } = self.status(id, group);
+        assert_eq!((role, stopped), (Role::Bootstrapping, None));
+        not_bootstrapped.expect("a reason")
     }
 }
 
 #[test]
-fn founders_with_different_lists_are_forming_and_say_why() {
+fn initial_members_with_different_lists_are_bootstrapping_and_say_why() {
     let mut cluster = Cluster::new(3);
     cluster.found(1, &[1, 2, 3]);
     cluster.found(2, &[1, 2]);
@@ -50,9 +50,9 @@ fn founders_with_different_lists_are_forming_and_say_why() {
     cluster.found(3, &[1, 2, 3]);
     cluster.pass(3_000);
     for id in 1..=3 {
-        let GroupStatus { leader, stopped, not_formed, .. } = cluster.status(id, NEW);
+        let GroupStatus { leader, stopped, not_bootstrapped, .. } = cluster.status(id, NEW);
         assert!(leader.is_some(), "server {id} knows a leader");
-        assert_eq!((stopped, not_formed), (None, None));
+        assert_eq!((stopped, not_bootstrapped), (None, None));
     }
 }
 
@@ -63,15 +63,15 @@ fn a_group_forms_as_soon_as_its_last_member_starts_it() {
     for id in [3, 2, 1] {
         cluster.found(id, &[1, 2, 3]);
     }
-    (1..=3).for_each(|id| assert_eq!(cluster.status(id, NEW).not_formed, None, "server {id}"));
+    (1..=3).for_each(|id| assert_eq!(cluster.status(id, NEW).not_bootstrapped, None, "server {id}"));
 }
 
 #[test]
-fn a_member_that_starts_its_group_late_offers_entry_1() {
+fn a_member_that_starts_its_group_late_offers_bootstrap_entry() {
     let mut cluster = Cluster::new(3);
     cluster.found(1, &[1, 2, 3]);
     cluster.found(2, &[1, 2, 3]);
-    // The group is formed, and server 3 does not learn it.
+    // The group is bootstrapped, and server 3 does not learn it.
     cluster.held.extend([(1, 3), (2, 3)]);
     cluster.found(3, &[1, 2, 3]);
     cluster.kill(1);
@@ -80,14 +80,14 @@ fn a_member_that_starts_its_group_late_offers_entry_1() {
     // It asks server 2 on the new connection, before the host has started the group there.
     cluster.start(2);
     cluster.pass(1_000);
-    assert_eq!(cluster.status(3, NEW).role, Role::Forming);
+    assert_eq!(cluster.status(3, NEW).role, Role::Bootstrapping);
     cluster.found(2, &[1, 2, 3]);
-    assert_eq!(cluster.status(3, NEW).not_formed, None);
+    assert_eq!(cluster.status(3, NEW).not_bootstrapped, None);
 }
 
 /// Members can tell it the first entry of the log before that, if they know its address.
 #[test]
-fn a_server_is_forming_until_it_is_added() {
+fn a_server_is_bootstrapping_until_it_is_added() {
     let mut cluster = Cluster::new(3);
     cluster.start_joiner(4, 4);
     let shared = &mut cluster.endpoint(4).shared;
@@ -97,17 +97,18 @@ fn a_server_is_forming_until_it_is_added() {
     assert!(cluster.endpoint(4).observe(GROUP).is_some(), "it has the first entry");
     let waits = "this server waits until the group's leader adds it";
     assert_eq!(cluster.obstacle(4, GROUP), waits);
-    let warnings = cluster.servers[&4].notices.iter().filter(|notice| matches!(notice, Notice::Warning { .. }));
-    let warnings: Vec<_> = warnings.map(Notice::to_string).collect();
+    let warnings =
+        cluster.servers[&4].host_events.iter().filter(|host_event| matches!(host_event, HostEvent::Warning { .. }));
+    let warnings: Vec<_> = warnings.map(HostEvent::to_string).collect();
     assert_eq!(warnings, [format!("group {GROUP}: {waits}")]);
     cluster.add_4();
-    let GroupStatus { role, not_formed, .. } = cluster.status(4, GROUP);
-    assert_eq!((role, not_formed), (Role::Follower, None));
+    let GroupStatus { role, not_bootstrapped, .. } = cluster.status(4, GROUP);
+    assert_eq!((role, not_bootstrapped), (Role::Follower, None));
 }
 
 #[test]
 fn a_revision_floor_that_the_group_lacks_is_reported() {
     let cluster = Cluster::with_settings(3, |id, settings| settings.revision_floor = u64::from(id == 2) << 52);
-    let is_warned = |id| format!("{:?}", cluster.servers[&id].notices).contains("revision_floor");
+    let is_warned = |id| format!("{:?}", cluster.servers[&id].host_events).contains("revision_floor");
     assert_eq!([1, 2, 3].map(is_warned), [false, true, false]);
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::{Peers, Stream};
 use crate::endpoint::event::ConnectionId;
-use crate::raft::Room;
+use crate::raft::Capacity;
 use crate::transport::Connection;
 use crate::types::{GroupId, ServerId};
 
@@ -22,10 +22,10 @@ pub(super) struct Queue {
     order: VecDeque<GroupId>,
     /// The same groups.
     waiting: BTreeSet<GroupId>,
-    /// Room that Raft instances were given in this iteration, and that the connection does not count yet, in bytes.
+    /// Capacity that Raft instances were given in this iteration, and that the connection does not count yet, in bytes.
     given_bytes: usize,
     /// The first group found this room too small for its next entry. It is asked again only when there is more.
-    too_small: Option<Room>,
+    too_small: Option<Capacity>,
 }
 
 /// How a group used its turn in the queue.
@@ -57,30 +57,30 @@ impl Queue {
 
 impl Stream {
     /// What a group may send now.
-    fn room(&self, id: GroupId) -> Room {
-        let full = Room { bytes: 0, is_idle: false };
-        let Some(connection) = &self.connection else { return Room::default() };
+    fn capacity(&self, id: GroupId) -> Capacity {
+        let full = Capacity { bytes: 0, is_idle: false };
+        let Some(connection) = &self.connection else { return Capacity::default() };
         if connection.peer().is_none() {
             // What is sent now is lost, and is sent again once the handshake is done.
-            return Room::default();
+            return Capacity::default();
         }
         if self.queue.order.front().is_some_and(|first| *first != id) {
             return full;
         }
         let given_bytes = self.queue.given_bytes;
-        let bytes = connection.room_for_entries().saturating_sub(given_bytes);
-        Room { bytes, is_idle: given_bytes == 0 && connection.is_idle() }
+        let bytes = connection.capacity_for_entries().saturating_sub(given_bytes);
+        Capacity { bytes, is_idle: given_bytes == 0 && connection.is_idle() }
     }
 }
 
 impl Peers {
     /// What a group may send to a peer now.
-    pub(crate) fn room(&self, to: ServerId, id: GroupId) -> Room {
-        self.dialled_to(to).map_or_else(Room::default, |stream| stream.room(id))
+    pub(crate) fn capacity(&self, to: ServerId, id: GroupId) -> Capacity {
+        self.dialled_to(to).map_or_else(Capacity::default, |stream| stream.capacity(id))
     }
 
     /// A group used some of the room that it had. `waits`: it has more to send than there was room for.
-    pub(crate) fn note_room_used(&mut self, id: GroupId, to: ServerId, used_bytes: usize, waits: bool) {
+    pub(crate) fn note_capacity_used(&mut self, id: GroupId, to: ServerId, used_bytes: usize, waits: bool) {
         let Some(stream) = self.dialled_to_mut(to) else { return };
         stream.queue.given_bytes += used_bytes;
         if waits {
@@ -91,7 +91,7 @@ impl Peers {
 
     /// Everything that Raft instances sent is queued on the connections: from now on these count it. Returns the peers for which
     /// groups wait.
-    pub(crate) fn count_room_anew(&mut self) -> Vec<ServerId> {
+    pub(crate) fn count_capacity_anew(&mut self) -> Vec<ServerId> {
         let mut counted = std::mem::take(&mut self.to_count);
         counted.retain(|&to| {
             let Some(stream) = self.dialled_to_mut(to) else { return false };
@@ -113,13 +113,13 @@ impl Peers {
 
     /// The group whose turn it is to send entries to a peer, and the room that it has. `None` if no group waits, or if
     /// the room is not worth a turn.
-    pub(crate) fn next_in_queue(&self, to: ServerId) -> Option<(GroupId, Room)> {
+    pub(crate) fn next_in_queue(&self, to: ServerId) -> Option<(GroupId, Capacity)> {
         let stream = self.dialled_to(to)?;
         let &id = stream.queue.order.front()?;
-        let room = stream.room(id);
+        let capacity = stream.capacity(id);
         // If groups sent whenever there are a few bytes of room, their messages would become shorter and shorter.
-        let is_worth_it = room.is_idle || room.bytes >= self.limits.connection_bytes / 4;
-        (is_worth_it && stream.queue.too_small != Some(room)).then_some((id, room))
+        let is_worth_it = capacity.is_idle || capacity.bytes >= self.limits.connection_bytes / 4;
+        (is_worth_it && stream.queue.too_small != Some(capacity)).then_some((id, capacity))
     }
 
     /// A group sent entries to a peer that it had read from the disk. If others wait, they follow: the next read of this group
@@ -133,9 +133,9 @@ impl Peers {
     }
 
     /// The group whose turn it was has sent what it could. Returns whether the next one may follow.
-    pub(crate) fn served(&mut self, to: ServerId, id: GroupId, room: Room, served: Served) -> bool {
+    pub(crate) fn served(&mut self, to: ServerId, id: GroupId, capacity: Capacity, served: Served) -> bool {
         let Some(stream) = self.dialled_to_mut(to) else { return true };
-        stream.queue.too_small = served.is_too_small.then_some(room);
+        stream.queue.too_small = served.is_too_small.then_some(capacity);
         if served.is_fetching || served.is_too_small {
             // It keeps its place: other groups would take the room that a long entry needs.
             return false;

@@ -1,4 +1,4 @@
-//! The terms of a lease.
+//! The options of a lease.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use crate::error::Error;
 /// How long a lease lasts, and who renews it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct Terms {
-    /// The group ends the lease when it was not renewed for so long: from [`Terms::MIN_TTL`] to the group's `max_ttl_ms`.
+pub struct LeaseOptions {
+    /// The group ends the lease when it was not renewed for so long: from [`LeaseOptions::MIN_TTL`] to the group's `max_ttl_ms`.
     /// The holder relies on nine tenths of it. To survive the loss of the leader's machine, choose ten election timeouts or more.
     pub ttl: Duration,
     /// Only [`Client::renew`](crate::Client::renew) renews the lease, so it ends if your program hangs. Otherwise a thread
@@ -20,7 +20,7 @@ pub struct Terms {
     pub may_end_early: bool,
 }
 
-impl Terms {
+impl LeaseOptions {
     /// The shortest `ttl`.
     pub const MIN_TTL: Duration = Duration::from_millis(100);
     /// The longest `ttl`, unless the setting `max_ttl_ms` says otherwise.
@@ -33,13 +33,13 @@ impl Terms {
         Self { ttl, is_manual: false, may_end_early: false }
     }
 
-    /// Sets [`Terms::is_manual`].
+    /// Sets [`LeaseOptions::is_manual`].
     #[must_use]
     pub const fn manual(self, is_manual: bool) -> Self {
         Self { is_manual, ..self }
     }
 
-    /// Sets [`Terms::may_end_early`](#structfield.may_end_early).
+    /// Sets [`LeaseOptions::may_end_early`](#structfield.may_end_early).
     #[must_use]
     pub const fn may_end_early(self, may_end_early: bool) -> Self {
         Self { may_end_early, ..self }
@@ -47,7 +47,7 @@ impl Terms {
 }
 
 pub(crate) fn check_ttl(ttl: Duration) -> Result<(), Error> {
-    if (Terms::MIN_TTL..=Terms::MAX_TTL).contains(&ttl) {
+    if (LeaseOptions::MIN_TTL..=LeaseOptions::MAX_TTL).contains(&ttl) {
         return Ok(());
     }
     Err(Error::Invalid(format!(

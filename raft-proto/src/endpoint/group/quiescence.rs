@@ -1,12 +1,12 @@
-//! An idle group rests: it has no timer and sends nothing. The heartbeats between the servers count as its own
+//! An idle group quiesces: it has no timer and sends nothing. The heartbeats between the servers count as its own
 //! (`peers/liveness.rs`).
 //!
-//! 1. A leader that was idle for a heartbeat interval (`raft/rest.rs`) says so to the members, and names its last entry.
-//! 2. A follower rests while its leader is present and says so, and it is idle at the same entry itself. It says so in return.
-//! 3. The leader rests while all present members say so, and they are a quorum.
+//! 1. A leader that was idle for a heartbeat interval (`raft/quiescence.rs`) says so to the members, and names its last entry.
+//! 2. A follower quiesces while its leader is present and says so, and it is idle at the same entry itself. It says so in return.
+//! 3. The leader quiesces while all present members say so, and they are a quorum.
 //!
 //! Every event wakes the group before Raft gets it, and the end of the iteration decides anew. So Raft never works while it
-//! rests, and whatever ends a condition also withdraws the statement: a proposal, a new term, a stop.
+//! quiesces, and whatever ends a condition also withdraws the statement: a proposal, a new term, a stop.
 
 use std::time::Duration;
 
@@ -17,49 +17,49 @@ use crate::types::{LeaderContact, Position, ServerId, Time};
 /// While the clocks seem far ahead, a leader wakes so often, to notice that they were set right.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Whether a group rests at this server.
+/// Whether a group quiesces at this server.
 #[derive(Debug, Default)]
-pub(crate) struct Rest {
+pub(crate) struct Quiescence {
     /// The entry at which this server is an idle leader, and since when.
     idle: Option<(Position, Time)>,
     /// The peers to which this server has said that the group is idle.
     told: Vec<ServerId>,
-    resting: Option<Resting>,
+    quiescent: Option<Quiescent>,
 }
 
 #[derive(Debug)]
-struct Resting {
-    /// The servers that the rest relies on, and when each was last heard from.
+struct Quiescent {
+    /// The servers that quiescence relies on, and when each was last heard from.
     heard: Vec<(ServerId, LeaderContact)>,
     /// When it ends at the latest.
     until: Time,
 }
 
-impl Rest {
-    /// When the rest ends at the latest; `None` if the group is awake.
+impl Quiescence {
+    /// When quiescence ends at the latest; `None` if the group is awake.
     pub(crate) fn until(&self) -> Option<Time> {
-        self.resting.as_ref().map(|resting| resting.until)
+        self.quiescent.as_ref().map(|quiescent| quiescent.until)
     }
 
-    /// When a server was last heard from, if the rest relies on it.
+    /// When a server was last heard from, if quiescence relies on it.
     pub(crate) fn contact(&self, id: ServerId) -> Option<&LeaderContact> {
-        self.resting.as_ref()?.heard.iter().find(|(of, _)| *of == id).map(|(_, heard)| heard)
+        self.quiescent.as_ref()?.heard.iter().find(|(of, _)| *of == id).map(|(_, heard)| heard)
     }
 
-    /// Ends the rest.
+    /// Ends quiescence.
     pub(crate) fn wake(&mut self, now: Time, common: &mut Common) {
-        if let Some(Resting { heard, .. }) = self.resting.take() {
+        if let Some(Quiescent { heard, .. }) = self.quiescent.take() {
             common.run(|raft| raft.wake(now, heard.iter().map(|(id, at)| (*id, at.get()))));
         }
     }
 
-    /// At the end of an iteration: decides whether the group rests, and what this server says of it. `is_time_behind`: the last reading
-    /// of the clocks is far ahead of the wall time.
+    /// At the end of an iteration: decides whether the group quiesces, and what this server says of it. `is_time_behind`: the last
+    /// reading of the clocks is far ahead of the wall time.
     pub(crate) fn decide(&mut self, cx: &mut Context<'_>, is_time_behind: bool) {
         let told_before = std::mem::take(&mut self.told);
         let idle = self.idle.take();
         let at = cx.common.raft().and_then(|raft| raft.idle_at(cx.now));
-        self.resting = match at {
+        self.quiescent = match at {
             Some(at) if cx.common.raft().is_some_and(Raft::is_leader) => {
                 let (_, since) = *self.idle.insert(idle.filter(|idle| idle.0 == at).unwrap_or((at, cx.now)));
                 if cx.now >= since + cx.settings.heartbeat_interval { self.as_leader(cx, at) } else { None }
@@ -67,17 +67,17 @@ impl Rest {
             Some(at) => self.as_follower(cx, at),
             None => None,
         };
-        if let Some(resting) = self.resting.as_mut().filter(|_| is_time_behind && self.idle.is_some()) {
-            resting.until = resting.until.min(cx.now + CLOCK_CHECK_INTERVAL);
+        if let Some(quiescent) = self.quiescent.as_mut().filter(|_| is_time_behind && self.idle.is_some()) {
+            quiescent.until = quiescent.until.min(cx.now + CLOCK_CHECK_INTERVAL);
         }
         for to in told_before.into_iter().filter(|to| !self.told.contains(to)) {
             cx.peers.withdraw(to, cx.common.id);
         }
     }
 
-    fn as_leader(&mut self, cx: &mut Context<'_>, at: Position) -> Option<Resting> {
-        let (me, formed) = (cx.me(), cx.common.active()?);
-        let (raft, group) = (&formed.raft, (cx.common.id, formed.lineage));
+    fn as_leader(&mut self, cx: &mut Context<'_>, at: Position) -> Option<Quiescent> {
+        let (me, bootstrapped) = (cx.me(), cx.common.active()?);
+        let (raft, group) = (&bootstrapped.raft, (cx.common.id, bootstrapped.lineage));
         let (mut heard, mut are_all_idle) = (Vec::new(), true);
         for member in raft.configuration().members.iter().filter(|member| member.id != me) {
             let (id, named) = (member.id, (member.id, member.identity));
@@ -89,16 +89,16 @@ impl Rest {
             }
         }
         let is_quorum = raft.is_quorum(|id| id == me || heard.iter().any(|(of, _)| *of == id));
-        let rests = are_all_idle && is_quorum;
-        cx.counts.rare.rests += u64::from(rests);
-        rests.then(|| Resting { heard, until: raft.idle_until(cx.now) })
+        let quiesces = are_all_idle && is_quorum;
+        cx.counts.rare.quiesces += u64::from(quiesces);
+        quiesces.then(|| Quiescent { heard, until: raft.idle_until(cx.now) })
     }
 
-    fn as_follower(&mut self, cx: &mut Context<'_>, at: Position) -> Option<Resting> {
+    fn as_follower(&mut self, cx: &mut Context<'_>, at: Position) -> Option<Quiescent> {
         let (leader, group) = (cx.common.leader()?, (cx.common.id, cx.common.active()?.lineage));
         let named = (leader, cx.common.identity_of(leader)?);
         let contact = cx.peers.idle_member(named, group, at)?;
         self.told.extend(cx.peers.say_idle(named, group, at).then_some(leader));
-        Some(Resting { heard: vec![(leader, contact)], until: Time::NEVER })
+        Some(Quiescent { heard: vec![(leader, contact)], until: Time::NEVER })
     }
 }

@@ -1,15 +1,15 @@
 // Made by `make header`. Do not edit.
 package io.libraft;
 
-/** What a notice is about. */
-public enum NoticeKind {
-    /** The group is formed: its initial members have connected to each other. */
-    FORMED(1),
+/** What an event is about. */
+public enum EventKind {
+    /** The group is bootstrapped: its initial members have connected to each other. */
+    BOOTSTRAPPED(1),
     /** This server's role in the group, the term or the leader changed. */
     ROLE(2),
     /**
-     * The members or their roles, priorities, addresses or contexts changed, or the group's settings; {@code members}
-     * has them. Adding a voter gives two notices: it is a learner until it has caught up.
+     * The members or their roles, priorities, addresses or metadata changed, or the group's settings; {@code members}
+     * has them. Adding a voter gives two events: it is a learner until it has caught up.
      */
     MEMBERS(3),
     /** The group stopped on this server until the server is opened again; `message` says why. */
@@ -40,17 +40,17 @@ public enum NoticeKind {
      */
     SNAPSHOT(10),
     /** Requests were refused with {@link Status#OVERLOADED}, and now there is room again. */
-    ROOM(11);
+    WRITABLE(11);
 
     final int number;
 
-    NoticeKind(int number) {
+    EventKind(int number) {
         this.number = number;
     }
 
     /** Returns the constant with a number, or null. */
-    static NoticeKind of(int number) {
-        for (NoticeKind one : values()) {
+    static EventKind of(int number) {
+        for (EventKind one : values()) {
             if (one.number == number) {
                 return one;
             }

@@ -10,10 +10,10 @@ import java.time.Duration;
  * @param mayEndEarly the lease of a member may end as soon as the group notices that its process has died; allow it only if
  *     everything that the lease protects refuses older fencing tokens
  */
-public record Terms(Duration ttl, boolean isManual, boolean mayEndEarly) {
+public record LeaseOptions(Duration ttl, boolean isManual, boolean mayEndEarly) {
     /** A lease that the library renews, and that never ends early. */
-    public static Terms of(Duration ttl) {
-        return new Terms(ttl, false, false);
+    public static LeaseOptions of(Duration ttl) {
+        return new LeaseOptions(ttl, false, false);
     }
 
     int flags() {

@@ -1,4 +1,4 @@
-//! Pauses, partitions and kills, mostly of the holder of an office. Three processes of `member.rs` say what they believe. A
+//! Pauses, partitions and kills, mostly of the holder of a lock. Three processes of `member.rs` say what they believe. A
 //! client in this process watches the keys that they write.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ const TTL: Duration = Duration::from_millis(500);
 /// A pause or a partition lasts at least so long.
 const FAULT: Duration = Duration::from_millis(600);
 
-/// A check of an office that said yes, between two readings of the clock.
+/// A check of a lock that said yes, between two readings of the clock.
 struct Yes {
     id: u64,
     is_strict: bool,
@@ -41,15 +41,9 @@ impl Record {
     fn take(&mut self, line: &Line) {
         let number = |word: &str| word.parse::<u64>().unwrap();
         match line.text.split(' ').collect::<Vec<_>>()[..] {
-            ["yes", office, token, before, after] => {
+            ["yes", lock, token, before, after] => {
                 let [before, after] = [before, after].map(|word| Duration::from_nanos(number(word)));
-                self.checks.push(Yes {
-                    id: line.id,
-                    is_strict: office == "strict",
-                    token: number(token),
-                    before,
-                    after,
-                });
+                self.checks.push(Yes { id: line.id, is_strict: lock == "strict", token: number(token), before, after });
             }
             ["fenced", ..] => self.fenced_writes += 1,
             ["watching", revision] => _ = self.watches.insert(line.process, (number(revision), Vec::new())),
@@ -58,7 +52,7 @@ impl Record {
         }
     }
 
-    /// Waits until both offices are held and all processes see changes. Returns the holders.
+    /// Waits until both locks are held and all processes see changes. Returns the holders.
     fn recovered(&mut self, trio: &Trio) -> [u64; 2] {
         let (since, mut holders, mut sees) = (boot_time(), [None; 2], [false; 3]);
         trio.until(|line| {
@@ -71,7 +65,7 @@ impl Record {
         })
     }
 
-    /// Returns how many holders the offices had.
+    /// Returns how many holders the locks had.
     fn judge_checks(&self) -> usize {
         // For each token: its check that ended first, and the one that began last.
         let mut spans: BTreeMap<u64, (&Yes, &Yes)> = BTreeMap::new();
@@ -121,7 +115,7 @@ impl Record {
 }
 
 #[test]
-fn offices_and_watches_keep_their_promises_under_faults() {
+fn locks_and_watches_keep_their_promises_under_faults() {
     let mut trio = Trio::new();
     let links = Links::new(&[1, 2, 3].map(|id| (id, trio.address(id))));
     let start = |trio: &mut Trio, id: u64| {
@@ -166,10 +160,10 @@ fn offices_and_watches_keep_their_promises_under_faults() {
         links.heal();
     }
     record.recovered(&trio);
-    end.store(client.transact(&[], BOUND).unwrap().revision, Ordering::Relaxed);
+    end.store(client.txn(&[], BOUND).unwrap().revision, Ordering::Relaxed);
     let changes = watcher.join().unwrap();
     let (holders, seen) = (record.judge_checks(), record.judge_changes(&changes));
-    assert!(holders > 2, "no office changed hands");
+    assert!(holders > 2, "no lock changed hands");
     println!(
         "{faults} faults: {holders} holders, {} checks said yes, {} late writes were fenced, {} changes, {seen} seen by members",
         record.checks.len(),

@@ -1,4 +1,4 @@
-//! Coordination in real processes. `make test` runs a sample. `make offices` runs all of it, and also judges the figures
+//! Coordination in real processes. `make test` runs a sample. `make locks` runs all of it, and also judges the figures
 //! that depend on the machine.
 
 #![allow(clippy::disallowed_methods, reason = "real processes live in real time")]

@@ -1,4 +1,4 @@
-"""The steps of a transaction. Conditions and reads see the state before the writes of the same transaction.
+"""The ops of a transaction. Conditions and reads see the state before the writes of the same transaction.
 
 A key is a text of 1 to 1,024 bytes in UTF-8, without a zero. A value is bytes; a text is stored as UTF-8.
 """
@@ -75,12 +75,12 @@ class IfValue:
 
 @dataclass(frozen=True)
 class IfLease:
-    """A condition: the lease has not ended. With an office or its token, only the present holder can write."""
+    """A condition: the lease has not ended. With a lock or its token, only the present holder can write."""
 
     lease: Union[Lease, int]
 
 
-Step = Union[Get, List, Put, Delete, DeletePrefix, IfRevision, IfExists, IfValue, IfLease]
+Op = Union[Get, List, Put, Delete, DeletePrefix, IfRevision, IfExists, IfValue, IfLease]
 
 
 def bytes_of(value: Value) -> bytes:
@@ -96,24 +96,24 @@ def _id(lease: Union[Lease, int]) -> int:
     return lease.id if isinstance(lease, Lease) else lease
 
 
-def step_row(step: Step) -> tuple[str, str, bytes, int]:
-    """Return the kind, the key, the value, and the revision or the lease of a step."""
-    if isinstance(step, Get):
-        return "get", step.key, b"", 0
-    if isinstance(step, List):
-        return "list", step.prefix, b"", 0
-    if isinstance(step, Put):
-        return "put", step.key, bytes_of(step.value), _id(step.lease)
-    if isinstance(step, Delete):
-        return "delete", step.key, b"", 0
-    if isinstance(step, DeletePrefix):
-        return "delete-prefix", step.prefix, b"", 0
-    if isinstance(step, IfRevision):
-        return "if-revision", step.key, b"", step.revision
-    if isinstance(step, IfExists):
-        return "if-exists", step.key, b"", 0
-    if isinstance(step, IfValue):
-        return "if-value", step.key, bytes_of(step.value), 0
-    if isinstance(step, IfLease):
-        return "if-lease", "", b"", _id(step.lease)
-    raise TypeError(f"expected a step such as Put, got {step!r}")
+def op_row(op: Op) -> tuple[str, str, bytes, int]:
+    """Return the kind, the key, the value, and the revision or the lease of an op."""
+    if isinstance(op, Get):
+        return "get", op.key, b"", 0
+    if isinstance(op, List):
+        return "list", op.prefix, b"", 0
+    if isinstance(op, Put):
+        return "put", op.key, bytes_of(op.value), _id(op.lease)
+    if isinstance(op, Delete):
+        return "delete", op.key, b"", 0
+    if isinstance(op, DeletePrefix):
+        return "delete-prefix", op.prefix, b"", 0
+    if isinstance(op, IfRevision):
+        return "if-revision", op.key, b"", op.revision
+    if isinstance(op, IfExists):
+        return "if-exists", op.key, b"", 0
+    if isinstance(op, IfValue):
+        return "if-value", op.key, bytes_of(op.value), 0
+    if isinstance(op, IfLease):
+        return "if-lease", "", b"", _id(op.lease)
+    raise TypeError(f"expected an op such as Put, got {op!r}")

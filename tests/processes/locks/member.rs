@@ -1,15 +1,15 @@
 //! A member of a group for coordination, for the tests beside this file. It prints what it believes, with the time.
 //!
-//!     offices-member serve|compete ID DIRECTORY ADDRESS,ADDRESS,ADDRESS [SETTING=VALUE]...
+//!     locks-member serve|compete ID DIRECTORY ADDRESS,ADDRESS,ADDRESS [SETTING=VALUE]...
 
 #![allow(clippy::disallowed_methods, reason = "this program lives in real time")]
 
 use std::thread::sleep;
 use std::time::Duration;
 
-use raft_coordination::{Client, Error, Settings, Step, Terms};
+use raft_coordination::{Client, Error, LeaseOptions, Op, Settings};
 use raft_engine::service::boot_time;
-use raft_engine::{Config, GroupId, GroupSettings, MemberArgument, Server, ServerId, StartHow};
+use raft_engine::{Config, GroupId, GroupSettings, MemberSpec, Server, ServerId, StartMode};
 
 const TTL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,13 +25,13 @@ fn main() {
         if name.starts_with("client_") { settings.set(name, value).unwrap() } else { config.set(name, value).unwrap() }
     }
     let server = Server::open(config).unwrap();
-    let members = (1..).zip(addresses).map(|(id, address)| MemberArgument::new(ServerId(id), address)).collect();
-    let how = StartHow::Bootstrap { members, settings: GroupSettings::default() };
-    let client = &Client::start(&server, GroupId(1), how, &settings).unwrap();
+    let members = (1..).zip(addresses).map(|(id, address)| MemberSpec::new(ServerId(id), address)).collect();
+    let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
+    let client = &Client::start(&server, GroupId(1), mode, &settings).unwrap();
     std::thread::scope(|scope| {
         if task == "compete" {
-            scope.spawn(|| compete(client, "strict", Terms::new(TTL)));
-            scope.spawn(|| compete(client, "early", Terms::new(TTL).may_end_early(true)));
+            scope.spawn(|| compete(client, "strict", LeaseOptions::new(TTL)));
+            scope.spawn(|| compete(client, "early", LeaseOptions::new(TTL).may_end_early(true)));
             scope.spawn(|| count(client));
             scope.spawn(|| watch(client));
         }
@@ -41,22 +41,22 @@ fn main() {
     });
 }
 
-/// Holds an office whenever it can, and writes to the resource that the office protects.
-fn compete(client: &Client, office: &str, terms: Terms) {
+/// Holds a lock whenever it can, and writes to the resource that the lock protects.
+fn compete(client: &Client, lock: &str, options: LeaseOptions) {
     loop {
-        let Ok(token) = client.acquire(office, b"", terms, TIMEOUT) else { continue };
-        let put = Step::Put { key: format!("seen/{office}"), value: token.to_string().into(), lease: 0 };
-        let write = [Step::IfLease { lease: token }, put];
+        let Ok(token) = client.acquire(lock, b"", options, TIMEOUT) else { continue };
+        let put = Op::Put { key: format!("seen/{lock}"), value: token.to_string().into(), lease: 0 };
+        let write = [Op::IfLease { lease: token }, put];
         for round in 0.. {
             let before = boot_time();
             if client.remaining(token).is_zero() {
                 break;
             }
-            println!("yes {office} {token} {} {}", before.as_nanos(), boot_time().as_nanos());
+            println!("yes {lock} {token} {} {}", before.as_nanos(), boot_time().as_nanos());
             // Most faults strike here: between the check and the write.
             sleep(PAUSE);
-            if let Err(Error::Condition { .. }) = client.transact(&write, PAUSE) {
-                println!("fenced {office} {token}");
+            if let Err(Error::Condition { .. }) = client.txn(&write, PAUSE) {
+                println!("fenced {lock} {token}");
             }
             if round == 100 {
                 let _ = client.release(token, TIMEOUT);
@@ -72,8 +72,8 @@ fn count(client: &Client) {
         let Ok(item) = client.get("seen/count", TIMEOUT) else { continue };
         let number = |value: &[u8]| str::from_utf8(value).unwrap().parse::<u64>().unwrap();
         let (revision, count) = item.map_or((0, 0), |item| (item.revision, number(&item.value)));
-        let put = Step::Put { key: "seen/count".into(), value: (count + 1).to_string().into(), lease: 0 };
-        let _ = client.transact(&[Step::IfRevision { key: "seen/count".into(), revision }, put], TIMEOUT);
+        let put = Op::Put { key: "seen/count".into(), value: (count + 1).to_string().into(), lease: 0 };
+        let _ = client.txn(&[Op::IfRevision { key: "seen/count".into(), revision }, put], TIMEOUT);
     }
 }
 

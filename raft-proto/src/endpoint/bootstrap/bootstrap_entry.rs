@@ -1,4 +1,5 @@
-//! Entry 1 of a group: the arguments that formed it, the data directory of every initial member, and its first revision.
+//! The bootstrap entry of a group: the arguments that bootstrapped it, the data directory of every initial member, and its first
+//! revision.
 //!
 //! Every member has the same bytes. Their hash is the group's *lineage*. If the group is recovered from the loss of its
 //! quorum, it gets a new lineage.
@@ -11,21 +12,21 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::codec;
-use crate::endpoint::event::MemberArgument;
+use crate::endpoint::event::MemberSpec;
 use crate::endpoint::peers::validation::{check_configuration, check_received_configuration};
-use crate::endpoint::settings::Founder;
+use crate::endpoint::settings::InitialMember;
 use crate::types::{
     Ballot, ClusterId, Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, GroupSettings, Identity, Lineage,
     LogTime, MAX_REVISION_FLOOR, Member, MemberRole, NewEntry, Position, Revision, ServerId,
 };
 
-/// The payload of entry 1.
+/// The payload of the bootstrap entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct EntryOne {
+pub(crate) struct BootstrapEntry {
     cluster: ClusterId,
     group: GroupId,
     configuration: Configuration,
-    /// The ballot under which named servers formed the group.
+    /// The ballot under which named servers bootstrapped the group.
     pub(crate) ballot: Option<Ballot>,
     /// The first command gets the revision after this one.
     revision: Revision,
@@ -40,12 +41,12 @@ struct Arguments<'a> {
     settings: &'a GroupSettings,
 }
 
-impl EntryOne {
+impl BootstrapEntry {
     /// The payload for these arguments. `members` is sorted by id, and `identities` holds the directory of each.
     pub(crate) fn new(
         cluster: &ClusterId,
         group: GroupId,
-        members: &[MemberArgument],
+        members: &[MemberSpec],
         settings: &GroupSettings,
         identities: &BTreeMap<ServerId, Identity>,
         revision: Revision,
@@ -56,7 +57,7 @@ impl EntryOne {
             priority: member.priority,
             identity: identities[&member.id],
             address: member.address.clone(),
-            context: member.context.clone(),
+            metadata: member.metadata.clone(),
             name: None,
         });
         Self::of_members(cluster, group, members.collect(), settings, revision)
@@ -81,17 +82,17 @@ impl EntryOne {
         Self { cluster: cluster.clone(), group, configuration, ballot: None, revision }
     }
 
-    /// Reads the payload of an entry 1.
+    /// Reads the payload of a bootstrap entry.
     pub(crate) fn read(entry: &Entry) -> Result<Self, String> {
         let is_first = entry.index == FIRST_INDEX && entry.term == 0 && entry.log_time == LogTime(0);
-        if !is_first || entry.kind != EntryKind::EntryOne || !entry.is_intact() {
-            return Err("the entry that was sent is not an entry 1".into());
+        if !is_first || entry.kind != EntryKind::BootstrapEntry || !entry.is_intact() {
+            return Err("the entry that was sent is not a bootstrap entry".into());
         }
         let payload: Self =
-            codec::decode(&entry.payload).map_err(|error| format!("entry 1 cannot be read: {error}"))?;
-        check_configuration(&payload.configuration).map_err(|what| format!("entry 1 has {what}"))?;
+            codec::decode(&entry.payload).map_err(|error| format!("the bootstrap entry cannot be read: {error}"))?;
+        check_configuration(&payload.configuration).map_err(|what| format!("the bootstrap entry has {what}"))?;
         if payload.revision != entry.last_revision || payload.revision > MAX_REVISION_FLOOR {
-            return Err("entry 1 has a revision at which no group begins".into());
+            return Err("the bootstrap entry has a revision at which no group begins".into());
         }
         Ok(payload)
     }
@@ -99,29 +100,30 @@ impl EntryOne {
     /// The entry with this payload.
     pub(crate) fn to_entry(&self) -> Entry {
         let position = Position { term: 0, index: FIRST_INDEX };
-        let new = NewEntry::of_engine(EntryKind::EntryOne, Bytes::from(codec::encode(self)));
+        let new = NewEntry::of_engine(EntryKind::BootstrapEntry, Bytes::from(codec::encode(self)));
         Entry::numbered(position, LogTime(0), self.revision, new)
     }
 
-    /// The hash of the arguments that formed the group.
+    /// The hash of the arguments that bootstrapped the group.
     pub(crate) fn digest(&self) -> [u8; 32] {
         let members = self.configuration.members.iter();
-        let members = members.map(|it| (it.id, it.priority, it.address.as_str(), it.context.as_slice()));
+        let members = members.map(|it| (it.id, it.priority, it.address.as_str(), it.metadata.as_slice()));
         digest_of(&self.cluster, self.group, members, &self.configuration.settings)
     }
 
-    /// The lease that the group was formed with.
+    /// The lease that the group was bootstrapped with.
     pub(crate) fn lease(&self) -> Duration {
         self.configuration.settings.lease
     }
 
-    /// Whether it is the entry 1 of the group that a server is to join.
+    /// Whether it is the bootstrap entry of the group that a server is to join.
     pub(crate) fn check_join(&self, cluster: &ClusterId, group: GroupId) -> Result<(), String> {
         if self.cluster == *cluster && self.group == group {
-            return check_received_configuration(&self.configuration).map_err(|what| format!("entry 1 has {what}"));
+            return check_received_configuration(&self.configuration)
+                .map_err(|what| format!("the bootstrap entry has {what}"));
         }
         let (theirs, of) = (self.group, self.cluster.as_str());
-        Err(format!("the peer sent entry 1 of group {theirs} of cluster {of:?}, not of group {group}"))
+        Err(format!("the peer sent the bootstrap entry of group {theirs} of cluster {of:?}, not of group {group}"))
     }
 
     /// The first configuration.
@@ -135,22 +137,22 @@ impl EntryOne {
 pub(crate) fn digest_of_arguments(
     cluster: &ClusterId,
     group: GroupId,
-    members: &[MemberArgument],
+    members: &[MemberSpec],
     settings: &GroupSettings,
 ) -> [u8; 32] {
-    let members = members.iter().map(|it| (it.id, it.priority, it.address.as_str(), it.context.as_slice()));
+    let members = members.iter().map(|it| (it.id, it.priority, it.address.as_str(), it.metadata.as_slice()));
     digest_of(cluster, group, members, settings)
 }
 
-/// The same for named servers, with `founders` sorted by name.
-pub(crate) fn digest_of_founders(
+/// The same for named servers, with `initial_members` sorted by name.
+pub(crate) fn digest_of_initial_members(
     cluster: &ClusterId,
     group: GroupId,
-    founders: &[Founder],
+    initial_members: &[InitialMember],
     settings: &GroupSettings,
 ) -> [u8; 32] {
-    let founders: Vec<_> = founders.iter().map(|it| (it.name, &it.address, &it.context)).collect();
-    Sha256::digest(codec::encode(&("founders", cluster, group, founders, settings))).into()
+    let initial_members: Vec<_> = initial_members.iter().map(|it| (it.name, &it.address, &it.metadata)).collect();
+    Sha256::digest(codec::encode(&("initial_members", cluster, group, initial_members, settings))).into()
 }
 
 fn digest_of<'a>(
@@ -163,7 +165,7 @@ fn digest_of<'a>(
     Sha256::digest(codec::encode(&arguments)).into()
 }
 
-/// The lineage of a group that was formed by this entry 1, or recovered by this entry.
+/// The lineage of a group that was bootstrapped by this bootstrap entry, or recovered by this entry.
 pub(crate) fn lineage_of(entry: &Entry) -> Lineage {
     Lineage(Sha256::digest(&entry.payload).into())
 }

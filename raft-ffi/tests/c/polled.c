@@ -101,8 +101,8 @@ static void carry_out(const raft_work *work) {
             journal_completed(&seen, &completion, 1);
         }
         break;
-    case RAFT_WORK_NOTICE:
-        journal_notice(&seen, work->notice);
+    case RAFT_WORK_EVENT:
+        journal_event(&seen, work->event);
         break;
     case RAFT_WORK_END:
         ends++;
@@ -111,34 +111,34 @@ static void carry_out(const raft_work *work) {
     OK(raft_work_done(work, NULL, &error));
 }
 
-static void *pull(void *ended) {
+static void *poll(void *ended) {
     const raft_work *work = NULL;
     int32_t status;
-    while ((status = raft_server_next(server, sizeof(raft_work_item), -1, &work, NULL)) == RAFT_OK) carry_out(work);
+    while ((status = raft_server_poll(server, sizeof(raft_work_item), -1, &work, NULL)) == RAFT_OK) carry_out(work);
     CHECK(status == RAFT_ERR_END);
     return ended;
 }
 
 /* A start that fails says nothing about the group that runs. */
-static void fail_to_start(raft_start start) {
+static void fail_to_start(raft_group_options start) {
     raft_group *group = NULL;
-    FAILS(RAFT_ERR_GROUP_EXISTS, raft_server_start_pulled_group(server, &start, &group, &error));
-    start = (raft_start){RAFT_START_INIT, .group = 2, .how = RAFT_START_RESTART};
-    FAILS(RAFT_ERR_GROUP_START, raft_server_start_pulled_group(server, &start, &group, &error));
+    FAILS(RAFT_ERR_GROUP_EXISTS, raft_server_start_polled_group(server, &start, &group, &error));
+    start = (raft_group_options){RAFT_GROUP_OPTIONS_INIT, .group = 2, .mode = RAFT_START_RESTART};
+    FAILS(RAFT_ERR_GROUP_START, raft_server_start_polled_group(server, &start, &group, &error));
 }
 
 /* Opens the server, and starts its group and the thread. */
 static pthread_t open_all(raft_group **group) {
     raft_member member = {.id = 1, .address = address_of(1)};
-    raft_start start = {RAFT_START_INIT, .group = 1, .how = RAFT_START_BOOTSTRAP, .members = &member};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = &member};
     pthread_t thread;
     start.member_count = 1;
     journal_init(&seen);
     total = 0;
     server = open_server(1);
-    OK(raft_server_start_pulled_group(server, &start, group, &error));
-    CHECK(pthread_create(&thread, NULL, pull, NULL) == 0);
-    OK(raft_group_wait_leader(*group, 10000, NULL, &error));
+    OK(raft_server_start_polled_group(server, &start, group, &error));
+    CHECK(pthread_create(&thread, NULL, poll, NULL) == 0);
+    OK(raft_group_wait_for_leader(*group, 10000, NULL, &error));
     fail_to_start(start);
     return thread;
 }
@@ -147,7 +147,7 @@ static void close_all(pthread_t thread) {
     const raft_work *work = NULL;
     OK(raft_server_close(server, &error));
     CHECK(pthread_join(thread, NULL) == 0);
-    FAILS(RAFT_ERR_END, raft_server_next(server, sizeof(raft_work_item), 0, &work, &error));
+    FAILS(RAFT_ERR_END, raft_server_poll(server, sizeof(raft_work_item), 0, &work, &error));
     OK(raft_server_free(server, &error));
     seen.destroyed = 1;
     journal_end(&seen);

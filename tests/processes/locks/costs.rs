@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use raft_coordination::{Error, Settings, Step};
+use raft_coordination::{Error, Op, Settings};
 use raft_engine::operator::{Credentials, Operator};
 use raft_engine::service::boot_time;
 use raft_engine::{GroupId, ServerId, generate_secret};
@@ -54,7 +54,7 @@ fn a_standby_is_active_at_once_when_the_active_one_is_killed() {
             let _ = operator.transfer_leadership(GroupId(1), Some(ServerId(leader)), BOUND);
             (1..=3).all(|id| leader_at(&trio, id) == leader).then_some(())
         });
-        // On a busy machine, the office may have moved meanwhile.
+        // On a busy machine, the lock may have moved meanwhile.
         for line in trio.lines.try_iter().filter(|line| line.text.starts_with("active")) {
             active = line.id;
         }
@@ -105,13 +105,13 @@ fn idle_members_cost_little() {
     let mut trio = Trio::new();
     (1..=3).for_each(|id| start_example(&mut trio, id));
     next_active(&trio);
-    let with_office = idle_share(&trio, "with a renewal each second");
+    let with_lock = idle_share(&trio, "with a renewal each second");
     trio = Trio::new();
     (1..=3).for_each(|id| trio.start_member(id, "serve", &[]));
     trio.client(1, &Settings::default()).members(BOUND).unwrap();
     let idle = idle_share(&trio, "without a lease");
     // A thread that never sleeps shows on any machine.
-    assert!(with_office < 20.0 && idle < if measures() { 0.3 } else { 20.0 });
+    assert!(with_lock < 20.0 && idle < if measures() { 0.3 } else { 20.0 });
 }
 
 #[test]
@@ -130,10 +130,10 @@ fn a_hundred_clients_make_conditional_puts() {
                 assert_eq!(first, Ok(None));
                 let mut revision = 0;
                 for _ in 0..each {
-                    let put = Step::Put { key: key.clone(), value: vec![0; 100].into(), lease: 0 };
-                    revision = match client.transact(&[Step::IfRevision { key: key.clone(), revision }, put], BOUND) {
+                    let put = Op::Put { key: key.clone(), value: vec![0; 100].into(), lease: 0 };
+                    revision = match client.txn(&[Op::IfRevision { key: key.clone(), revision }, put], BOUND) {
                         // A busy machine can have an election.
-                        Err(Error::Unknown(_) | Error::Condition { .. }) if !measures() => {
+                        Err(Error::OutcomeUnknown(_) | Error::Condition { .. }) if !measures() => {
                             client.get(&key, BOUND).unwrap().map_or(0, |item| item.revision)
                         }
                         answer => answer.unwrap().revision,

@@ -9,9 +9,10 @@ use crate::types::{Identity, Incarnation, Lineage, LogTime};
 impl Cluster {
     /// The refusals and warnings that the host of a server has heard since the last call.
     fn take_complaints(&mut self, id: u64) -> Vec<String> {
-        let notices = std::mem::take(&mut self.servers.get_mut(&id).expect("a server").notices);
-        let complaints = notices.iter().filter(|it| matches!(it, Notice::Refused { .. } | Notice::Warning { .. }));
-        complaints.map(Notice::to_string).collect()
+        let host_events = std::mem::take(&mut self.servers.get_mut(&id).expect("a server").host_events);
+        let complaints =
+            host_events.iter().filter(|it| matches!(it, HostEvent::Refused { .. } | HostEvent::Warning { .. }));
+        complaints.map(HostEvent::to_string).collect()
     }
 
     /// A program dials a server under an id, and names another cluster.
@@ -29,32 +30,32 @@ impl Cluster {
 
 /// The connection closes, is made again, and the same message comes again.
 #[test]
-fn a_repeated_false_commit_causes_few_notices() {
+fn a_repeated_false_commit_causes_few_events() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
-    let mut notices = 0;
+    let mut host_events = 0;
     for _ in 0..600 {
         let term = cluster.observed(follower).term;
         let heartbeat = Message::Heartbeat { term, round: 1, commit: 1 << 40, log_time: LogTime(0) };
         cluster.forge(leader, follower, &PeerMessage::Raft(heartbeat));
         cluster.pass(100);
-        notices += cluster.take_complaints(follower).len();
+        host_events += cluster.take_complaints(follower).len();
     }
-    assert!((1..=6).contains(&notices), "{notices} notices in a minute");
+    assert!((1..=6).contains(&host_events), "{host_events} events in a minute");
 }
 
 #[test]
-fn a_peer_that_varies_its_texts_causes_few_notices() {
+fn a_peer_that_varies_its_texts_causes_few_events() {
     let mut cluster = Cluster::new(3);
     for number in 0..1_000 {
         cluster.dial_from_cluster(1, 2, &format!("cluster {number}"), ConnectionId(1_000_001 + 2 * number));
     }
-    let notices = cluster.take_complaints(1);
-    assert_eq!(notices.len(), 1, "{notices:?}");
+    let host_events = cluster.take_complaints(1);
+    assert_eq!(host_events.len(), 1, "{host_events:?}");
 }
 
 #[test]
-fn unknown_peers_use_up_no_notice_about_members() {
+fn unknown_peers_use_up_no_event_about_members() {
     let mut cluster = Cluster::new(3);
     for number in 0..600 {
         // Before its handshake is done, anybody can say that it is server 2.
@@ -78,12 +79,15 @@ fn unknown_peers_use_up_no_notice_about_members() {
             }
         }
     }
-    let notices = cluster.take_complaints(1);
-    assert!(notices.iter().any(|notice| notice.contains("refused by a peer: the wrong cluster")), "{notices:?}");
+    let host_events = cluster.take_complaints(1);
+    assert!(
+        host_events.iter().any(|host_event| host_event.contains("refused by a peer: the wrong cluster")),
+        "{host_events:?}"
+    );
 }
 
 #[test]
-fn false_lineages_without_end_cause_one_notice() {
+fn false_lineages_without_end_cause_one_event() {
     let mut cluster = Cluster::new(3);
     let connection = cluster.heard_on(2, 1);
     for number in 0..1_000_u32 {
@@ -95,7 +99,7 @@ fn false_lineages_without_end_cause_one_notice() {
 }
 
 #[test]
-fn failing_digests_without_end_cause_few_notices() {
+fn failing_digests_without_end_cause_few_events() {
     let mut cluster = Cluster::new(3);
     for index in 10..1_000 {
         let report = Report::Digested { index, digest: Err("it is told to fail".into()) };

@@ -2,7 +2,7 @@
 package io.libraft;
 
 /** The result of comparing the replicas of a group. */
-public enum DigestVerdict {
+public enum CheckResult {
     /** A majority agrees, and no other answer differs. */
     AGREED(1),
     /** A majority agrees, and other replicas differ. The group stops on the servers that differ. */
@@ -14,13 +14,13 @@ public enum DigestVerdict {
 
     final int number;
 
-    DigestVerdict(int number) {
+    CheckResult(int number) {
         this.number = number;
     }
 
     /** Returns the constant with a number, or null. */
-    static DigestVerdict of(int number) {
-        for (DigestVerdict one : values()) {
+    static CheckResult of(int number) {
+        for (CheckResult one : values()) {
             if (one.number == number) {
                 return one;
             }

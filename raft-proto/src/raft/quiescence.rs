@@ -2,7 +2,7 @@
 //!
 //! A group is *idle* at a server if the next heartbeat would tell nothing new, and no timer has work to do. The caller may
 //! then stop calling [`Raft::tick`], for as long as it knows in another way that the other servers are alive and idle at the
-//! same entry: the group *rests*. Before the next event, the caller reports what it has heard meanwhile, by [`Raft::wake`].
+//! same entry: the group *quiesces*. Before the next event, the caller reports what it has heard meanwhile, by [`Raft::wake`].
 //!
 //! That moves timers, and may replace a reading of the clocks. So no commit, vote, read or lease relies on it.
 
@@ -35,8 +35,8 @@ impl Raft {
         self.leadership().map_or(Time::NEVER, |leader| now + leader.time_until_idle_entry(&self.replica, now))
     }
 
-    /// Ends a rest. `heard` has the servers on which it relied, and when each was last known to be alive. The timers continue as
-    /// if heartbeats and their answers had come until then.
+    /// Ends quiescence. `heard` has the servers on which it relied, and when each was last known to be alive. The timers continue
+    /// as if heartbeats and their answers had come until then.
     pub fn wake(&mut self, now: Time, heard: impl IntoIterator<Item = (ServerId, Time)>) {
         if let Some((leader, replica)) = self.leading() {
             leader.heartbeat_at = now.next_multiple(replica.options.heartbeat_interval);

@@ -35,7 +35,7 @@ fn busy_groups_do_not_stall_each_other() {
 }
 
 #[test]
-fn a_long_entry_finds_room_among_busy_groups() {
+fn a_long_entry_finds_capacity_among_busy_groups() {
     let (mut cluster, leader, groups) = leader_of_many();
     cluster.link_bytes = Some(1 << 20);
     // Entries may fill 4 MiB of a connection. All groups but one always have more to send, and that one has a longer
@@ -62,7 +62,7 @@ fn a_long_entry_finds_room_among_busy_groups() {
 }
 
 #[test]
-fn forwarded_proposals_wait_for_room() {
+fn forwarded_proposals_wait_for_capacity() {
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.connection_bytes = 64 << 10);
     let (_, follower, _) = cluster.roles();
     let command = vec![7; 20_000];
@@ -85,7 +85,7 @@ fn two_leaders() -> (Cluster, [u64; 2], [Vec<GroupId>; 2]) {
 }
 
 #[test]
-fn forwarded_proposals_leave_room_for_entries() {
+fn forwarded_proposals_leave_capacity_for_entries() {
     let (mut cluster, [one, _], [own, others]) = two_leaders();
     // Every 5 ms, the host of server 1 proposes more to the other leader than the network carries.
     cluster.link_bytes = Some(100 << 10);
@@ -128,7 +128,8 @@ fn groups_that_read_from_disk_let_others_send() {
     // From now on, an entry needs server 2.
     cluster.kill(3);
     let tag = cluster.propose_in(led[4], 1, &[b"short"])[0];
-    let commit = |cluster: &Cluster, id: u64| cluster.servers[&id].endpoint.observe(led[0]).expect("formed").commit;
+    let commit =
+        |cluster: &Cluster, id: u64| cluster.servers[&id].endpoint.observe(led[0]).expect("bootstrapped").commit;
     while cluster.end_of(1, tag).is_none() {
         assert!(commit(&cluster, 2) < commit(&cluster, 1), "it waited until the others had caught up");
         cluster.pass(5);

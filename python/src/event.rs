@@ -1,12 +1,12 @@
-//! Notices, as the arguments of `raft_engine._bridge.Bridge.notice`.
+//! Events, as the arguments of `raft_engine._bridge.Bridge.event`.
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
-use raft_engine::{Member, MemberRole, Notice, ServerId};
+use raft_engine::{Event, Member, MemberRole, ServerId};
 
 use crate::digest;
 
-/// A row for each member: id, address, context, role, priority.
+/// A row for each member: id, address, metadata, role, priority.
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Bound<'py, PyList>> {
     let row = |member: &Member| {
@@ -15,43 +15,43 @@ pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Boun
             MemberRole::Learner => "learner",
             _ => unreachable!("the lint finds a variant without an arm"),
         };
-        (member.id.0, member.address.clone(), PyBytes::new(py, &member.context), role, member.priority)
+        (member.id.0, member.address.clone(), PyBytes::new(py, &member.metadata), role, member.priority)
     };
     PyList::new(py, members.iter().map(row))
 }
 
-/// The arguments of `Bridge.notice`.
+/// The arguments of `Bridge.event`.
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(crate) fn row<'py>(py: Python<'py>, notice: &Notice) -> PyResult<Bound<'py, PyTuple>> {
+pub(crate) fn row<'py>(py: Python<'py>, event: &Event) -> PyResult<Bound<'py, PyTuple>> {
     let (mut role, mut term, mut leader, mut peer, mut configuration) = (None, 0, None, None, None);
     let mut check = None;
-    let kind = match notice {
-        Notice::Formed { .. } => "formed",
-        Notice::Role { role: new_role, term: new_term, leader: new_leader, .. } => {
+    let kind = match event {
+        Event::Bootstrapped { .. } => "bootstrapped",
+        Event::Role { role: new_role, term: new_term, leader: new_leader, .. } => {
             (role, term, leader) = (Some(new_role.to_string()), *new_term, *new_leader);
             "role"
         }
-        Notice::Configuration { configuration: members, .. } => {
+        Event::Configuration { configuration: members, .. } => {
             configuration = Some(&**members);
             "members"
         }
-        Notice::Removed { .. } => "removed",
-        Notice::Diverged { check: found, .. } => {
+        Event::Removed { .. } => "removed",
+        Event::Diverged { check: found, .. } => {
             check = Some(digest::row(py, found)?);
             "diverged"
         }
-        Notice::Snapshot { .. } => "snapshot",
-        Notice::GroupStopped { .. } => "group-stopped",
-        Notice::ServerStopped { .. } => "server-stopped",
-        Notice::Refused { peer: refused, .. } => {
+        Event::Snapshot { .. } => "snapshot",
+        Event::GroupStopped { .. } => "group-stopped",
+        Event::ServerStopped { .. } => "server-stopped",
+        Event::Refused { peer: refused, .. } => {
             peer = *refused;
             "refused"
         }
-        Notice::Warning { .. } => "warning",
-        Notice::Room => "room",
+        Event::Warning { .. } => "warning",
+        Event::Writable => "writable",
         _ => unreachable!("the lint finds a variant without an arm"),
     };
     let id = |server: Option<ServerId>| server.map(|server| server.0);
     let named = configuration.map_or(&[][..], |configuration| &configuration.members);
-    (kind, notice.to_string(), role, term, id(leader), id(peer), members(py, named)?, check).into_pyobject(py)
+    (kind, event.to_string(), role, term, id(leader), id(peer), members(py, named)?, check).into_pyobject(py)
 }

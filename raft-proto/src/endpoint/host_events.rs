@@ -1,7 +1,7 @@
 //! How often the host hears that something is wrong with a peer.
 //!
 //! A peer can give cause as often as it likes, and choose the words. So the limit does not look at the text: each topic has
-//! one pause for each peer, which doubles while there is new cause. Causes within the pause are only counted. The notice after
+//! one pause for each peer, which doubles while there is new cause. Causes within the pause are only counted. The event after
 //! it names their number. Unknown peers have one pause together, and take nothing from servers that a group or the host names.
 //!
 //! The real server has one limit here and one for its sockets. Neither is asked about news of a group, or about this
@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use crate::types::{GroupId, ServerId, Time};
 
-/// The pause after the first notice.
+/// The pause after the first event.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause. After so long without any cause, pauses begin anew with the shortest one.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 /// The most pauses. Beyond that, further peers count as unknown peers.
 const MAX_PAUSES: usize = 1 << 10;
 
-/// Which peer a notice is about.
+/// Which peer an event is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum About {
     /// A server that a group names, or that answered at an address of the host.
@@ -31,7 +31,7 @@ pub enum About {
     UnknownPeer,
 }
 
-/// What a notice is about.
+/// What an event is about.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Topic {
     /// One side refused the connection.
@@ -50,8 +50,8 @@ pub enum Topic {
     Digest(GroupId),
     /// The connection is not encrypted, and should be.
     Plaintext,
-    /// The setting `founders` lacks a voter.
-    Founders,
+    /// The setting `initial_members` lacks a voter.
+    InitialMembers,
 }
 
 impl Topic {
@@ -63,14 +63,14 @@ impl Topic {
             | Self::LostData(group)
             | Self::Snapshot(group)
             | Self::Digest(group) => Some(group),
-            Self::Refusal | Self::Violation | Self::Plaintext | Self::Founders => None,
+            Self::Refusal | Self::Violation | Self::Plaintext | Self::InitialMembers => None,
         }
     }
 }
 
-/// Decides which notices about peers the host gets.
+/// Decides which events about peers the host gets.
 #[derive(Debug, Default)]
-pub struct NoticeLimit {
+pub struct EventLimit {
     pauses: BTreeMap<(About, Topic), Pause>,
 }
 
@@ -78,7 +78,7 @@ pub struct NoticeLimit {
 struct Pause {
     length: Duration,
     until: Time,
-    /// When there was cause for a notice last.
+    /// When there was cause for an event last.
     last_cause: Time,
     left_out: u64,
 }
@@ -90,7 +90,7 @@ impl Pause {
     }
 }
 
-impl NoticeLimit {
+impl EventLimit {
     /// The text for the host; `None` if it falls into a pause.
     pub fn tell(&mut self, now: Time, about: About, topic: Topic, text: impl Display) -> Option<String> {
         let mut key = (about, topic);
@@ -113,7 +113,7 @@ impl NoticeLimit {
         pause.until = now + pause.length;
         Some(match std::mem::take(&mut pause.left_out) {
             0 => text.to_string(),
-            count => format!("{text} ({count} similar notices were left out before)"),
+            count => format!("{text} ({count} similar events were left out before)"),
         })
     }
 }
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     /// The seconds at which the host hears of something that happens at each of these.
-    fn told(limit: &mut NoticeLimit, about: &About, seconds: impl Iterator<Item = u64>) -> Vec<u64> {
+    fn told(limit: &mut EventLimit, about: &About, seconds: impl Iterator<Item = u64>) -> Vec<u64> {
         let mut is_told = |&second: &u64| {
             let now = Time(0) + Duration::from_secs(second);
             limit.tell(now, about.clone(), Topic::Violation, format_args!("cause {second}")).is_some()
@@ -133,14 +133,14 @@ mod tests {
 
     #[test]
     fn what_repeats_for_an_hour_is_told_a_few_times() {
-        let mut limit = NoticeLimit::default();
+        let mut limit = EventLimit::default();
         let told = told(&mut limit, &About::Server(ServerId(1)), 0..3_600);
         assert_eq!(told, [0, 1, 3, 7, 15, 31, 63, 127, 255, 511, 1_023, 1_623, 2_223, 2_823, 3_423]);
     }
 
     #[test]
     fn pauses_begin_anew_after_a_long_quiet_time() {
-        let mut limit = NoticeLimit::default();
+        let mut limit = EventLimit::default();
         let about = About::Server(ServerId(1));
         told(&mut limit, &about, 0..1_000);
         assert_eq!(told(&mut limit, &about, 1_598..1_600), [1_598], "it was quiet for less than ten minutes");
@@ -148,20 +148,20 @@ mod tests {
     }
 
     #[test]
-    fn the_next_notice_counts_those_left_out() {
-        let mut limit = NoticeLimit::default();
+    fn the_next_event_counts_those_left_out() {
+        let mut limit = EventLimit::default();
         let mut tell = |seconds| {
             let now = Time(0) + Duration::from_secs(seconds);
             limit.tell(now, About::UnknownPeer, Topic::Refusal, "refused")
         };
         assert_eq!([tell(0), tell(0), tell(0)], [Some("refused".into()), None, None]);
-        assert_eq!(tell(1), Some("refused (2 similar notices were left out before)".into()));
+        assert_eq!(tell(1), Some("refused (2 similar events were left out before)".into()));
         assert_eq!(tell(3), Some("refused".into()));
     }
 
     #[test]
     fn peers_without_end_take_little_memory() {
-        let mut limit = NoticeLimit::default();
+        let mut limit = EventLimit::default();
         let known = About::Server(ServerId(1));
         assert_eq!(told(&mut limit, &known, 0..1), [0]);
         for id in 2..10_000 {

@@ -1,0 +1,229 @@
+//! What an initial member with a fixed id knows while its group is bootstrapped: the arguments, and who has the same ones.
+//! `stages.rs` has the protocol.
+
+use std::collections::BTreeMap;
+
+use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, digest_of_arguments, lineage_of};
+use crate::endpoint::context::Context;
+use crate::endpoint::event::{ConnectionId, MemberSpec};
+use crate::endpoint::settings::Settings;
+use crate::types::{ClusterId, Configuration, Entry, GroupId, GroupSettings, Identity, ServerId};
+
+/// A member that was started with the same arguments, as it said on a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Introduction {
+    pub(crate) identity: Identity,
+    /// It has a bootstrap entry.
+    pub(crate) is_bootstrapped: bool,
+    /// What it said holds until this connection ends.
+    pub(crate) connection: ConnectionId,
+}
+
+/// A new group at one of its initial members.
+#[derive(Debug)]
+pub(crate) struct Bootstrapping {
+    /// Sorted by id.
+    pub(crate) members: Vec<MemberSpec>,
+    pub(crate) settings: GroupSettings,
+    /// The hash of all arguments.
+    pub(crate) digest: [u8; 32],
+    pub(crate) introduced: BTreeMap<ServerId, Introduction>,
+    /// The bootstrap entry, once it is appended and until it is durable. This server then takes no other one.
+    pub(crate) entry: Option<Entry>,
+    /// The last reason for which this server cannot bootstrap the group with its arguments, and the member that gave it.
+    pub(crate) refusal: Option<(ServerId, String)>,
+}
+
+impl Bootstrapping {
+    /// Checks the arguments of a bootstrap at server `me`.
+    pub(crate) fn new(
+        cluster: &ClusterId,
+        group: GroupId,
+        me: ServerId,
+        mut members: Vec<MemberSpec>,
+        settings: GroupSettings,
+    ) -> Result<Self, String> {
+        const MAX_METADATA_BYTES: usize = MemberSpec::MAX_METADATA_BYTES;
+        members.sort_by_key(|member| member.id);
+        if members.is_empty() {
+            return Err("a group needs at least one member: give its members, or the setting `initial_members`".into());
+        }
+        if members.len() > Configuration::MAX_MEMBERS {
+            return Err(format!("a group has at most {} members", Configuration::MAX_MEMBERS));
+        }
+        if members.iter().any(|member| member.id.0 == 0) {
+            return Err("server id 0 is not valid: ids begin at 1".into());
+        }
+        if let Some(pair) = members.windows(2).find(|pair| pair[0].id == pair[1].id) {
+            return Err(format!("the member list names server {} twice", pair[0].id));
+        }
+        if !members.iter().any(|member| member.id == me) {
+            return Err(format!("the member list does not name this server ({me})"));
+        }
+        if let Some(member) = members.iter().find(|member| member.metadata.len() > MAX_METADATA_BYTES) {
+            return Err(format!("the metadata of server {} is longer than {MAX_METADATA_BYTES} bytes", member.id));
+        }
+        for member in &members {
+            MemberSpec::check_address(&member.address).map_err(|error| format!("server {}: {error}", member.id))?;
+        }
+        let digest = digest_of_arguments(cluster, group, &members, &settings);
+        Ok(Self { members, settings, digest, introduced: BTreeMap::new(), entry: None, refusal: None })
+    }
+
+    /// Checks what matters only before a group is bootstrapped. One that exists must start also if its servers have other settings
+    /// now.
+    pub(crate) fn check_new(&self, server: &Settings) -> Result<(), String> {
+        let is_own = |member: &&MemberSpec| !server.peer_addresses.contains_key(&member.id);
+        let mut addresses: Vec<&str> = self.members.iter().filter(is_own).map(|member| &*member.address).collect();
+        addresses.sort_unstable();
+        if let Some(pair) = addresses.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(format!("two members have the address {}", pair[0]));
+        }
+        server.check_new_group(&self.settings)
+    }
+
+    /// The ids of all members but `me`.
+    pub(crate) fn others(&self, me: ServerId) -> impl Iterator<Item = ServerId> + '_ {
+        self.members.iter().map(|member| member.id).filter(move |&id| id != me)
+    }
+
+    /// Whether `me` is the member that makes the bootstrap entry.
+    pub(crate) fn makes_bootstrap_entry(&self, me: ServerId) -> bool {
+        self.members[0].id == me
+    }
+
+    /// The directories of all members but `me`, if each of them is connected now, has introduced itself, and has no
+    /// bootstrap entry. `connected` names the directory that is connected under an id, `is_open` tells whether a connection is
+    /// open.
+    pub(crate) fn all_others(
+        &self,
+        me: ServerId,
+        connected: impl Fn(ServerId) -> Option<Identity>,
+        is_open: impl Fn(ConnectionId) -> bool,
+    ) -> Option<BTreeMap<ServerId, Identity>> {
+        self.others(me)
+            .map(|id| {
+                let introduction = self.introduced.get(&id).filter(|it| is_open(it.connection))?;
+                let is_ready = connected(id) == Some(introduction.identity) && !introduction.is_bootstrapped;
+                is_ready.then_some((id, introduction.identity))
+            })
+            .collect()
+    }
+
+    /// Whether a bootstrap entry that a peer sent was made from the same arguments, and names this server's own data
+    /// directory.
+    pub(crate) fn check_entry(
+        &self,
+        entry: &Entry,
+        me: ServerId,
+        identity: Identity,
+    ) -> Result<BootstrapEntry, String> {
+        let payload = BootstrapEntry::read(entry)?;
+        if payload.digest() != self.digest {
+            let reason = "the group was bootstrapped with other arguments (cluster, group or member list): start this server with \
+                          the arguments of the others";
+            return Err(reason.into());
+        }
+        match payload.configuration().member(me) {
+            Some(member) if member.identity == identity => Ok(payload),
+            _ => Err(format!(
+                "the group was bootstrapped with another data directory under id {me}: this one is new or was wiped, and may \
+                 have forgotten votes. Put the old directory back, or add this server under a new id"
+            )),
+        }
+    }
+
+    /// Appends the bootstrap entry. From now on this server takes no other one. The group runs once the bootstrap entry is durable.
+    pub(crate) fn take_entry(&mut self, cx: &mut Context<'_>, entry: Entry, payload: &BootstrapEntry) {
+        let (group, lineage) = (cx.id(), lineage_of(&entry));
+        cx.log.bootstrap(group, entry.clone(), lineage);
+        self.entry = Some(entry);
+        cx.bind(&payload.configuration().members);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The connection on which every member introduces itself.
+    const CONNECTION: ConnectionId = ConnectionId(1);
+
+    fn cluster() -> ClusterId {
+        ClusterId::new("c").expect("a name")
+    }
+
+    fn arguments(ids: &[u64]) -> Vec<MemberSpec> {
+        let member =
+            |&id: &u64| MemberSpec { id: ServerId(id), priority: 1, address: format!("host:{id}"), metadata: vec![1] };
+        ids.iter().map(member).collect()
+    }
+
+    fn bootstrapping(ids: &[u64], me: u64) -> Bootstrapping {
+        Bootstrapping::new(&cluster(), GroupId(1), ServerId(me), arguments(ids), GroupSettings::default())
+            .expect("good arguments")
+    }
+
+    fn identities(ids: &[u64]) -> BTreeMap<ServerId, Identity> {
+        ids.iter().map(|&id| (ServerId(id), Identity([id as u8; 16]))).collect()
+    }
+
+    fn introduction(id: u8, is_bootstrapped: bool) -> Introduction {
+        Introduction { identity: Identity([id; 16]), is_bootstrapped, connection: CONNECTION }
+    }
+
+    #[test]
+    fn the_order_of_the_member_list_does_not_matter() {
+        assert_eq!(bootstrapping(&[3, 1, 2], 1).digest, bootstrapping(&[1, 2, 3], 2).digest);
+        assert_ne!(bootstrapping(&[1, 2], 1).digest, bootstrapping(&[1, 2, 3], 1).digest);
+        assert!(bootstrapping(&[3, 2], 2).makes_bootstrap_entry(ServerId(2)));
+    }
+
+    #[test]
+    fn bad_arguments_are_refused() {
+        for (ids, me) in [(&[][..], 1), (&[0, 1][..], 1), (&[1, 1][..], 1), (&[2, 3][..], 1)] {
+            let settings = GroupSettings::default();
+            let bootstrapping = Bootstrapping::new(&cluster(), GroupId(1), ServerId(me), arguments(ids), settings);
+            assert!(bootstrapping.is_err(), "{ids:?}");
+        }
+    }
+
+    #[test]
+    fn a_group_without_sessions_continues_and_is_not_bootstrapped() {
+        let settings = GroupSettings { max_sessions: 0, ..GroupSettings::default() };
+        let bootstrapping =
+            Bootstrapping::new(&cluster(), GroupId(1), ServerId(1), arguments(&[1]), settings).expect("for a restart");
+        assert!(bootstrapping.check_new(&Settings::default()).unwrap_err().contains("max_sessions"));
+    }
+
+    #[test]
+    fn a_wiped_directory_does_not_match_bootstrap_entry() {
+        let bootstrapping = bootstrapping(&[1, 2, 3], 2);
+        let (members, settings) = (&bootstrapping.members, &bootstrapping.settings);
+        let entry =
+            BootstrapEntry::new(&cluster(), GroupId(1), members, settings, &identities(&[1, 2, 3]), 0).to_entry();
+        assert!(bootstrapping.check_entry(&entry, ServerId(2), Identity([2; 16])).is_ok());
+        let refusal = bootstrapping.check_entry(&entry, ServerId(2), Identity([9; 16])).expect_err("another directory");
+        assert!(refusal.contains("new id"), "{refusal}");
+        let other = self::bootstrapping(&[1, 2], 2);
+        assert!(other.check_entry(&entry, ServerId(2), Identity([2; 16])).is_err());
+    }
+
+    #[test]
+    fn entry_1_waits_until_all_members_are_ready_at_once() {
+        let mut bootstrapping = bootstrapping(&[1, 2, 3], 1);
+        let connected = identities(&[1, 2, 3]);
+        let others = |bootstrapping: &Bootstrapping, is_open| {
+            bootstrapping.all_others(ServerId(1), |id| connected.get(&id).copied(), |_| is_open)
+        };
+        bootstrapping.introduced.insert(ServerId(2), introduction(2, false));
+        assert_eq!(others(&bootstrapping, true), None, "server 3 is missing");
+        bootstrapping.introduced.insert(ServerId(3), introduction(7, false));
+        assert_eq!(others(&bootstrapping, true), None, "server 3 introduced itself with another directory");
+        bootstrapping.introduced.insert(ServerId(3), introduction(3, false));
+        assert!(others(&bootstrapping, true).is_some());
+        assert_eq!(others(&bootstrapping, false), None, "the connections of the introductions ended");
+        bootstrapping.introduced.insert(ServerId(2), introduction(2, true));
+        assert_eq!(others(&bootstrapping, true), None, "server 2 has a bootstrap entry already");
+    }
+}

@@ -1,0 +1,211 @@
+//! How named servers bootstrap a group (docs/protocol.md, "Names and replacement").
+//!
+//! They are started with the same *initial members*, and an empty one cannot know whether the group exists. So it always asks to
+//! join, and takes part in a bootstrap only until it hears of the group. Empty servers must never bootstrap a second group:
+//!
+//! 1. The initial member with the first name is the *bootstrap coordinator*. It makes the bootstrap entry only while *every* other
+//!    initial member says that it is empty. An initial member that has the group never says so, nor does one that has heard of it.
+//! 2. A name may pass to another directory at any time, so there may be two bootstrap coordinators. They are ordered as proposers
+//!    are in Paxos. An initial member says that it is empty only under the highest *ballot* that it has promised, and takes no
+//!    bootstrap entry of another ballot. Every initial member has promised the ballot of the later bootstrap entry, so the earlier
+//!    one gets no majority.
+//! 3. A bootstrap entry that a majority has taken is *chosen*. Those initial members never say that they are empty, so no later one
+//!    is made. An initial member takes a chosen bootstrap entry whatever it has promised: it may be the voter that the group needs.
+
+use std::collections::BTreeMap;
+
+use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, digest_of_initial_members};
+use crate::endpoint::context::{Bootstrapped, Context};
+use crate::endpoint::event::ConnectionId;
+use crate::endpoint::peers::Peers;
+use crate::endpoint::settings::{InitialMember, Settings};
+use crate::transport::{Peer, PeerMessage};
+use crate::types::{
+    Ballot, ClusterId, FIRST_INDEX, GroupId, GroupSettings, Member, MemberRole, ServerId, ServerName, Time,
+};
+
+/// An initial member says that it is empty once in an election timeout. The bootstrap coordinator relies on that for so many.
+const TIMEOUTS_OF_A_WORD: u32 = 3;
+
+/// A promise raises the number of the last one by at most this. So no peer uses up the numbers.
+const LONGEST_STEP: u64 = 1 << 16;
+
+/// A group that may not exist yet, at one of its initial members.
+#[derive(Debug)]
+pub(crate) struct NamedBootstrap {
+    me: ServerName,
+    /// Sorted by name.
+    initial_members: Vec<InitialMember>,
+    settings: GroupSettings,
+    /// The hash of all arguments.
+    digest: [u8; 32],
+    /// At the bootstrap coordinator: the number of its ballot.
+    number: u64,
+    /// At the bootstrap coordinator: the connection on which each initial member last said under this ballot that it is empty, and
+    /// when.
+    empty: BTreeMap<ServerName, (ConnectionId, Time)>,
+}
+
+impl NamedBootstrap {
+    /// `None` if `me` is no initial member.
+    pub(crate) fn new(
+        (cluster, group): (&ClusterId, GroupId),
+        me: ServerName,
+        mut initial_members: Vec<InitialMember>,
+        settings: GroupSettings,
+    ) -> Option<Self> {
+        initial_members.sort_by_key(|initial_member| initial_member.name);
+        let digest = digest_of_initial_members(cluster, group, &initial_members, &settings);
+        let is_initial_member = initial_members.iter().any(|initial_member| initial_member.name == me);
+        is_initial_member.then(|| Self { me, initial_members, settings, digest, number: 0, empty: BTreeMap::new() })
+    }
+
+    fn coordinator(&self) -> ServerName {
+        self.initial_members[0].name
+    }
+
+    fn is_initial_member(&self, name: ServerName) -> bool {
+        self.initial_members.iter().any(|initial_member| initial_member.name == name)
+    }
+
+    /// The ballot of this server, if it is the bootstrap coordinator.
+    fn ballot(&self, cx: &Context<'_>) -> Option<Ballot> {
+        (self.me == self.coordinator()).then(|| Ballot { number: self.number, coordinator: cx.me() })
+    }
+
+    /// Says that this server is empty: the bootstrap coordinator to every initial member, and an initial member to every bootstrap
+    /// coordinator, once its promise is durable.
+    pub(crate) fn introduce(&self, cx: &mut Context<'_>, to: ServerId) {
+        let Some(name) = cx.peers.peer(to).and_then(|peer| peer.name).filter(|&name| name != self.me) else { return };
+        let ballot = match self.ballot(cx) {
+            Some(own) => self.is_initial_member(name).then_some(own),
+            None => {
+                cx.log.storage.promised().filter(|_| name == self.coordinator() && cx.log.storage.is_promise_durable())
+            }
+        };
+        if let Some(ballot) = ballot {
+            cx.send(to, &PeerMessage::NamedBootstrap { digest: self.digest, ballot });
+        }
+    }
+
+    /// A peer said that it is empty. The error says why it cannot bootstrap the group with this server.
+    pub(crate) fn on_named_bootstrap(
+        &mut self,
+        cx: &mut Context<'_>,
+        (peer, connection): (&Peer, ConnectionId),
+        digest: [u8; 32],
+        ballot: Ballot,
+    ) -> Result<(), String> {
+        let Some(name) = peer.name.filter(|&name| digest == self.digest && self.is_initial_member(name)) else {
+            let (group, me, other) = (cx.id(), self.me, peer.id);
+            return Err(format!(
+                "{me} and server {other} were started for group {group} with different `initial_members`: give all the same"
+            ));
+        };
+        if let Some(own) = self.ballot(cx) {
+            if ballot > own {
+                self.number = ballot.number.saturating_add(u64::from(ballot.coordinator != own.coordinator));
+                self.empty.clear();
+            }
+            if Some(ballot) == self.ballot(cx) {
+                self.empty.insert(name, (connection, cx.now));
+            }
+            if Some(own) != self.ballot(cx) {
+                cx.peers.ids().into_iter().for_each(|to| self.introduce(cx, to));
+            }
+        } else if name == self.coordinator() {
+            // A bootstrap coordinator that has lost its address may still dial. The two bootstrap coordinators would outbid each
+            // other without end.
+            let is_reached = cx.peers.peer(peer.id).is_some_and(|dialled| dialled.identity == peer.identity);
+            let promised = cx.log.storage.promised();
+            let highest = promised.map_or(0, |promised| promised.number).saturating_add(LONGEST_STEP);
+            let ballot = Ballot { number: ballot.number.min(highest), coordinator: peer.id };
+            if Some(ballot) > promised && (is_reached || promised.is_none()) {
+                cx.log.storage.promise(ballot);
+            }
+            self.introduce(cx, peer.id);
+        }
+        Ok(())
+    }
+
+    /// The bootstrap entry, if this server is the bootstrap coordinator, and every other initial member is connected in both
+    /// directions and says that it is empty.
+    pub(crate) fn bootstrap_entry(&self, cx: &Context<'_>) -> Option<BootstrapEntry> {
+        let empty = |name| {
+            let &(connection, at) = self.empty.get(&name)?;
+            let said = cx.peers.peer_at(connection)?;
+            let is_fresh = cx.now.since(at) < cx.settings.election_timeout * TIMEOUTS_OF_A_WORD;
+            let is_reached = cx.peers.peer(said.id).is_some_and(|peer| peer.identity == said.identity);
+            (is_fresh && is_reached).then_some((said.id, said.identity))
+        };
+        let member = |initial_member: &InitialMember| {
+            let InitialMember { name, address, metadata } = initial_member.clone();
+            let (id, identity) = if name == self.me { (cx.me(), cx.server.identity) } else { empty(name)? };
+            let (role, priority) = (MemberRole::Voter, Member::DEFAULT_PRIORITY);
+            Some(Member { id, role, priority, identity, address, metadata, name: Some(name) })
+        };
+        let (ballot, members) = (self.ballot(cx)?, self.initial_members.iter().map(member).collect::<Option<_>>()?);
+        let mut payload =
+            BootstrapEntry::of_members(&cx.server.me.cluster, cx.id(), members, &self.settings, cx.first_revision());
+        payload.ballot = Some(ballot);
+        Some(payload)
+    }
+
+    /// Why the group is not bootstrapped yet.
+    pub(crate) fn obstacle(&self, peers: &Peers) -> String {
+        let connected: Vec<_> = peers.connected().filter_map(|id| peers.peer(id)?.name).collect();
+        let missing = self
+            .initial_members
+            .iter()
+            .filter(|initial_member| initial_member.name != self.me && !connected.contains(&initial_member.name));
+        let missing: Vec<_> =
+            missing.map(|initial_member| format!("{} ({})", initial_member.name, initial_member.address)).collect();
+        match missing.is_empty() {
+            true => "not all initial members have started the group, or they do not reach this server at the address in their `initial_members`".into(),
+            false => format!("there is no connection to {}, which may have the group", missing.join(" and ")),
+        }
+    }
+}
+
+/// Whether this server knows that a majority of the initial members has taken its bootstrap entry: the group has elected a leader,
+/// or the bootstrap coordinator and this server are that majority.
+pub(crate) fn is_chosen(bootstrapped: &Bootstrapped) -> bool {
+    let are_majority = |payload: BootstrapEntry| {
+        let (me, configuration) = (bootstrapped.raft.id(), payload.configuration());
+        let is_second =
+            configuration.member(me).is_some() && payload.ballot.is_some_and(|ballot| ballot.coordinator != me);
+        is_second && configuration.members.len() <= 3
+    };
+    bootstrapped.raft.last().index > FIRST_INDEX
+        || BootstrapEntry::read(&bootstrapped.bootstrap_entry).is_ok_and(are_majority)
+}
+
+/// Checks a bootstrap entry that a peer sent. If it names this server as an initial member, it must be chosen, or of the promised
+/// ballot.
+pub(crate) fn check_ballot(cx: &Context<'_>, payload: &BootstrapEntry, is_chosen: bool) -> Result<(), String> {
+    if is_chosen || payload.configuration().member(cx.me()).is_none() || payload.ballot == cx.log.storage.promised() {
+        return Ok(());
+    }
+    Err("the first initial member lost its directory while the group was bootstrapped, and the group has elected no leader since. If that \
+         lasts while all initial members run, nothing was ever committed in it: start all initial members with empty directories"
+        .into())
+}
+
+/// Checks that `initial_members` names these voters, if this server has that setting. If all initial members lose their
+/// directories, they bootstrap a new group. So no other voters may exist that could go on with the old one.
+pub(crate) fn check_voters(
+    settings: &Settings,
+    mut voters: impl Iterator<Item = (ServerId, Option<ServerName>)>,
+) -> Result<(), String> {
+    let is_initial_member =
+        |name| settings.initial_members.iter().any(|initial_member| Some(initial_member.name) == name);
+    let Some((id, name)) = voters.find(|(_, name)| !settings.initial_members.is_empty() && !is_initial_member(*name))
+    else {
+        return Ok(());
+    };
+    let name = name.map_or_else(|| "which has no name".into(), |name| name.to_string());
+    Err(format!(
+        "the setting `initial_members` does not name server {id} ({name}). With such voters, initial members that lose their directories \
+         could bootstrap a second group: add it to `initial_members` on every server, and restart one after the other"
+    ))
+}
