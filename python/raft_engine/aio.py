@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from typing import Optional
 
 from . import _native
-from ._calls import Bytes, Calls, Keys
+from ._edge.calls import Bytes, Calls, Keys
+from ._edge.requester import Requester
 from ._process import OfOneProcess
-from ._requester import Requester
 from .types import (
     LINEARIZABLE,
     Applied,

@@ -7,10 +7,10 @@ from concurrent.futures import Future
 from typing import Optional
 
 from . import _native, errors
-from ._calls import Bytes, Calls, Keys
+from ._edge.calls import Bytes, Calls, Keys
+from ._edge.requester import Requester
+from ._edge.rows import event_of, status_of
 from ._process import OfOneProcess
-from ._requester import Requester
-from ._rows import event_of, status_of
 from .aio import AsyncGroup
 from .session import Session
 from .types import (

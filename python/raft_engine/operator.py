@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from typing import Optional
 
 from . import _native
-from ._bridge import refuse_in_callback
 from ._described import EngineStatus, GroupSummary
-from ._rows import change_row, check_of, status_of
+from ._edge.bridge import refuse_in_callback
+from ._edge.rows import change_row, check_of, status_of
 from .config import Settings
 from .types import ConsistencyCheck, GroupStatus, MemberChange, Role
 

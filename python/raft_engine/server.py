@@ -14,12 +14,12 @@ from types import TracebackType
 from typing import Any, Generic, Optional, Protocol, TypeVar, Union
 
 from . import _native
-from ._bridge import Bridge, is_in_callback, refuse_in_callback
+from ._edge.bridge import Bridge, is_in_callback, refuse_in_callback
+from ._edge.requester import Requester
+from ._edge.requests import running_loop
+from ._edge.rows import start_row
 from ._log import write_log
 from ._process import OfOneProcess, refuse_greenlets
-from ._requester import Requester
-from ._requests import running_loop
-from ._rows import start_row
 from .aio import AsyncGroup
 from .config import Config, Settings
 from .errors import ClosedError, ConfigError, InCallbackError

@@ -7,9 +7,9 @@ from concurrent.futures import Future
 from typing import Optional
 
 from . import _native
-from ._calls import Bytes, Call, Send, unchanged
+from ._edge.calls import Bytes, Call, Send, unchanged
+from ._edge.requester import Requester
 from ._process import OfOneProcess
-from ._requester import Requester
 from .types import Applied, Completion
 
 __all__ = ["AsyncSession", "Session"]

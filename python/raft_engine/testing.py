@@ -30,7 +30,7 @@ from dataclasses import dataclass
 from typing import Any, Optional, TypeVar, Union
 
 from . import _native, recover
-from ._bridge import Bridge, refuse_in_callback
+from ._edge.bridge import Bridge, refuse_in_callback
 from .config import Config
 from .errors import ClosedError, Rejected
 from .machine import Command, SnapshotReader, StateMachine

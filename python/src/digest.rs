@@ -1,4 +1,4 @@
-//! The result of comparing replicas, as the tuples that `raft_engine._bridge.check_of` reads.
+//! The result of comparing replicas, as the tuples that `raft_engine._edge.bridge.check_of` reads.
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};

@@ -78,7 +78,7 @@ pub(crate) fn operator(py: Python<'_>, error: OperatorError) -> PyErr {
         _ => unreachable!("the lint finds a variant without an arm"),
     };
     let made = py
-        .import("raft_engine._requests")
+        .import("raft_engine._edge.requests")
         .and_then(|module| module.call_method1("failure", (outcome::code(&outcome), outcome::reason(py, &outcome)?)));
     made.map_or_else(|error| error, PyErr::from_value)
 }

@@ -1,4 +1,4 @@
-//! Events, as the arguments of `raft_engine._bridge.Bridge.event`.
+//! Events, as the arguments of `raft_engine._edge.bridge.Bridge.event`.
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};

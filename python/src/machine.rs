@@ -10,7 +10,7 @@ use raft_engine::{
 use crate::command::Command;
 use crate::{event, outcome, reader};
 
-/// Calls a `raft_engine._bridge.Bridge`, which calls the state machine.
+/// Calls a `raft_engine._edge.bridge.Bridge`, which calls the state machine.
 pub(crate) struct PythonMachine {
     bridge: Attached,
     applied: Revision,
@@ -49,7 +49,7 @@ impl Drop for Attached {
 
 fn describe(py: Python<'_>, error: &PyErr) -> String {
     let described = py
-        .import(pyo3::intern!(py, "raft_engine._bridge"))
+        .import(pyo3::intern!(py, "raft_engine._edge.bridge"))
         .and_then(|module| module.call_method1(pyo3::intern!(py, "describe"), (error.value(py),)))
         .and_then(|text| text.extract());
     described.unwrap_or_else(|_| error.to_string())
@@ -155,7 +155,7 @@ impl StateMachine for PythonMachine {
     }
 }
 
-/// Reads a `raft_engine._bridge.Pieces`.
+/// Reads a `raft_engine._edge.bridge.Pieces`.
 struct PythonSnapshot(Attached);
 
 impl SnapshotSource for PythonSnapshot {

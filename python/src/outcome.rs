@@ -1,4 +1,4 @@
-//! How requests ended, as plain values: a number and a detail. `raft_engine/_requests.py` knows the same numbers.
+//! How requests ended, as plain values: a number and a detail. `raft_engine/_edge/requests.py` knows the same numbers.
 
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;

@@ -11,7 +11,7 @@ use crate::machine::PythonMachine;
 /// The kind, the seed and the description of a difference.
 type DifferenceRow = (&'static str, u64, String);
 
-/// Runs seeds until the first difference. `create` and `model` return a `raft_engine._bridge.Bridge`; `command` and
+/// Runs seeds until the first difference. `create` and `model` return a `raft_engine._edge.bridge.Bridge`; `command` and
 /// `query` make bytes from 64 random bits.
 ///
 /// Returns the report, and the difference if there is one. Raises what `command` or `query` raised.

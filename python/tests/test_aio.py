@@ -12,7 +12,7 @@ from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 
 import raft_engine
-from raft_engine._requests import Waker
+from raft_engine._edge.requests import Waker
 from support import SECONDS, Journal, NodeTest, until
 
 NEVER = raft_engine.at_least(1 << 53)

@@ -4,15 +4,15 @@ use std::ffi::c_char;
 
 use raft_engine::{Group, GroupSettings, MemberChange, MemberRole, ServerId};
 
-use crate::call::{Growing, argument, clear, entry, text, timeout};
 use crate::config::{raft_setting, read_settings};
+use crate::edge::call::{Growing, argument, clear, entry, text, timeout};
+use crate::edge::live::raft_group;
+use crate::edge::request::{submit, wait, wait_for_number};
+use crate::edge::stride::elements;
 use crate::error::{Failure, RAFT_ERR_SETTING, raft_error};
 use crate::group;
-use crate::live::raft_group;
 use crate::propose::raft_result;
-use crate::request::{submit, wait, wait_for_number};
 use crate::start::{MAX_MEMBERS, metadata};
-use crate::stride::elements;
 
 /// Add a server, under an id that the group has never used. Fields: `id`, `address`, `role` (0 is
 /// RAFT_MEMBER_VOTER), `priority`, `metadata`.

@@ -5,9 +5,9 @@ use std::os::unix::ffi::OsStrExt;
 
 use raft_engine::{ClusterId, Config, ConfigError, Dispatch, generate_secret};
 
-use crate::call::{accessor, argument, array, clear, entry, raw_text, silence_panics, text};
+use crate::edge::call::{accessor, argument, array, clear, entry, raw_text, silence_panics, text};
+use crate::edge::handle::{self, Boxed, Kind};
 use crate::error::{Failure, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_SETTING, raft_error};
-use crate::handle::{self, Boxed, Kind};
 
 /// The settings that a server is opened with.
 #[allow(non_camel_case_types)]

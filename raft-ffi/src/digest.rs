@@ -4,12 +4,12 @@ use std::ptr;
 
 use raft_engine::{CheckResult, ConsistencyCheck, DigestAnswer, Group};
 
-use crate::call::{accessor, clear, entry, refuse_in_callback, timeout};
+use crate::edge::call::{accessor, clear, entry, refuse_in_callback, timeout};
+use crate::edge::handle::{self, Boxed, Kind};
+use crate::edge::live::{self, raft_group};
+use crate::edge::request::submit;
 use crate::error::{Failure, RAFT_ERR_BUSY, RAFT_ERR_CLOSED, raft_error};
-use crate::handle::{self, Boxed, Kind};
-use crate::live::{self, raft_group};
 use crate::propose::not_applied;
-use crate::request::submit;
 
 /// The length of a state's digest in bytes.
 pub const RAFT_DIGEST_BYTES: usize = 32;

@@ -9,9 +9,9 @@ use raft_engine::offline::{
 };
 use raft_engine::{GroupId, Position};
 
-use crate::call::{InCallback, argument, entry, raw_text, refuse_in_callback, silence_panics, text};
+use crate::edge::call::{InCallback, argument, entry, raw_text, refuse_in_callback, silence_panics, text};
+use crate::edge::live;
 use crate::error::{Failure, RAFT_ERR_DISK_FULL, RAFT_ERR_INVALID, RAFT_ERR_IO, RAFT_ERR_STORAGE, raft_error};
-use crate::live;
 
 /// What a data directory holds of one group. What it points to lives until `each` returns.
 #[repr(C)]

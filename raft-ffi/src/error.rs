@@ -3,7 +3,7 @@
 use std::ffi::{CString, c_char};
 use std::ptr;
 
-use crate::handle::{self, Boxed, Kind};
+use crate::edge::handle::{self, Boxed, Kind};
 
 /// The call succeeded.
 pub const RAFT_OK: i32 = 0;

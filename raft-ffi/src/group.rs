@@ -8,10 +8,10 @@ use std::time::Duration;
 use raft_coordination::MemberState;
 use raft_engine::{Configuration, GroupStatus, Index, Lag, Member, MemberRole};
 
-use crate::call::{Growing, accessor, argument, clear, entry};
+use crate::edge::call::{Growing, accessor, argument, clear, entry};
+use crate::edge::handle::{self, Boxed, Kind};
+use crate::edge::live::{self, raft_group};
 use crate::error::{Failure, RAFT_ERR_BOOTSTRAPPING, RAFT_ERR_CLOSED, raft_error};
-use crate::handle::{self, Boxed, Kind};
-use crate::live::{self, raft_group};
 
 /// The member votes, and counts for the majority that commits an entry.
 pub const RAFT_MEMBER_VOTER: u32 = 1;

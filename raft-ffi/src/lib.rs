@@ -7,27 +7,18 @@
 // The comment of each exported function is its contract; a section "Safety" would repeat it.
 #![allow(clippy::missing_safety_doc)]
 
-mod call;
 pub mod change;
-pub mod client;
-mod completion;
 pub mod config;
+pub mod coordination;
 pub mod digest;
 pub mod directory;
+mod edge;
 pub mod error;
 pub mod group;
-mod handle;
-mod host;
-pub mod keys;
-pub mod leases;
-mod live;
-mod name_table;
 pub mod names;
-mod piece;
-mod pipe;
+pub mod poll;
 pub mod propose;
 pub mod read;
-mod request;
 pub mod server;
 pub mod session;
 pub mod simulate;
@@ -35,8 +26,5 @@ pub mod snapshot;
 pub mod start;
 pub mod state_machine;
 pub mod status;
-mod stride;
 pub mod version;
 pub mod watch;
-pub mod work;
-pub mod work_types;

@@ -2,7 +2,7 @@
 
 use std::ffi::c_char;
 
-use crate::name_table::NAMES;
+use crate::edge::name_table::NAMES;
 
 /// RAFT_OK and RAFT_ERR_...
 pub const RAFT_ENUM_STATUS: u32 = 1;

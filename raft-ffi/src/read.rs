@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use raft_engine::{Consistency, QueryRequest, ReadRequest};
 
-use crate::call::{Growing, argument, array, clear, entry, refuse_in_callback, store, timeout};
+use crate::edge::call::{Growing, argument, array, clear, entry, refuse_in_callback, store, timeout};
+use crate::edge::live::{self, LiveGroup, raft_group};
+use crate::edge::stride::elements;
 use crate::error::{Failure, RAFT_ERR_MEMORY, raft_error};
-use crate::live::{self, LiveGroup, raft_group};
 use crate::propose::{not_applied, raft_result};
-use crate::stride::elements;
 
 /// The state covers every write that completed before the read began, at any server. It costs the leader one round trip
 /// to a majority, which all waiting reads share, and another server one more to the leader.

@@ -4,13 +4,13 @@ use std::os::fd::AsRawFd;
 
 use raft_engine::{ApplyBudget, CloseError, Dispatch, DispatchError, OpenError, ReloadError, Server};
 
-use crate::call::{argument, clear, duration, entry, refuse_in_callback, silence_panics, store, timeout};
 use crate::config::{self, raft_config};
+use crate::edge::call::{argument, clear, duration, entry, refuse_in_callback, silence_panics, store, timeout};
+use crate::edge::live::{self, LiveServer, Opening, raft_server};
 use crate::error::{
     Failure, RAFT_ERR_ADDRESS, RAFT_ERR_CLOSED, RAFT_ERR_FORKED, RAFT_ERR_IN_CALLBACK, RAFT_ERR_IO, RAFT_ERR_LOCKED,
     RAFT_ERR_MODE, RAFT_ERR_SETTING, RAFT_ERR_STORAGE, RAFT_OUTCOME_NONE, raft_error,
 };
-use crate::live::{self, LiveServer, Opening, raft_server};
 
 /// Opens a server: locks and recovers its data directory, listens, and starts the library's threads. The server takes
 /// part in a group only after raft_server_start_group.

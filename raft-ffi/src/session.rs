@@ -4,12 +4,12 @@ use std::ptr;
 
 use raft_engine::SessionId;
 
-use crate::call::{accessor, argument, array, clear, entry, refuse_in_callback, store, timeout};
+use crate::edge::call::{accessor, argument, array, clear, entry, refuse_in_callback, store, timeout};
+use crate::edge::live::{self, raft_group, raft_session};
+use crate::edge::request::{submit, wait};
+use crate::edge::stride::elements;
 use crate::error::{Failure, raft_error};
-use crate::live::{self, raft_group, raft_session};
 use crate::propose::{self, not_applied, raft_proposal, raft_result};
-use crate::request::{submit, wait};
-use crate::stride::elements;
 
 /// Makes a session.
 ///

@@ -4,10 +4,12 @@ use std::ffi::{CString, c_char, c_void};
 
 use raft_engine::{DifferenceKind, SimulationError, SimulationOptions, SimulationReport, StateMachine, simulate_with};
 
-use crate::call::{Growing, InCallback, accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized};
+use crate::edge::call::{
+    Growing, InCallback, accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized,
+};
+use crate::edge::handle::{self, Boxed, Kind, Lent};
+use crate::edge::host::{HostMachine, c_text};
 use crate::error::{Failure, RAFT_ERR_INTERNAL, raft_error};
-use crate::handle::{self, Boxed, Kind, Lent};
-use crate::host::{HostMachine, c_text};
 use crate::state_machine::{raft_reply, raft_state_machine};
 
 /// The seeds of a simulation whose options name none.

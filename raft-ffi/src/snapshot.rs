@@ -6,11 +6,11 @@ use std::ptr;
 
 use raft_engine::SnapshotFile;
 
-use crate::call::{argument, entry, raw_text, store, text, timeout};
+use crate::edge::call::{argument, entry, raw_text, store, text, timeout};
+use crate::edge::handle;
+use crate::edge::live::raft_group;
+use crate::edge::request::{submit, wait_for_number};
 use crate::error::{Failure, RAFT_ERR_IO, raft_error};
-use crate::handle;
-use crate::live::raft_group;
-use crate::request::{submit, wait_for_number};
 use crate::state_machine::{not_lent, raft_snapshot_files, raft_snapshot_reader, swap_failure};
 
 /// Waiting. Takes a snapshot of the state machine now. The library also takes snapshots by itself, whenever the log has

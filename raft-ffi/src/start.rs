@@ -5,15 +5,15 @@ use std::ptr;
 
 use raft_engine::{GroupId, GroupSettings, MemberSpec, ServerId, StartError, StartMode};
 
-use crate::call::{Growing, argument, array, clear, entry, refuse_in_callback, sized, store, text, timeout};
 use crate::config::{raft_setting, read_settings};
+use crate::edge::call::{Growing, argument, array, clear, entry, refuse_in_callback, sized, store, text, timeout};
+use crate::edge::host::HostMachine;
+use crate::edge::live::{self, LiveGroup, raft_group, raft_server};
+use crate::edge::request::wait_for_number;
+use crate::edge::stride::elements;
 use crate::error::{Failure, RAFT_ERR_GROUP_EXISTS, RAFT_ERR_GROUP_START, RAFT_OUTCOME_NONE, raft_error};
 use crate::group::{self, RAFT_MEMBER_VOTER, raft_member};
-use crate::host::HostMachine;
-use crate::live::{self, LiveGroup, raft_group, raft_server};
-use crate::request::wait_for_number;
 use crate::state_machine::raft_state_machine;
-use crate::stride::elements;
 
 /// More members than any group has.
 pub(crate) const MAX_MEMBERS: usize = 1024;

@@ -4,10 +4,10 @@ use std::ffi::c_char;
 
 use raft_engine::{Configuration, GroupStatus, Role};
 
-use crate::call::{Growing, entry, fill, struct_size};
 use crate::digest::check_result_number;
+use crate::edge::call::{Growing, entry, fill, struct_size};
+use crate::edge::live::{self, raft_group, raft_server};
 use crate::error::{Failure, RAFT_ERR_CLOSED, raft_error};
-use crate::live::{self, raft_group, raft_server};
 
 /// The length of a text in a status, with its NUL. A longer text is cut.
 pub const RAFT_STATUS_TEXT_BYTES: usize = 256;

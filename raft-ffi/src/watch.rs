@@ -5,13 +5,13 @@ use std::time::UNIX_EPOCH;
 
 use raft_engine::{Latencies, Log, LogLevel, LogRecord};
 
-use crate::call::{Growing, argument, clear, entry, fill, struct_size};
 use crate::config::{not_a_configuration, raft_config};
+use crate::edge::call::{Growing, argument, clear, entry, fill, struct_size};
+use crate::edge::handle;
+use crate::edge::host::c_text;
+use crate::edge::live::{self, raft_group, raft_server};
 use crate::error::{Failure, RAFT_ERR_CLOSED, raft_error};
 use crate::group::milliseconds;
-use crate::handle;
-use crate::host::c_text;
-use crate::live::{self, raft_group, raft_server};
 use crate::propose::raft_result;
 use crate::state_machine::raft_event;
 

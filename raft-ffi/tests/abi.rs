@@ -38,7 +38,7 @@ fn the_generator_places_fields_as_the_compiler_does() {
     let mut compile = support::compiler("CC", "cc");
     compile.args(["-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-fsyntax-only"]);
     compile.arg("-I").arg(support::root().join("include"));
-    compile.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/c/layout.c"));
+    compile.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/c/abi/layout.c"));
     support::expect_success("layout.c", &compile.output().expect("a C compiler"));
 }
 

@@ -4,7 +4,7 @@ mod support;
 
 #[test]
 fn misuse_returns_an_error() {
-    support::run("misuse");
+    support::run("abi/misuse");
 }
 
 #[test]
@@ -14,7 +14,7 @@ fn one_server_answers_every_call_and_restarts() {
 
 #[test]
 fn a_program_with_longer_structs_runs() {
-    support::run("strides");
+    support::run("abi/strides");
 }
 
 #[test]

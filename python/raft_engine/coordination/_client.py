@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Optional, Union
 
 from .. import _native
+from .._edge.rows import start_row
 from .._log import write_log
 from .._process import OfOneProcess, refuse_greenlets
-from .._rows import start_row
 from ..config import Config, Settings
 from ..errors import ConfigError, HeldError, RequestError, UnavailableError, UnknownOutcomeError
 from ._lease import Lease

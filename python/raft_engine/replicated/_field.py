@@ -18,8 +18,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Generic, Optional, TypeVar
 
+from .._edge.requests import running_loop
 from .._process import OfOneProcess
-from .._requests import running_loop
 from ..errors import InCallbackError, NotInCommandError, Rejected
 from ._values import decoder_of
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Optional, TypeVar
 
 import msgspec
 
-from .._requests import running_loop
+from .._edge.requests import running_loop
 from ..errors import LockLostError, LockTimeoutError, RaftError, Rejected, RequestTimeoutError
 from ._field import Field, Transactions
 

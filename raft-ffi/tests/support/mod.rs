@@ -73,7 +73,7 @@ pub(crate) fn expect_success(name: &str, output: &Output) -> String {
 pub(crate) fn run(name: &str) -> String {
     let mut compile = compiler("CC", "cc");
     compile.args(["-std=c11", "-D_GNU_SOURCE"]);
-    compile_and_run(name, &format!("raft-ffi/tests/c/{name}.c"), compile, &[])
+    compile_and_run(&name.replace('/', "-"), &format!("raft-ffi/tests/c/{name}.c"), compile, &[])
 }
 
 /// The same for a program in C++: its path from the root of the repository, more options, and its arguments.
@@ -85,13 +85,13 @@ pub(crate) fn run_cpp(source: &str, options: &[&str], arguments: &[&str]) -> Str
     compile_and_run(name, source, compile, arguments)
 }
 
-/// Compiles tests/c/every_function.c with these calls: as C to run it under valgrind, if that is installed, and as C++
+/// Compiles tests/c/abi/every_function.c with these calls: as C to run it under valgrind, if that is installed, and as C++
 /// with the sanitizers of the compiler for addresses and undefined behaviour.
 #[allow(dead_code, reason = "each test file includes this one")]
 pub(crate) fn run_every_function(calls: &str) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     fs::write(directory.path().join("calls.inc"), calls).expect("a file of our own");
-    let source = root().join("raft-ffi/tests/c/every_function.c");
+    let source = root().join("raft-ffi/tests/c/abi/every_function.c");
     let has_valgrind = Command::new("valgrind").arg("--version").output().is_ok_and(|output| output.status.success());
     let (c, cpp) = (compiler("CC", "cc"), compiler("CXX", "c++"));
     let sanitize = ["-x", "c++", "-std=c++17", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];

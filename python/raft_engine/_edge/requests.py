@@ -17,9 +17,9 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Optional, TypeVar
 
-from . import errors
-from ._native import report_unraisable
-from .types import Applied, Completion
+from .. import errors
+from .._native import report_unraisable
+from ..types import Applied, Completion
 
 _Result = TypeVar("_Result")
 

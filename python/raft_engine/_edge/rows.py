@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Optional
 
-from .errors import ConfigError
-from .types import (
+from ..errors import ConfigError
+from ..types import (
     AddMember,
     AtLeast,
     Change,

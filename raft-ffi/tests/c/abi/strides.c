@@ -1,5 +1,5 @@
 /* A program with a later header, whose structs are longer, runs with this library. */
-#include "support.h"
+#include "../support.h"
 
 #define LATER(type) typedef struct { type known; uint64_t later[3]; } later_##type
 LATER(raft_member);

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::call::Growing;
-use crate::handle::{Boxed, Kind};
-use crate::pipe::Pipe;
+use crate::edge::call::Growing;
+use crate::edge::handle::{Boxed, Kind};
+use crate::poll::pipe::Pipe;
 use crate::state_machine::raft_event;
 
 /// Apply the commands in `items`. Answer with a result for each.

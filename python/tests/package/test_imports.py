@@ -9,7 +9,7 @@ from collections import defaultdict
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
-PACKAGE = Path(__file__).resolve().parent.parent / "raft_engine"
+PACKAGE = Path(__file__).resolve().parents[2] / "raft_engine"
 
 
 def circles(package: Path) -> list[list[str]]:

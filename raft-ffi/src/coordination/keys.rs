@@ -5,11 +5,11 @@ use std::ffi::c_char;
 use bytes::Bytes;
 use raft_coordination::{Client, Error, Op};
 
-use crate::call::{Growing, argument, array, text, timeout};
-use crate::client::{answer, raft_answer};
+use crate::coordination::client::{answer, raft_answer};
+use crate::edge::call::{Growing, argument, array, text, timeout};
+use crate::edge::live::raft_kv;
+use crate::edge::stride::elements;
 use crate::error::{Failure, raft_error};
-use crate::live::raft_kv;
-use crate::stride::elements;
 
 /// Reads `key`. If it does not exist, the answer has no item for it.
 pub const RAFT_OP_GET: u32 = 1;

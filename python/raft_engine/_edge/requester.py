@@ -8,11 +8,11 @@ from __future__ import annotations
 from concurrent.futures import Future
 from typing import Any, Optional, Protocol, TypeVar
 
-from . import errors
-from ._bridge import Bridge, refuse_in_callback
-from ._calls import Call
-from ._requests import AsyncBatch, AsyncRequest, BlockingBatch, Futures
-from .types import Applied, Completion, ServerStatus
+from .. import errors
+from ..types import Applied, Completion, ServerStatus
+from .bridge import Bridge, refuse_in_callback
+from .calls import Call
+from .requests import AsyncBatch, AsyncRequest, BlockingBatch, Futures
 
 _Result = TypeVar("_Result")
 

@@ -10,13 +10,13 @@ use raft_engine::{
     SnapshotSource, SnapshotStep, StateMachine,
 };
 
-use crate::call::InCallback;
-use crate::completion;
+use crate::edge::call::InCallback;
+use crate::edge::completion;
+use crate::edge::handle::Lent;
+use crate::edge::stride::Stride;
 use crate::error::Failure;
-use crate::handle::Lent;
 use crate::state_machine::*;
 use crate::status::role_number;
-use crate::stride::Stride;
 
 /// Why a callback returned a status other than 0.
 fn failure(name: &str, status: i32) -> String {

@@ -10,16 +10,18 @@ use std::ptr;
 
 use raft_engine::{DispatchError, Proposal, Task};
 
-use crate::call::{Growing, argument, array, clear, entry, given_failure, refuse_in_callback, sized, store, timeout};
+use crate::edge::call::{
+    Growing, argument, array, clear, entry, given_failure, refuse_in_callback, sized, store, timeout,
+};
+use crate::edge::handle;
+use crate::edge::live::{self, raft_group, raft_server, raft_session};
+use crate::edge::stride::Stride;
 use crate::error::{Failure, RAFT_ERR_CLOSED, RAFT_ERR_END, RAFT_ERR_HANDLE, RAFT_ERR_IO, RAFT_ERR_MODE, raft_error};
-use crate::handle;
-use crate::live::{self, raft_group, raft_server, raft_session};
-use crate::piece::Piece;
+use crate::poll::piece::Piece;
+use crate::poll::work_types::{raft_snapshot_writer, raft_work, raft_work_item, raft_work_result};
 use crate::propose::not_applied;
 use crate::start::{self, raft_group_options};
 use crate::state_machine::MOST_READ_BYTES;
-use crate::stride::Stride;
-use crate::work_types::{raft_snapshot_writer, raft_work, raft_work_item, raft_work_result};
 
 /// The answer to a piece of work. Zero it, then set `size`.
 #[repr(C)]

@@ -14,13 +14,13 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import wraps
 from typing import Any, Optional, TypeVar, Union
 
-from . import errors
-from ._native import Command, report_unraisable
-from ._native import SnapshotReader as NativeReader
-from ._requests import Requests, Waiter, Wakeups
-from ._rows import event_of
-from .machine import SnapshotReader, StateMachine
-from .types import Applied, Member, EventKind
+from .. import errors
+from .._native import Command, report_unraisable
+from .._native import SnapshotReader as NativeReader
+from ..machine import SnapshotReader, StateMachine
+from ..types import Applied, Member, EventKind
+from .requests import Requests, Waiter, Wakeups
+from .rows import event_of
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use raft_coordination::{Client, LeaseOptions};
 
-use crate::call::{accessor, argument, array, refuse_in_callback, text, timeout};
-use crate::client::ask;
+use crate::coordination::client::ask;
+use crate::edge::call::{accessor, argument, array, refuse_in_callback, text, timeout};
+use crate::edge::live::{self, raft_kv};
 use crate::error::{Failure, raft_error};
-use crate::live::{self, raft_kv};
 
 /// Only raft_lease_renew renews the lease, so it ends if your program hangs. Without this flag, a thread of the
 /// library renews it after each third of its time.

@@ -8,17 +8,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_engine::{ApplyBatch, ApplyFailure, Completion, HostDigest, PendingTask, Polled, Task, TaskResult};
 
-use crate::call::{argument, array, given_failure, reason_of};
-use crate::completion;
+use crate::edge::call::{argument, array, given_failure, reason_of};
+use crate::edge::completion;
+use crate::edge::handle;
+use crate::edge::host::c_text;
+use crate::edge::live::refuse_forked;
+use crate::edge::stride::{Stride, elements};
 use crate::error::{Failure, RAFT_ERR_HANDLE, RAFT_OUTCOME_APPLIED};
-use crate::handle;
-use crate::host::c_text;
-use crate::live::refuse_forked;
-use crate::pipe::PipeSource;
+use crate::poll::pipe::PipeSource;
+use crate::poll::work::raft_work_answer;
+use crate::poll::work_types::*;
 use crate::state_machine::raft_event;
-use crate::stride::{Stride, elements};
-use crate::work::raft_work_answer;
-use crate::work_types::*;
 
 /// What the host points to: the struct of the header, and behind it all that the struct points to.
 #[repr(C)]

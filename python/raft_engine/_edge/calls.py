@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Generic, Optional, TypeVar, Union
 
-from . import _native
-from ._rows import change_row, check_of, consistency_row
-from .types import Applied, Consistency, ConsistencyCheck, MemberChange, PortableSession, SessionKey
+from .. import _native
+from ..types import Applied, Consistency, ConsistencyCheck, MemberChange, PortableSession, SessionKey
+from .rows import change_row, check_of, consistency_row
 
 Bytes = Union[bytes, bytearray, memoryview]
 

@@ -5,9 +5,9 @@
 
 use raft_engine::Group;
 
-use crate::call::{entry, refuse_in_callback, store};
+use crate::edge::call::{entry, refuse_in_callback, store};
+use crate::edge::live::{self, raft_group};
 use crate::error::{Failure, raft_error};
-use crate::live::{self, raft_group};
 use crate::propose::not_applied;
 
 /// A submitting function: hands the request on and returns.

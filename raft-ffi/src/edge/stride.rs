@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ptr;
 
-use crate::call::{Growing, argument, array, check_size, copy_known};
+use crate::edge::call::{Growing, argument, array, check_size, copy_known};
 use crate::error::Failure;
 
 /// The distance between two elements of an array of the host, in bytes, after a check.

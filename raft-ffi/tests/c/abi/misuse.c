@@ -1,5 +1,5 @@
 /* Invalid arguments return an error and do no harm. Tests that need a running server are in single.c. */
-#include "support.h"
+#include "../support.h"
 
 static void versions(void) {
     CHECK(raft_library_version() == RAFT_VERSION_MAJOR * 1000000 + RAFT_VERSION_MINOR * 1000 + RAFT_VERSION_PATCH);

@@ -13,7 +13,7 @@ from typing import Optional
 
 from raft_engine import List, Rejected, Replicated, Set, command
 from support import SECONDS, started, until
-from test_replicated import Bag, copy_of
+from .test_replicated import Bag, copy_of
 
 
 @dataclass(frozen=True, order=True)

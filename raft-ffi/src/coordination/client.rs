@@ -7,12 +7,14 @@ use bytes::Bytes;
 use raft_coordination::{Answer, Client, Error, Item, Settings};
 use raft_engine::GroupId;
 
-use crate::call::{accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized, store, text, timeout};
 use crate::config::{raft_setting, read_settings};
+use crate::edge::call::{
+    accessor, argument, clear, entry, refuse_in_callback, silence_panics, sized, store, text, timeout,
+};
+use crate::edge::handle::{self, Boxed, Kind};
+use crate::edge::live::{self, LiveClient, LiveGroup, Opening, raft_group, raft_kv, raft_server};
 use crate::error::{self, Failure, raft_error};
 use crate::group::raft_members;
-use crate::handle::{self, Boxed, Kind};
-use crate::live::{self, LiveClient, LiveGroup, Opening, raft_group, raft_kv, raft_server};
 use crate::propose::not_applied;
 use crate::start::{self, raft_group_options};
 

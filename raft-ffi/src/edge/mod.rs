@@ -1,0 +1,10 @@
+//! What every exported function needs: checks of arguments, handles, and the translation of results.
+
+pub(crate) mod call;
+pub(crate) mod completion;
+pub(crate) mod handle;
+pub(crate) mod host;
+pub(crate) mod live;
+pub(crate) mod name_table;
+pub(crate) mod request;
+pub(crate) mod stride;
