@@ -1,7 +1,7 @@
 # libraft: a Raft engine that programs in many languages embed.
 #
-# From a fresh clone, `make test` and `make demo` need Rust, a C compiler, Python 3 and make. Everything else that they use
-# (redis-py, redis-cli, CMake) they install into .venv and .tools, without root.
+# From a fresh clone, `make test` and `make demo` need Rust, compilers for C and C++, Python 3 and make. They install
+# their Python packages into .venv. `make test-all` installs the other programs that it needs.
 
 SHELL := /bin/bash
 ROOT := $(CURDIR)
@@ -31,15 +31,18 @@ MINUTES ?= 10
 DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help test check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
+.PHONY: help test test-all check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels pytests fragments patroni patroni-behaviours patroni-failovers bindings \
     lab wasm picture browser runtimes tools clean
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{ printf "  make %-14s %s\n", $$1, $$2 }'
 
-test: ## Runs everything that CI checks (about 20 minutes on two cores)
+test: ## Tests the engine, the simulator, the C ABI, C++, Python and raftctl; STEPS="unit sim" takes some steps
 	@$(PYTHON) tests/run.py $(STEPS)
+
+test-all: ## Also runs the lints, the longer samples, and what needs other programs: Go, Java, Node.js, Valkey, Patroni, Chromium
+	@$(PYTHON) tests/run.py $(or $(STEPS),--all)
 
 check: ## Runs the checks for a change of the engine: format, lints, unit tests, 300 seeds (under three minutes)
 	@$(PYTHON) tests/run.py --quick

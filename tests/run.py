@@ -1,6 +1,8 @@
-"""Runs everything that CI checks, and ends with a count of the tests that passed and failed.
+"""Runs the tests, and ends with a count of those that passed and failed.
 
-    python3 tests/run.py             every step
+    python3 tests/run.py             what needs only the programs that the README names (`make test`)
+    python3 tests/run.py --all       also what needs other programs, and the longer samples (`make test-all`)
+    python3 tests/run.py --rest      only those
     python3 tests/run.py unit sim    only these steps
     python3 tests/run.py --quick     the steps for a change of the engine (`make check`)
     python3 tests/run.py --list      the names of all steps
@@ -11,7 +13,7 @@ front lane leaves idle. Everything that a step prints is in build/test/STEP.log.
 
 The tests of a step are counted from what its test runner prints. A step that prints no count, or that fails without one, counts as
 one test. If a step fails, the others still run, unless they need it. A line "not run: WHAT, because WHY" names a check that a step had to
-leave out; the summary repeats it, and names the tests that failed.
+leave out; a step with such a line and no count has not run. The summary repeats these lines, and names the tests that failed.
 """
 
 import os
@@ -28,9 +30,11 @@ LOGS = ROOT / "build" / "test"
 PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "checked"
 CARGO = os.environ.get("CARGO", "cargo")
 CORES = str(os.cpu_count())
-SEEDS = "5000"
+SEEDS = 500
+ALL_SEEDS = 5000
 QUICK_SEEDS = "300"
-EXHAUSTIVE_STATES = "1500000"
+STATES = 100_000
+ALL_STATES = 1_500_000
 # The same words for every build: with others, cargo would build the engine again.
 CHECKED = ["--workspace", "--all-features", "--profile", "checked"]
 
@@ -42,6 +46,7 @@ class Step:
     command: list
     needs: tuple = ()
     back: bool = False
+    extra: bool = False  # `make test` leaves it out.
 
 
 def cargo(*words):
@@ -59,14 +64,14 @@ def tests_in(folder):
 
 
 FORMAT = Step("format", "the Rust sources are formatted", cargo("fmt", "--all", "--check"))
-LINT = Step("lint", "no lint fires", cargo("clippy", "--workspace", "--all-targets", "--all-features", "--", "-D", "warnings"), back=True)
+LINT = Step("lint", "no lint fires", cargo("clippy", "--workspace", "--all-targets", "--all-features", "--", "-D", "warnings"), back=True, extra=True)
 STEPS = [
-    Step("tools", "programs that tests call are installed", make("tools")),
+    Step("tools", "programs that tests call are installed", make("tools"), extra=True),
     FORMAT,
-    Step("deny", "origin, licences and known vulnerabilities of the dependencies", make("deny")),
+    Step("deny", "origin, licences and known vulnerabilities of the dependencies", make("deny"), extra=True),
     LINT,
     Step("mutants", "every mutant fits the sources", [sys.executable, "tests/mutants/run.py", "--check"], back=True),
-    Step("wasm", "the engine builds for WebAssembly", make("wasm"), ("tools",), back=True),
+    Step("wasm", "the engine builds for WebAssembly", make("wasm"), ("tools",), back=True, extra=True),
     Step("build", "everything builds", make("build")),
     Step(
         "unit",
@@ -75,11 +80,12 @@ STEPS = [
         ("build",),
     ),
     Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",)),
-    Step("exhaustive", f"the first {EXHAUSTIVE_STATES} states of small worlds", make("exhaustive", f"STATES={EXHAUSTIVE_STATES}"), ("build",), back=True),
-    Step("five-mutants", "five broken rules are noticed", [sys.executable, "tests/mutants/run.py", "--five"], ("mutants",), back=True),
+    Step("exhaustive", f"the first {STATES} states of small worlds", make("exhaustive", f"STATES={STATES}"), ("build",), back=True),
+    Step("more-states", f"the first {ALL_STATES} of them", make("exhaustive", f"STATES={ALL_STATES}"), ("build",), back=True, extra=True),
+    Step("five-mutants", "five broken rules are noticed", [sys.executable, "tests/mutants/run.py", "--five"], ("mutants",), back=True, extra=True),
     Step("header", "raft.h and the types of all languages are what the C ABI says", [PROGRAMS / "raft-header", "--check"], ("build",)),
     Step("standards", "raft.h compiles alone from C99 to C++20, and raft.hpp from C++17 to C++23", ["sh", "tests/header.sh"], ("tools",)),
-    Step("abi", "no function or struct of the C ABI has changed", ["raft-ffi/install/abi.sh", "compare"], ("tools",)),
+    Step("abi", "no function or struct of the C ABI has changed", ["raft-ffi/install/abi.sh", "compare"], ("tools",), extra=True),
     Step(
         "library",
         "the C ABI, the installation, and the examples with the installed library",
@@ -87,24 +93,26 @@ STEPS = [
         ("tools", "build"),
     ),
     Step("examples", "the examples in C build", make("examples", "PROFILE=checked"), ("build",)),
-    Step("bench", "the programs of the benchmark build", make("-C", "bench", "PROFILE=checked"), ("examples",)),
+    Step("bench", "the programs of the benchmark build", make("-C", "bench", "PROFILE=checked"), ("examples",), extra=True),
     Step("kv-c", "the parts of the key-value server that need no library", make("-C", "examples/kv-c", "test"), ("examples",)),
     Step("small-examples", "the smaller examples in C lose nothing when they are killed", make("-C", "examples", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("examples",)),
-    Step("valkey", "Valkey with the module loses nothing when leaders are killed", make("-C", "examples/valkey", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("tools", "examples")),
-    Step("kubernetes", "servers that lose pods and volumes come back by themselves", make("kubernetes", "PROFILE=checked"), ("tools", "examples")),
-    Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build",), back=True),
-    # The last one in the back lane, because it can use all processors when the front lane has ended.
+    Step("valkey", "Valkey with the module loses nothing when leaders are killed", make("-C", "examples/valkey", "test", f"LIBRARY={PROGRAMS}/libraft.a"), ("tools", "examples"), extra=True),
+    Step("kubernetes", "servers that lose pods and volumes come back by themselves", make("kubernetes", "PROFILE=checked"), ("tools", "examples"), extra=True),
+    Step("wheel", "the Python package installs from a wheel", make("wheel"), ("build",), back=True, extra=True),
+    # The last ones in the back lane, because they can use all processors when the front lane has ended.
     Step("sim", f"{SEEDS} seeds of the simulator", [PROGRAMS / "raft-sim", "--seeds", SEEDS, "--threads", CORES], ("build",), back=True),
+    Step("more-seeds", f"the seeds up to {ALL_SEEDS}", [PROGRAMS / "raft-sim", "--from", SEEDS, "--seeds", ALL_SEEDS - SEEDS, "--threads", CORES], ("build",), back=True, extra=True),
     Step("pytests", "the Python package builds, and its tests and those of its example pass", make("pytests", "PROFILE=checked"), ("build",)),
     Step("fragments", "the code in the documents compiles", make("fragments", "PROFILE=checked"), ("build",)),
-    Step("patroni", "Patroni and PostgreSQL run on the library", make("patroni", "PROFILE=checked"), ("pytests",)),
-    Step("bindings", "the bindings for Go, Java and Node.js, and the same program in seven languages", make("bindings", "PROFILE=checked"), ("tools", "examples", "pytests")),
-    Step("browser", "the pages, in headless Chromium", make("browser", "PROFILE=checked"), ("tools", "build", "wasm")),
+    Step("patroni", "Patroni and PostgreSQL run on the library", make("patroni", "PROFILE=checked"), ("pytests",), extra=True),
+    Step("bindings", "the bindings for Go, Java and Node.js, and the same program in seven languages", make("bindings", "PROFILE=checked"), ("tools", "examples", "pytests"), extra=True),
+    Step("browser", "the pages, in headless Chromium", make("browser", "PROFILE=checked"), ("tools", "build", "wasm"), extra=True),
     Step(
         "processes",
         "real servers: kills, clients, mistakes, attacks, system calls",
         cargo("test", *CHECKED, "--no-fail-fast", *tests_in("tests/processes"), "--", "--test-threads=1"),
         ("tools", "examples", "pytests"),
+        extra=True,
     ),
 ]
 QUICK = [
@@ -132,7 +140,9 @@ def count(text, succeeded):
     for match in UNITTEST_COUNT.finditer(text):
         bad = sum(map(int, UNITTEST_BAD.findall(text)))
         passed, failed = passed + int(match[1]) - bad, failed + bad
-    return (max(passed, 1), 0) if succeeded else (passed, max(failed, 1))
+    if not succeeded:
+        return passed, max(failed, 1)
+    return (passed if NOT_RUN.search(text) else max(passed, 1)), 0
 
 
 class Run:
@@ -156,7 +166,7 @@ class Run:
         with self.changed:
             needs = [need for need in needs if need in self.names and (not self.chosen or need in self.chosen)]
             self.changed.wait_for(lambda: all(need in self.ended for need in needs))
-            return [need for need in needs if self.ended[need][0] != "ok"]
+            return [need for need in needs if self.ended[need][0] == "FAILED"]
 
     def run_lane(self, back):
         for step in self.steps:
@@ -198,7 +208,8 @@ class Run:
             self.say(f"    {step.name} {'is done' if succeeded else 'FAILED:'}")
             if not succeeded:
                 print("\n".join(text.splitlines()[-60:]), flush=True)
-        return "ok" if succeeded else "FAILED", *count(text, succeeded), usage.ru_utime + usage.ru_stime
+        passed, failed = count(text, succeeded)
+        return "FAILED" if failed else "ok" if passed else "not run", passed, failed, usage.ru_utime + usage.ru_stime
 
 
 def only_idle_time():
@@ -211,10 +222,12 @@ def main():
     steps = STEPS
     if chosen == ["--list"]:
         for step in STEPS:
-            print(f"{step.name:14} {step.purpose}")
+            print(f"{step.name:14} {step.purpose}{' (test-all)' if step.extra else ''}")
         return 0
     if chosen == ["--quick"]:
         steps, chosen = QUICK, []
+    elif chosen in ([], ["--all"], ["--rest"]):
+        chosen = [step.name for step in STEPS if chosen == ["--all"] or step.extra == bool(chosen)]
     names = [step.name for step in steps]
     unknown = [name for name in chosen if name not in names]
     if unknown:
@@ -228,11 +241,11 @@ def main():
     print("\n==> summary (logs in build/test/)")
     for step in steps:
         if step.name in run.ended:
-            verdict, passed, failed, busy, seconds = run.ended[step.name]
-            print(f"    {step.name:14} {verdict:7} {passed:5} passed {failed:4} failed {seconds:7.0f} s {busy:7.0f} s of processor time")
+            ending, passed, failed, busy, seconds = run.ended[step.name]
+            print(f"    {step.name:14} {ending:7} {passed:5} passed {failed:4} failed {seconds:7.0f} s {busy:7.0f} s of processor time")
     for line in dict.fromkeys(run.not_run + run.failures):
         print(f"    {line}")
-    if bad := [name for name, ended in run.ended.items() if ended[0] != "ok"]:
+    if bad := [name for name, ended in run.ended.items() if ended[0] == "FAILED"]:
         print(f"    steps that failed: {', '.join(bad)}")
     total_passed = sum(ended[1] for ended in run.ended.values())
     total_failed = sum(ended[2] for ended in run.ended.values())

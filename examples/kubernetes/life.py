@@ -182,7 +182,7 @@ def main():
     validator = Path(sys.executable).with_name("kubernetes-validate")
     subprocess.run([validator, "--strict", MANIFEST], check=True)
     if obstacle:
-        print(f"not run: the life of the example for Kubernetes, because {obstacle}\n1 passed, 0 failed")
+        print(f"not run: the life of the example for Kubernetes, because {obstacle}")
         return 0
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
