@@ -12,6 +12,8 @@ mod journal;
 mod scene;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod transcripts;
 mod wire;
 
 pub use self::acts::Act;

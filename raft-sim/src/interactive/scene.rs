@@ -43,7 +43,7 @@ pub(super) struct Server {
     state: State,
     has_lost_disk: bool,
     pub(super) role: String,
-    term: Term,
+    pub(super) term: Term,
     vote: Option<usize>,
     /// What is left of its election timeout, as a part of the longest one.
     timer: Option<f64>,
@@ -185,5 +185,31 @@ impl InteractiveRun {
             _ => None,
         };
         Broken { property, rule, what: what.clone(), trace: self.world.trace.tail() }
+    }
+}
+
+#[cfg(test)]
+impl Server {
+    /// One line of a transcript. The log shows the term of each entry; those before `|` are committed.
+    pub(super) fn line(&self, shows_members: bool) -> String {
+        let joined = |ids: &[usize]| ids.iter().map(|id| format!(" S{id}")).collect::<String>();
+        let role = if self.state == State::Up { self.role.clone() } else { format!("{:?}", self.state).to_lowercase() };
+        let mut log = if self.base > 0 { format!("log [snapshot of {}]", self.base) } else { "log".into() };
+        for Entry { index, term, .. } in &self.entries {
+            log += &format!("{} {term}", if *index == self.commit + 1 { " |" } else { "" });
+        }
+        let vote = self.vote.map(|candidate| format!("vote S{candidate}"));
+        let members =
+            self.members.as_ref().filter(|_| shows_members).map(|Members { all, voters, outgoing, .. }| {
+                let learners: Vec<_> =
+                    all.iter().copied().filter(|id| !voters.contains(id) && !outgoing.contains(id)).collect();
+                let parts = [("voters", voters), ("old voters", outgoing), ("learners", &learners)];
+                let parts =
+                    parts.iter().filter(|(_, ids)| !ids.is_empty()).map(|(name, ids)| format!("{name}{}", joined(ids)));
+                parts.collect::<Vec<_>>().join(", ")
+            });
+        let state = Some(self.machine.clone()).filter(|state| !state.is_empty());
+        let parts = [Some(role), Some(format!("term {}", self.term)), vote, Some(log), members, state];
+        format!("S{}: {}.", self.id, parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
     }
 }

@@ -1,0 +1,164 @@
+//! Plays the scripts in `raft-sim/transcripts` on the simulator's cluster. The README there has their commands.
+//!
+//! A script names no time and no seed, so it outlives changes of the engine. It is played with seed after seed, until one prints
+//! what the file says. No seed may break an invariant. `RAFT_WRITE_TRANSCRIPTS=1` writes what the first possible seed prints.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::wire::Topic;
+use super::{Act, InteractiveRun, Options};
+
+const SEEDS: u64 = 400;
+
+/// For how many milliseconds a script waits for a condition.
+const PATIENCE: u64 = 3_000;
+
+/// This seed does not take the course that the script needs.
+#[derive(Debug)]
+struct Missed;
+
+struct Player {
+    run: InteractiveRun,
+    shows_members: bool,
+}
+
+/// The ids in words such as `S1 S3`.
+fn ids(words: &str) -> Vec<usize> {
+    words.split_whitespace().filter_map(|word| word.strip_prefix('S')?.parse().ok()).collect()
+}
+
+fn pairs(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
+    from.iter().flat_map(|&from| to.iter().map(move |&to| (from, to))).collect()
+}
+
+impl Player {
+    fn lines(&mut self) -> Vec<String> {
+        let scene = self.run.scene();
+        assert!(scene.broken.is_none(), "{:?}", scene.broken);
+        scene.servers.iter().map(|server| server.line(self.shows_members)).collect()
+    }
+
+    fn act(&mut self, act: Act) -> Result<(), Missed> {
+        self.run.act(act).map_err(|_| Missed)
+    }
+
+    fn pass(&mut self, millis: u64) {
+        self.run.advance(self.run.world.queue.now() + Duration::from_millis(millis));
+    }
+
+    /// Waits until the lines of these servers contain a text.
+    fn until(&mut self, servers: &[usize], text: &str) -> Result<(), Missed> {
+        for _ in 0..PATIENCE {
+            let lines = self.lines();
+            if servers.iter().all(|id| lines[id - 1].contains(text)) {
+                return Ok(());
+            }
+            self.pass(1);
+        }
+        Err(Missed)
+    }
+
+    /// The server that leads the highest term.
+    fn leader(&mut self) -> Option<usize> {
+        let (scene, lines) = (self.run.scene(), self.lines());
+        let leaders = scene.servers.iter().filter(|server| lines[server.id - 1].contains(": leader"));
+        leaders.max_by_key(|server| server.term).map(|server| server.id)
+    }
+
+    /// From now on, requests of a topic are lost if they come from, or go to, a server that is not among these.
+    fn only(&mut self, topic: Topic, chosen: &[usize]) -> Result<(), Missed> {
+        let all: Vec<_> = (1..=self.lines().len()).collect();
+        let others: Vec<_> = all.iter().copied().filter(|id| !chosen.contains(id)).collect();
+        let links = if topic == Topic::PreVote { pairs(&others, &all) } else { pairs(&all, &others) };
+        self.act(Act::Lose { topic, links })
+    }
+
+    fn elect(&mut self, id: usize) -> Result<(), Missed> {
+        self.only(Topic::PreVote, &[id])?;
+        if let Some(server) = self.leader() {
+            self.act(Act::Kill { server })?;
+            self.act(Act::Start { server })?;
+        }
+        self.until(&[id], ": leader")?;
+        let (term, lines) = (self.run.scene().servers[id - 1].term, self.lines());
+        let others: Vec<_> =
+            (1..=lines.len()).filter(|other| *other != id && !lines[other - 1].contains(": down")).collect();
+        self.until(&others, &format!("follower, term {term},"))?;
+        self.act(Act::Lose { topic: Topic::PreVote, links: Vec::new() })
+    }
+
+    /// Carries out one command, and returns what it prints.
+    fn obey(&mut self, command: &str) -> Result<Vec<String>, Missed> {
+        let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
+        let (before, after) = rest.split_once(": ").unwrap_or((rest, ""));
+        let named = if before.ends_with("all") { (1..=self.lines().len()).collect() } else { ids(before) };
+        let mut each = |act: fn(usize) -> Act| named.iter().try_for_each(|&server| self.act(act(server)));
+        match verb {
+            "kill" => each(|server| Act::Kill { server })?,
+            "start" => each(|server| Act::Start { server })?,
+            "timeout" => each(|server| Act::TimeOut { server })?,
+            "snapshot" => each(|server| Act::Snapshot { server })?,
+            "write" => {
+                for word in after.split(' ').filter(|word| *word != "long") {
+                    let (key, value) = (word.chars().next().unwrap(), word[2..].parse().unwrap());
+                    self.act(Act::Write { server: named[0], key, value, is_long: after.ends_with("long") })?;
+                }
+            }
+            "add" => self.act(Act::Add { leader: named[1], server: named[0] })?,
+            "cut" => self.act(Act::Cut { links: pairs(&named, &ids(after)) })?,
+            "mend" => self.act(Act::Cut { links: Vec::new() })?,
+            "entries" => self.only(Topic::Append, &named)?,
+            "candidates" => self.only(Topic::PreVote, &named)?,
+            "elect" => self.elect(named[0])?,
+            "until" => self.until(&named, after)?,
+            "wait" => self.pass(rest.trim_end_matches(" ms").parse().unwrap()),
+            "show" => return Ok(self.lines()),
+            _ => panic!("there is no command `{verb}`"),
+        }
+        Ok(Vec::new())
+    }
+}
+
+/// The script with what it prints for this seed.
+fn play(script: &str, seed: u64) -> Result<String, Missed> {
+    let servers = script.lines().find_map(|line| line.strip_prefix("> servers ")?.parse().ok());
+    let run = InteractiveRun::new(&Options { seed, by_hand: servers, ..Options::default() }, 0).unwrap();
+    let mut player = Player { run, shows_members: script.contains("\n> add ") };
+    let mut played = String::new();
+    for line in script.lines().filter(|line| !line.starts_with("  ")) {
+        played += &format!("{line}\n");
+        if let Some(command) = line.strip_prefix("> ").filter(|command| !command.starts_with("servers")) {
+            player.obey(command)?.iter().for_each(|printed| played += &format!("  {printed}\n"));
+        }
+    }
+    Ok(played)
+}
+
+fn check(name: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("transcripts/{}.txt", name.replace('_', "-")));
+    let script = std::fs::read_to_string(&path).unwrap();
+    let mut courses = (0..SEEDS).filter_map(|seed| play(&script, seed).ok()).peekable();
+    let first = courses.peek().expect("no seed meets the conditions of the script").clone();
+    if std::env::var_os("RAFT_WRITE_TRANSCRIPTS").is_some() {
+        return std::fs::write(path, first).unwrap();
+    }
+    assert!(courses.any(|played| played == script), "no seed prints this transcript. The first one prints:\n{first}");
+}
+
+macro_rules! transcripts {
+    ($($name:ident),*) => { $(#[test] fn $name() { check(stringify!($name)); })* };
+}
+
+transcripts!(
+    election,
+    split_vote,
+    pre_vote,
+    replication,
+    election_restriction,
+    partition,
+    figure_7,
+    figure_8,
+    joint_change,
+    snapshot
+);
