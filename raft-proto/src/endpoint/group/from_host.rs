@@ -71,8 +71,9 @@ impl Group {
         for (request_id, refusal) in advanced.refused {
             cx.end(vec![request_id], Outcome::NotApplied(refusal));
         }
-        if !advanced.entries.is_empty() {
-            self.propose_in_order(cx, advanced.entries);
+        // One by one: an idle leader takes any batch, and a whole window may have waited.
+        for entry in advanced.entries {
+            self.propose_in_order(cx, vec![entry]);
         }
     }
 

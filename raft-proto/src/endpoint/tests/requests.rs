@@ -364,6 +364,21 @@ fn commands_wait_for_a_place_in_the_window_of_their_session() {
 }
 
 #[test]
+fn commands_that_waited_in_a_session_fit_the_budget_of_the_leader() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.uncommitted_bytes = 10_000);
+    let (leader, follower, other) = cluster.roles();
+    cluster.propose_in_object(leader, 1, b"opens it", 1);
+    cluster.pass(50);
+    cluster.held.extend([(follower, leader), (other, leader)]);
+    let tags = [(); 10].map(|()| cluster.propose_in_object(leader, 1, &[b'x'; 4_000], 1));
+    cluster.pass(10);
+    assert!(cluster.endpoint(leader).observe(GROUP).expect("a group").uncommitted_bytes <= 10_000);
+    cluster.held.clear();
+    cluster.pass(1_000);
+    assert!(tags.iter().all(|tag| matches!(cluster.end_of(leader, *tag), Some(End::Applied(..)))));
+}
+
+#[test]
 fn commands_move_to_the_next_session_in_their_order() {
     let mut cluster = Cluster::new(3);
     let (_, follower, _) = cluster.roles();
