@@ -12,14 +12,14 @@ impl Cluster {
     /// A group of one loses its directory.
     fn form_anew(&mut self) {
         self.stop(1);
-        std::fs::remove_dir_all(self.config(1).data_directory).unwrap();
+        std::fs::remove_dir_all(self.config(1).data_dir).unwrap();
         self.open(1);
     }
 
     /// A group of two goes on with its first member.
     fn recover(&mut self, are_holders_gone: bool) {
         (1..=2).for_each(|id| self.stop(id));
-        let directory = self.config(1).data_directory;
+        let directory = self.config(1).data_dir;
         let last = inspect(&directory).unwrap().groups[0].last;
         let options = RecoveryOptions { revision_floor: 0, are_holders_gone };
         recover_quorum(&directory, "test", 1, GroupId(1), last, options).unwrap();

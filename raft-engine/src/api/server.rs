@@ -97,7 +97,7 @@ impl Server {
             // Any program could claim the name of a member.
             config.settings.replace_after = None;
         }
-        let directory_lock = Arc::new(DirectoryLock::acquire(Directory::make(&config.data_directory)?)?);
+        let directory_lock = Arc::new(DirectoryLock::acquire(Directory::make(&config.data_dir)?)?);
         let directory = directory_lock.directory();
         let listener = listen(&config, loaded.is_some())?;
         let clock = Clock::new();

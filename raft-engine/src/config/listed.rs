@@ -24,7 +24,7 @@ pub(crate) fn settings(config: &Config) -> Vec<(String, String)> {
     };
     let named = [
         ("version", env!("CARGO_PKG_VERSION").to_owned()),
-        ("data_directory", config.data_directory.display().to_string()),
+        ("data_dir", config.data_dir.display().to_string()),
         ("listen", config.listen.clone()),
         ("dispatch", dispatch.to_owned()),
         ("election_timeout_ms", settings.election_timeout.as_millis().to_string()),

@@ -65,7 +65,7 @@ pub struct Config {
     pub id: u64,
     /// Where the server keeps its log and snapshots. It is made if it does not exist (its parent must), for its owner
     /// only. An open server holds the directory itself, not its name: the directory may be renamed.
-    pub data_directory: PathBuf,
+    pub data_dir: PathBuf,
     /// The address to listen on, as `host:port`. Port 0 takes a free port; see
     /// [`ServerStatus::listen`](crate::ServerStatus::listen).
     pub listen: String,
@@ -119,17 +119,12 @@ const BESIDE_AN_ENTRY: usize = 4096;
 
 impl Config {
     /// A configuration with the default settings. If the name of the data directory is relative, it is resolved now.
-    pub fn new(
-        cluster: impl Into<String>,
-        id: u64,
-        data_directory: impl Into<PathBuf>,
-        listen: impl Into<String>,
-    ) -> Self {
-        let data_directory = data_directory.into();
+    pub fn new(cluster: impl Into<String>, id: u64, data_dir: impl Into<PathBuf>, listen: impl Into<String>) -> Self {
+        let data_dir = data_dir.into();
         Self {
             cluster: cluster.into(),
             id,
-            data_directory: std::path::absolute(&data_directory).unwrap_or(data_directory),
+            data_dir: std::path::absolute(&data_dir).unwrap_or(data_dir),
             listen: listen.into(),
             dispatch: Dispatch::default(),
             plaintext: Plaintext::default(),
@@ -499,7 +494,7 @@ mod tests {
     #[test]
     fn relative_names_are_resolved_when_they_are_set() {
         let here = std::env::current_dir().unwrap();
-        assert_eq!(config().data_directory, here.join("data"));
+        assert_eq!(config().data_dir, here.join("data"));
         for key in ["secret_file", "tls_ca", "tls_certificate", "tls_key"] {
             let (mut relative, mut absolute) = (config(), config());
             relative.set(key, "folder/file").unwrap();

@@ -7,10 +7,12 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_engine::{ApplyBudget, Config, Dispatch, DispatchError, Group, MemberSpec, Role, Server, ServerId, StartMode};
+use raft_engine::{
+    ApplyBudget, Config, Dispatch, DispatchError, Group, GroupSettings, MemberSpec, Role, Server, ServerId, StartMode,
+};
 
 use super::machine::{List, Seen};
-use super::{BOUND, GROUP, bootstrap, now};
+use super::{BOUND, GROUP, now};
 
 /// One server of a test.
 pub(super) struct Node {
@@ -36,6 +38,10 @@ impl Node {
         self.group.as_ref().and_then(Group::status).is_some_and(|status| status.role == Role::Leader)
     }
 
+    pub(super) fn start(&mut self, mode: StartMode) {
+        self.group = Some(self.server().start_group(GROUP, List::new(&self.seen), mode).unwrap());
+    }
+
     /// Closes the server. Only what is on its disk remains.
     pub(super) fn stop(&mut self) {
         self.group = None;
@@ -59,6 +65,15 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(count: u64, dispatch: Dispatch, settings: &[(&'static str, &str)]) -> Self {
+        Self::with_group(count, dispatch, settings, GroupSettings::default())
+    }
+
+    pub(super) fn with_group(
+        count: u64,
+        dispatch: Dispatch,
+        settings: &[(&'static str, &str)],
+        of_group: GroupSettings,
+    ) -> Self {
         let target = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
         let root = tempfile::tempdir_in(target).unwrap();
         let mut all = vec![
@@ -68,26 +83,28 @@ impl Cluster {
         ];
         all.extend(settings.iter().map(|(key, value)| (*key, (*value).to_owned())));
         let mut cluster = Self { settings: all, dispatch, nodes: Vec::new(), _root: root };
-        for id in 1..=count {
-            let directory = cluster._root.path().join(id.to_string());
-            let mut node = Node {
-                id,
-                directory,
-                address: "127.0.0.1:0".parse().unwrap(),
-                seen: Arc::default(),
-                server: None,
-                group: None,
-                dispatcher: None,
-            };
-            cluster.open(&mut node);
-            cluster.nodes.push(node);
-        }
+        (1..=count).for_each(|id| cluster.add(id));
         let members = cluster.members();
         for node in &mut cluster.nodes {
-            let mode = bootstrap(members.clone());
-            node.group = Some(node.server().start_group(GROUP, List::new(&node.seen), mode).unwrap());
+            node.start(StartMode::Bootstrap { members: members.clone(), settings: of_group.clone() });
         }
         cluster
+    }
+
+    /// Opens another server, without a group.
+    pub(super) fn add(&mut self, id: u64) {
+        let directory = self._root.path().join(id.to_string());
+        let mut node = Node {
+            id,
+            directory,
+            address: "127.0.0.1:0".parse().unwrap(),
+            seen: Arc::default(),
+            server: None,
+            group: None,
+            dispatcher: None,
+        };
+        self.open(&mut node);
+        self.nodes.push(node);
     }
 
     pub(super) fn node(&self, id: u64) -> &Node {
@@ -125,13 +142,17 @@ impl Cluster {
     }
 
     pub(super) fn restart(&mut self, place: usize) {
+        self.reopen(place).start(StartMode::Restart);
+    }
+
+    /// Closes a server, and opens it without a group. What its state machine has seen is gone.
+    pub(super) fn reopen(&mut self, place: usize) -> &mut Node {
         let mut node = self.nodes.remove(place);
         node.stop();
         node.seen = Arc::default();
         self.open(&mut node);
-        let group = node.server().start_group(GROUP, List::new(&node.seen), StartMode::Restart).unwrap();
-        node.group = Some(group);
         self.nodes.insert(place, node);
+        &mut self.nodes[place]
     }
 
     /// Waits until one of the running servers leads.

@@ -22,6 +22,8 @@ pub(super) struct Seen {
 #[derive(Default)]
 pub(super) struct SeenState {
     pub(super) items: Vec<Vec<u8>>,
+    /// That of the last item. A new [`List`] begins with both, as if it had kept them on a disk.
+    pub(super) revision: u64,
     pub(super) completions: Vec<Completion>,
     pub(super) events: Vec<Event>,
     pub(super) restores: usize,
@@ -63,7 +65,7 @@ pub(super) type Callback = Box<dyn FnMut(&[Completion]) + Send>;
 
 impl List {
     pub(super) fn new(seen: &Arc<Seen>) -> Box<Self> {
-        Box::new(Self { items: Vec::new(), seen: seen.clone(), in_callback: Box::new(|_| ()) })
+        Box::new(Self { items: seen.items(), seen: seen.clone(), in_callback: Box::new(|_| ()) })
     }
 }
 
@@ -84,7 +86,10 @@ impl StateMachine for List {
                 _ => (),
             }
             self.items.push(entry.data.to_vec());
-            self.seen.change(|state| state.items.push(entry.data.to_vec()));
+            self.seen.change(|state| {
+                state.items.push(entry.data.to_vec());
+                state.revision = entry.revision;
+            });
             batch.set_result(position, &(self.items.len() as u64).to_le_bytes()).unwrap();
         }
         Ok(())
@@ -122,6 +127,7 @@ impl StateMachine for List {
         }
         self.seen.change(|state| {
             state.items.clone_from(&self.items);
+            state.revision = snapshot.revision();
             state.restores += 1;
         });
         Ok(())
@@ -143,6 +149,10 @@ impl StateMachine for List {
     fn completed(&mut self, completions: &[Completion]) {
         self.seen.change(|state| state.completions.extend_from_slice(completions));
         (self.in_callback)(completions);
+    }
+
+    fn applied(&self) -> u64 {
+        self.seen.state.lock().unwrap().revision
     }
 
     fn event(&mut self, event: &Event) {

@@ -1,15 +1,13 @@
 //! Whole servers in one process, with real disks and loopback connections, as a host sees them.
 
-mod bad_blocks;
 mod budgets;
 mod callbacks;
 mod cluster;
 #[path = "../../src/net/tls/tests/company.rs"]
 mod company;
 mod digests;
+mod disk;
 mod exactly_once;
-mod file_limit;
-mod files;
 mod machine;
 mod named;
 mod operators;
@@ -18,6 +16,7 @@ mod poll_mode;
 mod refusals;
 mod results;
 mod security;
+mod sessions;
 mod stories;
 mod unknown_peers;
 mod watch;

@@ -24,7 +24,7 @@ fn a_refused_start_names_the_reason() {
     let locked = Server::open(cluster.config(node)).err();
     assert!(matches!(locked, Some(OpenError::Locked { .. })), "{locked:?}");
     let mut config = cluster.config(node);
-    config.data_directory.set_file_name("other");
+    config.data_dir.set_file_name("other");
     let listening = Server::open(config.clone()).err();
     assert!(matches!(listening, Some(OpenError::Listen { .. })), "{listening:?}");
     let mut exposed = config.clone();

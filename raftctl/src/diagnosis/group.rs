@@ -82,7 +82,7 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
         ));
     }
     let directories = remaining.map(|(asked, answer)| {
-        let directory = answer.setting("data_directory").map_or_else(|| "DIRECTORY".into(), quoted);
+        let directory = answer.setting("data_dir").map_or_else(|| "DIRECTORY".into(), quoted);
         format!("`raftctl inspect {directory}` for {}", asked.name())
     });
     Some(finding.step(format!(

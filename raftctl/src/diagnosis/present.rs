@@ -31,7 +31,7 @@ struct Present<'a> {
 
 impl Present<'_> {
     fn directory(&self) -> String {
-        self.answer.setting("data_directory").map_or_else(|| "DIRECTORY".into(), quoted)
+        self.answer.setting("data_dir").map_or_else(|| "DIRECTORY".into(), quoted)
     }
 
     fn replacement(&self) -> String {

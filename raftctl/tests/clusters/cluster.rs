@@ -176,7 +176,7 @@ impl Cluster {
     /// A named server at the address of server `place`, on this directory.
     pub(crate) fn named_config(&self, place: u64, directory: &str) -> Config {
         let mut config = self.config(place);
-        config.data_directory = self.path(directory);
+        config.data_dir = self.path(directory);
         let initial_members = [1, 2, 3].map(|place| format!("shop-{place}={}", self.address(place))).join(",");
         let name = format!("shop-{place}");
         for (key, value) in

@@ -61,10 +61,7 @@ fn events_metrics_and_settings_come_from_the_servers() {
     assert!(metrics["metrics"]["raft_applied_total{server=\"1\",group=\"1\"}"].as_u64() >= Some(1), "{metrics}");
 
     let settings = &cluster.ask(1, "settings --json").json()["servers"][2]["settings"];
-    assert_eq!(
-        (&settings["segment_bytes"], &settings["data_directory"]),
-        (&json!("1048576"), &json!(cluster.directory(3)))
-    );
+    assert_eq!((&settings["segment_bytes"], &settings["data_dir"]), (&json!("1048576"), &json!(cluster.directory(3))));
 }
 
 #[test]

@@ -192,7 +192,7 @@ impl Operator {
     }
 
     /// The settings of the server, with the names and values of [`Config::set`](crate::Config::set). Before them come `version`
-    /// (of the library), `data_directory`, `listen` and `dispatch`. Secrets are not among the values.
+    /// (of the library), `data_dir`, `listen` and `dispatch`. Secrets are not among the values.
     ///
     /// # Errors
     /// The server did not answer in time.

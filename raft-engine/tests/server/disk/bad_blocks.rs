@@ -4,8 +4,8 @@ use std::thread;
 
 use raft_engine::{Dispatch, Server};
 
-use super::cluster::Cluster;
-use super::until;
+use crate::cluster::Cluster;
+use crate::until;
 
 /// From now on, every read of this thread and of those that it starts fails if it includes this offset of a file.
 fn break_reads_of(offset: u32) {

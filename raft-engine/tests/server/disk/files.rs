@@ -10,7 +10,7 @@ use raft_engine::{
     SnapshotReader, SnapshotSource, SnapshotStep, StateMachine,
 };
 
-use super::{BOUND, GROUP, bootstrap, until};
+use crate::{BOUND, GROUP, bootstrap, until};
 
 /// Its snapshot is a fixed list of files. It restores by moving the folder to `restored`, if there is such a place.
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use raft_engine::offline::inspect;
 use raft_engine::{Config, Log, LogLevel, Server};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::{BOUND, until};
+use crate::{BOUND, until};
 
 /// Set in the process that has the limit.
 const HAS_LIMIT: &str = "RAFT_TEST_FILE_LIMIT";
@@ -18,7 +18,9 @@ fn a_limit_of_file_length_is_named_and_ends_no_process() {
         return run_with_limit();
     }
     let mut program = Command::new(std::env::current_exe().unwrap());
-    program.args(["--exact", "file_limit::a_limit_of_file_length_is_named_and_ends_no_process"]).env(HAS_LIMIT, "1");
+    program
+        .args(["--exact", "disk::file_limit::a_limit_of_file_length_is_named_and_ends_no_process"])
+        .env(HAS_LIMIT, "1");
     let output = program.output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }

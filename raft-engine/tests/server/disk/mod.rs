@@ -1,0 +1,6 @@
+//! Servers and their files.
+
+mod bad_blocks;
+mod file_limit;
+mod files;
+mod recovery;
