@@ -19,7 +19,6 @@ use crate::monitoring::history::PastEvent;
 use crate::monitoring::metrics::GroupMetrics;
 use crate::monitoring::peers::PeerStatus;
 use crate::os::sync::lock;
-use crate::requests::budget::Budget;
 use crate::requests::proposal::{OpenEntry, Proposal};
 use crate::requests::responder::{Responder, Waiter};
 use crate::requests::table::{OpenRequest, RequestKind};
@@ -171,7 +170,7 @@ impl Group {
         let proposal = std::iter::once(Proposal { tag: 0, data: data.as_ref(), session: None });
         self.refuse_in_callback()?;
         let waiter = Arc::new(Waiter::default());
-        self.submit_proposals(proposal, Some(Responder::Waiter(waiter.clone())), Way::Once, None)?;
+        self.submit_proposals(proposal, Some(Responder::Waiter(waiter.clone())), Way::Once)?;
         let completion = result_of(waiter.wait(timeout).ok_or(CallError::Unknown(Unknown::TimedOut))?)?;
         Ok(Applied::of(completion))
     }
@@ -191,31 +190,25 @@ impl Group {
     where
         P: IntoIterator<Item = Proposal<'a>, IntoIter: Clone>,
     {
-        self.submit_proposals(proposals.into_iter(), None, Way::Until(self.deadline(timeout)), None)
+        self.submit_proposals(proposals.into_iter(), None, Way::Until(self.deadline(timeout)))
     }
 
     pub(crate) fn propose_and_wait(&self, proposal: Proposal<'_>, timeout: Duration) -> Result<Applied, CallError> {
         let deadline = self.deadline(timeout);
         let submit = |waiter| {
-            self.submit_proposals(
-                std::iter::once(proposal),
-                Some(Responder::Waiter(waiter)),
-                Way::Until(deadline),
-                None,
-            )
+            self.submit_proposals(std::iter::once(proposal), Some(Responder::Waiter(waiter)), Way::Until(deadline))
         };
         let completion = self.wait_by(deadline, submit)?;
         Ok(Applied::of(completion))
     }
 
     /// Copies proposals into the queue, behind the last commands of this group that wait there. The answers go to the
-    /// host's completion stream, or to `responder`. The commands hold a part of `budget` until then.
+    /// host's completion stream, or to `responder`. Those of a session object hold a part of the group's budget until then.
     pub(crate) fn submit_proposals<'a>(
         &self,
         proposals: impl Iterator<Item = Proposal<'a>> + Clone,
         responder: Option<Responder>,
         way: Way,
-        budget: Option<&Arc<Budget>>,
     ) -> Result<(), Refused> {
         let limit_bytes = self.shared.max_entry_bytes;
         let (mut cost_bytes, mut packed_bytes, mut count) = (Proposal::CALL_BYTES, 0, 0);
@@ -238,7 +231,9 @@ impl Group {
         if cost_bytes > limit_bytes {
             return Err(Refused::TooLarge { position: count - 1, bytes: cost_bytes, limit_bytes });
         }
-        let charge = budget.map(|budget| budget.charge(cost_bytes).ok_or(Refused::Full { limit_bytes })).transpose()?;
+        let charge = matches!(way, Way::InSession(..))
+            .then(|| self.shared.charge_sessions(&self.cell, cost_bytes))
+            .transpose()?;
         let add = |entries: &mut Vec<OpenEntry>| {
             OpenEntry::add(entries, (count, packed_bytes), proposals, responder.as_ref());
             entries.last_mut().expect("there is a command").responders.charges.extend(charge);

@@ -3,7 +3,6 @@
 //! [`Session`] does everything by itself, for clients in this process. The requests here (open, propose, renew, close) are
 //! for clients that go from server to server. Such a session is a plain value.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use raft_proto::types::{NewEntry, PortableSession, SessionId, SessionKey, Time};
 
 use super::group::{Applied, Group};
 use crate::error::{CallError, Refused};
-use crate::requests::budget::Budget;
 use crate::requests::proposal::Proposal;
 use crate::requests::responder::Responder;
 use crate::runtime::input::{Input, Way};
@@ -36,8 +34,6 @@ pub struct Session {
     group: Group,
     /// The endpoint has the state of the session under this name.
     handle: SessionHandle,
-    /// What its commands may hold until they are answered.
-    budget: Arc<Budget>,
 }
 
 impl Session {
@@ -73,7 +69,7 @@ impl Session {
         deadline: Time,
     ) -> Result<(), Refused> {
         let proposals = proposals.map(|proposal| Proposal { session: Some(SessionKey::PLACEHOLDER), ..proposal });
-        self.group.submit_proposals(proposals, responder, Way::InSession(self.handle, deadline), Some(&self.budget))
+        self.group.submit_proposals(proposals, responder, Way::InSession(self.handle, deadline))
     }
 }
 
@@ -90,7 +86,7 @@ impl Group {
     pub fn session(&self) -> Session {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let handle = SessionHandle(COUNT.fetch_add(1, Ordering::Relaxed));
-        Session { group: self.clone(), handle, budget: Budget::new(self.shared().inbox.limit_bytes()) }
+        Session { group: self.clone(), handle }
     }
 
     /// Opens a session. Within a session, a client can repeat a command whose outcome is unknown, and the group applies

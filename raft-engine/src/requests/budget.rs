@@ -1,7 +1,7 @@
 //! The memory of requests that wait for their answers: reads, queries and operations. A slow state machine can keep them
 //! waiting long after the loop took them from the queue, so their limit is not that of the queue. Reads may wait for a later
-//! command. So they have a budget of their own, and never take the room of a proposal. Each session object has one for
-//! its commands, too.
+//! command. So they have a budget of their own, and never take the room of a proposal. Each group has one for the
+//! commands of its session objects, too.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -10,6 +10,7 @@ use raft_proto::types::{GroupId, ServerId, Term, Time};
 use crate::monitoring::history::History;
 use crate::monitoring::metrics::{GroupCounters, GroupMetrics};
 use crate::os::sync::{Condvar, Mutex, lock, wait};
+use crate::requests::budget::Budget;
 
 /// A group: its status, its history and its numbers.
 pub(crate) struct GroupCell {
@@ -29,10 +30,12 @@ pub(crate) struct GroupCell {
     pub(crate) history: History,
     /// What is counted for monitoring.
     pub(crate) counters: GroupCounters,
+    /// What the commands of its session objects may hold until they are answered.
+    pub(crate) sessions: Arc<Budget>,
 }
 
 impl GroupCell {
-    pub(crate) fn new(id: GroupId, is_polled: bool) -> Self {
+    pub(crate) fn new(id: GroupId, is_polled: bool, queue_bytes: usize) -> Self {
         Self {
             id,
             is_polled,
@@ -43,6 +46,7 @@ impl GroupCell {
             failure: OnceLock::new(),
             history: History::default(),
             counters: GroupCounters::default(),
+            sessions: Budget::new(queue_bytes),
         }
     }
     /// The latest status.

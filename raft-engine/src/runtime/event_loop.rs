@@ -470,7 +470,7 @@ impl EventLoop {
             let _ = crate::callback::call(|| drop(host));
             return answer.complete(Err(StartError::AlreadyStarted(group)));
         }
-        let cell = Arc::new(GroupCell::new(group, matches!(host, Host::Polls(_))));
+        let cell = Arc::new(GroupCell::new(group, matches!(host, Host::Polls(_)), self.shared.inbox.limit_bytes()));
         self.polled_groups += usize::from(cell.is_polled);
         self.cells.insert(group, cell.clone());
         lock(&self.shared.groups).insert(group, cell.clone());

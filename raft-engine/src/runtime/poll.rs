@@ -137,9 +137,12 @@ impl Poller {
             }
             if state.can_work() {
                 state.is_busy = true;
-                let work = state.work.pop_front().expect("there is work");
                 drop(state);
-                state = self.run(shared, |dispatcher| dispatcher.take(work, shared));
+                // The work stays in the queue until this thread has the dispatcher. So a close finds it.
+                state = self.run(shared, |dispatcher| {
+                    let work = lock(&self.state).work.pop_front()?;
+                    dispatcher.take(work, shared)
+                });
                 continue;
             }
             let left = deadline.since(shared.clock.now());

@@ -62,6 +62,8 @@ pub(crate) struct Shared {
     log: Option<Log>,
     /// The [shortages](Shortage) for which requests were refused, and of whose end the host was not told yet.
     shortages: AtomicU8,
+    /// The budgets behind [`Shortage::Sessions`]. That bit changes only under this lock.
+    short_sessions: Mutex<Vec<Arc<Budget>>>,
 }
 
 /// What a request was refused for.
@@ -73,6 +75,8 @@ enum Shortage {
     OpenRequests = 2,
     /// The host has not taken its completions.
     Completions = 4,
+    /// Too much waits in the session objects of some groups.
+    Sessions = 8,
 }
 
 /// While more completions than this wait for the host, requests are refused.
@@ -106,6 +110,7 @@ impl Shared {
             settings: crate::config::listed::settings(config),
             log: config.log.clone(),
             shortages: AtomicU8::new(0),
+            short_sessions: Mutex::default(),
         }
     }
 
@@ -152,6 +157,19 @@ impl Shared {
             true => Err(Refused::TooLarge { position: 0, bytes: cost_bytes, limit_bytes }),
             false => Ok(()),
         }
+    }
+
+    /// Takes bytes for commands of a session object. Each group has a budget, so that one without a leader holds up no other.
+    pub(crate) fn charge_sessions(&self, cell: &GroupCell, bytes: usize) -> Result<Arc<Charge>, Refused> {
+        cell.sessions.charge(bytes).ok_or_else(|| {
+            let mut short = lock(&self.short_sessions);
+            if !short.iter().any(|budget| Arc::ptr_eq(budget, &cell.sessions)) {
+                short.push(cell.sessions.clone());
+                // The bit may be set for another group, and this one may have room again already.
+                self.inbox.wake();
+            }
+            self.full(Shortage::Sessions)
+        })
     }
 
     /// A refusal for lack of room. The host is told when there is room again.
@@ -210,14 +228,17 @@ impl Shared {
     /// is refused from now on leads to another [`Input::Full`].
     pub(crate) fn end_shortages(&self) -> bool {
         let half_bytes = self.inbox.limit_bytes() / 2;
+        let mut short = lock(&self.short_sessions);
+        let relieved_groups = short.extract_if(.., |budget| budget.has_capacity()).count();
         let has_capacity = |shortage| match shortage {
             Shortage::Queue => self.inbox.queued_bytes() <= half_bytes,
             Shortage::OpenRequests => self.open_requests.has_capacity(),
             Shortage::Completions => self.undelivered.load(Ordering::SeqCst) <= MAX_UNTAKEN / 2,
+            Shortage::Sessions => short.is_empty(),
         };
-        let all = [Shortage::Queue, Shortage::OpenRequests, Shortage::Completions];
+        let all = [Shortage::Queue, Shortage::OpenRequests, Shortage::Completions, Shortage::Sessions];
         let over = all.into_iter().filter(|&shortage| has_capacity(shortage)).fold(0, |over, it| over | it as u8);
-        self.shortages.fetch_and(!over, Ordering::SeqCst) & over != 0
+        self.shortages.fetch_and(!over, Ordering::SeqCst) & over != 0 || relieved_groups > 0
     }
 
     /// Keeps an event in the history of its group, or else of the server, and writes it to the host's log.

@@ -70,6 +70,7 @@ fn a_callback_may_submit_but_not_wait() {
     cluster.propose("first");
     cluster.nodes[0].stop();
     let mut node = cluster.nodes.remove(0);
+    node.seen = Arc::default();
     cluster.open(&mut node);
     let handles: Arc<Mutex<Option<(Server, Group)>>> = Arc::default();
     let mut machine = List::new(&node.seen);

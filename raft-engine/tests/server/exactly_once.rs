@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_engine::{
-    Bytes, CallError, Consistency, Dispatch, GroupSettings, MemberChange, NotApplied, Outcome, Proposal, Refused,
-    ServerId, StartMode, Unknown,
+    Bytes, CallError, Consistency, Dispatch, Event, GroupSettings, MemberChange, NotApplied, Outcome, Proposal,
+    Refused, ServerId, StartMode, Unknown,
 };
 
 use super::cluster::{Cluster, Node};
@@ -147,9 +147,7 @@ fn a_session_that_the_group_dropped_is_replaced() {
     let mut cluster = Cluster::new(1, Dispatch::Threaded, &[]);
     cluster.nodes[0].stop();
     std::fs::remove_dir_all(&cluster.nodes[0].directory).unwrap();
-    let mut node = cluster.nodes.remove(0);
-    cluster.open(&mut node);
-    cluster.nodes.push(node);
+    cluster.reopen(0);
     let mode = StartMode::Bootstrap {
         members: cluster.members(),
         settings: {
@@ -382,4 +380,22 @@ fn a_full_session_makes_its_callers_wait() {
         }
     });
     assert_eq!(cluster.nodes[0].seen.items().len(), 21);
+}
+
+#[test]
+fn all_sessions_of_a_group_have_one_budget_whose_end_is_announced() {
+    let cluster = Cluster::new(1, Dispatch::Threaded, &[("queue_bytes", "100000"), ("max_entry_bytes", "50000")]);
+    let (node, data) = (cluster.leader(), [0; 40_000]);
+    let submit = |data| node.group().session().propose_submit([Proposal::new(0, data)], BOUND);
+    submit(b"wait").unwrap();
+    node.seen.wait("apply waits", |state| state.is_waiting);
+    for _ in 0..2 {
+        until("the loop has taken everything", || node.server().status().queued_bytes == 0);
+        submit(&data).unwrap();
+    }
+    until("the loop has taken everything", || node.server().status().queued_bytes == 0);
+    assert!(matches!(submit(&data), Err(Refused::Full { .. })));
+    node.seen.change(|state| state.is_released = true);
+    node.seen.wait("the event", |state| state.events.contains(&Event::Writable));
+    submit(&data).unwrap();
 }

@@ -61,10 +61,9 @@ impl Group {
         self.forwarding.end_lost(cx);
     }
 
-    /// Ends the requests that are late, tries again those that were refused, and lets the session objects go on.
+    /// Lets the session objects go on, ends the requests that are late, and tries again those that were refused. In this order, a
+    /// command of a session object has its first attempt even if it has no time.
     pub(crate) fn advance_requests(&mut self, cx: &mut Context<'_>) {
-        cx.end_late_requests();
-        self.try_again(cx);
         let settings = cx.common.raft().map(|raft| raft.configuration().settings.session_expiry);
         let expiry = settings.unwrap_or(GroupSettings::default().session_expiry);
         let advanced = cx.common.requests.advance_sessions(cx.now, expiry);
@@ -75,6 +74,8 @@ impl Group {
         for entry in advanced.entries {
             self.propose_in_order(cx, vec![entry]);
         }
+        cx.end_late_requests();
+        self.try_again(cx);
     }
 
     fn try_again(&mut self, cx: &mut Context<'_>) {

@@ -14,6 +14,10 @@ use super::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use super::table::{Asked, Requests, Stage};
 use crate::types::{EntryKind, Index, NewEntry, PortableSession, SessionId, SessionKey, Time};
 
+/// An opening has at least this time. If it ended with commands whose timeout is shorter than a commit, no session would ever
+/// be open, and each attempt would leave one in the group.
+const OPENING_TIME: Duration = Duration::from_secs(10);
+
 /// Names a session object. The I/O layer chooses the number, and does not use it again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct SessionHandle(pub u64);
@@ -244,7 +248,7 @@ impl Requests {
             }
             None if session.opening.is_none() => {
                 let deadline = session.waiting.values().map(|request_id| self.open[request_id].deadline).max()?;
-                let opening = self.begin_own(NewEntry::session_open(), deadline);
+                let opening = self.begin_own(NewEntry::session_open(), deadline.max(now + OPENING_TIME));
                 self.join(handle, opening.0, None);
                 self.sessions.objects.entry(handle).or_default().opening = Some(opening.0);
                 Some(opening)

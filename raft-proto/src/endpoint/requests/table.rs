@@ -129,8 +129,8 @@ pub(crate) struct Requests {
     pub(super) deadlines: BTreeSet<(Time, RequestId)>,
     /// Those of which no attempt is under way, oldest first.
     refused: BTreeMap<Place, RequestId>,
-    /// What the refused ones hold.
-    refused_bytes: usize,
+    /// What the refused ones of each queue hold.
+    refused_bytes: [usize; 2],
     /// They ended at their deadline during an attempt, whose end counts no more.
     late: BTreeSet<RequestId>,
     /// The refused ones wait until then, or until the prospect changes. `None` at the iteration of the refusal.
@@ -188,13 +188,17 @@ impl Requests {
     #[cfg(test)]
     pub(crate) fn is_idle(&self) -> bool {
         let is_empty = self.open.is_empty() && self.deadlines.is_empty() && self.late.is_empty();
-        is_empty && self.refused_bytes == 0 && self.next.is_none() && self.reads.is_empty() && self.sessions.is_empty()
+        is_empty
+            && self.refused_bytes == [0; 2]
+            && self.next.is_none()
+            && self.reads.is_empty()
+            && self.sessions.is_empty()
     }
 
     /// A request does not wait for its next attempt any more.
     fn leave(&mut self, place: Place, bytes: usize) {
         if self.refused.remove(&place).is_some() {
-            self.refused_bytes -= bytes;
+            self.refused_bytes[place.0 as usize] -= bytes;
         }
         if self.refused.is_empty() {
             self.next = None;
@@ -350,13 +354,14 @@ impl Requests {
     fn keep(&mut self, settings: &Settings, request_id: RequestId) -> bool {
         let Some(request) = self.open.get(&request_id) else { return false };
         let (place, bytes, is_persistent) = (request.place, request.asked.cost_bytes(), request.is_persistent());
-        let is_full = self.refused_bytes + bytes > settings.forward_bytes && !self.refused.is_empty();
+        let held_bytes = self.refused_bytes[place.0 as usize];
+        let is_full = held_bytes > 0 && held_bytes + bytes > settings.forward_bytes;
         // Later requests do not take the room of one that was under way. The limits of the attempts count that one.
         let is_latest = self.queued(place.0).next_back().is_none_or(|(last, _)| *last < place);
         if is_full && is_latest && !is_persistent {
             return false;
         }
-        self.refused_bytes += bytes;
+        self.refused_bytes[place.0 as usize] += bytes;
         self.refused.insert(place, request_id);
         self.open.entry(request_id).and_modify(|request| request.stage = Stage::Refused);
         true

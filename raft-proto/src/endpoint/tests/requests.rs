@@ -48,11 +48,15 @@ impl Cluster {
 
     /// Proposes one entry through a session object, which has the command so many times.
     fn propose_in_object(&mut self, id: u64, object: u64, command: &[u8], count: u64) -> u64 {
+        self.propose_in_object_for(id, object, command, count, 20_000)
+    }
+
+    fn propose_in_object_for(&mut self, id: u64, object: u64, command: &[u8], count: u64, milliseconds: u64) -> u64 {
         self.last_tag += 1;
         let mut commands = CommandsBuilder::default();
         (0..count).for_each(|_| commands.push(Some(&SessionKey::PLACEHOLDER), command));
         let entries = vec![(RequestId(self.last_tag), NewEntry::commands(commands))];
-        let (session, deadline) = (SessionHandle(object), self.now + Duration::from_secs(20));
+        let (session, deadline) = (SessionHandle(object), self.now + Duration::from_millis(milliseconds));
         self.handle(id, Event::ProposeInSession { group: GROUP, session, entries, deadline });
         self.last_tag
     }
@@ -287,6 +291,9 @@ fn refused_requests_have_a_limit_in_bytes() {
     assert_eq!(waiting, 2);
     let overloaded = End::Ended(Outcome::NotApplied(NotApplied::Overloaded));
     assert_eq!(cluster.end_of(follower, proposals[3]), Some(&overloaded), "there is no room for it");
+    let reads = [(); 30].map(|()| cluster.read_for(follower, 1_000));
+    cluster.pass(200);
+    assert!(reads.iter().all(|read| cluster.end_of(follower, *read).is_none()), "reads have room of their own");
 }
 
 #[test]
@@ -361,6 +368,24 @@ fn commands_wait_for_a_place_in_the_window_of_their_session() {
     cluster.held.clear();
     cluster.pass(50);
     assert!(tags.iter().all(|tag| matches!(cluster.end_of(leader, *tag), Some(End::Applied(..)))));
+}
+
+#[test]
+fn a_session_opens_although_its_commands_have_less_time_than_a_commit() {
+    let mut cluster = Cluster::new(3);
+    let (leader, follower, other) = cluster.roles();
+    for _ in 0..3 {
+        cluster.held.extend([(follower, leader), (other, leader)]);
+        cluster.propose_in_object_for(leader, 1, b"hasty", 1, 5);
+        cluster.pass(20);
+        cluster.held.clear();
+        cluster.pass(20);
+    }
+    assert_eq!((cluster.count_of(leader, EntryKind::SessionOpen), cluster.times_applied(leader, b"hasty")), (1, 2));
+    // Even without any time, a command has one attempt.
+    let tag = cluster.propose_in_object_for(leader, 1, b"at once", 1, 0);
+    cluster.pass(20);
+    assert_eq!((cluster.end_of(leader, tag), cluster.times_applied(leader, b"at once")), (Some(&TIMED_OUT), 1));
 }
 
 #[test]
