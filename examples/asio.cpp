@@ -97,7 +97,7 @@ int main(int argc, char **argv) {
     raft::options options{"asio", self.id, "asio-" + std::to_string(self.id), self.address, {{"dispatch", "host"}}};
     auto server = raft::server::open(options);
     auto group = server.bootstrap_group(1, members, std::make_unique<counter>());
-    auto session = group.open_session();
+    auto session = group.new_session();
     dispatcher dispatcher(loop, server);
     tcp::acceptor acceptor(loop, {asio::ip::address_v4::loopback(), static_cast<std::uint16_t>(7310 + self.id)});
     accept(acceptor, session);

@@ -24,7 +24,7 @@ int main(int argc, char **argv) {
     const raft::member &self = members.at(argc == 2 ? std::stoul(argv[1]) - 1 : 0);
     auto server = raft::server::open({"example", self.id, "counter-" + std::to_string(self.id), self.address});
     auto group = server.bootstrap_group(1, members, std::make_unique<counter>());
-    auto session = group.open_session();
+    auto session = group.new_session();
     for (;; std::this_thread::sleep_for(std::chrono::seconds(1))) {
         std::cout << session.propose("+").data << std::endl;
     }

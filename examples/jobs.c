@@ -24,7 +24,7 @@
 #include <raft/raft.h>
 
 // A process usually has 1,024 file descriptors, and the library needs some.
-enum { CLIENTS_MAX = 900, GIVE_UP_MS = 10000 };
+enum { CLIENTS_MAX = 900, TIMEOUT_MS = 10000 };
 enum { JOBS_MAX = 10000, LINE_BYTES = 256, TAKEN_SECONDS = 60 };  // these must be the same on every server
 
 // ---- The queue. It is the same on every server. ----
@@ -156,8 +156,8 @@ static void ask(struct client *client, const char *line, size_t length) {
     raft_read read = {.tag = tag, .consistency = RAFT_READ_LINEARIZABLE};
     bool is_list = length == 4 && memcmp(line, "list", 4) == 0;
     raft_error *refusal;
-    int32_t status = is_list ? raft_group_query_submit(group, &read, 1, sizeof(raft_read), -1, &refusal)
-                             : raft_session_propose_submit(session, &proposal, 1, sizeof(raft_proposal), GIVE_UP_MS, &refusal);
+    int32_t status = is_list ? raft_group_query_submit(group, &read, 1, sizeof(raft_read), TIMEOUT_MS, &refusal)
+                             : raft_session_propose_submit(session, &proposal, 1, sizeof(raft_proposal), TIMEOUT_MS, &refusal);
     client->is_asking = status == RAFT_OK;
     const char *why = raft_error_message(refusal);
     if (status != RAFT_OK) answer(client, "error not applied:", why, strlen(why));

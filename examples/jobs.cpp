@@ -108,7 +108,7 @@ int main(int argc, char **argv) try {
     const raft::member &self = members.at(argc == 2 ? std::stoul(argv[1]) - 1 : 0);
     auto server = raft::server::open({"jobs", self.id, "jobs-" + std::to_string(self.id), self.address});
     auto group = server.bootstrap_group(1, members, std::make_unique<jobs>());
-    auto session = group.open_session();
+    auto session = group.new_session();
     for (std::string line; std::getline(std::cin, line);) {
         try {
             // In a session, a command is applied once, also if the leader fails meanwhile.

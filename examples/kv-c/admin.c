@@ -347,11 +347,12 @@ static void transfer(const struct call *call) {
               &error, reply_ok);
 }
 
-/* A stale read passes through the loop of the engine, and needs no other server. */
+/* A stale read passes through the loop of the engine, and needs no other server. A refusal shows that, too. */
 static void ping_engine(const struct call *call) {
     raft_error *error;
     raft_read read = {.tag = call->tag, .consistency = RAFT_READ_STALE};
-    submitted(call, raft_group_read_barrier_submit(server_of(call)->group, &read, 1, sizeof(raft_read), -1, &error), &error, reply_ok);
+    submitted(call, raft_group_read_barrier_submit(server_of(call)->group, &read, 1, sizeof read, 0, &error), &error,
+              reply_ok);
 }
 
 static void snapshot(const struct call *call) {
@@ -372,7 +373,7 @@ static void session(const struct call *call) {
         return;
     }
     raft_error *error;
-    int32_t status = raft_group_open_session_submit(server_of(call)->group, call->tag, -1, &error);
+    int32_t status = raft_group_open_session_submit(server_of(call)->group, call->tag, REQUEST_MS, &error);
     submitted(call, status, &error, reply_session);
 }
 

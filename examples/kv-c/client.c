@@ -323,7 +323,7 @@ void client_serve(struct client *client) {
  * they are submitted one by one. */
 static size_t submit_writes(raft_group *group, const raft_proposal *writes, size_t count) {
     raft_error *error;
-    int32_t status = raft_group_propose_submit(group, writes, count, sizeof(raft_proposal), -1, &error);
+    int32_t status = raft_group_propose_submit(group, writes, count, sizeof(raft_proposal), REQUEST_MS, &error);
     bool apart = count > 1 && (status == RAFT_ERR_TOO_LARGE || status == RAFT_ERR_OVERLOADED);
     size_t refused = 0;
     for (size_t at = 0; status != RAFT_OK && at < count; at++) {
@@ -343,7 +343,7 @@ bool submit_batch(struct server *server) {
     bool is_full = batch->write_count == BATCH_MAX || batch->read_count == BATCH_MAX;
     size_t refused = submit_writes(server->group, batch->writes, batch->write_count);
     raft_error *error;
-    if (raft_group_read_barrier_submit(server->group, batch->reads, batch->read_count, sizeof(raft_read), -1, &error) != RAFT_OK) {
+    if (raft_group_read_barrier_submit(server->group, batch->reads, batch->read_count, sizeof(raft_read), REQUEST_MS, &error) != RAFT_OK) {
         for (size_t at = 0; at < batch->read_count; at++) {
             request_refuse(request_of(batch->reads[at].tag), error);
         }

@@ -5,6 +5,9 @@
 #include "client.h"
 #include "machine.h"
 
+/* The timeout of a command or a read. */
+enum { REQUEST_MS = 10000 };
+
 enum { CLIENTS_MAX = 4096, BATCH_MAX = 1024 };
 
 /* What all clients want, and goes to the library together. */

@@ -401,7 +401,7 @@ static void dispatch(int descriptor, void *user, int mask) { raft_server_dispatc
 /* Keys must also expire while no client writes. */
 static void tick(Context *context, void *user) {
     if (is_leader && !has_time_passed && nothing_due_before != INT64_MAX) {
-        raft_group_propose_submit(group, &(raft_proposal){0}, 1, sizeof(raft_proposal), -1, NULL);
+        raft_group_propose_submit(group, &(raft_proposal){0}, 1, sizeof(raft_proposal), TIMEOUT_MS, NULL);
     }
     has_time_passed = false;
     vk.CreateTimer(context, TICK_MS, tick, NULL);

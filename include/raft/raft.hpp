@@ -27,7 +27,7 @@
  *       const raft::member &self = members.at(argc == 2 ? std::stoul(argv[1]) - 1 : 0);
  *       auto server = raft::server::open({"example", self.id, "counter-" + std::to_string(self.id), self.address});
  *       auto group = server.bootstrap_group(1, members, std::make_unique<counter>());
- *       auto session = group.open_session();
+ *       auto session = group.new_session();
  *       for (;; std::this_thread::sleep_for(std::chrono::seconds(1))) {
  *           std::cout << session.propose("+").data << std::endl;
  *       }
@@ -41,8 +41,8 @@
  *   session         proposes commands, and has each applied exactly once, also if servers fail meanwhile
  *   client          in coordination.hpp: keys, leases, elections and locks, without a state machine of your own
  *
- *   Each function here does what the function of the same name in raft.h does. Two names differ: `open_session` is
- *   raft_session_new, and `open_client_session` is raft_group_open_session. That header is the manual for outcomes,
+ *   Each function here does what the function of the same name in raft.h does. Two names differ: `new_session` is
+ *   raft_session_new, and `open_session` is raft_group_open_session. That header is the manual for outcomes,
  *   settings, threads and errors. Where this header says nothing else, its comments hold here, too.
  *
  * WAITING, CALLBACKS AND FUTURES
@@ -660,7 +660,7 @@ public:
     // ---- Commands
 
     /// Makes a session. Its commands are applied exactly once.
-    returned<session> open_session();
+    returned<session> new_session();
 
     /// Proposes a command, and returns what `apply` answers. If the outcome is unknown, the command may have been
     /// applied, and a second one may be applied, too.
@@ -749,9 +749,9 @@ public:
     // ---- Sessions whose client numbers its commands itself, so that it can repeat them at another server
 
     /// Opens a session, and returns its id.
-    returned<std::uint64_t> open_client_session(milliseconds timeout = forever);
+    returned<std::uint64_t> open_session(milliseconds timeout = forever);
     /// Ends with the id.
-    template <class Callback = use_future> auto async_open_client_session(Callback callback = {});
+    template <class Callback = use_future> auto async_open_session(Callback callback = {});
 
     /// Proposes a command of such a session. If the outcome is unknown, repeat the call with the same `place`.
     returned<answer> propose_in_session(bytes_view command, const client_sequence &place,
@@ -761,13 +761,13 @@ public:
     auto async_propose_in_session(bytes_view command, const client_sequence &place, Callback callback = {});
 
     /// Keeps a session from expiring.
-    returned<void> renew_client_session(std::uint64_t session, milliseconds timeout = forever);
+    returned<void> renew_session(std::uint64_t session, milliseconds timeout = forever);
     template <class Callback = use_future>
-    auto async_renew_client_session(std::uint64_t session, Callback callback = {});
+    auto async_renew_session(std::uint64_t session, Callback callback = {});
 
-    returned<void> close_client_session(std::uint64_t session, milliseconds timeout = forever);
+    returned<void> close_session(std::uint64_t session, milliseconds timeout = forever);
     template <class Callback = use_future>
-    auto async_close_client_session(std::uint64_t session, Callback callback = {});
+    auto async_close_session(std::uint64_t session, Callback callback = {});
 
 private:
     friend class server;
@@ -1415,7 +1415,7 @@ auto session::async_propose(bytes_view command, Callback callback) {
 
 inline raft_group *group::get() const { return handle_.get(); }
 
-inline returned<session> group::open_session() {
+inline returned<session> group::new_session() {
     session session;
     raft_session *handle = nullptr;
     raft_error *error = nullptr;
@@ -1598,11 +1598,11 @@ inline returned<consistency_check> group::last_consistency_check() const {
     return detail::call<consistency_check, raft_consistency_check *>(raft_group_last_consistency_check, get());
 }
 
-inline returned<std::uint64_t> group::open_client_session(milliseconds timeout) {
+inline returned<std::uint64_t> group::open_session(milliseconds timeout) {
     return detail::call<std::uint64_t>(raft_group_open_session, get(), detail::limit(timeout));
 }
 
-template <class Callback> auto group::async_open_client_session(Callback callback) {
+template <class Callback> auto group::async_open_session(Callback callback) {
     return detail::submit<std::uint64_t>(std::move(callback), detail::as_session, raft_group_open_session_submit, get(),
                                          detail::limit(forever));
 }
@@ -1622,20 +1622,20 @@ auto group::async_propose_in_session(bytes_view command, const client_sequence &
     });
 }
 
-inline returned<void> group::renew_client_session(std::uint64_t session, milliseconds timeout) {
+inline returned<void> group::renew_session(std::uint64_t session, milliseconds timeout) {
     return detail::call<void>(raft_group_renew_session, get(), session, detail::limit(timeout));
 }
 
-template <class Callback> auto group::async_renew_client_session(std::uint64_t session, Callback callback) {
+template <class Callback> auto group::async_renew_session(std::uint64_t session, Callback callback) {
     return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_renew_session_submit, get(),
                                 session, detail::limit(forever));
 }
 
-inline returned<void> group::close_client_session(std::uint64_t session, milliseconds timeout) {
+inline returned<void> group::close_session(std::uint64_t session, milliseconds timeout) {
     return detail::call<void>(raft_group_close_session, get(), session, detail::limit(timeout));
 }
 
-template <class Callback> auto group::async_close_client_session(std::uint64_t session, Callback callback) {
+template <class Callback> auto group::async_close_session(std::uint64_t session, Callback callback) {
     return detail::submit<void>(std::move(callback), detail::as_nothing, raft_group_close_session_submit, get(),
                                 session, detail::limit(forever));
 }

@@ -14,7 +14,7 @@ from ._native import report_unraisable
 
 if TYPE_CHECKING:
     from . import _native
-    from ._bridge import Bridge
+    from ._edge.bridge import Bridge
 
 logger = logging.getLogger("raft_engine")
 

@@ -131,7 +131,7 @@ static void requests() {
     CHECK(unsaved.code() == raft::errc::callback && std::strstr(unsaved.what(), "the pen is dry") != nullptr);
 
     // Sessions, and callbacks that can be moved and not copied.
-    raft::session session = group.open_session();
+    raft::session session = group.new_session();
     CHECK(session.propose("+").data == "7" && session.async_propose("+").get().data == "8");
     std::promise<raft::result<raft::answer>> promise;
     auto ended = promise.get_future();
@@ -139,15 +139,15 @@ static void requests() {
         promise.set_value(std::move(result));
     });
     CHECK(ended.get()->data == "9");
-    const std::uint64_t id = group.open_client_session();
+    const std::uint64_t id = group.open_session();
     const raft::client_sequence place{id, 1, 1};
     CHECK(group.propose_in_session("+", place).data == "10" && group.propose_in_session("+", place).data == "10");
     CHECK(group.async_propose_in_session("+", place).get().data == "10");
-    group.renew_client_session(id);
-    group.async_renew_client_session(id).get();
-    group.close_client_session(id);
+    group.renew_session(id);
+    group.async_renew_session(id).get();
+    group.close_session(id);
     CHECK(thrown_by([&] { return group.propose_in_session("+", place); }).code() == raft::errc::session_expired);
-    group.async_close_client_session(group.async_open_client_session().get()).get();
+    group.async_close_session(group.async_open_session().get()).get();
 
     // A callback may submit, and must not wait.
     std::promise<raft::errc> refused;

@@ -79,7 +79,7 @@ int main() {
         initial[0].metadata = "the first";
         groups[id] = servers[id].bootstrap_group(7, initial, std::make_unique<words>(), settings);
     }
-    raft::session sessions[3] = {groups[1].open_session(), groups[2].open_session(), groups[3].open_session()};
+    raft::session sessions[3] = {groups[1].new_session(), groups[2].new_session(), groups[3].new_session()};
     for (int i = 1; i <= 100; i++) CHECK(sessions[i % 3].propose("word").data == std::to_string(i));
     CHECK(groups[3].setting("session_expiry_ms") == "600000" && groups[3].setting("max_sessions") == "4096");
 
@@ -151,7 +151,7 @@ int main() {
     CHECK(refused(thrown_by([] { return groups[1].async_transfer_leadership(9).get(), 0; }).code()));
 
     // The leader goes, and a session continues at another server.
-    raft::session session = groups[2].open_session();
+    raft::session session = groups[2].new_session();
     CHECK(session.propose("word").data == "101");
     change_members(3, {raft::change::remove(4)});
     servers[4].close();

@@ -72,7 +72,7 @@ static void directories() {
             servers[id] = raft::server::open(options_of(id));
             groups[id] = servers[id].bootstrap_group(5, members(3), std::make_unique<sum>(false));
         }
-        CHECK(groups[2].open_session().propose("++").data == "2 1");
+        CHECK(groups[2].new_session().propose("++").data == "2 1");
         CHECK(thrown_by([] { return raft::inspect_directory("server-2"); }).code() == raft::errc::locked);
     }
     const std::vector<raft::directory_group> found = raft::inspect_directory("server-2");

@@ -115,7 +115,7 @@ int main(int argc, char **argv) try {
     raft::group group = mode == "form"   ? server.bootstrap_group(1, members, std::move(machine))
                         : mode == "join" ? server.join_group(1, contacts, std::move(machine))
                                         : server.restart_group(1, std::move(machine));
-    auto session = group.open_session();
+    auto session = group.new_session();
     std::mutex output;
     std::cout << "ready" << std::endl;
     std::vector<std::thread> requests;
