@@ -243,6 +243,7 @@ impl Storage {
     /// includes. Removes older snapshot files, except those in `kept`. The next open removes all entries and files that
     /// the snapshot replaces.
     pub fn compact(&mut self, group: GroupId, through: Index, kept: &[SnapshotMeta]) {
+        let latest = self.snapshot(group).map(|(meta, _)| SnapshotKey::from(meta));
         let Some(log) = self.groups.get_mut(&group) else { return };
         let Some(marked) = log.marked else { return };
         let through = through.min(marked.index);
@@ -250,8 +251,10 @@ impl Storage {
         log.readable_from = log.readable_from.max(through + 1);
         log.kept_bytes = log.locations.range(0, marked.index).map(|run| u64::from(run.bytes)).sum();
         if let Some(stored) = self.snapshots.stored.get_mut(&group) {
-            let kept: Vec<_> = kept.iter().map(SnapshotKey::from).collect();
-            let is_old = |key: &SnapshotKey| key.index <= marked.index && *key != marked && !kept.contains(key);
+            let kept: Vec<_> = kept.iter().map(SnapshotKey::from).chain([marked]).chain(latest).collect();
+            // What replaces a damaged snapshot may have its index, and is stored before it is marked.
+            let is_replaced = self.snapshots.damaged.get(&group) == Some(&marked);
+            let is_old = |key: &SnapshotKey| key.index + u64::from(is_replaced) <= marked.index && !kept.contains(key);
             self.work.remove(stored.iter().filter(|key| is_old(key)).map(|&key| snapshot_name(group, key)));
             stored.retain(|key| !is_old(key));
         }

@@ -248,6 +248,34 @@ fn a_snapshot_that_fails_leaves_the_log_unchanged() {
 }
 
 #[test]
+fn the_replacement_of_a_damaged_snapshot_is_kept_until_it_is_marked() {
+    let mut world = ready(Disk::default(), 1);
+    write(&mut world, 1, 5, 1, 100);
+    world.begin_snapshot(GROUP, 5, b"first");
+    world.settle();
+    world.mark_stored();
+    world.settle_all();
+    let (meta, damaged) = world.storage.snapshot(GROUP).unwrap();
+    let key = meta.into();
+    world.storage.snapshots.damaged.insert(GROUP, key);
+
+    world.begin_snapshot(GROUP, 5, b"second");
+    world.settle();
+    let Some(StorageEvent::SnapshotStored { meta, bootstrap_entry, lineage, file, .. }) = world.events.pop() else {
+        panic!("{:?}", world.events)
+    };
+    world.storage.compact(GROUP, 0, &[]);
+    world.settle_all();
+    assert!(world.disk.names().contains(&file), "it is about to be marked");
+
+    world.append(Record::Snapshot { group: GROUP, meta, bootstrap_entry, lineage });
+    world.settle_all();
+    world.storage.compact(GROUP, 0, &[]);
+    world.settle_all();
+    assert!(world.disk.names().contains(&file) && !world.disk.names().contains(&damaged));
+}
+
+#[test]
 fn a_part_of_an_outdated_snapshot_is_removed() {
     let mut source = ready(Disk::default(), 1);
     write(&mut source, 1, 20, 1, 100);
