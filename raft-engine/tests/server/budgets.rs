@@ -108,11 +108,13 @@ fn an_overloaded_group_refuses_and_recovers() {
     }
 }
 
-/// Returns when the loop has taken everything that was submitted before.
+/// Returns when the loop has taken everything that was submitted before, or accepts nothing more.
 fn pass_through(group: &Group) {
-    let ended = group.cancel_transfer(BOUND);
-    let is_refused = matches!(ended, Err(CallError::NotApplied(_) | CallError::Refused(Refused::Full { .. })));
-    assert!(is_refused, "{ended:?}");
+    until("a refusal", || {
+        // A call waits for room until its timeout.
+        let ended = group.cancel_transfer(Duration::from_millis(10));
+        matches!(ended, Err(CallError::NotApplied(_) | CallError::Refused(Refused::Full { .. })))
+    });
 }
 
 /// The queue's limit also counts queries that the loop has taken, and that wait for the state machine.
