@@ -116,7 +116,7 @@ def speak_many_languages(folder):
         group.members = {id: address() for id in (1, 2, 3)}
         step("Start one group of three servers, in C, Rust and Python")
         for id, language in enumerate(("C", "Rust", "Python"), 1):
-            group.start(id, language, "form")
+            group.start(id, language, "bootstrap")
         began = time.monotonic()
         group.wait_words(2000)
         say(f"    {2000 / (time.monotonic() - began):.0f} words a second, each on two disks before it is acknowledged")

@@ -56,7 +56,7 @@ func SetAddress(id uint64, address string) Change {
 
 // SetMetadata changes the bytes of your own that go with a member.
 func SetMetadata(id uint64, metadata []byte) Change {
-	return Change{kind: C.RAFT_CHANGE_SET_CONTEXT, id: id, metadata: metadata}
+	return Change{kind: C.RAFT_CHANGE_SET_METADATA, id: id, metadata: metadata}
 }
 
 // SetPriority changes how much a member is preferred as the leader: 1 is normal, and -1 the last choice.

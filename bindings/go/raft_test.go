@@ -185,7 +185,7 @@ func TestRequests(t *testing.T) {
 	until(t, "a read that began before its context ended", func() bool {
 		short, cancel := context.WithTimeout(ctx, time.Millisecond)
 		defer cancel()
-		if _, err = node.Read(short, raft.AtLeast(1<<53)); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err = node.ReadBarrier(short, raft.AtLeast(1<<53)); !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatal(err)
 		}
 		return errors.Is(err, raft.ErrUnknown)

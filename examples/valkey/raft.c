@@ -417,7 +417,7 @@ static void begin(Context *context, void *user) {
     tick(context, user);
 }
 
-/* The words are: ID ADDRESS form|join ADDRESS,ADDRESS,... [SETTING VALUE]... */
+/* The words are: ID ADDRESS bootstrap|join ADDRESS,ADDRESS,... [SETTING VALUE]... */
 static int32_t open_group(uint64_t id, String **words, int count, raft_error **error) {
     raft_member members[16];
     const char *addresses[16];
@@ -455,8 +455,8 @@ int ValkeyModule_OnLoad(Context *context, String **words, int count) {
     raft_error *error = NULL;
     if (!find_api(context)) return 1;
     vk.SetModuleAttribs(context, "raft", 1, 1);
-    if (count < 4 || count % 2 || vk.StringToLongLong(words[0], &id) != 0 || !is(words[2], " form join ")) {
-        return fail(context, "usage: --loadmodule raft.so ID ADDRESS form|join ADDRESS,ADDRESS,... [SETTING VALUE]...");
+    if (count < 4 || count % 2 || vk.StringToLongLong(words[0], &id) != 0 || !is(words[2], " bootstrap join ")) {
+        return fail(context, "usage: --loadmodule raft.so ID ADDRESS bootstrap|join ADDRESS,ADDRESS,... [SETTING VALUE]...");
     }
     data = vk.GetDetachedThreadSafeContext(context);
     own = vk.GetDetachedThreadSafeContext(context);

@@ -53,7 +53,7 @@ impl Client {
         Ok(answer(py, self.ask(py, |client| client.txn(&ops, timeout))?))
     }
 
-    fn changes<'py>(&self, py: Python<'py>, prefix: &str, after: u64, timeout: f64) -> PyResult<AnswerRow<'py>> {
+    fn watch_once<'py>(&self, py: Python<'py>, prefix: &str, after: u64, timeout: f64) -> PyResult<AnswerRow<'py>> {
         let timeout = seconds(timeout)?;
         Ok(answer(py, self.ask(py, |client| client.watch_once(prefix, after, timeout))?))
     }

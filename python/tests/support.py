@@ -136,7 +136,7 @@ class NodeTest(unittest.TestCase):
     ) -> raft_engine.Node:
         """Open a node. Without `members` it is the only member of its group."""
         if members is None:
-            listen, members = "127.0.0.1:0", [raft_engine.Member(id, "127.0.0.1:1", b"context")]
+            listen, members = "127.0.0.1:0", [raft_engine.Member(id, "127.0.0.1:1", b"metadata")]
         else:
             listen = next(member.address for member in members if member.id == id)
         config = raft_engine.Config(

@@ -263,7 +263,7 @@ class Aio(NodeTest):
         async def run():
             asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
             node = self.node()
-            never = asyncio.get_running_loop().run_in_executor(None, node.read, NEVER)
+            never = asyncio.get_running_loop().run_in_executor(None, node.read_barrier, NEVER)
             opening = asyncio.create_task(open_and_close())
             closing = asyncio.create_task(node.aio.close())
             done, _ = await asyncio.wait([opening, closing], timeout=SECONDS)

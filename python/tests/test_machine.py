@@ -193,7 +193,7 @@ class OtherMethods(NodeTest):
                 for command in commands:
                     threads.add(threading.current_thread().name)
                     if command.data == b"first":
-                        calls = (lambda: self.node.propose(b"x"), self.node.close, self.node.read, self.node.snapshot)
+                        calls = (lambda: self.node.propose(b"x"), self.node.close, self.node.read_barrier, self.node.snapshot)
                         for call in calls:
                             try:
                                 call()

@@ -142,7 +142,7 @@ class Members(NodeTest):
         settings = leader.status().settings
         self.assertEqual(settings, raft_engine.GroupSettings(lease=0.2))
         number = leader.propose(b"a", timeout=SECONDS).revision
-        self.assertGreaterEqual(self.lead().read(raft_engine.LEASE, SECONDS), number)
+        self.assertGreaterEqual(self.lead().read_barrier(raft_engine.LEASE, SECONDS), number)
         self.assertEqual(self.lead().query(b"a", raft_engine.LEASE, SECONDS), b"1")
         self.change(SetSettings(raft_engine.GroupSettings(max_sessions=5)))
         self.assertEqual(self.lead().status().settings, raft_engine.GroupSettings(max_sessions=5))

@@ -64,7 +64,7 @@ class Driver:
         listen, listed = members[id], ",".join(f"{id}={address}" for id, address in members.items())
         if mode == "named":
             settings |= {"name": f"s{id}", "initial_members": "s" + listed.replace(",", ",s")}
-            id, mode, listed = 0, "form", ""
+            id, mode, listed = 0, "bootstrap", ""
         words = [*DRIVERS[language][0], str(id), directory, listen, mode, listed]
         words += [str(word) for setting in (SETTINGS | settings).items() for word in setting]
         self.log = open(f"{directory}.{language}.log", "a")

@@ -28,7 +28,7 @@ def measure(language: str) -> bool:
     """Propose, and return whether the memory was flat."""
     folder = Path(tempfile.mkdtemp(prefix="raft-memory-"))
     members = {id: address() for id in (1, 2, 3)}
-    drivers = [Driver(language, id, folder / str(id), "form", members) for id in members]
+    drivers = [Driver(language, id, folder / str(id), "bootstrap", members) for id in members]
     found: list[int] = []
     try:
         for driver in drivers:

@@ -80,11 +80,11 @@ class Test(unittest.TestCase):
 
 class Alone(Test):
     def test_every_language_gives_the_same_answers(self) -> None:
-        for language, how in itertools.product(LANGUAGES, ("form", "named")):
-            self.drivers[1] = driver = Driver(language, 1, self.folder / f"{language}-{how}", mode, {1: address()})
+        for language, mode in itertools.product(LANGUAGES, ("bootstrap", "named")):
+            self.drivers[1] = driver = Driver(language, 1, self.folder / f"{language}-{mode}", mode, {1: address()})
             self.assertEqual(driver.wait_ready().ask("read"), "ok")
             id = driver.ask("members").removeprefix("ok ")
-            self.assertEqual(id == "1", mode == "form", id)
+            self.assertEqual(id == "1", mode == "bootstrap", id)
             expected = {request.replace("ID", id): re.sub(r"\bID\b", id, answer) for request, answer in REQUESTS.items()}
             self.assertEqual({request: driver.ask(request) for request in expected}, expected, (language, mode))
             self.stop(1)
@@ -92,7 +92,7 @@ class Alone(Test):
 
     def test_every_language_restores_the_snapshots_of_the_others(self) -> None:
         """One data directory goes through all languages. Each takes a snapshot, so the next one restores it."""
-        members, mode, state = {1: address()}, "form", None
+        members, mode, state = {1: address()}, "bootstrap", None
         for count, language in enumerate([*LANGUAGES, LANGUAGES[0]]):
             driver = self.start(language, 1, mode, members).wait_ready()
             self.assertEqual(driver.ask("read"), "ok")
@@ -169,7 +169,7 @@ class Mixed(Test):
         languages = (LANGUAGES[place % len(LANGUAGES)] for place in itertools.count())
         members = {id: address() for id in (1, 2, 3)}
         for id in members:
-            self.start(next(languages), id, "form", members)
+            self.start(next(languages), id, "bootstrap", members)
         for driver in self.drivers.values():
             driver.wait_ready()
         sent, acknowledged, newest, began = 0, set(), 3, time.monotonic()

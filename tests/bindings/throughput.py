@@ -32,7 +32,7 @@ def main(languages: list[str]) -> None:
     try:
         for language in languages:
             members = {id: address() for id in (1, 2, 3)}
-            groups[language] = [Driver(language, id, folder / f"{language}-{id}", "form", members) for id in members]
+            groups[language] = [Driver(language, id, folder / f"{language}-{id}", "bootstrap", members) for id in members]
             for driver in groups[language]:
                 driver.wait_ready()
         for round in range(ROUNDS + 1):

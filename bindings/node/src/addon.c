@@ -272,7 +272,7 @@ static napi_value start(napi_env env, napi_callback_info info) {
         napi_get_element(env, given.value[3], i, &id);
         members[i] = (raft_member){.id = (uint64_t)integer(env, id), .address = addresses.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)INTEGER(1), .mode = how};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)INTEGER(1), .mode = mode};
     list settings = texts(env, given.value[5]);
     if (mode == RAFT_START_BOOTSTRAP) {
         start.members = members, start.member_count = count;

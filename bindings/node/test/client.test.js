@@ -101,7 +101,7 @@ test('close ends all waits, and releases nothing', LIMIT, async (t) => {
 
 test('a wrong setting leaves the directory free', LIMIT, async (t) => {
   const config = await configure();
-  await assert.rejects(Client.open({ ...config, settings: { ...config.settings, client_lisen: '' } }), { code: 'setting' });
+  await assert.rejects(Client.open({ ...config, settings: { ...config.settings, client_lisen: '127.0.0.1:0' } }), { code: 'setting' });
   await (await Client.open(config)).close();
 });
 

@@ -117,7 +117,7 @@ def start_group(cleanup, *settings, module="raft.so"):
     addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
     servers = []
     for number, address in enumerate(addresses, 1):
-        server = Server("--loadmodule", BUILD / module, number, address, "form", ",".join(addresses), *settings)
+        server = Server("--loadmodule", BUILD / module, number, address, "bootstrap", ",".join(addresses), *settings)
         servers.append(server.start())
         cleanup(server.close)
     for server in servers:

@@ -190,7 +190,7 @@ class Failures(unittest.TestCase):
     def test_a_user_keeps_the_limits_of_its_acl(self):
         address = f"127.0.0.1:{free_port()}"
         user = "--user", "reader", "on", ">secret", "~open*", "+raft.call", "+get"
-        with contextlib.closing(Server(*user, "--loadmodule", BUILD / "raft.so", 1, address, "form", address).start()) as server:
+        with contextlib.closing(Server(*user, "--loadmodule", BUILD / "raft.so", 1, address, "bootstrap", address).start()) as server:
             wait_for("an answer", lambda: server("SET", "open", 1) == "OK")
             with Client(server.port) as client:
                 self.assertEqual([client("AUTH", "reader", "secret"), client("GET", "open")], ["OK", "1"])
@@ -199,7 +199,7 @@ class Failures(unittest.TestCase):
 
     def test_the_module_refuses_a_valkey_that_keeps_or_drops_data(self):
         address = f"127.0.0.1:{free_port()}"
-        module = "--loadmodule", BUILD / "raft.so", 1, address, "form", address
+        module = "--loadmodule", BUILD / "raft.so", 1, address, "bootstrap", address
         for arguments, reason in [
             ((*module, "--appendonly", "yes"), "only Raft may change or keep the data"),
             ((*module, "--maxmemory", "1gb"), "only Raft may change or keep the data"),

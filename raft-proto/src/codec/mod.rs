@@ -10,6 +10,8 @@
 //! refuses bytes that follow the value. This module does not know the types of its callers.
 
 mod counted;
+#[cfg(test)]
+mod tests;
 
 use std::cell::Cell;
 

@@ -5,8 +5,6 @@
 mod configuration;
 mod digest;
 mod disk;
-#[cfg(test)]
-mod encoding_tests;
 mod group_map;
 mod id;
 mod log;

@@ -281,7 +281,7 @@ static void *serve(void *argument) {
     return NULL;
 }
 
-/* driver ID DIRECTORY LISTEN form|join|restart MEMBERS, with members as ID=HOST:PORT,... */
+/* driver ID DIRECTORY LISTEN bootstrap|join|restart MEMBERS, with members as ID=HOST:PORT,... */
 int main(int argc, char **argv) {
     if (argc < 6) return 2;
     raft_error *error = NULL;
@@ -299,7 +299,7 @@ int main(int argc, char **argv) {
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .apply = apply, .query = query, .save = save, .restore = restore,
                                   .digest = digest, .completed = completed};
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_RESTART};
-    if (strcmp(argv[4], "form") == 0) start.mode = RAFT_START_BOOTSTRAP, start.members = members, start.member_count = count;
+    if (strcmp(argv[4], "bootstrap") == 0) start.mode = RAFT_START_BOOTSTRAP, start.members = members, start.member_count = count;
     if (strcmp(argv[4], "join") == 0) start.mode = RAFT_START_JOIN, start.contacts = contacts, start.contact_count = count;
     int32_t status = raft_config_new("bindings", strtoull(argv[1], NULL, 10), argv[2], argv[3], &config, &error);
     for (int i = 6; i < argc && status == RAFT_OK; i += 2) status = raft_config_set(config, argv[i], argv[i + 1], &error);

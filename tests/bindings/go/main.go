@@ -214,7 +214,7 @@ func main() {
 			config.Join = append(config.Join, address)
 		}
 	}
-	if os.Args[4] == "form" {
+	if os.Args[4] == "bootstrap" {
 		config.Members = members
 	}
 	machine := &texts{values: map[string]string{}}

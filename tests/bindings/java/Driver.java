@@ -167,7 +167,7 @@ public final class Driver {
         String[] members = arguments[4].isEmpty() ? new String[0] : arguments[4].split(",");
         if (arguments[3].equals("join")) {
             config.join(java.util.Arrays.stream(members).map(member -> member.split("=")[1]).toArray(String[]::new));
-        } else if (arguments[3].equals("form")) {
+        } else if (arguments[3].equals("bootstrap")) {
             for (String member : members) {
                 config.member(Long.parseLong(member.split("=")[0]), member.split("=")[1]);
             }

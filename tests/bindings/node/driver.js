@@ -102,7 +102,7 @@ async function main() {
   const pairs = members.split(',').filter(Boolean).map((member) => member.split('='));
   const config = { cluster: 'bindings', id: Number(id), dataDir: directory, listen, settings: {} };
   for (let i = 0; i < words.length; i += 2) config.settings[words[i]] = words[i + 1];
-  if (mode === 'form') config.members = Object.fromEntries(pairs);
+  if (mode === 'bootstrap') config.members = Object.fromEntries(pairs);
   if (mode === 'join') config.join = pairs.map(([, address]) => address);
   const machine = new Texts();
   const node = await Node.open(config, machine);

@@ -131,7 +131,7 @@ async def main() -> None:
         "bindings",
         int(id),
         directory,
-        {int(id): address for id, address in addresses.items()} if mode == "form" and addresses else None,
+        {int(id): address for id, address in addresses.items()} if mode == "bootstrap" and addresses else None,
         listen=listen,
         join=list(addresses.values()) if mode == "join" else None,
         settings=dict(zip(words[::2], words[1::2])),

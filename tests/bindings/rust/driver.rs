@@ -163,7 +163,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let members = arguments[5].split(',').filter_map(|member| member.split_once('='));
     let members: Vec<(u64, &str)> = members.filter_map(|(id, address)| Some((id.parse().ok()?, address))).collect();
     let mode = match arguments[4].as_str() {
-        "form" => {
+        "bootstrap" => {
             let members = members.iter().map(|(id, address)| MemberSpec::new(ServerId(*id), (*address).to_owned()));
             StartMode::Bootstrap { members: members.collect(), settings: GroupSettings::default() }
         }

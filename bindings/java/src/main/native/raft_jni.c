@@ -128,7 +128,7 @@ NATIVE(jlong, start)
     for (size_t i = 0; i < count && mode == RAFT_START_BOOTSTRAP; i++) {
         members[i] = (raft_member){.id = (uint64_t)numbers[i], .address = contacts.texts[i], .priority = RAFT_PRIORITY_DEFAULT};
     }
-    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)group, .mode = (uint32_t)how};
+    raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = (uint64_t)group, .mode = (uint32_t)mode};
     list settings = borrow_all(env, shared);
     if (mode == RAFT_START_BOOTSTRAP) {
         start.members = members, start.member_count = count;

@@ -284,7 +284,7 @@ fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
     assert_eq!(report.groups[0].behind_damage, 0, "a recovery would drop nothing");
     cluster.start(1);
     cluster.pass(2_000);
-    assert!(cluster.was_warned(1, "the disk has damaged bootstrap entry"));
+    assert!(cluster.was_warned(1, "the disk has damaged entry 1"));
     assert!(cluster.applied(1).ends_with(&COMMANDS));
 }
 
