@@ -52,9 +52,10 @@ impl PastEvent {
             Event::Writable => (EventKind::Writable, None),
             _ => unreachable!("the lint finds a variant without an arm"),
         };
-        let election = match *event {
-            Event::Role { term, leader: Some(leader), reason, .. } => Some(Election { term, leader, reason }),
-            _ => None,
+        let election = if let Event::Role { term, leader: Some(leader), reason, .. } = *event {
+            Some(Election { term, leader, reason })
+        } else {
+            None
         };
         let at_ms = at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
         EventReport { at_ms, level: event.into(), kind, group: event.group(), peer, election, text: event.to_string() }

@@ -18,7 +18,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
     for (size_t i = 0; i < count; i++) {
         uint64_t tag;
         memcpy(&tag, commands[i].data + 1, sizeof tag);
-        bool is_own = commands[i].data[0] == id && j->metadata == NULL;
+        bool is_own = commands[i].data[0] == id && j->context == NULL;
         CHECK(commands[i].flags == (is_own ? RAFT_COMMAND_PROPOSED_HERE : 0));
         CHECK(commands[i].tag == (is_own ? tag : 0));
         for (size_t done = 0; is_own && done < j->completed; done++) CHECK(j->completions[done].tag != tag);
@@ -34,7 +34,7 @@ static void start(uint64_t id, bool is_restart) {
     raft_group_options wanted = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = members, .member_count = 3};
     raft_config *config = config_of(id);
     journal_init(&journals[id]);
-    journals[id].metadata = is_restart ? &journals[id] : NULL;
+    journals[id].context = is_restart ? &journals[id] : NULL;
     raft_state_machine machine = journal_machine(&journals[id]);
     machine.apply = apply;
     OK(raft_config_set(config, "dispatch", "host", &error));

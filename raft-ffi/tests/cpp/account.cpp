@@ -182,7 +182,7 @@ static void requests() {
     CHECK(server.descriptor() >= 0);
     server.reload_credentials();
     CHECK(group.metrics().commits > 0 && server.metrics().find("raft_applied_total") != std::string::npos);
-    const std::vector<raft::event> events = group.events();
+    const std::vector<raft::past_event> events = group.events();
     CHECK(logged > 0 && !events.empty() && events[0].kind == raft::event_kind::bootstrapped && !events[0].message.empty());
     CHECK(events[0].time <= std::chrono::system_clock::now());
     CHECK(thrown_by([&] { return server.dispatch(); }).code() == raft::errc::mode);

@@ -278,11 +278,14 @@ impl World {
     /// Begins a snapshot of the group at `index`, without any bytes of its state.
     pub(super) fn open_snapshot(&mut self, group: GroupId, index: Index) {
         let log = self.group(group);
-        let at = log.entries[&index].clone();
+        let (position, log_time, last_revision) = match log.snapshot.filter(|meta| meta.position.index == index) {
+            Some(meta) => (meta.position, meta.log_time, meta.last_revision),
+            None => (log.entries[&index].position(), log.entries[&index].log_time, log.entries[&index].last_revision),
+        };
         let head = SnapshotHead {
-            position: at.position(),
-            log_time: at.log_time,
-            last_revision: at.last_revision,
+            position,
+            log_time,
+            last_revision,
             configuration: configuration(),
             configuration_index: 1,
             bootstrap_entry: log.bootstrap_entry.unwrap(),
