@@ -33,7 +33,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 .DEFAULT_GOAL := help
 .PHONY: help test test-all check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels pytests fragments patroni patroni-behaviours patroni-failovers bindings \
-    lab wasm picture browser runtimes tools clean
+    lab wasm picture browser lab-budgets runtimes tools clean
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{ printf "  make %-14s %s\n", $$1, $$2 }'
@@ -204,6 +204,9 @@ browser: library wasm ## Tests the pages in headless Chromium; PICTURES=folder k
 	@$(CARGO) build --quiet $(BUILD_DRIVER)
 	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p libraft-sim)
 	@BUILT="$(BUILT)" lab/tests/run.sh
+
+lab-budgets: wasm ## Measures the size and the speed of that page; it needs idle processors
+	@BUILT="$(BUILT)" lab/tests/run.sh lab/tests/budgets.js
 
 runtimes: drivers ## Runs a server in each language and runtime that is on this machine
 	@PATH="$(VENV)/bin:$$PATH" $(VENV_PYTHON) tests/runtimes/run.py "$(BUILT)"

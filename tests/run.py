@@ -114,6 +114,8 @@ STEPS = [
         ("tools", "examples", "pytests"),
         extra=True,
     ),
+    # It measures processor time, which grows while the back lane computes on the same core.
+    Step("lab-budgets", "the lab is small and fast", make("lab-budgets", "PROFILE=checked"), ("tools", "wasm", "more-seeds"), extra=True),
 ]
 QUICK = [
     FORMAT,

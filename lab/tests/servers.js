@@ -49,7 +49,7 @@ export class Cluster {
   async start(id, wrapper = []) {
     mkdirSync(this.disk(id), { recursive: true });
     const members = this.ids.map((id) => `${id}=${this.address(id)}`).join(',');
-    const words = [id, this.directory(id), this.address(id), this.ids.includes(id) ? 'form' : 'join', members];
+    const words = [id, this.directory(id), this.address(id), this.ids.includes(id) ? 'bootstrap' : 'join', members];
     words.push('segment_bytes', 16 << 20, 'log_bytes', 256 << 20);
     const server = this.#spawn([...wrapper, path.join(BUILT, 'bindings-driver'), ...words]);
     this.#running.set(id, server);
