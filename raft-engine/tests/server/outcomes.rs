@@ -91,18 +91,22 @@ fn forwarded_proposals_end_once_when_the_leader_stops() {
     let seen = cluster.nodes[(gone + 1) % 3].seen.clone();
     let group = cluster.nodes[(gone + 1) % 3].group().clone();
     until("the follower is served", || group.read_barrier(Consistency::Linearizable, BOUND).is_ok());
+    let (has_stopped, stopped) = std::sync::mpsc::channel();
     let submit = {
         let seen = seen.clone();
         thread::spawn(move || {
             let mut accepted = Vec::new();
-            let is_through = |state: &mut SeenState| {
-                state.completions.iter().any(|end| end.outcome != Outcome::Applied)
-                    && state.completions.last().is_some_and(|end| end.outcome == Outcome::Applied)
+            // No proposal need fail: one that was not sent yet waits for the next leader.
+            let is_through = |state: &SeenState, since| {
+                state.completions.iter().any(|end| end.tag >= since && end.outcome == Outcome::Applied)
             };
-            let start = now();
-            while !is_through(&mut seen.state.lock().unwrap()) {
-                assert!(start.elapsed() < BOUND, "not in time: forwards that were lost, and another that is applied");
+            let (start, mut first_after_stop) = (now(), u64::MAX);
+            while !is_through(&seen.state.lock().unwrap(), first_after_stop) {
+                assert!(start.elapsed() < BOUND, "not in time: a proposal that the next leader applies");
                 let first = accepted.len() as u64;
+                if stopped.try_recv().is_ok() {
+                    first_after_stop = first;
+                }
                 match submit(&group, first, 20) {
                     Ok(()) => accepted.extend(first..first + 20),
                     Err(refused) => assert!(matches!(refused, Refused::Full { .. }), "{refused}"),
@@ -115,6 +119,7 @@ fn forwarded_proposals_end_once_when_the_leader_stops() {
     };
     seen.wait("forwards are applied", |state| state.completions.iter().any(|end| end.outcome == Outcome::Applied));
     cluster.nodes[gone].stop();
+    has_stopped.send(()).unwrap();
     let accepted = submit.join().unwrap();
     seen.wait("every end", |state| state.completions.len() == accepted.len());
     cluster.propose("last");
