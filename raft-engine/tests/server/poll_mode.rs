@@ -57,6 +57,8 @@ fn the_server_goes_on_while_the_program_has_a_task() {
     submit(&group, 1..2);
     let first = next_task(&server);
     assert_eq!(commands(&first), 1);
+    // A task may come before the status that has its commit. The end of a request does not.
+    group.cancel_transfer(BOUND).unwrap_err();
     // More is committed meanwhile. The program gets it when it is done with the first batch.
     let before = group.status().unwrap().commit;
     submit(&group, 2..5);
