@@ -582,7 +582,8 @@ impl EventLoop {
 
     /// Gives the dispatch its work.
     fn hand_out(&mut self) {
-        for (group, completions) in self.stream.take() {
+        // The answer to a call that waits leaves an empty batch.
+        for (group, completions) in self.stream.take().into_iter().filter(|(_, batch)| !batch.is_empty()) {
             self.shared.will_deliver(completions.len());
             self.work_of(group).push(Work::Complete { group, completions });
         }
