@@ -1,7 +1,7 @@
 //! The server's log: storage, and what must happen when a record is durable.
 //!
 //! All groups write to one log. Storage numbers the records in it, and says through which number everything is durable.
-//! This module remembers what waits for which record: a write id of a Raft instance, a group's the bootstrap entry, a snapshot.
+//! This module remembers what waits for which record: a write id of a Raft instance, a group's bootstrap entry, a snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

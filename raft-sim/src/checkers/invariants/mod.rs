@@ -79,7 +79,7 @@ pub struct Changed {
     pub truncated: bool,
     /// How many entries were committed for the first time at any server.
     pub committed: u64,
-    /// A majority has the group's the bootstrap entry.
+    /// A majority has the group's bootstrap entry.
     pub bootstrapped: bool,
     /// How many joint configurations took effect.
     pub joint: u64,
