@@ -76,7 +76,7 @@ bench-languages: ## Measures proposals in Python, Go, Java and Node.js beside th
 	@PROFILE=release $(VENV_PYTHON) tests/bindings/throughput.py
 
 kills: examples ## Kills random servers under load KILLS=200 times, with each disk back end
-	RAFT_TEST_KILLS=$(KILLS) RAFT_TEST_PAUSES=50 RAFT_TEST_LEADER_KILLS=100 $(CARGO) test $(CHECKED) --test kills -- \
+	RAFT_TEST_KILLS=$(KILLS) RAFT_TEST_PAUSES=50 RAFT_TEST_LEADER_KILLS=100 $(CARGO) test $(CHECKED) --test processes kills:: -- \
 	    --test-threads=1 --nocapture
 
 kubernetes: kv-c $(VENV)/ready ## Checks the example for Kubernetes, and plays its life in network namespaces
@@ -88,7 +88,7 @@ losses: kv-c $(VENV)/ready ## The same with LOSSES=1000 random losses of process
 locks: examples ## Coordination: 100 failovers, FAULTS=1000 faults of real processes, idle cost, writes, 1000 seeds (20 minutes)
 	RAFT_TEST_SEEDS=0..1000 $(CARGO) test --quiet $(CHECKED) --lib simulation::locks -- --nocapture
 	RAFT_TEST_MEASURE=1 RAFT_TEST_KILLS=100 RAFT_TEST_FAULTS=$(or $(FAULTS),1000) $(CARGO) test --release -p raft-tests \
-	    --features processes --test locks -- --test-threads=1 --nocapture
+	    --features processes --test processes locks:: -- --test-threads=1 --nocapture
 
 large-state: library ## Sends a database of SQLite with MEGABYTES=4096 twice, with kills; needs ten times that in TMPDIR
 	@$(MAKE) --no-print-directory -C examples large-state LIBRARY="$(BUILT)/libraft.a"
@@ -99,7 +99,7 @@ fuzz: ## Fuzzes every decoder for MINUTES=10; DECODERS="message batch" takes som
 
 hostile: ## Attacks real servers under load, each attack ROUNDS=10 times
 	@$(MAKE) --no-print-directory examples PROFILE=checked
-	RAFT_TEST_HOSTILE_ROUNDS=$(ROUNDS) $(CARGO) test $(CHECKED) --test hostile -- --test-threads=1 --nocapture
+	RAFT_TEST_HOSTILE_ROUNDS=$(ROUNDS) $(CARGO) test $(CHECKED) --test processes hostile:: -- --test-threads=1 --nocapture
 
 mutants: ## Breaks one rule at a time, and checks that a test notices; SHARD=i/n takes a part
 	@$(PYTHON) tests/mutants/run.py $(if $(SHARD),--shard $(SHARD)) $(ARGS)

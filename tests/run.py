@@ -76,7 +76,7 @@ STEPS = [
     Step(
         "unit",
         "unit tests, recovery, real servers in one process, raftctl",
-        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-sim/tests"), *tests_in("raft-engine/tests"), *tests_in("raft-coordination/tests"), *tests_in("raftctl/tests"), *tests_in("tests/tests")),
+        cargo("test", *CHECKED, "--no-fail-fast", "--lib", "--bins", *tests_in("raft-sim/tests"), *tests_in("raft-engine/tests"), "--test", "servers", "--test", "groups", *tests_in("raftctl/tests"), *tests_in("tests/tests")),
         ("build",),
     ),
     Step("doc", "the examples in the Rust documentation run", cargo("test", *CHECKED, "--doc"), ("build",)),
@@ -110,7 +110,7 @@ STEPS = [
     Step(
         "processes",
         "real servers: kills, clients, mistakes, attacks, system calls",
-        cargo("test", *CHECKED, "--no-fail-fast", *tests_in("tests/processes"), "--", "--test-threads=1"),
+        cargo("test", *CHECKED, "--no-fail-fast", "--test", "processes", "--", "--test-threads=1"),
         ("tools", "examples", "pytests"),
         extra=True,
     ),

@@ -5,15 +5,11 @@ mod support;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// More than any wait takes on a slow machine.
-const BOUND: Duration = Duration::from_secs(60);
+use raft_tests::processes::Cluster;
 
 /// The blocks of a page in Markdown that are in this language.
 fn blocks(page: &str, language: &str) -> Vec<String> {
@@ -52,40 +48,8 @@ fn build(directory: &Path, address: &str) -> PathBuf {
     directory.join("counter")
 }
 
-/// What a server printed, and where.
-#[derive(Debug)]
-enum Line {
-    Value(u64),
-    Error(String),
-}
-
-/// One server, killed when it goes.
-struct Server(Child);
-
-impl Server {
-    fn start(program: &Path, id: usize, told: &Sender<(usize, Line)>) -> Self {
-        let mut command = Command::new("stdbuf");
-        command.arg("-oL").arg(program).arg(id.to_string()).current_dir(program.parent().unwrap());
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("stdbuf of coreutils");
-        tell(id, child.stdout.take().unwrap(), told.clone(), |line| Line::Value(line.parse().unwrap()));
-        tell(id, child.stderr.take().unwrap(), told.clone(), Line::Error);
-        Self(child)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn tell(id: usize, from: impl Read + Send + 'static, to: Sender<(usize, Line)>, line: fn(String) -> Line) {
-    thread::spawn(move || {
-        for text in BufReader::new(from).lines().map_while(Result::ok) {
-            let _ = to.send((id, line(text)));
-        }
-    });
+fn start(cluster: &mut Cluster, program: &Path, id: u64) {
+    cluster.spawn(id, Command::new("stdbuf").arg("-oL").arg(program).arg(id.to_string()));
 }
 
 /// All values that were printed: none may come twice.
@@ -94,58 +58,50 @@ struct Seen(BTreeSet<u64>);
 
 impl Seen {
     /// Waits until each of these servers has printed two more values.
-    fn two_more(&mut self, servers: &[usize], told: &Receiver<(usize, Line)>) {
+    fn two_more(&mut self, servers: &[u64], cluster: &Cluster) {
         let mut counts = [0; 4];
-        while servers.iter().any(|&id| counts[id] < 2) {
-            match told.recv_timeout(BOUND).expect("a line in time") {
-                (id, Line::Value(value)) => {
-                    assert!(self.0.insert(value), "server {id} prints {value}, which was printed before");
-                    counts[id] += 1;
-                }
-                (id, Line::Error(text)) => eprintln!("server {id}: {text}"),
-            }
-        }
+        cluster.wait_any_line("two more values of each server", |line| {
+            let value = line.text.parse().ok()?;
+            assert!(self.0.insert(value), "server {} prints {value}, which was printed before", line.id);
+            counts[line.id as usize] += 1;
+            servers.iter().all(|&id| counts[id as usize] >= 2).then_some(())
+        });
     }
 }
 
 #[test]
 #[allow(clippy::disallowed_methods, reason = "the program sleeps in real time")]
 fn the_program_of_the_readme_runs_on_three_servers() {
-    let directory = tempfile::tempdir().unwrap();
-    let program = build(directory.path(), "127.99.1.1");
-    let (tell, told) = channel();
+    let mut cluster = Cluster::default();
+    let program = build(cluster.folder(), "127.99.1.1");
     // Alone, it says once a second why it waits.
-    let start = Instant::now();
-    let first = Server::start(&program, 1, &tell);
-    let mut refusals = 0;
-    while refusals < 3 {
-        match told.recv_timeout(BOUND).expect("a line in time") {
-            (1, Line::Error(text)) if text.contains("not bootstrapped") => refusals += 1,
+    let began = Instant::now();
+    start(&mut cluster, &program, 1);
+    for _ in 0..3 {
+        cluster.wait_line(1, "why it waits", |line| {
             // On a busy machine, its last try may have no answer in time.
-            (1, Line::Error(text)) if text.contains("the timeout is over") => {}
-            line => panic!("{line:?}"),
-        }
+            assert!(line.contains("not bootstrapped") || line.contains("the timeout is over"), "{line}");
+            line.contains("not bootstrapped").then_some(())
+        });
     }
-    assert!(start.elapsed() > Duration::from_millis(1900), "it asks again without a pause");
+    assert!(began.elapsed() > Duration::from_millis(1900), "it asks again without a pause");
 
     let mut seen = Seen::default();
-    let (second, third) = (Server::start(&program, 2, &tell), Server::start(&program, 3, &tell));
-    seen.two_more(&[1, 2, 3], &told);
-    drop(first);
-    seen.two_more(&[2, 3], &told);
-    let first = Server::start(&program, 1, &tell);
-    seen.two_more(&[1, 2, 3], &told);
-    drop((first, second, third));
+    [2, 3].into_iter().for_each(|id| start(&mut cluster, &program, id));
+    seen.two_more(&[1, 2, 3], &cluster);
+    cluster.kill(1);
+    seen.two_more(&[2, 3], &cluster);
+    start(&mut cluster, &program, 1);
+    seen.two_more(&[1, 2, 3], &cluster);
 }
 
 #[test]
 fn a_second_start_of_a_server_names_the_reason() {
-    let directory = tempfile::tempdir().unwrap();
-    let program = build(directory.path(), "127.99.1.2");
-    let (tell, told) = channel();
-    let _first = Server::start(&program, 1, &tell);
-    told.recv_timeout(BOUND).expect("a line in time");
-    let again = Command::new(&program).arg("1").current_dir(directory.path()).output().unwrap();
+    let mut cluster = Cluster::default();
+    let program = build(cluster.folder(), "127.99.1.2");
+    start(&mut cluster, &program, 1);
+    cluster.wait_line(1, "a line", |_| Some(()));
+    let again = Command::new(&program).arg("1").current_dir(cluster.folder()).output().unwrap();
     assert_eq!(again.status.code(), Some(1));
     let text = String::from_utf8(again.stderr).unwrap();
     assert!(text.contains("counter-1") && text.contains("in use"), "{text}");

@@ -36,7 +36,7 @@ CARGO = os.environ.get("CARGO", "cargo")
 SECONDS_FOR_ONE = 60
 SECONDS_FOR_ALL = 600
 # Files of the test programs that run if the named test passes, in this order.
-ALL_TESTS = ["raft-proto/src", "raft-engine/src", "raft-engine/tests/server", "raft-sim/tests/simulator.rs", "raft-coordination/src"]
+ALL_TESTS = ["raft-proto/src", "raft-engine/src", "tests/servers", "raft-sim/tests/simulator.rs", "raft-coordination/src"]
 # One rule each of elections, commitment, the disk, reads, and restarts.
 FIVE = [
     "vote-skips-log-check",
@@ -66,7 +66,7 @@ def build(file):
     crate, folder, *rest = file.parts
     environment = dict(os.environ, CARGO_TARGET_DIR=str(WORK / "target"), CARGO_INCREMENTAL="1")
     environment.update(CARGO_PROFILE_DEV_DEBUG="0", CARGO_PROFILE_TEST_DEBUG="0", CARGO_PROFILE_TEST_OPT_LEVEL="0")
-    program = ["--lib"] if folder == "src" else ["--test", Path(rest[0]).stem]
+    program = ["--lib"] if folder == "src" else ["--test", Path(rest[0]).stem if folder == "tests" else folder]
     command = [CARGO, "test", *program, "--no-run", "--quiet", "--message-format=json-render-diagnostics"]
     done = subprocess.run(command, cwd=TREE / crate, env=environment, stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:

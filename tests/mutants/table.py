@@ -9,8 +9,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 TABLE = Path(__file__).with_name("mutants.toml")
-# The crates whose rules are broken, and whose tests notice it.
-CRATES = ["raft-proto", "raft-sim", "raft-engine", "raft-coordination"]
+# The code whose rules are broken, and the tests that notice it.
+FOLDERS = ["raft-proto", "raft-sim", "raft-engine", "raft-coordination", "tests/servers"]
 
 
 class Unfit(Exception):
@@ -57,8 +57,8 @@ class Mutant:
 
 @functools.cache
 def all_sources():
-    """The text of each Rust file of the crates, by its path in the repository."""
-    paths = sorted(path for crate in CRATES for folder in ("src", "tests") for path in (ROOT / crate / folder).rglob("*.rs"))
+    """The text of each Rust file in these folders, by its path in the repository."""
+    paths = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.rs"))
     return {path.relative_to(ROOT): path.read_text() for path in paths}
 
 

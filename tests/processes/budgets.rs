@@ -1,9 +1,9 @@
 //! A follower that accepts no entries costs its leader a bounded amount of memory, whether its process is stopped or
 //! dead.
 
-use raft_tests::cluster::{Cluster, Setup, poll};
-use raft_tests::process::resident_bytes;
-use raft_tests::resp::{Client, Outcome};
+use raft_tests::kv::{KvCluster, Setup};
+use raft_tests::linux::resident_bytes;
+use raft_tests::resp::Client;
 use rustix::process::Signal;
 
 const MIB: u64 = 1 << 20;
@@ -13,24 +13,20 @@ const MIB: u64 = 1 << 20;
 const MOST_MORE_BYTES: u64 = 20 * MIB;
 
 /// Writes this many bytes through a server. Later values replace earlier ones, so that the state stays small.
-fn write(cluster: &Cluster, server: u64, bytes: u64) {
+fn write(cluster: &KvCluster, server: u64, bytes: u64) {
     const VALUE: usize = 256 << 10;
     let mut client = Client::new(vec![cluster.client_address(server)], 0);
     let value = "v".repeat(VALUE);
     for number in 0..bytes / VALUE as u64 {
         let key = format!("k{}", number % 8);
-        poll("a write to be applied", || match client.call(&["SET", &key, &value]) {
-            Outcome::Done(_) => Some(()),
-            Outcome::NotApplied(_) | Outcome::Unknown(_) => None, // It is safe to write the same value again.
-            Outcome::Refused(why) => panic!("{why}"),
-        });
+        client.repeat(&["SET", &key, &value]);
     }
 }
 
 #[test]
 fn a_silent_follower_costs_its_leader_bounded_memory() {
     let setup = Setup::new(3).with("log_bytes", 128 * MIB).with("segment_bytes", 16 * MIB);
-    let mut cluster = Cluster::start(setup);
+    let mut cluster = KvCluster::start(setup);
     // Afterwards the caches are full, and the log was compacted.
     let leader = cluster.leader();
     write(&cluster, leader, 160 * MIB);

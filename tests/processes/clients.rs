@@ -3,11 +3,13 @@
 use std::net::SocketAddr;
 use std::process::{Command, Output};
 
-use raft_engine::{
-    ApplyBatch, ApplyFailure, Config, GroupId, Server, SnapshotReader, SnapshotSource, StartMode, StateMachine,
-};
-use raft_tests::cluster::{BOUND, Cluster, Setup, in_tree, poll};
-use raft_tests::resp::{Client, Connection, Outcome, Value};
+use raft_engine::{Config, Server, StartMode};
+use raft_tests::in_tree;
+use raft_tests::kv::{KvCluster, Setup};
+use raft_tests::machine::List;
+use raft_tests::resp::{Connection, Outcome, Value};
+use raft_tests::servers::GROUP;
+use raft_tests::wait::BOUND;
 use rustix::process::Signal;
 
 /// Runs a client program and returns its output.
@@ -27,13 +29,13 @@ fn run(program: &str, address: SocketAddr, arguments: &[&str]) -> String {
     stdout.trim_end().to_owned()
 }
 
-fn follower_of(cluster: &Cluster, leader: u64) -> u64 {
+fn follower_of(cluster: &KvCluster, leader: u64) -> u64 {
     cluster.ids().into_iter().find(|&id| id != leader).expect("three members")
 }
 
 #[test]
 fn redis_cli_finds_every_command() {
-    let mut cluster = Cluster::start(Setup::new(3));
+    let mut cluster = KvCluster::start(Setup::new(3));
     let leader = cluster.leader();
     let at = cluster.client_address(leader);
     let cli = |arguments: &[&str]| run("redis-cli", at, arguments);
@@ -74,12 +76,12 @@ fn redis_cli_finds_every_command() {
 /// see the new members.
 #[test]
 fn redis_cli_changes_members() {
-    let mut cluster = Cluster::start(Setup::new(3));
+    let mut cluster = KvCluster::start(Setup::new(3));
     let first = cluster.leader();
     let follower = cluster.client_address(follower_of(&cluster, first));
     let id = cluster.prepare_joiner();
     cluster.restart(id);
-    let (raft, resp) = (cluster.raft_address(id).to_string(), cluster.client_address(id).to_string());
+    let (raft, resp) = (cluster.address(id).to_string(), cluster.client_address(id).to_string());
     // Before it is a member, it does not redirect clients.
     assert!(run("redis-cli", cluster.client_address(id), &["GET", "k"]).starts_with("CLUSTERDOWN"));
     let index = run("redis-cli", follower, &["-c", "RAFT.ADD", &id.to_string(), &raft, &resp]);
@@ -101,7 +103,7 @@ fn redis_cli_changes_members() {
 
 #[test]
 fn redis_benchmark_measures_every_command() {
-    let mut cluster = Cluster::start(Setup::new(3));
+    let mut cluster = KvCluster::start(Setup::new(3));
     let leader = cluster.client_address(cluster.leader());
     let load = ["-t", "ping,set,get,incr,mset", "-n", "20000", "-c", "20", "-r", "1000", "-q"];
     let plain = run("redis-benchmark", leader, &load);
@@ -121,7 +123,7 @@ fn redis_benchmark_measures_every_command() {
 
 #[test]
 fn redis_py_gets_correct_replies() {
-    let mut cluster = Cluster::start(Setup::new(3));
+    let mut cluster = KvCluster::start(Setup::new(3));
     let leader = cluster.leader();
     let follower = follower_of(&cluster, leader);
     let Output { status, stdout, stderr } = Command::new(in_tree(".venv/bin/python"))
@@ -141,8 +143,8 @@ fn redis_py_gets_correct_replies() {
 fn every_server_can_lead() {
     let setup =
         Setup::new(3).with("segment_bytes", 1 << 20).with("snapshot_log_bytes", 256 << 10).with("log_bytes", 16 << 20);
-    let mut cluster = Cluster::start(setup);
-    let mut client = Client::new(cluster.client_addresses(), 0);
+    let mut cluster = KvCluster::start(setup);
+    let mut client = cluster.client();
     let mut expected = 0;
     let mut led = Vec::new();
     // Each round kills the leader, until every server has led.
@@ -186,7 +188,7 @@ fn every_server_can_lead() {
 #[test]
 fn servers_that_forward_answer_every_client() {
     let setup = Setup::new(3).with("forwarding", "on");
-    let mut cluster = Cluster::start(setup);
+    let mut cluster = KvCluster::start(setup);
     cluster.leader();
     let addresses = cluster.client_addresses();
     let mut clients: Vec<_> = addresses.iter().map(|&at| Connection::open(at).expect("a server")).collect();
@@ -205,8 +207,8 @@ fn servers_that_forward_answer_every_client() {
 /// Pipelined requests are answered in order, and each sees the effects of those before it.
 #[test]
 fn a_pipeline_is_answered_in_order() {
-    let mut cluster = Cluster::start(Setup::new(3));
-    let mut connection = Connection::open(cluster.client_address(cluster.leader())).expect("the leader answers");
+    let mut cluster = KvCluster::start(Setup::new(3));
+    let mut connection = cluster.connect(cluster.leader());
     for round in 0..50 {
         for at in 0..20 {
             connection.add(&["SET", "k", &format!("{round}.{at}")]);
@@ -227,13 +229,10 @@ fn a_pipeline_is_answered_in_order() {
 /// answer.
 #[test]
 fn a_repeated_increment_in_a_session_counts_once() {
-    let mut cluster = Cluster::start(Setup::new(3));
-    let mut client = Client::new(cluster.client_addresses(), 0);
+    let mut cluster = KvCluster::start(Setup::new(3));
+    let mut client = cluster.client();
     cluster.leader();
-    let session = poll("a session", || match client.call(&["RAFT.SESSION", "OPEN"]) {
-        Outcome::Done(Value::Integer(session)) => Some(session.to_string()),
-        _ => None,
-    });
+    let session = client.open_session();
     for sequence in 1..=60_i64 {
         if sequence % 20 == 0 {
             let leader = cluster.leader();
@@ -242,12 +241,7 @@ fn a_repeated_increment_in_a_session_counts_once() {
         }
         // Each write is sent twice, whether the first attempt succeeded or not.
         for _ in 0..2 {
-            let number = sequence.to_string();
-            let value =
-                poll("an answer", || match client.call(&["RAFT.SESSION", &session, &number, "INCR", "count"]) {
-                    Outcome::Done(value) => Some(value),
-                    _ => None,
-                });
+            let value = client.repeat(&["RAFT.SESSION", &session, &sequence.to_string(), "INCR", "count"]);
             assert_eq!(value, Value::Integer(sequence));
         }
     }
@@ -258,9 +252,9 @@ fn a_repeated_increment_in_a_session_counts_once() {
 /// A leader has lost its followers, and does not know it yet. When it ends, it answers the reads that wait for them.
 #[test]
 fn a_server_that_ends_answers_waiting_reads() {
-    let mut cluster = Cluster::start(Setup::new(3).with("election_timeout_ms", 3000));
+    let mut cluster = KvCluster::start(Setup::new(3).with("election_timeout_ms", 3000));
     let leader = cluster.leader();
-    let open = || Connection::open(cluster.client_address(leader)).expect("the leader runs");
+    let open = || cluster.connect(leader);
     let (mut clients, mut other): (Vec<_>, _) = ((0..12).map(|_| open()).collect(), open());
     for id in cluster.ids() {
         if id != leader {
@@ -280,40 +274,21 @@ fn a_server_that_ends_answers_waiting_reads() {
     }
 }
 
-/// A program that knows more commands than the examples.
-struct Newer;
-
-impl StateMachine for Newer {
-    fn apply(&mut self, _batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
-        Ok(())
-    }
-
-    fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
-        Err("it has no state".into())
-    }
-
-    fn restore(&mut self, _snapshot: &mut SnapshotReader) -> Result<(), String> {
-        Ok(())
-    }
-}
-
-/// A newer server proposes such commands, and so can every program that reaches the port of a server without encryption.
+/// A newer server proposes commands that the example does not know, and so can every program that reaches the port of a server without encryption.
 #[test]
 fn an_unknown_command_stops_no_server() {
-    let mut cluster = Cluster::start(Setup::new(2));
+    let mut cluster = KvCluster::start(Setup::new(2));
     let server = Server::open(Config::new("test", 3, cluster.folder().join("newer"), "127.0.0.1:0")).expect("a server");
-    let contacts = cluster.ids().into_iter().map(|id| cluster.raft_address(id).to_string()).collect();
-    let group = server.start_group(GroupId(1), Box::new(Newer), StartMode::Join { contacts }).expect("it joins");
-    let mut client = Client::new(cluster.client_addresses(), 0);
+    let contacts = cluster.ids().into_iter().map(|id| cluster.address(id).to_string()).collect();
+    let group =
+        server.start_group(GROUP, List::new(&Default::default()), StartMode::Join { contacts }).expect("it joins");
+    let mut client = cluster.client();
     let address = server.status().listen.to_string();
-    let mut until_done = |words: &[&str]| {
-        poll(&format!("{words:?}"), || matches!(client.call(words), Outcome::Done(_)).then_some(()));
-    };
-    until_done(&["RAFT.ADD", "3", &address, "LEARNER"]);
+    client.repeat(&["RAFT.ADD", "3", &address, "LEARNER"]);
     for command in ["", "\u{7}", "\u{1}cut"] {
         group.propose(command, BOUND).expect("a committed command");
     }
-    until_done(&["SET", "key", "value"]);
+    client.repeat(&["SET", "key", "value"]);
     cluster.wait_equal();
     server.close().expect("it closes");
     cluster.terminate_all();

@@ -1,35 +1,28 @@
 //! Links between real servers are cut, in one direction or in both. As long as a majority of servers can reach each
 //! other, a leader commits entries, and nothing is lost.
 
-#![allow(clippy::disallowed_methods, reason = "tests of real processes live in real time")]
-
 use std::time::{Duration, Instant};
 
-use raft_tests::cluster::{Cluster, Setup, poll};
+use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::links::Links;
+use raft_tests::wait::poll;
 use raft_tests::workload::Workload;
 
 /// Long enough for several elections, if a server campaigned.
 const SEVERAL_TIMEOUTS: Duration = Duration::from_secs(4);
 
 /// Starts servers whose connections the test can cut.
-fn start(servers: u64) -> (Cluster, Links) {
+fn start(servers: u64) -> (KvCluster, Links) {
     let setup = Setup::new(servers).with("election_timeout_ms", 600);
-    let mut cluster = Cluster::prepare(setup);
-    let addresses: Vec<_> = cluster.ids().into_iter().map(|id| (id, cluster.raft_address(id))).collect();
+    let mut cluster = KvCluster::prepare(setup);
+    let addresses: Vec<_> = cluster.ids().into_iter().map(|id| (id, cluster.address(id))).collect();
     let links = Links::new(&addresses);
     for &(from, _) in &addresses {
         for &(to, _) in addresses.iter().filter(|(to, _)| *to != from) {
             cluster.configure(from, &format!("peer.{to}"), links.address(from, to));
         }
     }
-    for id in cluster.ids() {
-        cluster.launch(id);
-    }
-    for id in cluster.ids() {
-        cluster.wait_ready(id);
-    }
-    cluster.leader();
+    cluster.start_all();
     (cluster, links)
 }
 
@@ -39,7 +32,7 @@ fn between(some: &[u64], others: &[u64]) -> Vec<(u64, u64)> {
     pairs.flat_map(|(from, to)| [(from, to), (to, from)]).collect()
 }
 
-fn finish(cluster: &mut Cluster, links: &Links, workload: Workload) {
+fn finish(cluster: &mut KvCluster, links: &Links, workload: Workload) {
     links.heal();
     workload.wait_progress(100);
     let record = workload.stop();
@@ -51,7 +44,7 @@ fn finish(cluster: &mut Cluster, links: &Links, workload: Workload) {
 }
 
 /// The ids of the leader and of its followers.
-fn roles(cluster: &Cluster) -> (u64, Vec<u64>) {
+fn roles(cluster: &KvCluster) -> (u64, Vec<u64>) {
     let leader = cluster.leader();
     (leader, cluster.ids().into_iter().filter(|&id| id != leader).collect())
 }

@@ -3,8 +3,9 @@
 
 use std::net::TcpStream;
 
-use raft_tests::cluster::{Cluster, Setup, poll};
+use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::resp::Connection;
+use raft_tests::wait::poll;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 /// Limits each server to a number of descriptors that is enough for the server and some clients.
@@ -21,8 +22,8 @@ fn setup() -> Setup {
 }
 
 /// One connection to each server.
-fn connect(cluster: &Cluster) -> Vec<Connection> {
-    cluster.client_addresses().into_iter().map(|address| Connection::open(address).expect("a server")).collect()
+fn connect(cluster: &KvCluster) -> Vec<Connection> {
+    cluster.ids().into_iter().map(|id| cluster.connect(id)).collect()
 }
 
 /// Writes at the server that leads.
@@ -32,7 +33,7 @@ fn write(servers: &mut [Connection]) -> Option<()> {
 }
 
 /// Changes how many descriptors each running server can have.
-fn limit_descriptors(cluster: &Cluster, limit: Rlimit) {
+fn limit_descriptors(cluster: &KvCluster, limit: Rlimit) {
     for id in cluster.ids() {
         let process = Pid::from_raw(cluster.process(id).cast_signed()).expect("not 0");
         prlimit(Some(process), Resource::Nofile, limit).expect("our child");
@@ -43,7 +44,7 @@ fn limit_descriptors(cluster: &Cluster, limit: Rlimit) {
 fn idle_clients_leave_descriptors_for_the_log() {
     let mut setup = setup();
     setup.wrapper = ["sh", "-c", LIMIT, "sh"].map(str::to_owned).to_vec();
-    let mut cluster = Cluster::start(setup);
+    let mut cluster = KvCluster::start(setup);
     let mut servers = connect(&cluster);
     poll("a write before the clients connect", || write(&mut servers));
     let addresses = cluster.client_addresses().into_iter();
@@ -60,7 +61,7 @@ fn idle_clients_leave_descriptors_for_the_log() {
 
 #[test]
 fn servers_recover_from_a_lack_of_descriptors() {
-    let mut cluster = Cluster::start(setup());
+    let mut cluster = KvCluster::start(setup());
     let mut servers = connect(&cluster);
     poll("a write before the lack", || write(&mut servers));
     let usual = getrlimit(Resource::Nofile);

@@ -5,19 +5,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use raft_tests::cluster::{Cluster, Setup, poll};
+use raft_tests::kv::{KvCluster, Setup};
+use raft_tests::number_from;
 use raft_tests::resp::{Client, Connection, Outcome, Value};
+use raft_tests::wait::poll;
 use raft_tests::workload::Workload;
 use rustix::process::Signal;
 
 const CLIENTS: u32 = 8;
-
-fn number_from(variable: &str, usual: u64) -> u64 {
-    match std::env::var(variable) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")),
-        Err(_) => usual,
-    }
-}
 
 /// Kills random servers and starts them again, while clients continue. Half of the time the leader is among them, and
 /// sometimes a majority or all servers. Logs and segments are small, so that kills also interrupt snapshots and the
@@ -31,7 +26,7 @@ fn kill_under_load(forwarding: &str) {
         .with("segment_bytes", 4 << 20)
         .with("snapshot_log_bytes", 2 << 20)
         .with("log_bytes", 64 << 20);
-    let mut cluster = Cluster::start(setup);
+    let mut cluster = KvCluster::start(setup);
     let workload = Workload::start(&cluster.client_addresses(), CLIENTS, seed);
     workload.wait_progress(500);
 
@@ -77,13 +72,7 @@ fn kill_under_load(forwarding: &str) {
 
     // The state is on the disks: it survives an orderly restart as well.
     cluster.terminate_all();
-    for id in cluster.ids() {
-        cluster.launch(id);
-    }
-    for id in cluster.ids() {
-        cluster.wait_ready(id);
-    }
-    cluster.leader();
+    cluster.start_all();
     assert_eq!(cluster.wait_equal().1, digest, "a restart changed the state");
     record.assert_ledger(&cluster.client_addresses());
     cluster.terminate_all();
@@ -104,11 +93,11 @@ fn kills_lose_nothing_when_servers_forward() {
 /// it continues, it must not answer them from its old state. `RAFT_TEST_PAUSES` is the number of pauses (10).
 #[test]
 fn a_paused_leader_answers_no_stale_read() {
-    let mut cluster = Cluster::start(Setup::new(3).with("election_timeout_ms", 300));
+    let mut cluster = KvCluster::start(Setup::new(3).with("election_timeout_ms", 300));
     let mut refused = 0;
     for value in 1..=number_from("RAFT_TEST_PAUSES", 10) {
         let leader = cluster.leader();
-        let mut before: Vec<Connection> = (0..4).map(|_| open(&cluster, leader)).collect();
+        let mut before: Vec<Connection> = (0..4).map(|_| cluster.connect(leader)).collect();
         // The leader has accepted all connections when it has answered on each.
         for connection in &mut before {
             connection.call(&["GET", "key"]).expect("an answer");
@@ -148,17 +137,14 @@ fn a_paused_leader_answers_no_stale_read() {
 /// although leaders are killed. `RAFT_TEST_LEADER_KILLS` is the number of kills (10).
 #[test]
 fn increments_in_a_session_count_once_despite_leader_kills() {
-    let mut cluster = Cluster::start(Setup::new(3).with("election_timeout_ms", 300));
+    let mut cluster = KvCluster::start(Setup::new(3).with("election_timeout_ms", 300));
     let addresses = cluster.client_addresses();
     let (count, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
     let client = {
         let (count, stop) = (Arc::clone(&count), Arc::clone(&stop));
         std::thread::spawn(move || {
             let mut client = Client::new(addresses, 0);
-            let session = poll("a session", || match client.call(&["RAFT.SESSION", "OPEN"]) {
-                Outcome::Done(Value::Integer(session)) => Some(session.to_string()),
-                _ => None,
-            });
+            let session = client.open_session();
             let mut retries = 0_u64;
             while !stop.load(Ordering::Relaxed) {
                 let sequence = count.load(Ordering::Relaxed) + 1;
@@ -195,12 +181,8 @@ fn increments_in_a_session_count_once_despite_leader_kills() {
     let count = count.load(Ordering::Relaxed);
     cluster.wait_equal();
     let leader = cluster.leader();
-    let answer = open(&cluster, leader).call(&["GET", "count"]).expect("an answer");
+    let answer = cluster.connect(leader).call(&["GET", "count"]).expect("an answer");
     assert_eq!(answer.text(), Some(count.to_string().as_str()));
     println!("{kills} kills of the leader: {count} increments, {retries} retries, each increment counted once");
     cluster.terminate_all();
-}
-
-fn open(cluster: &Cluster, id: u64) -> Connection {
-    Connection::open(cluster.client_address(id)).expect("a server that runs")
 }

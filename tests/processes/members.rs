@@ -1,12 +1,11 @@
 //! Members are added and removed while clients write. No acknowledged write is lost, what clients see is linearizable, and
 //! all replicas are equal at the end.
 
-#![allow(clippy::disallowed_methods, reason = "tests of real processes live in real time")]
-
 use std::time::{Duration, Instant};
 
-use raft_tests::cluster::{Cluster, Setup, poll};
-use raft_tests::resp::{Client, Connection, Outcome, Value};
+use raft_tests::kv::{KvCluster, Setup};
+use raft_tests::resp::{Client, Outcome, Value};
+use raft_tests::wait::poll;
 use raft_tests::workload::{Record, Workload};
 
 const CLIENTS: u32 = 6;
@@ -17,12 +16,12 @@ fn setup(members: u64) -> Setup {
 }
 
 /// Starts clients of the present servers.
-fn load(cluster: &Cluster, seed: u64) -> Workload {
+fn load(cluster: &KvCluster, seed: u64) -> Workload {
     Workload::start(&cluster.client_addresses(), CLIENTS, seed)
 }
 
 /// Checks the servers against what the clients saw.
-fn check(cluster: &Cluster, records: &[Record]) {
+fn check(cluster: &KvCluster, records: &[Record]) {
     cluster.leader();
     let (applied, digest) = cluster.wait_equal();
     println!("all replicas equal at command {applied}: {digest}");
@@ -33,14 +32,13 @@ fn check(cluster: &Cluster, records: &[Record]) {
 }
 
 /// The answer of this server, whether it leads or not.
-fn ask(cluster: &Cluster, id: u64, words: &[&str]) -> Value {
-    let mut connection = Connection::open(cluster.client_address(id)).expect("a server that runs");
-    connection.call(words).expect("an answer")
+fn ask(cluster: &KvCluster, id: u64, words: &[&str]) -> Value {
+    cluster.connect(id).call(words).expect("an answer")
 }
 
 /// The reason why a request is refused.
-fn refusal(cluster: &Cluster, words: &[&str]) -> String {
-    let mut client = Client::new(cluster.client_addresses(), 0);
+fn refusal(cluster: &KvCluster, words: &[&str]) -> String {
+    let mut client = cluster.client();
     poll(&format!("{words:?} to be refused"), || match client.call(words) {
         Outcome::Refused(why) => Some(why),
         Outcome::NotApplied(_) => None,
@@ -51,7 +49,7 @@ fn refusal(cluster: &Cluster, words: &[&str]) -> String {
 /// Every initial member is replaced. The leader is killed after each addition.
 #[test]
 fn every_member_is_replaced_under_load_and_nothing_is_lost() {
-    let mut cluster = Cluster::start(setup(3));
+    let mut cluster = KvCluster::start(setup(3));
     let workload = load(&cluster, 11);
     workload.wait_progress(500);
     for old in 1..=3 {
@@ -75,20 +73,14 @@ fn every_member_is_replaced_under_load_and_nothing_is_lost() {
     for id in cluster.ids() {
         cluster.kill(id);
     }
-    for id in cluster.ids() {
-        cluster.launch(id);
-    }
-    for id in cluster.ids() {
-        cluster.wait_ready(id);
-    }
-    cluster.leader();
+    cluster.start_all();
     cluster.wait_equal();
     cluster.terminate_all();
 }
 
 #[test]
 fn a_group_shrinks_to_one_and_grows_again() {
-    let mut cluster = Cluster::start(setup(2));
+    let mut cluster = KvCluster::start(setup(2));
     let workload = load(&cluster, 12);
     workload.wait_progress(200);
     // The leader can be removed, too: it transfers leadership first.
@@ -113,7 +105,7 @@ fn a_group_shrinks_to_one_and_grows_again() {
 /// Each server in turn becomes the leader under load. The test prints how long writes pause.
 #[test]
 fn leadership_transfers_under_load_lose_nothing() {
-    let mut cluster = Cluster::start(setup(3));
+    let mut cluster = KvCluster::start(setup(3));
     let workload = load(&cluster, 13);
     let mut gaps = Vec::new();
     for round in 0..9 {
@@ -138,7 +130,7 @@ fn leadership_transfers_under_load_lose_nothing() {
 }
 
 /// The longest pause between two acknowledged writes of a client during `action`.
-fn write_gap(cluster: &Cluster, action: impl FnOnce()) -> Duration {
+fn write_gap(cluster: &KvCluster, action: impl FnOnce()) -> Duration {
     use std::sync::atomic::{AtomicBool, Ordering};
     let is_over = AtomicBool::new(false);
     let addresses = cluster.client_addresses();
@@ -165,8 +157,8 @@ fn write_gap(cluster: &Cluster, action: impl FnOnce()) -> Duration {
 
 #[test]
 fn a_wrong_change_of_members_is_refused_with_a_reason() {
-    let mut cluster = Cluster::start(setup(3));
-    let raft = |cluster: &Cluster, id| cluster.raft_address(id).to_string();
+    let mut cluster = KvCluster::start(setup(3));
+    let raft = |cluster: &KvCluster, id| cluster.address(id).to_string();
     // The id belongs to a member, or to a removed server.
     let why = refusal(&cluster, &["RAFT.ADD", "2", &raft(&cluster, 2)]);
     assert!(why.contains("server 2") && why.contains("member"), "{why}");
@@ -184,7 +176,7 @@ fn a_wrong_change_of_members_is_refused_with_a_reason() {
     assert!(why.contains("server 9") && why.contains("voter"), "{why}");
     // No server listens at the address. The operator can cancel the change.
     let leader = cluster.leader();
-    let mut adding = Connection::open(cluster.client_address(leader)).expect("a leader");
+    let mut adding = cluster.connect(leader);
     adding.add(&["RAFT.ADD", "5", "127.0.0.1:1"]);
     adding.flush().expect("a leader that listens");
     poll("the change to be cancelled", || {

@@ -2,35 +2,29 @@
 
 use std::fs;
 
-use raft_tests::cluster::{Cluster, Setup, poll};
+use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::resp::{Client, Outcome, Value};
+use raft_tests::wait::poll;
 
 /// Writes known values, so that a test can see that none was lost.
-fn write_some(cluster: &Cluster, from: u64, to: u64) {
-    let mut client = Client::new(cluster.client_addresses(), 0);
+fn write_some(cluster: &KvCluster, from: u64, to: u64) {
+    let mut client = cluster.client();
     for number in from..to {
-        poll("a write to be applied", || match client.call(&["SET", &format!("k{number}"), &number.to_string()]) {
-            Outcome::Done(_) => Some(()),
-            Outcome::NotApplied(_) | Outcome::Unknown(_) => None, // It is safe to write the same value again.
-            Outcome::Refused(why) => panic!("{why}"),
-        });
+        client.repeat(&["SET", &format!("k{number}"), &number.to_string()]);
     }
 }
 
-fn assert_all_there(cluster: &Cluster, to: u64) {
-    let mut client = Client::new(cluster.client_addresses(), 0);
+fn assert_all_there(cluster: &KvCluster, to: u64) {
+    let mut client = cluster.client();
     for number in 0..to {
-        let value = poll("a read to be answered", || match client.call(&["GET", &format!("k{number}")]) {
-            Outcome::Done(value) => Some(value),
-            _ => None,
-        });
+        let value = client.repeat(&["GET", &format!("k{number}")]);
         assert_eq!(value, Value::Bulk(number.to_string().into_bytes()), "k{number}");
     }
 }
 
 /// Waits until the output of a server contains all of these words.
 #[track_caller]
-fn wait_output(cluster: &Cluster, id: u64, words: &[&str]) {
+fn wait_output(cluster: &KvCluster, id: u64, words: &[&str]) {
     poll(&format!("server {id} to print {words:?}"), || {
         let output = cluster.output(id).to_lowercase();
         words.iter().all(|word| output.contains(word)).then_some(())
@@ -40,7 +34,7 @@ fn wait_output(cluster: &Cluster, id: u64, words: &[&str]) {
 #[test]
 fn a_wiped_server_is_refused_under_its_old_id() {
     for victim_leads in [false, true] {
-        let mut cluster = Cluster::start(Setup::new(3));
+        let mut cluster = KvCluster::start(Setup::new(3));
         write_some(&cluster, 0, 50);
         let leader = cluster.leader();
         let victim = cluster.ids().into_iter().find(|&id| (id == leader) == victim_leads).expect("three members");
@@ -54,34 +48,31 @@ fn a_wiped_server_is_refused_under_its_old_id() {
         write_some(&cluster, 50, 100);
         assert_all_there(&cluster, 100);
         // The wiped server never takes part: when one of the other two is down, there is no leader.
-        let bootstrapped: Vec<u64> = cluster.ids().into_iter().filter(|&id| id != victim).collect();
-        let down = bootstrapped[0];
+        let others: Vec<u64> = cluster.ids().into_iter().filter(|&id| id != victim).collect();
+        let down = others[0];
         cluster.kill(down);
-        let mut client = Client::new(vec![cluster.client_address(bootstrapped[1])], 0);
-        poll("the last bootstrapped server to refuse writes", || {
+        let mut client = Client::new(vec![cluster.client_address(others[1])], 0);
+        poll("the last member to refuse writes", || {
             matches!(client.call(&["SET", "k0", "0"]), Outcome::NotApplied(_)).then_some(())
         });
-        let term = cluster.status(bootstrapped[1]).expect("it answers").number("term");
+        let term = cluster.status(others[1]).expect("it answers").number("term");
         cluster.restart(down);
         write_some(&cluster, 100, 110);
         assert_all_there(&cluster, 110);
-        let leads = poll("one of the bootstrapped servers to lead", || {
-            bootstrapped
-                .iter()
-                .copied()
-                .find(|&id| cluster.status(id).is_some_and(|status| status.field("role") == "leader"))
+        let leads = poll("one of the other servers to lead", || {
+            others.iter().copied().find(|&id| cluster.status(id).is_some_and(|status| status.field("role") == "leader"))
         });
-        assert!(bootstrapped.contains(&leads));
+        assert!(others.contains(&leads));
         assert!(cluster.status(leads).expect("it answers").number("term") >= term);
-        for id in bootstrapped {
+        for id in others {
             cluster.terminate(id);
         }
     }
 }
 
 #[test]
-fn a_different_member_list_is_refused_at_formation() {
-    let mut cluster = Cluster::prepare(Setup::new(3));
+fn a_different_member_list_is_refused_at_bootstrap() {
+    let mut cluster = KvCluster::prepare(Setup::new(3));
     let mut other = cluster.member_arguments();
     let third = other.last_mut().expect("three members");
     *third = third.replace("127.0.0.1", "localhost");
@@ -105,7 +96,7 @@ fn a_different_member_list_is_refused_at_formation() {
 
 #[test]
 fn a_different_member_list_is_refused_on_a_bootstrapped_server() {
-    let mut cluster = Cluster::start(Setup::new(3));
+    let mut cluster = KvCluster::start(Setup::new(3));
     write_some(&cluster, 0, 10);
     cluster.terminate(2);
     let mut fewer = cluster.member_arguments();
@@ -122,12 +113,11 @@ fn a_different_member_list_is_refused_on_a_bootstrapped_server() {
 
 #[test]
 fn a_second_process_on_a_data_directory_is_refused() {
-    let mut cluster = Cluster::start(Setup::new(3));
+    let mut cluster = KvCluster::start(Setup::new(3));
     write_some(&cluster, 0, 10);
-    let rogue = Cluster::prepare(Setup::new(3));
-    let mut command = std::process::Command::new(raft_tests::cluster::program());
+    let mut command = std::process::Command::new(raft_tests::kv::program());
     command.args(["--cluster", "test", "--id", "1", "--data"]).arg(cluster.data(1));
-    command.args(["--raft", &rogue.raft_address(1).to_string(), "--resp", &rogue.client_address(1).to_string()]);
+    command.args(["--raft", &cluster.address(9).to_string(), "--resp", &cluster.client_address(9).to_string()]);
     command.args(cluster.member_arguments());
     let output = command.output().expect("started");
     let said = String::from_utf8_lossy(&output.stderr).to_lowercase();
@@ -139,10 +129,10 @@ fn a_second_process_on_a_data_directory_is_refused() {
 }
 
 #[test]
-fn formation_interrupted_by_kills_and_wipes_gives_one_cluster() {
+fn a_bootstrap_interrupted_by_kills_and_wipes_gives_one_group() {
     for seed in 0..4 {
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut cluster = Cluster::prepare(Setup::new(3));
+        let mut cluster = KvCluster::prepare(Setup::new(3));
         // Before the bootstrap entry exists, servers start, die and lose their disks. The group must not contain an old directory.
         cluster.launch(1);
         cluster.launch(2);

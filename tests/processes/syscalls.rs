@@ -6,10 +6,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use raft_tests::cluster::{Cluster, Setup, poll};
 use raft_tests::durability::{Account, check};
+use raft_tests::kv::{KvCluster, Setup};
 use raft_tests::resp::{Connection, Value};
 use raft_tests::trace::{self, STRACE};
+use raft_tests::wait::poll;
 
 const CONNECTIONS: usize = 8;
 const PIPELINE: usize = 16;
@@ -17,7 +18,7 @@ const ROUNDS: usize = 40;
 const PROPOSALS: u64 = (CONNECTIONS * PIPELINE * ROUNDS) as u64;
 
 /// A cluster in which each server runs under strace, which writes to `trace-ID` in the cluster's folder.
-fn traced_cluster() -> Cluster {
+fn traced_cluster() -> KvCluster {
     let probe = Command::new("strace").args(["-o", "/dev/null", "true"]).output();
     let probe = probe.unwrap_or_else(|error| panic!("strace: {error} (`make tools` gets it)"));
     assert!(
@@ -29,15 +30,13 @@ fn traced_cluster() -> Cluster {
     // Small segments, because the trace contains the zeros that fill them.
     let mut setup = Setup::new(3).with("segment_bytes", 4 << 20);
     setup.wrapper = STRACE.iter().map(|&word| word.to_owned()).collect();
-    setup.wrapper.extend(["-o".to_owned(), "{folder}/trace-{id}".to_owned()]);
-    Cluster::start(setup)
+    setup.wrapper.extend(["-o".to_owned(), "trace-{id}".to_owned()]);
+    KvCluster::start(setup)
 }
 
 /// Makes many proposals at once: every connection sends a pipeline, then every connection reads its answers.
-fn load(cluster: &Cluster, leader: u64) {
-    let mut connections: Vec<Connection> = (0..CONNECTIONS)
-        .map(|_| Connection::open(cluster.client_address(leader)).expect("the leader accepts clients"))
-        .collect();
+fn load(cluster: &KvCluster, leader: u64) {
+    let mut connections: Vec<Connection> = (0..CONNECTIONS).map(|_| cluster.connect(leader)).collect();
     for round in 0..ROUNDS {
         for (number, connection) in connections.iter_mut().enumerate() {
             for at in 0..PIPELINE {
@@ -55,14 +54,14 @@ fn load(cluster: &Cluster, leader: u64) {
 }
 
 /// Waits until strace has written the whole trace of a server, and checks it.
-fn checked(cluster: &Cluster, id: u64) -> Account {
+fn checked(cluster: &KvCluster, id: u64) -> Account {
     let path: PathBuf = cluster.folder().join(format!("trace-{id}"));
     let text = poll("a complete trace", || {
         let text = fs::read_to_string(&path).expect("strace writes it");
         trace::is_complete(&text).then_some(text)
     });
     let members: BTreeMap<String, u64> =
-        cluster.ids().into_iter().map(|id| (cluster.raft_address(id).to_string(), id)).collect();
+        cluster.ids().into_iter().map(|id| (cluster.address(id).to_string(), id)).collect();
     let stops = trace::parse(&text).unwrap_or_else(|error| panic!("server {id}: {error}"));
     check(&stops, &members).unwrap_or_else(|error| panic!("server {id} sent a message too early: {error}"))
 }

@@ -1,12 +1,14 @@
 //! A small RESP2 client that distinguishes three outcomes: applied, certainly not applied, and unknown.
 //!
 //! It shares no code with the servers under test, so that a mistake in their parser is not repeated here. A
-//! [`Connection`] is one socket, with pipelining. A [`Client`] finds the leader. It makes one attempt for each call,
-//! and never repeats a request: the caller decides from the [`Outcome`] whether that is safe.
+//! [`Connection`] is one socket, with pipelining. A [`Client`] finds the leader. It repeats a request only if the
+//! caller says that this is safe.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
+
+use crate::wait::retry;
 
 /// How long a client waits for a connection or an answer. After that, the outcome is unknown.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
@@ -159,6 +161,23 @@ impl Client {
     pub fn call<A: AsRef<[u8]>>(&mut self, arguments: &[A]) -> Outcome {
         let requests = [arguments.iter().map(|argument| argument.as_ref().to_vec()).collect::<Vec<_>>()];
         self.pipeline(&requests).remove(0)
+    }
+
+    /// Repeats a request until it is applied, also after an unknown outcome. Returns the answer.
+    #[track_caller]
+    pub fn repeat<A: AsRef<[u8]>>(&mut self, arguments: &[A]) -> Value {
+        retry(|| match self.call(arguments) {
+            Outcome::Done(value) => Ok(value),
+            Outcome::NotApplied(why) | Outcome::Unknown(why) => Err(why),
+            Outcome::Refused(why) => panic!("{why}"),
+        })
+    }
+
+    /// Opens a session, and returns its id.
+    #[track_caller]
+    pub fn open_session(&mut self) -> String {
+        let Value::Integer(session) = self.repeat(&["RAFT.SESSION", "OPEN"]) else { panic!("no session") };
+        session.to_string()
     }
 
     /// Sends several requests in one write. Returns their outcomes in order.

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use crate::cluster::{pause, poll};
 use crate::history::{CounterAction, NEVER, Operation, RegisterAction, Tick, check_counter, check_register};
 use crate::resp::{Client, Outcome, Value};
+use crate::wait::{pause, until};
 
 const REGISTERS: u64 = 12;
 const COUNTERS: u64 = 3;
@@ -150,9 +150,9 @@ impl Workload {
     #[track_caller]
     pub fn wait_progress(&self, more: u64) {
         let goal = self.acknowledged() + more;
-        poll(&format!("{more} more acknowledged requests"), || {
+        until(&format!("{more} more acknowledged requests"), || {
             assert!(self.clients.iter().all(|client| !client.is_finished()), "a client has failed");
-            (self.acknowledged() >= goal).then_some(())
+            self.acknowledged() >= goal
         });
     }
 
@@ -185,12 +185,12 @@ fn run_client(client: u32, mut connection: Client, mut random: fastrand::Rng, sh
         let words: Vec<Vec<String>> = requests.iter().map(|request| request.words()).collect();
         let invoked = shared.ticks.fetch_add(1, Ordering::SeqCst);
         let outcomes = connection.pipeline(&words);
-        let mut rested = false;
+        let mut has_paused = false;
         for (request, outcome) in requests.into_iter().zip(outcomes) {
             let returned = shared.ticks.fetch_add(1, Ordering::SeqCst);
             if matches!(outcome, Outcome::Done(_)) {
                 shared.acknowledged.fetch_add(1, Ordering::Relaxed);
-            } else if !std::mem::replace(&mut rested, true) {
+            } else if !std::mem::replace(&mut has_paused, true) {
                 connection.learn(shared.servers.lock().expect("no panic while held").clone());
                 pause();
             }
@@ -281,11 +281,7 @@ impl Record {
         for page in self.ledger.chunks(LEDGER_PAGE) {
             let mut words = vec!["MGET".to_owned()];
             words.extend(page.iter().map(|entry| ledger_key(entry.value)));
-            let reply = poll("an answer about the ledger", || match client.call(&words) {
-                Outcome::Done(Value::Array(values)) => Some(values),
-                Outcome::NotApplied(_) | Outcome::Unknown(_) => None,
-                other => panic!("MGET: {other:?}"),
-            });
+            let Value::Array(reply) = client.repeat(&words) else { panic!("MGET answers with an array") };
             assert_eq!(reply.len(), page.len(), "MGET answers every key");
             for (entry, value) in page.iter().zip(&reply) {
                 let held = number_or_nil(value);

@@ -46,9 +46,17 @@ fn missing(page: &str, is_file: impl Fn(&str) -> bool, is_mutant: impl Fn(&str) 
 /// The text of a page whose tables name only what exists.
 fn checked(name: &str) -> String {
     let page = std::fs::read_to_string(root().join(name)).expect("the page");
-    let sources = ["raft-proto", "raft-sim", "raft-engine", "raft-coordination", "tests/processes"]
-        .map(|name| sources(&root().join(name)))
-        .concat();
+    let sources = [
+        "raft-proto",
+        "raft-sim",
+        "raft-engine",
+        "raft-coordination",
+        "tests/servers",
+        "tests/groups",
+        "tests/processes",
+    ]
+    .map(|name| sources(&root().join(name)))
+    .concat();
     let is_file = |name: &str| {
         ["raft-proto/src", "raft-engine/src", ""].iter().any(|folder| root().join(folder).join(name).is_file())
     };

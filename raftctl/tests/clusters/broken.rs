@@ -8,8 +8,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use raft_engine::Config;
+use raft_tests::wait::retry;
 
-use crate::cluster::{Cluster, Ran, raftctl, until};
+use crate::cluster::{Cluster, PRIVATE, Ran, raftctl};
 
 const ACCEPT: &str = "--i-accept-that-data-may-be-lost";
 
@@ -37,7 +38,7 @@ fn a_dead_server_is_started_or_replaced() {
     cluster.stop(3);
     let status = cluster.until_problems(1, &[("server-down", Some(3))]);
     status.says(1, &["is degraded", &format!("server 3 at {} does not run", cluster.address(3)), "Start server 3"]);
-    until(|| Some(cluster.ask(1, "health --local")).filter(|ran| ran.code == 0).ok_or("server 1 is unhealthy".into()));
+    cluster.ask_until(1, "health --local", |ran| ran.code == 0);
     cluster.ask(3, "health --local").says(3, &["does not run"]);
     // The dead server is the only one that the user names, or one of several.
     cluster.ask(3, "status").says(3, &["no server answers", "Give the addresses of other members"]);
@@ -46,7 +47,7 @@ fn a_dead_server_is_started_or_replaced() {
 }
 
 #[test]
-fn a_full_disk_is_named_until_it_has_room() {
+fn a_full_disk_is_named_until_it_has_space() {
     const INSIDE: &str = "RAFT_TEST_MAY_MOUNT";
     if std::env::var_os(INSIDE).is_none() {
         // Any user may mount a small disk in namespaces of its own. The test runs again there.
@@ -116,7 +117,7 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     cluster
         .until_problems(1, &[("other-lineage", Some(1))])
         .says(1, &["may have the last copy", "stop server 1", "a new id"]);
-    cluster.start_group(&cluster.server(1), 2);
+    cluster.start_group(1, 2);
     cluster.ask(1, "status").says(1, &["first replace server 1 in its other groups (2)"]);
 }
 
@@ -147,9 +148,7 @@ fn a_wrong_secret_is_found_from_both_sides() {
     let there = cluster.ask(3, &format!("status --secret-file {}", wrong.display()));
     there.says(3, &["Give server 3 and this command the secret of server 1"]);
     assert!(!there.text.contains("recover"), "{}", there.text);
-    until(|| {
-        Some(cluster.ask(1, "events --warnings").text).filter(|it| it.contains("another secret")).ok_or("".into())
-    });
+    cluster.until_says(1, "events --warnings", "another secret");
     fs::copy(cluster.path("secret"), &file).unwrap();
     cluster.until_healthy(3);
 }
@@ -158,7 +157,7 @@ fn a_wrong_secret_is_found_from_both_sides() {
 fn what_answers_in_place_of_a_server_is_named() {
     let mut cluster = Cluster::new();
     cluster.stop(3);
-    cluster.start_with(Config::new("shop", 3, cluster.directory(3), cluster.address(3)));
+    cluster.start_with(Config::new("test", 3, cluster.directory(3), cluster.address(3)));
     cluster.until_problems(1, &[("connection-closed", Some(3))]).says(1, &["only one side uses encryption"]);
     cluster.stop(3);
     let mut config = cluster.config(4);
@@ -168,7 +167,7 @@ fn what_answers_in_place_of_a_server_is_named() {
         .until_problems(1, &[("wrong-server", Some(3)), ("not-bootstrapped", Some(4))])
         .says(1, &["server 4 has this address"]);
     cluster.stop(4);
-    let listener = until(|| TcpListener::bind(cluster.address(3)).map_err(|error| error.to_string()));
+    let listener = retry(|| TcpListener::bind(cluster.address(3)));
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let _ = stream.read(&mut [0; 4096]).and_then(|_| stream.write_all(b"-ERR unknown command\r\n"));
@@ -276,7 +275,7 @@ fn damage_is_found_with_its_file_and_offset() {
     cluster.propose(3, 100_000);
     cluster.stop(3);
     let verify = format!("verify {}", cluster.directory(3));
-    offline(&verify).says(0, &["is intact", "Server 3 of cluster shop"]);
+    offline(&verify).says(0, &["is intact", "Server 3 of cluster test"]);
     let file = damage_command(&cluster, 3);
     let place = format!("{} at offset", file.file_name().unwrap().display());
     offline(&verify).says(1, &["damage that its server repairs", &place, "Start the server"]);
@@ -294,7 +293,7 @@ fn damage_is_found_with_its_file_and_offset() {
 #[test]
 fn a_failed_state_machine_cannot_forge_a_problem() {
     let mut cluster = Cluster::new();
-    cluster.faults[&3].lock().unwrap().fails = true;
+    cluster.seen(3).change(|state| state.failure = Some(format!("no account {PRIVATE}\n\x1b[2JPROBLEM: forged")));
     cluster.propose(1, 1);
     let status = cluster.until_problems(1, &[("group-stopped", Some(3))]);
     status.says(1, &["no account", "correct the program", "Restart server 3"]);
@@ -302,7 +301,6 @@ fn a_failed_state_machine_cannot_forge_a_problem() {
         assert!(text.contains("\u{fffd}\u{fffd}[2JPROBLEM: forged") && !text.contains('\x1b'), "{text}");
     }
     cluster.stop(3);
-    cluster.faults.clear();
     cluster.start(3);
     cluster.until_healthy(3);
 }
@@ -310,7 +308,7 @@ fn a_failed_state_machine_cannot_forge_a_problem() {
 #[test]
 fn a_program_that_hangs_is_named() {
     let cluster = Cluster::new();
-    let hanging = cluster.faults[&3].lock().unwrap();
+    let hanging = cluster.seen(3).state.lock().unwrap();
     cluster.propose(1, 1);
     cluster.until_problems(3, &[("state-machine-slow", Some(3))]).says(1, &["applied nothing", "the program hangs"]);
     drop(hanging);
@@ -321,11 +319,8 @@ fn a_program_that_hangs_is_named() {
 fn a_replica_that_differs_is_found_also_after_its_end() {
     let mut cluster = Cluster::new();
     cluster.change(1, "check-consistency").says(0, &["agreed"]);
-    cluster.faults[&3].lock().unwrap().wrong_digest = 1;
-    until(|| {
-        Some(cluster.ask(1, "check-consistency")).filter(|it| it.text.contains("stops on server 3")).ok_or("".into())
-    })
-    .says(1, &[]);
+    cluster.seen(3).change(|state| state.skew = 100);
+    cluster.until_says(1, "check-consistency", "stops on server 3").says(1, &[]);
     let says = ["the state of server 3 differs", "Restart server 3", "--replace 3"];
     cluster.until_problems(1, &[("diverged", Some(3))]).says(1, &says);
     cluster.stop(3);
@@ -334,12 +329,10 @@ fn a_replica_that_differs_is_found_also_after_its_end() {
 }
 
 #[test]
-fn a_quorum_that_a_comparison_stopped_can_be_recovered() {
+fn a_quorum_that_a_check_stopped_can_be_recovered() {
     let mut cluster = Cluster::new();
-    cluster.faults[&3].lock().unwrap().wrong_digest = 1;
-    until(|| {
-        Some(cluster.ask(1, "check-consistency")).filter(|it| it.text.contains("stops on server 3")).ok_or("".into())
-    });
+    cluster.seen(3).change(|state| state.skew = 100);
+    cluster.until_says(1, "check-consistency", "stops on server 3");
     cluster.until_problems(1, &[("diverged", Some(3))]);
     cluster.stop(2);
     let status = cluster.until_problems(1, &[("no-quorum", None), ("server-down", Some(2)), ("diverged", Some(3))]);
@@ -349,9 +342,8 @@ fn a_quorum_that_a_comparison_stopped_can_be_recovered() {
 #[test]
 fn replicas_without_a_majority_are_a_split() {
     let cluster = Cluster::new();
-    (1..=3).for_each(|id| cluster.faults[&id].lock().unwrap().wrong_digest = id);
-    until(|| Some(cluster.ask(1, "check-consistency")).filter(|it| it.text.starts_with("split")).ok_or("".into()))
-        .says(1, &[]);
+    (1..=3).for_each(|id| cluster.seen(id).change(|state| state.skew = 100 * id as u32));
+    cluster.ask_until(1, "check-consistency", |it| it.text.starts_with("split")).says(1, &[]);
     cluster.until_problems(2, &[("split", None)]).says(1, &["choose the correct one"]);
 }
 
@@ -393,8 +385,8 @@ fn a_moved_server_is_found_at_its_new_address() {
 
 #[test]
 fn other_groups_without_a_leader_are_named() {
-    let mut cluster = Cluster::new();
-    cluster.start_group(&cluster.server(1), 7);
+    let cluster = Cluster::new();
+    cluster.start_group(1, 7);
     let status = cluster.until_problems(2, &[("other-groups", None)]);
     cluster.ask(1, &advised(&status, "status")).says(3, &["group 7 is not bootstrapped on server 1"]);
     cluster.ask(2, "status --group 7").says(3, &["has not started group 7"]);
@@ -405,9 +397,9 @@ fn silent_members_are_not_waited_for() {
     let mut cluster = Cluster::new();
     [1, 2].into_iter().for_each(|id| cluster.stop(id));
     // The system accepts connections for them, as it does for a suspended process.
-    let _silent = [1, 2].map(|id| until(|| TcpListener::bind(cluster.address(id)).map_err(|error| error.to_string())));
+    let _silent = [1, 2].map(|id| retry(|| TcpListener::bind(cluster.address(id))));
     // A busy machine only adds time, so the best attempt counts. To wait for them would take 2 s each time.
-    until(|| {
+    retry(|| {
         let began = Instant::now();
         let status = Ran::of(&mut cluster.command(3, "status"));
         if began.elapsed() < Duration::from_millis(100) { Ok(status) } else { Err(format!("{:?}", began.elapsed())) }

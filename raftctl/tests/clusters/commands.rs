@@ -6,10 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use raft_engine::GroupId;
+use raft_tests::machine::List;
+use raft_tests::wait::{retry, until};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, PRIVATE, Ran, raftctl, until};
+use crate::cluster::{Cluster, PRIVATE, Ran, raftctl};
 
 #[test]
 fn an_operator_changes_members_and_leader() {
@@ -21,7 +22,7 @@ fn an_operator_changes_members_and_leader() {
     let added = json!({ "id": 4, "name": null, "address": cluster.address(4), "role": "learner", "priority": 1, "metadata": r"a\u{1b}b" });
     assert_eq!(cluster.ask(2, "members --json").json()["members"][3], added);
     for to in [2, 3] {
-        until(|| {
+        retry(|| {
             cluster.ask(4, &format!("transfer {to}"));
             let status = cluster.ask(4, "status --json").json();
             if status["servers"][to - 1]["state"] == "leader" { Ok(()) } else { Err(status.to_string()) }
@@ -37,10 +38,7 @@ fn an_operator_changes_members_and_leader() {
     let mut endless =
         cluster.command(1, &format!("add 5 {}", cluster.address(5))).stderr(Stdio::null()).spawn().unwrap();
     // If the leader changes, the change ends by itself.
-    until(|| match cluster.ask(2, "cancel").code == 0 || endless.try_wait().unwrap().is_some() {
-        true => Ok(()),
-        false => Err("nothing to cancel".into()),
-    });
+    until("a change to cancel", || cluster.ask(2, "cancel").code == 0 || endless.try_wait().unwrap().is_some());
     assert_eq!(endless.wait().unwrap().code(), Some(1));
 }
 
@@ -73,23 +71,21 @@ fn a_bundle_has_no_secret_and_no_data_of_the_program() {
     config.set("secret", secret.trim()).unwrap();
     cluster.start_with(config);
     cluster.until_healthy(1);
-    cluster.faults[&2].lock().unwrap().wrong_digest = 1;
-    until(|| {
-        Some(cluster.ask(1, "check-consistency")).filter(|it| it.text.contains("stops on server 2")).ok_or("".into())
-    });
-    cluster.until_problems(1, &[("diverged", Some(2))]).says(1, &["feedface"]);
-    cluster.faults[&3].lock().unwrap().fails = true;
+    cluster.seen(2).change(|state| state.skew = 100);
+    cluster.until_says(1, "check-consistency", "stops on server 2");
+    cluster.until_problems(1, &[("diverged", Some(2))]).says(1, &[List::DIGEST_BEGINS]);
+    cluster.seen(3).change(|state| state.failure = Some(format!("no account {PRIVATE}")));
     cluster.ask(3, "snapshot").says(1, &[PRIVATE]);
-    until(|| {
+    until("the failure", || {
         // The group loses its quorum by this command, so it may never end.
-        let _ = cluster.server(1).group(GroupId(1)).unwrap().propose("x", Duration::from_millis(500));
-        Some(cluster.ask(3, "health").text).filter(|it| it.contains("no account")).ok_or("".into())
+        let _ = cluster.node(1).group().propose("x", Duration::from_millis(500));
+        cluster.ask(3, "health").text.contains("no account")
     });
 
     let file = cluster.path("bundle.json");
     cluster.ask(1, &format!("bundle {}", file.display())).says(0, &["3 of 3 servers"]);
     let text = fs::read_to_string(&file).unwrap();
-    for private in [&secret[20..40], PRIVATE, "feedface"] {
+    for private in [&secret[20..40], PRIVATE, List::DIGEST_BEGINS] {
         assert!(!text.contains(private), "{private} in {text}");
     }
     let bundle: Value = serde_json::from_str(&text).unwrap();
@@ -99,7 +95,7 @@ fn a_bundle_has_no_secret_and_no_data_of_the_program() {
         assert!(server["metrics"].as_object().unwrap().len() > 50, "{server}");
     }
     let with_messages = cluster.ask(1, "bundle --with-messages");
-    assert!(!with_messages.says(0, &["cannot save", "no account"]).text.contains("feedface"));
+    assert!(!with_messages.says(0, &["snapshot", "no account"]).text.contains(List::DIGEST_BEGINS));
     cluster.ask(1, &format!("bundle {}", file.display())).says(1, &["File exists"]);
 }
 
@@ -108,7 +104,7 @@ fn watch_prints_until_its_reader_has_enough() {
     let cluster = Cluster::new();
     let mut watch = cluster.command(1, "watch --json --interval 0.01").stdout(Stdio::piped()).spawn().unwrap();
     for line in BufReader::new(watch.stdout.take().unwrap()).lines().take(2) {
-        assert_eq!(serde_json::from_str::<Value>(&line.unwrap()).unwrap()["cluster"], "shop");
+        assert_eq!(serde_json::from_str::<Value>(&line.unwrap()).unwrap()["cluster"], "test");
     }
     assert_eq!(watch.wait().unwrap().code(), Some(1));
 }

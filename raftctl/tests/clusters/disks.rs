@@ -28,7 +28,7 @@ struct Stall(PathBuf);
 
 impl Stall {
     fn of(cluster: &Cluster, id: u64) -> Self {
-        let file = cluster.path(format!("disk-{id}/stall"));
+        let file = cluster.path(&format!("disk-{id}/stall"));
         fs::write(&file, "").unwrap();
         Self(file)
     }

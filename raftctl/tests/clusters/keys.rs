@@ -5,23 +5,20 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use raft_coordination::{Client, LeaseOptions, Settings};
-use raft_engine::{Config, GroupId, GroupSettings, MemberSpec, Server, ServerId, StartMode, generate_secret};
+use raft_engine::generate_secret;
+use raft_tests::servers::{Cluster, GROUP};
 
 use crate::cluster::raftctl;
 
 #[test]
 fn keys_are_read_written_and_watched() {
-    let directory = tempfile::tempdir().unwrap();
-    let secret = directory.path().join("secret").display().to_string();
+    let mut cluster = Cluster::stopped(1, &[("disk_stall_timeout_ms", "60000")]);
+    let secret = cluster.path("secret").display().to_string();
     std::fs::write(&secret, generate_secret().unwrap()).unwrap();
-    let mut config = Config::new("test", 1, directory.path().join("data"), "127.0.0.1:0");
-    config.set("disk_stall_timeout_ms", "60000").unwrap();
-    let (server, mut settings) = (Server::open(config).unwrap(), Settings::default());
+    let (server, mut settings) = (cluster.open(0).server().clone(), Settings::default());
     settings.set("client_listen", "127.0.0.1:0").unwrap();
     settings.set("client_secret_file", &secret).unwrap();
-    let members = vec![MemberSpec::new(ServerId(1), server.status().listen.to_string())];
-    let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
-    let member = Client::start(&server, GroupId(1), mode, &settings).unwrap();
+    let member = Client::start(&server, GROUP, cluster.bootstrap(), &settings).unwrap();
     let address = member.listen_address().unwrap();
     let command = |words: &str| {
         raftctl(&format!("{words} --cluster test --client-address {address} --client-secret-file {secret}"))

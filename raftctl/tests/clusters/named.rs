@@ -1,6 +1,6 @@
 //! Named servers that the group does not count, or not yet.
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::Cluster;
 
 fn start_all(cluster: &mut Cluster, volume: &str) -> [u64; 3] {
     let ids = [1, 2, 3].map(|place| cluster.start_named(place, &format!("{volume}-{place}")));
@@ -33,14 +33,10 @@ fn a_new_voter_is_not_ready_before_it_votes() {
     let id = cluster.start_named_with(4, config);
     cluster.change(1, &format!("add {id} {} --learner", cluster.address(4)));
     let is_waiting = |code, text: &str| code == 1 && text.contains("does not have its vote");
-    until(|| {
-        Some(cluster.ask(4, "health --local"))
-            .filter(|it| is_waiting(it.code, &it.text))
-            .ok_or(cluster.ask(4, "status").text)
-    });
+    cluster.ask_until(4, "health --local", |it| is_waiting(it.code, &it.text));
     assert!(cluster.ask(1, &format!("remove {old}")).text.contains("is about to replace"));
     cluster.change(1, &format!("add {id} {} --replace {old}", cluster.address(4)));
-    until(|| Some(cluster.ask(4, "health --local")).filter(|it| it.code == 0).ok_or(cluster.ask(4, "status").text));
+    cluster.ask_until(4, "health --local", |it| it.code == 0);
 }
 
 #[test]

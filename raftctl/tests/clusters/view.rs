@@ -5,9 +5,10 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Stdio};
 
+use raft_tests::wait::{BOUND, retry, until};
 use serde_json::{Value, json};
 
-use crate::cluster::{BOUND, Cluster, PRIVATE, Ran, raftctl, until};
+use crate::cluster::{Cluster, PRIVATE, Ran, raftctl};
 
 /// The program, while it serves.
 struct View {
@@ -45,7 +46,7 @@ impl View {
 
     #[track_caller]
     fn until_state(&self, is_wanted: impl Fn(&Value) -> bool) -> Value {
-        until(|| {
+        retry(|| {
             let response = self.ask("GET", "state.json");
             let state = serde_json::from_str(response.says(200, &[]).text.split_once("\r\n\r\n").unwrap().1).unwrap();
             if is_wanted(&state) { Ok(state) } else { Err(response.text) }
@@ -113,7 +114,7 @@ fn the_browser_is_told_to_trust_no_text() {
 }
 
 #[test]
-fn strangers_do_not_lock_the_user_out() {
+fn unknown_clients_do_not_lock_the_user_out() {
     let view = View::of(&Cluster::stopped(), "");
     let mut silent: Vec<_> = (0..200).map(|_| TcpStream::connect(&view.host).unwrap()).collect();
     view.ask("GET", "").says(200, &[]);
@@ -144,7 +145,7 @@ fn the_page_changes_nothing_unless_that_is_allowed() {
     }
     changing.ask("POST", "transfer/9").says(502, &[]);
     assert!(!cluster.ask(1, "events").text.contains("transferred"));
-    until(|| Some(changing.ask("POST", &transfer)).filter(|it| it.code == 200).ok_or("no transfer".into()));
+    until("a transfer", || changing.ask("POST", &transfer).code == 200);
     let is_transfer = |it: &Value| it["leader"] == next && it["reason"] == "the leader transferred its leadership";
     reading.until_state(|state| state["elections"].as_array().unwrap().iter().any(is_transfer));
 }

@@ -9,9 +9,9 @@ use raft_proto::transport::{
     frame_of,
 };
 use raft_proto::types::Time;
-use raft_tests::cluster::{pause, poll};
+use raft_tests::wait::{pause, poll};
 
-use crate::unknown_peers::{PATIENCE, connect};
+use super::unknown_peers::{TIMEOUT, connect};
 
 /// The group of the example servers.
 pub(crate) const GROUP: GroupId = GroupId(1);
@@ -87,7 +87,7 @@ impl Forger {
             listener.accept().ok()
         })?;
         stream.set_nonblocking(false).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
+        stream.set_read_timeout(Some(TIMEOUT)).ok()?;
         let connection =
             Connection::accept(mask.local.clone(), None, fastrand::u64(..), ConnectionLimits::default(), Time(0));
         Self { stream, connection, mask }.established()

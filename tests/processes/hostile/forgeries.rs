@@ -12,10 +12,10 @@ use raft_proto::transport::{
 use raft_proto::types::{
     AppendOutcome, Entry, LogTime, MAX_INDEX, MAX_TERM, Message, NewEntry, Position, SnapshotMeta, WallTime,
 };
-use raft_tests::cluster::pause;
+use raft_tests::wait::pause;
 
-use crate::forger::{CLUSTER, Forger, GROUP, Mask, converse, learn_lineage, refusal_of};
-use crate::siege::Targets;
+use super::forger::{CLUSTER, Forger, GROUP, Mask, converse, learn_lineage, refusal_of};
+use super::siege::Targets;
 
 fn at(term: u64, index: u64) -> Position {
     Position { term, index }
@@ -118,7 +118,7 @@ pub(crate) fn impossible_messages(targets: &Targets) {
 }
 
 /// Says what a member could say, with the greatest value that each field may have, as the leader and as a follower. After that,
-/// the group must still be able to elect a leader: [`crate::siege::Siege::end`] restarts all servers.
+/// the group must still be able to elect a leader: [`super::siege::Siege::end`] restarts all servers.
 pub(crate) fn greatest_values(targets: &Targets) {
     let lineage = (GROUP, PeerMessage::Lineage(learn_lineage(targets.any())));
     let mask_of = |address| Some(Mask::like(Forger::dial(address, Mask::invented())?.peer()));

@@ -6,8 +6,8 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-use crate::siege::Targets;
-use crate::unknown_peers::connect;
+use super::siege::Targets;
+use super::unknown_peers::connect;
 
 /// How much of each connection is kept.
 const MAX_KEPT_BYTES: usize = 4 << 20;

@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use raft_tests::cluster::{BOUND, Cluster, Setup, pause, poll};
-use raft_tests::process::{connections, only_idle_time, resident_bytes};
+use raft_tests::kv::{KvCluster, Setup};
+use raft_tests::linux::{connections, only_idle_time, resident_bytes};
+use raft_tests::wait::{BOUND, pause, poll};
 use raft_tests::workload::Workload;
 
-use crate::replay::Recorders;
-use crate::unknown_peers::{CONNECTIONS, elsewhere};
+use super::replay::Recorders;
+use super::unknown_peers::{CONNECTIONS, elsewhere};
 
 /// Clients of the cluster. Their work is fixed by the disk, so that the processors have some time left.
 const CLIENTS: u32 = 4;
@@ -135,7 +136,7 @@ impl Plan {
 
 /// A cluster under load.
 pub(crate) struct Siege {
-    cluster: Cluster,
+    cluster: KvCluster,
     workload: Workload,
     /// Where each server connects to each other one.
     dialled: BTreeMap<(u64, u64), SocketAddr>,
@@ -151,8 +152,8 @@ impl Siege {
         // glibc keeps long pieces of memory that were freed, unless it is told not to. What the server holds is the question.
         let setup = Setup { wrapper: ["env", "MALLOC_MMAP_THRESHOLD_=131072"].map(str::to_owned).into(), ..setup };
         let setup = settings.iter().fold(setup, |setup, (key, value)| setup.with(key, value));
-        let mut cluster = Cluster::prepare(setup);
-        let addresses: Vec<_> = cluster.ids().into_iter().map(|id| (id, cluster.raft_address(id))).collect();
+        let mut cluster = KvCluster::prepare(setup);
+        let addresses: Vec<_> = cluster.ids().into_iter().map(|id| (id, cluster.address(id))).collect();
         let recorders = is_recorded.then(|| Recorders::new(&addresses));
         let mut dialled = BTreeMap::new();
         for &(from, _) in &addresses {
@@ -162,9 +163,7 @@ impl Siege {
                 dialled.insert((from, to), recorded.unwrap_or(address));
             }
         }
-        cluster.ids().into_iter().for_each(|id| cluster.launch(id));
-        cluster.ids().into_iter().for_each(|id| cluster.wait_ready(id));
-        cluster.leader();
+        cluster.start_all();
         let workload = Workload::start(&cluster.client_addresses(), CLIENTS, 1);
         workload.wait_progress(1_000);
         let leader = cluster.leader();
@@ -176,7 +175,7 @@ impl Siege {
 
     /// What attackers know now.
     fn targets(&self) -> Targets {
-        let servers: Vec<_> = self.cluster.ids().into_iter().map(|id| (id, self.cluster.raft_address(id))).collect();
+        let servers: Vec<_> = self.cluster.ids().into_iter().map(|id| (id, self.cluster.address(id))).collect();
         let followers = servers.iter().copied().filter(|(id, _)| *id != self.leader).collect();
         Targets { servers, followers, term: self.term, is_over: AtomicBool::new(false) }
     }
@@ -250,7 +249,7 @@ impl Siege {
             };
             let attackers: Vec<_> = (0..ATTACKERS).map(|_| scope.spawn(attacker)).collect();
             self.rate(time, || {
-                assert!(!attackers.iter().any(|it| it.is_finished()), "an attacker gave up");
+                assert!(!attackers.iter().any(|it| it.is_finished()), "an attacker has ended");
                 check()
             })
         })
@@ -324,9 +323,7 @@ impl Siege {
         record.assert_linearizable();
         let (_, digest) = self.cluster.wait_equal();
         self.cluster.terminate_all();
-        self.cluster.ids().into_iter().for_each(|id| self.cluster.launch(id));
-        self.cluster.ids().into_iter().for_each(|id| self.cluster.wait_ready(id));
-        self.cluster.leader();
+        self.cluster.start_all();
         assert_eq!(self.cluster.wait_equal().1, digest, "a restart changed the state");
         record.assert_ledger(&self.cluster.client_addresses());
         self.cluster.terminate_all();

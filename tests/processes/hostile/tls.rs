@@ -10,8 +10,8 @@ use rustls::crypto::ring::kx_group::X25519;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
 
-use crate::siege::Targets;
-use crate::unknown_peers::connect;
+use super::siege::Targets;
+use super::unknown_peers::connect;
 
 /// Accepts every server.
 #[derive(Debug)]

@@ -6,29 +6,29 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use raft_tests::cluster::pause;
+use raft_tests::wait::pause;
 use rustix::net::sockopt::set_socket_linger;
 
-use crate::siege::Targets;
-use crate::tls;
+use super::siege::Targets;
+use super::tls;
 
 /// The longest time that an attacker waits for a server.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(100);
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(100);
 
 /// How many connections attackers have made.
 pub(crate) static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
 
 /// Connects. The connection ends with a reset, so that the ports of this machine last for thousands of connections.
 pub(crate) fn connect(to: SocketAddr) -> Option<TcpStream> {
-    let stream = TcpStream::connect_timeout(&to, PATIENCE).ok()?;
+    let stream = TcpStream::connect_timeout(&to, TIMEOUT).ok()?;
     CONNECTIONS.fetch_add(1, Ordering::Relaxed);
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
-    stream.set_write_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
+    stream.set_write_timeout(Some(TIMEOUT)).ok()?;
     set_socket_linger(&stream, Some(Duration::ZERO)).ok()?;
     Some(stream)
 }
 
-/// Sends bytes on a new connection, and waits until the server closes it, or for [`PATIENCE`].
+/// Sends bytes on a new connection, and waits until the server closes it, or for [`TIMEOUT`].
 fn send(to: SocketAddr, bytes: &[u8]) {
     let Some(mut stream) = connect(to) else { return };
     if stream.write_all(bytes).is_ok() {

@@ -7,26 +7,35 @@ use raft_coordination::{Error, Op, Settings};
 use raft_engine::operator::{Credentials, Operator};
 use raft_engine::service::boot_time;
 use raft_engine::{GroupId, ServerId, generate_secret};
-use raft_tests::cluster::{in_tree, poll};
-use raft_tests::process::resident_bytes;
+use raft_tests::linux::resident_bytes;
+use raft_tests::processes::Cluster;
+use raft_tests::wait::{BOUND, poll};
+use raft_tests::{in_tree, number_from};
 
-use crate::trio::{BOUND, Trio};
-use crate::{measures, setting};
+use super::{connect, start_member};
 
-fn start_example(trio: &mut Trio, id: u64) {
-    let addresses = [1, 2, 3].map(|id| trio.address(id).to_string());
-    trio.start(id, Command::new(in_tree("build/examples/standby")).arg(id.to_string()).args(addresses));
+/// Whether the machine is quiet and the programs are optimised.
+fn measures() -> bool {
+    number_from("RAFT_TEST_MEASURE", 0) == 1
+}
+
+fn start_example(cluster: &mut Cluster, id: u64) {
+    let addresses = [1, 2, 3].map(|id| cluster.address(id).to_string());
+    cluster.spawn(id, Command::new(in_tree("build/examples/standby")).arg(id.to_string()).args(addresses));
 }
 
 /// The next program that says that it is active, with its token and the time.
-fn next_active(trio: &Trio) -> (u64, u64, Duration) {
-    trio.until(|line| Some((line.id, line.text.strip_prefix("active with token ")?.parse().unwrap(), line.read_at)))
+fn next_active(cluster: &Cluster) -> (u64, u64, Duration) {
+    cluster.wait_any_line("an active program", |line| {
+        Some((line.id, line.text.strip_prefix("active with token ")?.parse().unwrap(), line.read_at))
+    })
 }
 
 /// Waits until a member follows a leader, or leads. Returns the leader.
-fn leader_at(trio: &Trio, id: u64) -> u64 {
+fn leader_at(cluster: &Cluster, id: u64) -> u64 {
     poll("a leader", || {
-        let mut operator = Operator::connect(trio.address(id).to_string(), &Credentials::new("example"), BOUND).ok()?;
+        let mut operator =
+            Operator::connect(cluster.address(id).to_string(), &Credentials::new("example"), BOUND).ok()?;
         let status = operator.group_status(GroupId(1), BOUND).ok()?;
         status.leader.filter(|_| status.applied == status.last).map(|leader| leader.0)
     })
@@ -41,30 +50,30 @@ fn the_readme_shows_the_example_in_60_lines() {
 
 #[test]
 fn a_standby_is_active_at_once_when_the_active_one_is_killed() {
-    let mut trio = Trio::new();
-    (1..=3).for_each(|id| start_example(&mut trio, id));
-    let (mut active, mut token, _) = next_active(&trio);
+    let mut cluster = Cluster::default();
+    (1..=3).for_each(|id| start_example(&mut cluster, id));
+    let (mut active, mut token, _) = next_active(&cluster);
     // The failovers after the death of a follower, and of a leader.
     let mut times = [Vec::new(), Vec::new()];
-    for kill in 0..setting("RAFT_TEST_KILLS", 4) {
+    for kill in 0..number_from("RAFT_TEST_KILLS", 4) {
         let leader = if kill % 2 == 0 { active % 3 + 1 } else { active };
         poll("the wanted leader", || {
             let mut operator =
-                Operator::connect(trio.address(active).to_string(), &Credentials::new("example"), BOUND).ok()?;
+                Operator::connect(cluster.address(active).to_string(), &Credentials::new("example"), BOUND).ok()?;
             let _ = operator.transfer_leadership(GroupId(1), Some(ServerId(leader)), BOUND);
-            (1..=3).all(|id| leader_at(&trio, id) == leader).then_some(())
+            (1..=3).all(|id| leader_at(&cluster, id) == leader).then_some(())
         });
         // On a busy machine, the lock may have moved meanwhile.
-        for line in trio.lines.try_iter().filter(|line| line.text.starts_with("active")) {
+        for line in cluster.take_lines().into_iter().filter(|line| line.text.starts_with("active")) {
             active = line.id;
         }
         let (killed, killed_at) = (active, boot_time());
-        trio.kill(killed);
-        let (next, next_token, at) = next_active(&trio);
+        cluster.kill(killed);
+        let (next, next_token, at) = next_active(&cluster);
         assert!(next_token > token);
         (active, token) = (next, next_token);
         times[usize::from(killed == leader)].push(at.saturating_sub(killed_at));
-        start_example(&mut trio, killed);
+        start_example(&mut cluster, killed);
     }
     let all = times.concat();
     let [follower, leader] = times;
@@ -84,15 +93,16 @@ fn processor_time(process: u32) -> Duration {
 }
 
 /// Prints what the members take while nothing is asked of them. Returns the highest share of a core, in per cent.
-fn idle_share(trio: &Trio, what: &str) -> f64 {
+fn idle_share(cluster: &Cluster, what: &str) -> f64 {
     // These are times of the measurement, and no waits for a condition.
     let [settle, measure] = if measures() { [3, 15] } else { [0, 1] }.map(Duration::from_secs);
     std::thread::sleep(settle);
-    let (before, begun) = ([1, 2, 3].map(|id| processor_time(trio.process(id))), Instant::now());
+    let (before, begun) = ([1, 2, 3].map(|id| processor_time(cluster.process(id))), Instant::now());
     std::thread::sleep(measure);
     let shares = (1..).zip(before).map(|(id, before)| {
-        let share = processor_time(trio.process(id)).saturating_sub(before).div_duration_f64(begun.elapsed()) * 100.0;
-        let megabytes = resident_bytes(trio.process(id)).unwrap() as f64 / 1e6;
+        let share =
+            processor_time(cluster.process(id)).saturating_sub(before).div_duration_f64(begun.elapsed()) * 100.0;
+        let megabytes = resident_bytes(cluster.process(id)).unwrap() as f64 / 1e6;
         println!("{what}, member {id}: {share:.3} % of a core, {megabytes:.1} MB");
         assert!(!measures() || megabytes < 15.0);
         share
@@ -102,28 +112,28 @@ fn idle_share(trio: &Trio, what: &str) -> f64 {
 
 #[test]
 fn idle_members_cost_little() {
-    let mut trio = Trio::new();
-    (1..=3).for_each(|id| start_example(&mut trio, id));
-    next_active(&trio);
-    let with_lock = idle_share(&trio, "with a renewal each second");
-    trio = Trio::new();
-    (1..=3).for_each(|id| trio.start_member(id, "serve", &[]));
-    trio.client(1, &Settings::default()).members(BOUND).unwrap();
-    let idle = idle_share(&trio, "without a lease");
+    let mut cluster = Cluster::default();
+    (1..=3).for_each(|id| start_example(&mut cluster, id));
+    next_active(&cluster);
+    let with_lock = idle_share(&cluster, "with a renewal each second");
+    cluster = Cluster::default();
+    (1..=3).for_each(|id| start_member(&mut cluster, id, "serve", &[]));
+    connect(&cluster, 1, &Settings::default()).members(BOUND).unwrap();
+    let idle = idle_share(&cluster, "without a lease");
     // A thread that never sleeps shows on any machine.
     assert!(with_lock < 20.0 && idle < if measures() { 0.3 } else { 20.0 });
 }
 
 #[test]
 fn a_hundred_clients_make_conditional_puts() {
-    let (mut trio, secret, mut settings) = (Trio::new(), generate_secret().unwrap(), Settings::default());
+    let (mut cluster, secret, mut settings) = (Cluster::default(), generate_secret().unwrap(), Settings::default());
     settings.set("client_secret", &secret).unwrap();
     let secrets = [format!("client_secret={secret}"), format!("secret={}", generate_secret().unwrap())];
-    (1..=3).for_each(|id| trio.start_member(id, "serve", &secrets));
+    (1..=3).for_each(|id| start_member(&mut cluster, id, "serve", &secrets));
     let (each, ready) = (if measures() { 1_500 } else { 5 }, std::sync::Barrier::new(101));
     let begun = std::thread::scope(|scope| {
         for number in 0..100 {
-            let (client, key, ready) = (trio.client(number % 3 + 1, &settings), format!("key/{number}"), &ready);
+            let (client, key, ready) = (connect(&cluster, number % 3 + 1, &settings), format!("key/{number}"), &ready);
             scope.spawn(move || {
                 let first = client.get(&key, BOUND);
                 ready.wait();
@@ -146,6 +156,6 @@ fn a_hundred_clients_make_conditional_puts() {
     });
     let rate = f64::from(100 * each) / begun.elapsed().as_secs_f64();
     println!("100 clients over the channel, with TLS: {rate:.0} conditional puts a second");
-    assert_eq!(trio.client(1, &settings).list("key/", BOUND).unwrap().items.len(), 100);
+    assert_eq!(connect(&cluster, 1, &settings).list("key/", BOUND).unwrap().items.len(), 100);
     assert!(!measures() || rate >= 10_000.0);
 }

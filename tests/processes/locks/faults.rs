@@ -8,9 +8,12 @@ use std::time::Duration;
 use raft_coordination::{Error, Item, Settings};
 use raft_engine::service::boot_time;
 use raft_tests::links::Links;
+use raft_tests::number_from;
+use raft_tests::processes::{Cluster, ENDED, Line};
+use raft_tests::wait::BOUND;
+use rustix::process::Signal;
 
-use crate::setting;
-use crate::trio::{BOUND, Line, Trio};
+use super::{connect, start_member};
 
 /// As in `member.rs`.
 const TTL: Duration = Duration::from_millis(500);
@@ -48,14 +51,16 @@ impl Record {
             ["fenced", ..] => self.fenced_writes += 1,
             ["watching", revision] => _ = self.watches.insert(line.process, (number(revision), Vec::new())),
             ["change", revision] => self.watches.get_mut(&line.process).unwrap().1.push(number(revision)),
+            _ if line.text == ENDED => {}
+            ["!", ..] => eprintln!("server {}: {}", line.id, line.text),
             _ => panic!("server {} says: {}", line.id, line.text),
         }
     }
 
     /// Waits until both locks are held and all processes see changes. Returns the holders.
-    fn recovered(&mut self, trio: &Trio) -> [u64; 2] {
+    fn recovered(&mut self, cluster: &Cluster) -> [u64; 2] {
         let (since, mut holders, mut sees) = (boot_time(), [None; 2], [false; 3]);
-        trio.until(|line| {
+        cluster.wait_any_line("holders and changes", |line| {
             self.take(&line);
             if let Some(yes) = self.checks.last().filter(|yes| yes.before > since) {
                 holders[usize::from(yes.is_strict)] = Some(yes.id);
@@ -66,7 +71,7 @@ impl Record {
     }
 
     /// Returns how many holders the locks had.
-    fn judge_checks(&self) -> usize {
+    fn check_holders(&self) -> usize {
         // For each token: its check that ended first, and the one that began last.
         let mut spans: BTreeMap<u64, (&Yes, &Yes)> = BTreeMap::new();
         for yes in &self.checks {
@@ -88,7 +93,7 @@ impl Record {
     }
 
     /// `changes` are all of them, as the client saw them. Returns how many the members saw.
-    fn judge_changes(&self, changes: &[Item]) -> usize {
+    fn check_changes(&self, changes: &[Item]) -> usize {
         let values = |key: &str| -> Vec<u64> {
             let of_key = changes.iter().filter(|change| change.key == key);
             of_key.map(|change| str::from_utf8(&change.value).unwrap().parse().unwrap()).collect()
@@ -116,16 +121,16 @@ impl Record {
 
 #[test]
 fn locks_and_watches_keep_their_promises_under_faults() {
-    let mut trio = Trio::new();
-    let links = Links::new(&[1, 2, 3].map(|id| (id, trio.address(id))));
-    let start = |trio: &mut Trio, id: u64| {
+    let mut cluster = Cluster::default();
+    let links = Links::new(&[1, 2, 3].map(|id| (id, cluster.address(id))));
+    let start = |cluster: &mut Cluster, id: u64| {
         let peers = (1..=3).filter(|to| *to != id).map(|to| format!("peer.{to}={}", links.address(id, to)));
         let others =
             ["election_timeout_ms=150", "heartbeat_ms=50", "segment_bytes=1048576", "snapshot_log_bytes=100000"];
-        trio.start_member(id, "compete", &peers.chain(others.map(str::to_owned)).collect::<Vec<_>>());
+        start_member(cluster, id, "compete", &peers.chain(others.map(str::to_owned)).collect::<Vec<_>>());
     };
-    (1..=3).for_each(|id| start(&mut trio, id));
-    let (client, end) = (trio.client(1, &Settings::default()), std::sync::Arc::new(AtomicU64::new(u64::MAX)));
+    (1..=3).for_each(|id| start(&mut cluster, id));
+    let (client, end) = (connect(&cluster, 1, &Settings::default()), std::sync::Arc::new(AtomicU64::new(u64::MAX)));
     let (mut watch, watch_end) = (client.watch("seen/", 0), end.clone());
     let watcher = std::thread::spawn(move || {
         let mut changes = Vec::new();
@@ -138,31 +143,31 @@ fn locks_and_watches_keep_their_promises_under_faults() {
         changes
     });
 
-    let (mut record, faults) = (Record::default(), setting("RAFT_TEST_FAULTS", 6));
+    let (mut record, faults) = (Record::default(), number_from("RAFT_TEST_FAULTS", 6) as usize);
     for fault in 0..faults {
-        let [early, strict] = record.recovered(&trio);
+        let [early, strict] = record.recovered(&cluster);
         let victim = [strict, early, strict, fastrand::u64(1..=3)][fault / 3 % 4];
         let lasts = FAULT + Duration::from_millis(fastrand::u64(..200));
         if fault % 3 == 2 {
-            trio.kill(victim);
-            start(&mut trio, victim);
+            cluster.kill(victim);
+            start(&mut cluster, victim);
             continue;
         }
         if fault % 3 == 0 {
-            trio.pause(victim, true);
+            cluster.signal(victim, Signal::STOP);
         } else {
             links.cut(&(1..=3).flat_map(|other| [(victim, other), (other, victim)]).collect::<Vec<_>>());
         }
         record.isolations.push((victim, boot_time()));
         // The length of the fault, and no wait for a condition.
         std::thread::sleep(lasts);
-        trio.pause(victim, false);
+        cluster.signal(victim, Signal::CONT);
         links.heal();
     }
-    record.recovered(&trio);
+    record.recovered(&cluster);
     end.store(client.txn(&[], BOUND).unwrap().revision, Ordering::Relaxed);
     let changes = watcher.join().unwrap();
-    let (holders, seen) = (record.judge_checks(), record.judge_changes(&changes));
+    let (holders, seen) = (record.check_holders(), record.check_changes(&changes));
     assert!(holders > 2, "no lock changed hands");
     println!(
         "{faults} faults: {holders} holders, {} checks said yes, {} late writes were fenced, {} changes, {seen} seen by members",

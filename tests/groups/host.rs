@@ -1,0 +1,156 @@
+//! The program of a server with many groups. It gets commands as lines of text, and answers each with a line that begins
+//! with `> `.
+
+use std::collections::BTreeMap;
+use std::io::{Cursor, Read};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use raft_engine::{
+    ApplyBatch, ApplyFailure, Completion, Config, Group, GroupId, GroupSettings, MemberSpec, Outcome, Proposal, Role,
+    Server, ServerId, SnapshotReader, SnapshotSource, StartMode, StateMachine,
+};
+use raft_tests::wait::BOUND;
+
+/// The id of the server, the number of groups, and the addresses of all servers. Without it, [`serve`] does nothing.
+pub(super) const SERVER: &str = "RAFT_TEST_GROUPS_SERVER";
+
+/// Keeps every item that was applied, and shares them with the main thread.
+struct Kept {
+    group: GroupId,
+    items: Arc<Mutex<Vec<u64>>>,
+    completions: Sender<(GroupId, Completion)>,
+}
+
+impl StateMachine for Kept {
+    fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
+        let items = batch.commands().map(|entry| number(&entry.data[..8])).collect::<Vec<_>>();
+        self.items.lock().unwrap().extend(items);
+        Ok(())
+    }
+
+    fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
+        let items = self.items.lock().unwrap();
+        Ok(Box::new(Cursor::new(items.iter().flat_map(|item| item.to_le_bytes()).collect::<Vec<_>>())))
+    }
+
+    fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
+        let mut bytes = Vec::new();
+        snapshot.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        *self.items.lock().unwrap() = bytes.chunks_exact(8).map(number).collect();
+        Ok(())
+    }
+
+    fn completed(&mut self, completions: &[Completion]) {
+        for completion in completions {
+            let _ = self.completions.send((self.group, completion.clone()));
+        }
+    }
+}
+
+fn number(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(bytes.try_into().unwrap())
+}
+
+/// All groups of a process.
+struct Hosted {
+    groups: BTreeMap<GroupId, Group>,
+    items: BTreeMap<GroupId, Arc<Mutex<Vec<u64>>>>,
+    completions: Receiver<(GroupId, Completion)>,
+}
+
+impl Hosted {
+    fn start(server: &Server, count: u64, members: &[MemberSpec]) -> Self {
+        let (sender, completions) = channel();
+        let (mut groups, mut items) = (BTreeMap::new(), BTreeMap::new());
+        for group in (1..=count).map(GroupId) {
+            let kept: Arc<Mutex<Vec<u64>>> = Arc::default();
+            let machine = Kept { group, items: kept.clone(), completions: sender.clone() };
+            let mode = StartMode::Bootstrap { members: members.to_vec(), settings: GroupSettings::default() };
+            groups.insert(group, server.start_group(group, Box::new(machine), mode).unwrap());
+            items.insert(group, kept);
+        }
+        Self { groups, items, completions }
+    }
+
+    /// Proposes an item in each of these groups until it is applied.
+    fn propose(&self, item: u64, data_bytes: usize, groups: impl Iterator<Item = GroupId>) {
+        let mut data = vec![0; data_bytes.max(8)];
+        data[..8].copy_from_slice(&item.to_le_bytes());
+        let mut fresh: Vec<GroupId> = groups.collect();
+        let mut waiting = 0;
+        let start = Instant::now();
+        while !fresh.is_empty() || waiting > 0 {
+            assert!(start.elapsed() < BOUND, "{} groups are not through, {fresh:?} not taken", fresh.len() + waiting);
+            let mut refused = Vec::new();
+            for group in fresh.drain(..) {
+                match self.groups[&group].propose_submit(vec![Proposal::new(item, &data)], Duration::MAX) {
+                    Ok(()) => waiting += 1,
+                    Err(_) => refused.push(group),
+                }
+            }
+            let mut timeout = Duration::from_millis(20);
+            while let Ok((group, completion)) = self.completions.recv_timeout(timeout) {
+                waiting -= 1;
+                if completion.outcome != Outcome::Applied {
+                    refused.push(group);
+                } else if waiting == 0 {
+                    timeout = Duration::ZERO;
+                }
+            }
+            fresh = refused;
+        }
+    }
+
+    fn leads(&self) -> usize {
+        let leads = |group: &&Group| group.status().is_some_and(|status| status.role == Role::Leader);
+        self.groups.values().filter(leads).count()
+    }
+
+    /// The number of groups in which this server has applied the items 1 to `last`.
+    fn holds(&self, last: u64) -> usize {
+        let has_all = |items: &&Arc<Mutex<Vec<u64>>>| {
+            let items = items.lock().unwrap();
+            (1..=last).all(|item| items.contains(&item))
+        };
+        self.items.values().filter(has_all).count()
+    }
+}
+
+/// Runs a server if the environment describes one.
+pub(super) fn serve() {
+    let Ok(arguments) = std::env::var(SERVER) else { return };
+    let [id, count, addresses @ ..] = &arguments.split(' ').collect::<Vec<_>>()[..] else { panic!("{arguments}") };
+    let (listen, count) = (addresses[id.parse::<usize>().unwrap() - 1], count.parse().unwrap());
+    let mut config = Config::new("groups", id.parse().unwrap(), id, listen);
+    for (key, value) in [("segment_bytes", "4194304"), ("log_bytes", "33554432")] {
+        config.set(key, value).unwrap();
+    }
+    let server = Server::open(config).unwrap();
+    let members: Vec<_> = (1..).zip(addresses).map(|(id, address)| MemberSpec::new(ServerId(id), *address)).collect();
+    let hosted = Hosted::start(&server, count, &members);
+    for line in std::io::stdin().lines().map(Result::unwrap) {
+        let mut words = line.split(' ');
+        let word = words.next().unwrap();
+        let mut number = || words.next().map_or(0, |word| word.parse::<u64>().unwrap());
+        let answer = match word {
+            "propose" => {
+                hosted.propose(number(), 8, (1..=count).map(GroupId));
+                0
+            }
+            // Two numbers: how many items to propose in group 1, and how many bytes each has.
+            "busy" => {
+                let (items, bytes) = (number(), number());
+                (0..items).for_each(|_| hosted.propose(1, bytes as usize, std::iter::once(GroupId(1))));
+                0
+            }
+            "leads" => hosted.leads() as u64,
+            "holds" => hosted.holds(number()) as u64,
+            "logbytes" => server.status().engine.log_bytes,
+            other => panic!("unknown command {other}"),
+        };
+        println!("\n> {answer}");
+    }
+    server.close().unwrap();
+}

@@ -1,0 +1,98 @@
+//! A thousand groups on three servers, each server a process of its own over loopback and a real disk.
+
+#![allow(clippy::disallowed_methods, reason = "real processes live in real time")]
+
+mod host;
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use raft_tests::linux::resident_bytes;
+use raft_tests::processes::Cluster;
+use raft_tests::wait::until;
+
+/// How long after a kill every group must commit again: one or two election timeouts, and the time that two slow cores
+/// need for some hundred elections.
+const FAILOVER_BOUND: Duration = Duration::from_secs(10);
+
+/// The body of a server's process. Does nothing in the test's own process.
+#[test]
+fn server_process() {
+    host::serve();
+}
+
+/// Starts this test program again, as a server with so many groups.
+fn start(cluster: &mut Cluster, id: u64, groups: u64) {
+    let addresses = [1, 2, 3].map(|id| cluster.address(id).to_string()).join(" ");
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", "server_process", "--nocapture"]);
+    cluster.spawn(id, command.env(host::SERVER, format!("{id} {groups} {addresses}")));
+}
+
+fn ask(cluster: &Cluster, id: u64, command: &str) -> u64 {
+    cluster.tell(id, command);
+    cluster.wait_line(id, command, |line| line.strip_prefix("> ")?.parse().ok())
+}
+
+/// Waits until each server has applied the items 1 to `last` in every group.
+fn until_all_hold(cluster: &Cluster, groups: u64, last: u64) {
+    for id in 1..=3 {
+        until(&format!("all items at server {id}"), || ask(cluster, id, &format!("holds {last}")) == groups);
+    }
+}
+
+#[test]
+fn a_thousand_groups_survive_a_killed_server() {
+    const GROUPS: u64 = 1_000;
+    let (began, mut cluster) = (Instant::now(), Cluster::default());
+    (1..=3).for_each(|id| start(&mut cluster, id, GROUPS));
+    ask(&cluster, 1, "propose 1");
+    println!("bootstrapped and committed in each group: {:?}", began.elapsed());
+    // Now and then a group elects another leader, and has none for a moment.
+    let leads = loop {
+        let leads = [1, 2, 3].map(|id| ask(&cluster, id, "leads"));
+        println!("leads: {leads:?}");
+        if leads.iter().sum::<u64>() == GROUPS {
+            break leads;
+        }
+        assert!(began.elapsed() < FAILOVER_BOUND, "{leads:?}");
+    };
+    let (led, victim) = (leads[1], 2).max((leads[2], 3));
+    assert!(led >= 100, "{leads:?}");
+
+    cluster.kill(victim);
+    let killed = Instant::now();
+    ask(&cluster, 1, "propose 2");
+    println!("all commit again after {:?}", killed.elapsed());
+    assert!(killed.elapsed() < FAILOVER_BOUND, "{:?}", killed.elapsed());
+
+    start(&mut cluster, victim, GROUPS);
+    ask(&cluster, victim, "propose 3");
+    until_all_hold(&cluster, GROUPS, 3);
+    println!("memory: {} KiB", resident_bytes(cluster.process(1)).unwrap() >> 10);
+    println!("in all {:?}", began.elapsed());
+}
+
+#[test]
+fn idle_groups_do_not_keep_the_log_from_shrinking() {
+    const GROUPS: u64 = 200;
+    let mut cluster = Cluster::default();
+    (1..=3).for_each(|id| start(&mut cluster, id, GROUPS));
+    ask(&cluster, 1, "propose 1");
+    // Through one group, write three times as much as the log may hold.
+    for _ in 0..48 {
+        ask(&cluster, 1, "busy 4 524288");
+    }
+    for id in 1..=3 {
+        until(&format!("a short log at server {id}"), || {
+            // A snapshot may have ended after the last write, and only the next segment frees dead ones. These writes are slow
+            // enough for any snapshot.
+            ask(&cluster, 1, "busy 1 16384");
+            ask(&cluster, id, "logbytes") <= (32 << 20) + 2 * (4 << 20)
+        });
+    }
+    (1..=3).for_each(|id| cluster.kill(id));
+    (1..=3).for_each(|id| start(&mut cluster, id, GROUPS));
+    ask(&cluster, 2, "propose 2");
+    until_all_hold(&cluster, GROUPS, 2);
+}

@@ -1,0 +1,89 @@
+//! Real servers under load, attacked over the network. They must serve as if there were no attack: no server stops, terms
+//! and leaders do not change, members stay connected, memory has a limit, and every data directory opens again.
+//!
+//! `make test` runs a short sample. `make hostile` runs each attack for longer, and compares the throughput with and without
+//! it. `RAFT_TEST_HOSTILE=flood` runs only the attacks whose names contain this text.
+
+mod forger;
+mod forgeries;
+mod replay;
+mod siege;
+mod tls;
+mod unknown_peers;
+
+use raft_engine::generate_secret;
+
+use self::siege::{Plan, Siege, Story};
+
+/// Attacks that need nothing but the address of a server.
+const BY_UNKNOWN_PEERS: [Story; 7] = [
+    Story::new("garbage", unknown_peers::garbage),
+    Story::new("the greatest lengths", unknown_peers::greatest_lengths),
+    Story::new("truncated TLS hellos", unknown_peers::truncated_hellos).otherwise(unknown_peers::hellos_elsewhere),
+    Story::new("a thousand slow connections", unknown_peers::slow_connections).is_slow(),
+    Story::new("a flood of connections", unknown_peers::flood),
+    Story::new("a flood of handshakes", tls::handshake_flood),
+    Story::new("hundreds of silent handshakes", tls::silent_handshakes),
+];
+
+/// Attacks by programs that speak the wire format. TLS keeps them out.
+const BY_FORGERS: [Story; 9] = [
+    Story::new("questions for the cluster's name", forgeries::questions),
+    Story::new("directories that are said to be copies", forgeries::false_copies),
+    Story::new("an unknown peer that claims to lead", forgeries::strange_leaders),
+    Story::new("impossible messages of every kind", forgeries::impossible_messages).is_slow().may_disconnect(),
+    Story::new("the greatest values of every field", forgeries::greatest_values)
+        .is_slow()
+        .may_disconnect()
+        .may_slow_down(),
+    Story::new("thousands of invented servers", forgeries::invented_identities),
+    Story::new("messages without an end", forgeries::endless_messages).is_slow(),
+    Story::new("groups without an end", forgeries::endless_groups).is_slow(),
+    Story::new("answers that are not read", forgeries::unread_answers).is_slow(),
+];
+
+/// Runs the chosen attacks, one after the other. After one that succeeds, the others get new servers.
+fn withstand(stories: &[Story], settings: &[(&'static str, String)], is_recorded: bool) {
+    let chosen = std::env::var("RAFT_TEST_HOSTILE").unwrap_or_default();
+    let plan = Plan::from_environment();
+    let (mut siege, mut failures) = (None, Vec::new());
+    for story in stories.iter().filter(|story| story.name.contains(&chosen)) {
+        let name = story.name;
+        let begun = siege.get_or_insert_with(|| Siege::begin(settings, is_recorded));
+        match begun.endure(story, plan) {
+            Ok(report) => println!("{name}: {report}"),
+            Err(failure) => {
+                let last_lines = siege.take().map(Siege::abandon).unwrap_or_default();
+                println!("{name}: FAILED: {failure}\n{last_lines}");
+                failures.push(format!("{name}: {failure}"));
+            }
+        }
+    }
+    siege.into_iter().for_each(Siege::end);
+    assert!(failures.is_empty(), "{} attacks succeed:\n{}", failures.len(), failures.join("\n"));
+}
+
+fn secret() -> [(&'static str, String); 1] {
+    [("secret", generate_secret().expect("random numbers"))]
+}
+
+#[test]
+fn encrypted_servers_withstand_unknown_peers() {
+    withstand(&BY_UNKNOWN_PEERS, &secret(), false);
+}
+
+#[test]
+fn plaintext_servers_withstand_unknown_peers_and_forgers() {
+    withstand(&[&BY_UNKNOWN_PEERS[..], &BY_FORGERS[..]].concat(), &[], false);
+}
+
+#[test]
+fn encrypted_servers_withstand_replayed_traffic() {
+    withstand(&[Story::new("replayed traffic", replay::replays)], &secret(), true);
+}
+
+/// Also without encryption, the beginning of a recorded connection answers the challenge of that connection only.
+#[test]
+fn servers_without_encryption_withstand_replayed_traffic() {
+    withstand(&[Story::new("replayed traffic", replay::replays)], &[], true);
+}

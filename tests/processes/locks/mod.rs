@@ -1,0 +1,24 @@
+//! Coordination in real processes. `make test-all` runs a sample. `make locks` runs all of it, and also checks the figures
+//! that depend on the machine.
+
+mod costs;
+mod faults;
+
+use std::process::Command;
+
+use raft_coordination::{Client, Settings};
+use raft_tests::processes::Cluster;
+
+/// Starts `member.rs`, with a client channel.
+fn start_member(cluster: &mut Cluster, id: u64, task: &str, settings: &[String]) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_locks-member"));
+    let addresses = [1, 2, 3].map(|id| cluster.address(id).to_string()).join(",");
+    let listen = format!("client_listen={}", cluster.address(id + 10));
+    cluster.spawn(id, command.args([task, &id.to_string(), &id.to_string(), &addresses, &listen]).args(settings));
+}
+
+/// A client that is no member, and asks this member first.
+fn connect(cluster: &Cluster, first: u64, settings: &Settings) -> Client {
+    let addresses = [0, 1, 2].map(|next| cluster.address(11 + (first - 1 + next) % 3).to_string());
+    Client::connect("test", &addresses, settings).unwrap()
+}

@@ -1,0 +1,187 @@
+//! The limits of a group's memory: a proposal that does not fit is refused, and accepted later.
+
+/// The terms that the servers are in.
+fn terms(cluster: &Cluster) -> Vec<u64> {
+    cluster.nodes.iter().map(|node| node.status().term).collect()
+}
+
+/// The longest possible entry takes long on the wire and on the disk. Heartbeats travel between its fragments, so that
+/// no follower starts an election.
+#[test]
+fn an_entry_of_64_mib_commits_without_an_election() {
+    // A long election timeout, for a machine that is busy with other tests.
+    let raised = [("max_entry_bytes", "67108864"), ("queue_bytes", "68000000"), ("election_timeout_ms", "4000")];
+    let mut cluster = Cluster::new(3, &raised);
+    cluster.propose("first");
+    let leader = cluster.leader().id;
+    until("one term", || terms(&cluster).windows(2).all(|pair| pair[0] == pair[1]));
+    let before = terms(&cluster);
+    let large = Bytes::from(vec![7; 64 << 20]);
+    let [forwards, away] = [0, 1].map(|nth| cluster.nodes.iter().filter(|node| node.id != leader).nth(nth).unwrap().id);
+    cluster.node(leader).group().propose(large.clone(), BOUND).unwrap();
+    let too_large = Bytes::from(vec![7; (64 << 20) + 1]);
+    let too_large = cluster.node(leader).group().propose(too_large, BOUND).unwrap_err();
+    assert!(matches!(too_large, CallError::Refused(Refused::TooLarge { .. })), "{too_large}");
+
+    // One follower forwards the entry. The other one is stopped meanwhile, and later receives it from the leader's log.
+    cluster.node(away).seen.wait("the first", |state| state.items.len() == 2);
+    let place = cluster.nodes.iter().position(|node| node.id == away).unwrap();
+    cluster.nodes[place].stop();
+    cluster.node(forwards).group().propose(large.clone(), BOUND).unwrap();
+    cluster.node(leader).group().propose("last", BOUND).unwrap();
+    cluster.restart(place);
+    for node in &cluster.nodes {
+        node.seen.wait("all four", |state| state.items.len() == 4);
+        let items = node.seen.items();
+        assert!(items[1] == large && items[2] == large, "server {}", node.id);
+    }
+    assert_eq!(terms(&cluster), before);
+}
+
+/// Proposals that do not fit are refused as not applied. Proposed again until they fit, each is applied once.
+#[test]
+fn an_overloaded_group_refuses_and_recovers() {
+    /// Each call proposes this many: more than one entry holds, and more than may be uncommitted.
+    const IN_A_CALL: usize = 30;
+    let budgets = [("uncommitted_bytes", "65536"), ("max_entry_bytes", "8192"), ("queue_bytes", "1048576")];
+    // Few of them may wait for their next attempt.
+    let cluster = Cluster::new(3, &[&budgets[..], &[("forward_bytes", "8192")]].concat());
+    cluster.propose("first");
+    let leader = cluster.leader();
+    let command = |tag: &u64| {
+        let mut data = tag.to_le_bytes().to_vec();
+        data.resize(4096, 0);
+        data
+    };
+    let mut items = 0;
+    let mut open = BTreeSet::new();
+    let mut overloaded = 0;
+    let deadline = Instant::now() + BOUND;
+    // A group that commits a call before it takes the next one refuses none, so propose until it does.
+    while !open.is_empty() || overloaded == 0 {
+        assert!(Instant::now() < deadline, "{overloaded} refused, and {} not applied", open.len());
+        if open.is_empty() {
+            open.extend(items..items + 240);
+            items += 240;
+        }
+        let mut accepted = 0;
+        for tags in open.iter().copied().collect::<Vec<u64>>().chunks(IN_A_CALL) {
+            let commands: Vec<_> = tags.iter().map(command).collect();
+            let proposals = tags.iter().zip(&commands).map(|(&tag, data)| Proposal::new(tag, data));
+            match leader.group().propose_submit(proposals, Duration::MAX) {
+                Ok(()) => accepted += tags.len(),
+                Err(Refused::Full { .. }) => break,
+                Err(refused) => panic!("{refused}"),
+            }
+        }
+        leader.seen.wait("an end for each", |state| state.completions.len() >= accepted);
+        leader.seen.change(|state| {
+            for end in state.completions.drain(..) {
+                match end.outcome {
+                    Outcome::Applied => assert!(open.remove(&end.tag), "{end:?}"),
+                    Outcome::NotApplied(NotApplied::Overloaded) => overloaded += 1,
+                    _ => panic!("{end:?}"),
+                }
+            }
+        });
+    }
+    leader.seen.wait("an event that it is writable", |state| state.events.contains(&Event::Writable));
+    until("nothing uncommitted", || {
+        let status = leader.status();
+        status.applied == status.commit && status.commit == status.last
+    });
+    for node in &cluster.nodes {
+        node.seen.wait("all of them", |state| state.items.len() as u64 == items + 1);
+        let applied: BTreeSet<Vec<u8>> = node.seen.items().into_iter().collect();
+        assert_eq!(applied.len() as u64, items + 1, "each once");
+    }
+}
+
+/// Returns when the loop has taken everything that was submitted before, or accepts nothing more.
+fn pass_through(group: &Group) {
+    until("a refusal", || {
+        // A call waits for capacity until its timeout.
+        let ended = group.cancel_transfer(Duration::from_millis(10));
+        matches!(ended, Err(CallError::NotApplied(_) | CallError::Refused(Refused::Full { .. })))
+    });
+}
+
+/// The queue's limit also counts queries that the loop has taken, and that wait for the state machine.
+#[test]
+fn queries_that_wait_for_a_busy_host_are_limited() {
+    let budgets = [("max_entry_bytes", "8192"), ("queue_bytes", "1048576")];
+    let cluster = Cluster::new(1, &budgets);
+    cluster.propose("first");
+    let node = cluster.leader();
+    let propose = |tag, data| node.group().propose_submit([Proposal::new(tag, data)], Duration::MAX);
+    propose(1, b"wait").unwrap();
+    node.seen.wait("a busy host", |state| state.is_waiting);
+    let request = Bytes::from(vec![0; 250_000]);
+    let query = |tag| {
+        let query = QueryRequest::new(tag, request.clone(), Consistency::Stale);
+        let submitted = node.group().query_submit([query], Duration::MAX);
+        pass_through(node.group());
+        submitted
+    };
+    for tag in 2..6 {
+        query(tag).unwrap();
+    }
+    assert!(matches!(query(6), Err(Refused::Full { .. })));
+    propose(7, b"has its own budget").unwrap();
+
+    node.seen.change(|state| state.is_released = true);
+    node.seen.wait("an end for each", |state| state.completions.len() == 6);
+    node.seen.wait("an event that it is writable", |state| state.events.contains(&Event::Writable));
+    query(8).unwrap();
+    node.seen.wait("the answer", |state| state.completions.iter().any(|end| end.tag == 8));
+}
+
+/// Refusals wait for a busy host like all completions. Beyond a limit, nothing more is accepted.
+#[test]
+fn refusals_that_wait_for_a_busy_host_are_limited() {
+    let cluster = Cluster::new(2, &[("forwarding", "off"), ("election_timeout_ms", "4000")]);
+    cluster.propose("first");
+    let leader = cluster.leader().id;
+    cluster.node(leader).seen.change(|state| state.is_released = true);
+    cluster.propose("wait");
+    let follower = cluster.nodes.iter().find(|node| node.id != leader).unwrap();
+    follower.seen.wait("a busy host", |state| state.is_waiting);
+    let mut accepted = 0;
+    let refused = loop {
+        match submit(follower.group(), accepted, 10_000) {
+            Ok(()) => accepted += 10_000,
+            Err(refused) => break refused,
+        }
+        pass_through(follower.group());
+        assert!(accepted < 1_000_000, "the refusals of a million proposals wait");
+    };
+    assert!(matches!(refused, Refused::Full { .. }), "{refused}");
+    follower.seen.change(|state| state.is_released = true);
+    follower.seen.wait("an end for each", |state| state.completions.len() as u64 == accepted);
+    follower.seen.wait("an event that it is writable", |state| state.events.contains(&Event::Writable));
+    submit(follower.group(), accepted, 1).unwrap();
+}
+
+/// A client may name a command that the group never reaches, for example one of another cluster.
+#[test]
+fn reads_that_timed_out_cost_nothing() {
+    let budgets = [("max_entry_bytes", "8192"), ("queue_bytes", "1048576")];
+    let cluster = Cluster::new(1, &budgets);
+    cluster.propose("first");
+    let group = cluster.leader().group();
+    for _ in 0..20 {
+        let request = Bytes::from(vec![0; 250_000]);
+        let ended = group.query(request, Consistency::AtLeast(1 << 53), Duration::from_millis(1));
+        assert_eq!(ended, Err(CallError::Unknown(Unknown::TimedOut)));
+        until("capacity for others", || cluster.nodes[0].server().status().queued_bytes == 0);
+    }
+}
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use raft_engine::{
+    Bytes, CallError, Consistency, Event, Group, NotApplied, Outcome, Proposal, QueryRequest, Refused, Unknown,
+};
+
+use crate::{BOUND, Cluster, submit, until};

@@ -1,0 +1,83 @@
+//! Clients that run on while their group is recovered, or bootstrapped anew.
+
+use std::time::{Duration, Instant};
+
+use raft_coordination::{Error, LeaseOptions, Op};
+use raft_engine::GroupId;
+use raft_engine::offline::{RecoveryOptions, inspect, recover_quorum};
+
+use super::{LONG, Members, put};
+use crate::BOUND;
+
+impl Members {
+    /// A group of one loses its directory.
+    fn bootstrap_anew(&mut self) {
+        self.stop(1);
+        std::fs::remove_dir_all(self.config(1).data_dir).unwrap();
+        self.open(1);
+    }
+
+    /// A group of two goes on with its first member.
+    fn recover(&mut self, are_holders_gone: bool) {
+        (1..=2).for_each(|id| self.stop(id));
+        let directory = self.config(1).data_dir;
+        let last = inspect(&directory).unwrap().groups[0].last;
+        let options = RecoveryOptions { revision_floor: 0, are_holders_gone };
+        recover_quorum(&directory, "test", 1, GroupId(1), last, options).unwrap();
+        self.open(1);
+    }
+}
+
+#[test]
+fn leases_and_watches_end_with_their_lineage() {
+    for size in [1, 2] {
+        let mut members = Members::start(size, &[]);
+        let client = members.remote();
+        let old = client.acquire("lock", b"", LONG, BOUND).unwrap();
+        if size == 1 {
+            members.bootstrap_anew()
+        } else {
+            members.recover(true)
+        }
+        assert!(members.own(1).try_acquire("lock", b"", LONG, BOUND).unwrap() > old);
+        assert!(matches!(client.watch_once("", old, BOUND), Err(Error::Compacted { .. })));
+        assert!(matches!(client.txn(&[Op::IfLease { lease: old }], BOUND), Err(Error::Condition { .. })));
+        assert_eq!(client.renew(old, BOUND), Err(Error::LeaseEnded(old)));
+    }
+}
+
+#[test]
+fn a_recovered_group_waits_for_the_old_holders() {
+    let ttl = Duration::from_secs(3);
+    let mut members = Members::start(2, &[("max_ttl_ms", "3000")]);
+    put(&members.own(1), "k", b"");
+    assert!(matches!(members.own(1).grant(LONG, BOUND), Err(Error::Invalid(why)) if why.contains("3000 ms")));
+    let lost_at = Instant::now();
+    members.recover(false);
+    members.remote().acquire("lock", b"", LeaseOptions::new(ttl), BOUND).unwrap();
+    assert!(lost_at.elapsed() >= ttl);
+}
+
+#[test]
+fn the_metrics_show_what_a_recovery_means_for_clients() {
+    let mut members = Members::start(2, &[]);
+    let old = put(&members.own(1), "k", b"");
+    members.recover(false);
+    put(&members.own(1), "k", b"");
+    assert!(members.metric(1, "recovery_wait_ms") > 0 && members.metric(1, "forgotten_revision") > old);
+    assert_eq!(members.metric(1, "leases"), 0);
+}
+
+#[test]
+fn a_client_refuses_a_group_whose_revisions_went_back() {
+    let mut members = Members::start(1, &[]);
+    members.cluster.set(&[("revision_floor", &(1_u64 << 52).to_string())]);
+    members.bootstrap_anew();
+    let client = members.remote();
+    let old = client.acquire("lock", b"", LONG, BOUND).unwrap();
+    members.bootstrap_anew();
+    members.own(1).acquire("lock", b"", LONG, BOUND).unwrap();
+    assert!(matches!(client.renew(old, BOUND), Err(Error::Auth(why)) if why.contains("revision_floor")));
+    // Another process knows only the number.
+    assert!(matches!(members.remote().watch_once("", old + 1000, BOUND), Err(Error::Compacted { .. })));
+}

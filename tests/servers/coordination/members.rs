@@ -1,0 +1,141 @@
+//! Leases, locks and watches, while members come and go.
+
+use std::time::{Duration, Instant};
+
+use raft_coordination::{Error, LeaseOptions};
+use raft_engine::CheckResult;
+
+use super::{LONG, Members, put};
+use crate::{BOUND, poll, retry, until};
+
+#[test]
+fn a_lock_outlives_its_holder_until_the_deadline() {
+    let mut members = Members::start(3, &[]);
+    put(&members.own(1), "bootstrapped", b"");
+    let (options, asked_at) = (LeaseOptions::new(Duration::from_secs(2)), Instant::now());
+    let token = members.own(1).acquire("boss", b"1", options, BOUND).unwrap();
+    members.stop(1);
+    let next = members.own(2).acquire("boss", b"2", LONG, BOUND).unwrap();
+    assert!(asked_at.elapsed() >= options.ttl && next > token);
+    assert_eq!(members.metric(2, "early_ends_total"), 0);
+}
+
+#[test]
+fn a_lock_that_may_end_early_ends_with_its_process() {
+    let mut members = Members::start(3, &[]);
+    let options = LONG.may_end_early(true);
+    for kills_leader in [true, false] {
+        let leader = members.group(1).wait_for_leader(BOUND).unwrap().0 as usize;
+        let holder = if kills_leader { leader } else { leader % 3 + 1 };
+        let (old, next) = (members.own(holder), members.own(holder % 3 + 1));
+        let token = old.acquire("boss", b"", options, BOUND).unwrap();
+        assert!(matches!(next.acquire("boss", b"", options, Duration::from_millis(50)), Err(Error::Held(_))));
+        members.stop(holder);
+        assert!(old.wait_lost(token, Duration::ZERO));
+        next.release(next.acquire("boss", b"", options, BOUND).unwrap(), BOUND).unwrap();
+        members.open(holder);
+    }
+}
+
+#[test]
+fn a_restart_ends_only_own_leases_that_may_end_early() {
+    let mut members = Members::start(1, &[]);
+    let (options, remote) = (LONG.may_end_early(true), members.remote());
+    remote.acquire("of a client", b"", options, BOUND).unwrap();
+    members.own(1).acquire("late", b"", LONG, BOUND).unwrap();
+    members.own(1).acquire("early", b"", options, BOUND).unwrap();
+    members.stop(1);
+    members.open(1);
+    members.own(1).acquire("early", b"", options, BOUND).unwrap();
+    assert_eq!((remote.list("", BOUND).unwrap().items.len(), members.metric(1, "early_ends_total")), (3, 1));
+}
+
+#[test]
+fn a_lease_is_renewed_until_the_quorum_is_lost() {
+    let mut members = Members::start(3, &[]);
+    let (client, ttl) = (members.remote(), Duration::from_secs(3));
+    let lease = client.grant(LeaseOptions::new(ttl), BOUND).unwrap();
+    let manual = client.grant(LeaseOptions::new(ttl).manual(true), BOUND).unwrap();
+    members.stop(1);
+    assert!(client.wait_lost(manual, BOUND));
+    until("one expired lease", || members.metric(2, "expired_leases_total") == 1);
+    assert!(!client.remaining(lease).is_zero(), "it was renewed at another member");
+    members.stop(2);
+    assert!(client.wait_lost(lease, BOUND));
+    assert!(matches!(
+        client.put("k", b"", Duration::from_millis(50)),
+        Err(Error::Unavailable(_) | Error::OutcomeUnknown(_))
+    ));
+    members.open(1);
+    assert_eq!(client.renew(lease, BOUND), Err(Error::LeaseEnded(lease)));
+}
+
+#[test]
+fn a_watch_continues_at_a_member_that_restored_a_snapshot() {
+    let mut members = Members::start(3, &[]);
+    let mut watch = members.remote().watch("a/", 0);
+    put(&members.own(1), "a/1", b"");
+    assert_eq!(watch.next(BOUND).unwrap()[0].key, "a/1");
+    let revision = put(&members.own(2), "a/2", b"");
+    assert!(members.group(2).snapshot(BOUND).unwrap() >= revision);
+    members.stop(2);
+    members.open(2);
+    members.stop(1);
+    let later = poll("the change", || watch.next(BOUND).unwrap().into_iter().find(|change| change.key == "a/2"));
+    assert!(later.revision <= revision);
+    members.open(1);
+    let check = retry(|| {
+        let leader = members.group(2).wait_for_leader(BOUND).unwrap().0 as usize;
+        members.group(leader).check_consistency(BOUND)
+    });
+    assert_eq!(check.result(), CheckResult::Agreed);
+}
+
+#[test]
+fn a_watch_leaves_a_member_that_applies_nothing() {
+    let mut members = Members::start(3, &[]);
+    members.stall(1);
+    put(&members.own(2), "k", b"");
+    assert_eq!(members.remote().watch_once("", 0, BOUND).unwrap().items[0].key, "k");
+    assert!(matches!(members.own(1).watch_once("", 0, Duration::ZERO), Err(Error::Unavailable(_))));
+}
+
+#[test]
+fn no_call_waits_for_a_removed_member() {
+    let members = Members::start(3, &[]);
+    put(&members.own(3), "k", b"");
+    let remove = || vec![raft_engine::MemberChange::Remove { id: raft_engine::ServerId(3) }];
+    poll("the removal", || (1..=3).find_map(|id| members.group(id).change_members(remove(), BOUND).ok()));
+    poll("the member knows it", || members.group(3).status()?.removed);
+    assert!(matches!(members.own(3).acquire("boss", b"", LONG, BOUND), Err(Error::Auth(_))));
+}
+
+#[test]
+fn a_member_that_applies_nothing_takes_no_lock() {
+    let mut members = Members::start(3, &[]);
+    members.stall(1);
+    let stalled = members.own(1).try_acquire("boss", b"", LONG, Duration::from_secs(1));
+    assert!(matches!(stalled, Err(Error::Unavailable(_))), "{stalled:?}");
+    members.remote().try_acquire("boss", b"", LONG, BOUND).unwrap();
+}
+
+#[test]
+fn all_clients_see_which_members_are_alive() {
+    let mut members = Members::start(3, &[]);
+    let client = members.remote();
+    let wait_for = |alive: [bool; 3]| {
+        until("the living members", || client.members(BOUND).unwrap().iter().map(|member| member.is_alive).eq(alive));
+    };
+    wait_for([true; 3]);
+    members.stop(1);
+    wait_for([false, true, true]);
+    members.open(1);
+    wait_for([true; 3]);
+}
+
+#[test]
+fn a_foreign_command_stops_no_member() {
+    let members = Members::start(1, &[]);
+    members.group(1).propose("no command", BOUND).unwrap();
+    put(&members.own(1), "k", b"v");
+}

@@ -1,0 +1,101 @@
+//! Members of a group for coordination, and their clients.
+
+mod channel;
+mod lineages;
+mod members;
+
+use std::collections::BTreeMap;
+
+use raft_coordination::{Client, Error, LeaseOptions, Settings};
+use raft_engine::{Config, Dispatch, Group};
+
+use crate::{BOUND, Cluster, GROUP, retry};
+
+/// No lease of this time runs out during a test.
+const LONG: LeaseOptions = LeaseOptions::new(LeaseOptions::DEFAULT_MAX_TTL);
+
+/// A cluster whose state machine is that of coordination, and the client of each member.
+struct Members {
+    clients: BTreeMap<usize, Client>,
+    cluster: Cluster,
+    settings: Settings,
+}
+
+fn settings(pairs: &[(&str, &str)]) -> Settings {
+    let mut settings = Settings::default();
+    pairs.iter().for_each(|(name, value)| settings.set(name, value).unwrap());
+    settings
+}
+
+/// Puts a key that may be put twice, although the leader may change meanwhile.
+fn put(client: &Client, key: &str, value: &[u8]) -> u64 {
+    let is_unknown = |error: &Error| assert!(matches!(error, Error::OutcomeUnknown(_)), "{error}");
+    retry(|| client.put(key, value, BOUND).inspect_err(is_unknown))
+}
+
+impl Members {
+    fn start(size: usize, pairs: &[(&str, &str)]) -> Self {
+        let cluster =
+            Cluster::stopped(size as u64, &[("disk_stall_timeout_ms", "60000"), ("segment_bytes", "4194304")]);
+        let mut members = Self { clients: BTreeMap::new(), cluster, settings: settings(pairs) };
+        (1..=size).for_each(|id| members.open(id));
+        (1..=size).for_each(|id| _ = members.group(id).wait_for_leader(BOUND).unwrap());
+        members
+    }
+
+    fn address(&self, id: usize) -> String {
+        self.cluster.address(id as u64).to_string()
+    }
+
+    fn channel(&self, id: usize) -> String {
+        self.address(id + 10)
+    }
+
+    fn config(&self, id: usize) -> Config {
+        self.cluster.config(id - 1)
+    }
+
+    fn open(&mut self, id: usize) {
+        self.open_with(id, self.config(id));
+    }
+
+    /// Restarts a member, which then knows its leader and applies nothing.
+    fn stall(&mut self, id: usize) {
+        let mut config = self.config(id);
+        config.dispatch = Dispatch::Host;
+        self.open_with(id, config);
+        self.group(id).wait_for_leader(BOUND).unwrap();
+    }
+
+    fn open_with(&mut self, id: usize, config: Config) {
+        self.stop(id);
+        let (mode, mut settings) = (self.cluster.bootstrap(), self.settings.clone());
+        settings.set("client_listen", &self.channel(id)).unwrap();
+        let server = self.cluster.nodes[id - 1].open(config).server();
+        self.clients.insert(id, Client::start(server, GROUP, mode, &settings).unwrap());
+    }
+
+    fn stop(&mut self, id: usize) {
+        self.cluster.nodes[id - 1].stop();
+        self.clients.remove(&id);
+    }
+
+    fn own(&self, id: usize) -> Client {
+        self.clients[&id].clone()
+    }
+
+    fn group(&self, id: usize) -> Group {
+        self.cluster.nodes[id - 1].server().group(GROUP).unwrap()
+    }
+
+    /// A client that is no member, and tries the members in the order of their ids.
+    fn remote(&self) -> Client {
+        let addresses: Vec<_> = (1..=self.cluster.nodes.len()).map(|id| self.channel(id)).collect();
+        Client::connect("test", &addresses, &self.settings).unwrap()
+    }
+
+    fn metric(&self, id: usize, name: &str) -> u64 {
+        let (text, start) = (self.own(id).metrics(BOUND).unwrap(), format!("raft_coordination_{name}{{group=\"1\"}} "));
+        text.lines().find_map(|line| line.strip_prefix(&start)).unwrap().parse().unwrap()
+    }
+}

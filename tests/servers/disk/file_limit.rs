@@ -1,0 +1,44 @@
+//! A server in a process that may not write long files (RLIMIT_FSIZE).
+
+/// Set in the process that has the limit.
+const HAS_LIMIT: &str = "RAFT_TEST_FILE_LIMIT";
+
+#[test]
+fn a_limit_of_file_length_is_named_and_ends_no_process() {
+    if std::env::var_os(HAS_LIMIT).is_some() {
+        return run_with_limit();
+    }
+    let mut program = Command::new(std::env::current_exe().unwrap());
+    program
+        .args(["--exact", "disk::file_limit::a_limit_of_file_length_is_named_and_ends_no_process"])
+        .env(HAS_LIMIT, "1");
+    let output = program.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn run_with_limit() {
+    let usual = getrlimit(Resource::Fsize);
+    let none = Rlimit { current: Some(0), ..usual };
+    let cluster = Cluster::stopped(1, &[]);
+    let (sender, messages) = channel();
+    let mut config = cluster.config(0);
+    config.log = Some(Log::new(LogLevel::Info, move |record| drop(sender.send(record.message.to_string()))));
+    setrlimit(Resource::Fsize, none).unwrap();
+    let server = Server::open(config).unwrap();
+    while !messages.recv_timeout(BOUND).unwrap().contains("RLIMIT_FSIZE") {}
+    assert!(!server.status().engine.ready);
+    setrlimit(Resource::Fsize, usual).unwrap();
+    until("the server is ready", || server.status().engine.ready);
+    server.close().unwrap();
+    setrlimit(Resource::Fsize, none).unwrap();
+    assert_eq!(inspect(&cluster.nodes[0].directory).unwrap().server.0, 1);
+}
+
+use std::process::Command;
+use std::sync::mpsc::channel;
+
+use raft_engine::offline::inspect;
+use raft_engine::{Log, LogLevel, Server};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::{BOUND, Cluster, until};

@@ -1,0 +1,151 @@
+//! A group that has lost its quorum, on real servers: one server is recovered offline, leads alone, and gets new
+//! members.
+
+const OTHER: GroupId = GroupId(2);
+
+fn start_other(node: &Node, mode: StartMode) -> (Group, Arc<Seen>) {
+    let seen = Arc::default();
+    (node.server().start_group(OTHER, List::new(&seen), mode).unwrap(), seen)
+}
+
+/// Waits for an event that this peer refused the server, or was refused, for a reason that contains this text.
+fn wait_for_refusal(node: &Node, by: u64, text: &str) {
+    node.seen.wait_event(text, |event| {
+        matches!(event, Event::Refused { peer, reason, .. } if *peer == Some(ServerId(by)) && reason.contains(text))
+    });
+}
+
+fn report(node: &Node, group: GroupId) -> GroupReport {
+    let report = inspect(&node.directory).unwrap();
+    assert_eq!(report.server, ServerId(node.id));
+    report.groups.into_iter().find(|found| found.group == group).unwrap()
+}
+
+/// Proposes so many new items, and waits until all running servers have them.
+fn propose(cluster: &Cluster, items: &mut Vec<String>, count: usize) {
+    for _ in 0..count {
+        items.push(format!("item {}", items.len()));
+        cluster.propose(&items[items.len() - 1]);
+    }
+    cluster.agree_on(items);
+}
+
+/// Proposes an item in the other group, and waits until all its servers have so many.
+fn propose_in_other(others: &[(Group, Arc<Seen>)], count: usize) {
+    let session = others[0].0.session();
+    session.propose("item", BOUND).unwrap();
+    others.iter().for_each(|(_, seen)| seen.wait("the other group", |state| state.items.len() == count));
+}
+
+fn refusal<T: std::fmt::Debug>(result: Result<T, OfflineError>) -> RecoveryRefusal {
+    match result {
+        Err(OfflineError::Refused { refusal, .. }) => refusal,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn one_server_that_is_left_goes_on_alone_and_gets_new_members() {
+    let mut cluster = Cluster::new(3, &[]);
+    let (usual, mut items) = (cluster.bootstrap(), Vec::new());
+    let others: Vec<_> = cluster.nodes.iter().map(|node| start_other(node, usual.clone())).collect();
+    propose(&cluster, &mut items, 20);
+    propose_in_other(&others, 1);
+    // Server 3 will be recovered. New servers will get this snapshot, which is older than the recovery, and the later
+    // entries.
+    cluster.nodes[2].group().snapshot(BOUND).unwrap();
+    propose(&cluster, &mut items, 10);
+
+    let given = Position { term: 1, index: 1 };
+    for result in [
+        inspect(&cluster.nodes[2].directory).map(drop),
+        recover_quorum(&cluster.nodes[2].directory, "test", 3, GROUP, given, Default::default()).map(drop),
+    ] {
+        assert!(matches!(result, Err(OfflineError::Directory(OpenError::Locked { .. }))), "{result:?}");
+    }
+    cluster.nodes.iter_mut().for_each(Node::stop);
+
+    let before = report(&cluster.nodes[2], GROUP);
+    assert!(
+        cluster.nodes[..2].iter().all(|node| before.last.index >= report(node, GROUP).commit) && !before.is_recovered
+    );
+    assert_eq!(before.configuration.voters().count(), 3);
+    assert!(before.snapshot.index > 20, "{before:?}");
+    let other = report(&cluster.nodes[2], OTHER);
+    let directory = cluster.nodes[2].directory.clone();
+    let refused = refusal(recover_quorum(&directory, "test", 3, GROUP, given, Default::default()));
+    assert!(matches!(refused, RecoveryRefusal::OtherPosition { found, .. } if found == before.last), "{refused}");
+    let done = recover_quorum(&directory, "test", 3, GROUP, before.last, Default::default()).unwrap();
+    assert_eq!((done.recovery.kept, done.recovery.former_lineage), (before.last, before.lineage));
+    let again = refusal(recover_quorum(&directory, "test", 3, GROUP, done.position, Default::default()));
+    assert!(matches!(again, RecoveryRefusal::OnlyVoter { is_recovered: true, .. }), "{again}");
+    let after = report(&cluster.nodes[2], GROUP);
+    assert_eq!((after.last, after.lineage), (done.position, done.lineage));
+    assert_eq!(report(&cluster.nodes[2], OTHER), other, "the other group of the server does not change");
+
+    // Started with its usual arguments, the server leads alone, and has every acknowledged item.
+    cluster.open(2).start(usual.clone());
+    let mut others = vec![start_other(&cluster.nodes[2], usual)];
+    propose(&cluster, &mut items, 10);
+    assert!(cluster.nodes[2].group().read_barrier(Consistency::Linearizable, BOUND).unwrap() > done.position.index);
+    let term = cluster.nodes[2].status().term;
+    assert_eq!(term, done.position.term + 1);
+
+    // The recovered group refuses the old servers when they come back. They still take part in the other group.
+    for place in 0..2 {
+        cluster.restart(place);
+        others.push(start_other(&cluster.nodes[place], StartMode::Restart));
+    }
+    for old in &cluster.nodes[..2] {
+        wait_for_refusal(old, 3, &done.lineage.to_string());
+        wait_for_refusal(&cluster.nodes[2], old.id, &before.lineage.to_string());
+    }
+    propose_in_other(&others, 2);
+    cluster.nodes[..2].iter_mut().for_each(Node::stop);
+    assert!(cluster.nodes[2].is_leader() && cluster.nodes[2].status().term == term);
+    cluster.nodes.drain(..2);
+
+    // New servers join, with new ids.
+    for place in [cluster.add(), cluster.add()] {
+        let contacts = vec![cluster.nodes[0].address.to_string()];
+        cluster.open(place).start(StartMode::Join { contacts });
+    }
+    let add = |node: &Node| MemberChange::Add {
+        id: ServerId(node.id),
+        role: MemberRole::Voter,
+        priority: 1,
+        address: node.address.to_string(),
+        metadata: Vec::new(),
+    };
+    let changes = cluster.nodes[1..].iter().map(add).collect();
+    cluster.nodes[0].group().change_members(changes, BOUND).unwrap();
+    propose(&cluster, &mut items, 10);
+
+    // The new members run the group without the recovered server, also after a restart.
+    cluster.nodes[0].stop();
+    propose(&cluster, &mut items, 5);
+    (1..3).for_each(|place| _ = cluster.restart(place));
+    propose(&cluster, &mut items, 5);
+    cluster.nodes[1..].iter_mut().for_each(Node::stop);
+    assert_eq!(report(&cluster.nodes[1], GROUP).lineage, done.lineage);
+    assert!(RECOVERY_RISK.contains("LOST"), "the text does not warn of lost data");
+}
+
+#[test]
+fn inspecting_a_foreign_directory_changes_nothing() {
+    let root = tempfile::tempdir().unwrap();
+    assert_eq!(refusal(inspect(root.path())), RecoveryRefusal::NoServer);
+    assert_eq!(root.path().read_dir().unwrap().count(), 0);
+    let missing = root.path().join("missing");
+    assert!(matches!(inspect(&missing), Err(OfflineError::Directory(OpenError::Directory { .. }))));
+    assert!(!missing.exists());
+}
+
+use std::sync::Arc;
+
+use raft_engine::offline::{GroupReport, OfflineError, RECOVERY_RISK, RecoveryRefusal, inspect, recover_quorum};
+use raft_engine::{
+    Consistency, Event, Group, GroupId, MemberChange, MemberRole, OpenError, Position, ServerId, StartMode,
+};
+
+use crate::{BOUND, Cluster, GROUP, List, Node, Seen};

@@ -1,0 +1,40 @@
+//! Whole servers in one process, with real disks and loopback connections, as a host sees them.
+
+#![allow(clippy::disallowed_methods, reason = "real servers live in real time")]
+
+mod budgets;
+mod callbacks;
+#[path = "../../raft-engine/src/net/tls/tests/company.rs"]
+mod company;
+mod coordination;
+mod digests;
+mod disk;
+mod exactly_once;
+mod named;
+mod operators;
+mod outcomes;
+mod poll_mode;
+mod refusals;
+mod results;
+mod security;
+mod sessions;
+mod stories;
+mod unknown_peers;
+mod watch;
+
+use std::time::Duration;
+
+use raft_engine::{Group, Proposal, Refused};
+use raft_tests::machine::{List, Seen};
+use raft_tests::servers::{Cluster, GROUP, Node};
+use raft_tests::wait::{BOUND, poll, retry, until};
+
+fn number(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(bytes.try_into().unwrap())
+}
+
+/// Submits proposals whose commands are their tags.
+fn submit(group: &Group, first_tag: u64, count: u64) -> Result<(), Refused> {
+    let commands: Vec<_> = (first_tag..first_tag + count).map(|tag| (tag, tag.to_string())).collect();
+    group.propose_submit(commands.iter().map(|(tag, data)| Proposal::new(*tag, data.as_bytes())), Duration::MAX)
+}

@@ -1,0 +1,236 @@
+//! Every proposal ends exactly once, with the outcome that is true.
+
+/// Checks that each accepted tag has exactly one completion.
+fn check_once(accepted: &[u64], completions: &[Completion]) {
+    let mut count: BTreeMap<u64, usize> = accepted.iter().map(|&tag| (tag, 0)).collect();
+    for completion in completions {
+        *count.get_mut(&completion.tag).expect("nothing completes that was not accepted") += 1;
+    }
+    assert!(count.values().all(|&count| count == 1), "{count:?}");
+}
+
+#[test]
+fn every_proposal_completes_once_when_the_server_closes() {
+    // Low limits: some proposals are refused, some are overloaded, and the test does not take too long.
+    let budgets = [("max_entry_bytes", "4096"), ("queue_bytes", "200000"), ("uncommitted_bytes", "1000000")];
+    for round in 0..4 {
+        let mut cluster = Cluster::new(1, &budgets);
+        cluster.propose("first");
+        let node = &cluster.nodes[0];
+        let mut accepted = Vec::new();
+        let server = node.server().clone();
+        let closer = thread::spawn(move || {
+            until("some work", || server.status().engine.log_writes > 4 + 10 * round);
+            server.close().unwrap();
+        });
+        for batch in 0.. {
+            match submit(node.group(), batch * 50, 50) {
+                Ok(()) => accepted.extend(batch * 50..batch * 50 + 50),
+                Err(Refused::Full { .. }) => thread::yield_now(),
+                Err(error) => {
+                    assert_eq!(error, Refused::Closed);
+                    break;
+                }
+            }
+        }
+        closer.join().unwrap();
+        let state = node.seen.state.lock().unwrap();
+        check_once(&accepted, &state.completions);
+        let applied: Vec<_> =
+            state.completions.iter().filter(|completion| completion.outcome == Outcome::Applied).collect();
+        assert!(applied.windows(2).all(|pair| pair[0].revision + 1 == pair[1].revision), "in log order, without a gap");
+        for completion in &applied {
+            // A result is the number of commands so far; the first command, which is not in the batches, had 1.
+            let position = number(&completion.result) as usize - 1;
+            assert_eq!(state.items[position], completion.tag.to_string().into_bytes());
+        }
+        drop(state);
+        assert_eq!(submit(node.group(), 1, 1), Err(Refused::Closed));
+        assert!(node.server().status().is_closed);
+        node.server().close().unwrap();
+        cluster.nodes[0].stop();
+    }
+}
+
+#[test]
+fn without_forwarding_a_follower_names_the_leader() {
+    let cluster = Cluster::new(3, &[("forwarding", "off")]);
+    cluster.propose("first");
+    let leader = cluster.leader();
+    let follower = cluster.nodes.iter().find(|node| !node.is_leader()).unwrap();
+    until("the follower knows its leader", || {
+        follower.group().status().is_some_and(|status| status.leader == Some(ServerId(leader.id)))
+    });
+    let refused = follower.group().propose("no", BOUND).unwrap_err();
+    assert_eq!(refused.leader(), Some(ServerId(leader.id)));
+    let refused = follower.group().read_barrier(Consistency::Linearizable, BOUND).unwrap_err();
+    assert_eq!(refused.leader(), Some(ServerId(leader.id)));
+}
+
+/// The leader stops while a follower forwards proposals. Each ends once, with a true outcome, and none is applied
+/// twice.
+#[test]
+fn forwarded_proposals_end_once_when_the_leader_stops() {
+    let mut cluster = Cluster::new(3, &[]);
+    cluster.propose("first");
+    let gone = cluster.nodes.iter().position(Node::is_leader).unwrap();
+    let seen = cluster.nodes[(gone + 1) % 3].seen.clone();
+    let group = cluster.nodes[(gone + 1) % 3].group().clone();
+    until("the follower is served", || group.read_barrier(Consistency::Linearizable, BOUND).is_ok());
+    let (has_stopped, stopped) = std::sync::mpsc::channel();
+    let submit = {
+        let seen = seen.clone();
+        thread::spawn(move || {
+            let mut accepted = Vec::new();
+            // No proposal need fail: one that was not sent yet waits for the next leader.
+            let is_through = |state: &SeenState, since| {
+                state.completions.iter().any(|end| end.tag >= since && end.outcome == Outcome::Applied)
+            };
+            let (start, mut first_after_stop) = (Instant::now(), u64::MAX);
+            while !is_through(&seen.state.lock().unwrap(), first_after_stop) {
+                assert!(start.elapsed() < BOUND, "not in time: a proposal that the next leader applies");
+                let first = accepted.len() as u64;
+                if stopped.try_recv().is_ok() {
+                    first_after_stop = first;
+                }
+                match submit(&group, first, 20) {
+                    Ok(()) => accepted.extend(first..first + 20),
+                    Err(refused) => assert!(matches!(refused, Refused::Full { .. }), "{refused}"),
+                }
+                let before = accepted.len();
+                seen.wait("some ends", |state| state.completions.len() + 400 >= before);
+            }
+            accepted
+        })
+    };
+    seen.wait("forwards are applied", |state| state.completions.iter().any(|end| end.outcome == Outcome::Applied));
+    cluster.nodes[gone].stop();
+    has_stopped.send(()).unwrap();
+    let accepted = submit.join().unwrap();
+    seen.wait("every end", |state| state.completions.len() == accepted.len());
+    cluster.propose("last");
+    seen.wait("the last", |state| state.items.last().is_some_and(|item| item == b"last"));
+    let state = seen.state.lock().unwrap();
+    check_once(&accepted, &state.completions);
+    let times: BTreeMap<&[u8], usize> = state.items.iter().fold(BTreeMap::new(), |mut times, item| {
+        *times.entry(item.as_slice()).or_default() += 1;
+        times
+    });
+    for end in &state.completions {
+        let times = times.get(end.tag.to_string().as_bytes()).copied().unwrap_or(0);
+        match end.outcome {
+            Outcome::Applied => assert_eq!(times, 1, "{end:?}"),
+            Outcome::NotApplied(_) => assert_eq!(times, 0, "{end:?}"),
+            _ => assert!(times <= 1, "{end:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_host_with_one_thread_gets_every_completion() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    cluster.dispatch = Dispatch::Host;
+    let (config, mode) = (cluster.config(0), cluster.bootstrap());
+    let node = cluster.nodes[0].open(config).start(mode);
+    let (server, group, seen) = (node.server(), node.group(), &node.seen);
+    let completions = || seen.state.lock().unwrap().completions.clone();
+    // A host with one thread waits on the descriptor, and never in `dispatch`.
+    let descriptor = server.descriptor();
+    let mut accepted = Vec::new();
+    let start = Instant::now();
+    while completions().len() < 500 {
+        assert!(start.elapsed() < BOUND, "{} completions", completions().len());
+        let before = seen.state.lock().unwrap().items.len();
+        let is_leader = group.status().is_some_and(|status| status.role == Role::Leader);
+        if accepted.is_empty() && is_leader {
+            submit(group, 0, 500).unwrap();
+            accepted.extend(0..500);
+        }
+        let mut polled = [rustix::event::PollFd::new(&descriptor, rustix::event::PollFlags::IN)];
+        let wait = rustix::event::Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+        if rustix::event::poll(&mut polled, Some(&wait)).unwrap() == 0 {
+            continue;
+        }
+        server.dispatch(ApplyBudget::new(7, Duration::MAX), Duration::ZERO).unwrap();
+        let applied = seen.state.lock().unwrap().items.len();
+        assert!(applied - before <= 7, "{} commands in one call", applied - before);
+        assert!(applied <= accepted.len(), "a command was applied twice");
+    }
+    submit(group, 500, 100).unwrap();
+    accepted.extend(500..600);
+    server.close().unwrap();
+    assert_eq!(server.dispatch(ApplyBudget::ALL, Duration::ZERO), Err(DispatchError::Closed));
+    let completions = completions();
+    check_once(&accepted, &completions);
+    assert!(completions[..500].iter().all(|completion| completion.outcome == Outcome::Applied));
+    for completion in &completions[500..] {
+        let is_closed = matches!(
+            completion.outcome,
+            Outcome::Applied | Outcome::Unknown(Unknown::Closed) | Outcome::NotApplied(NotApplied::Closed)
+        );
+        assert!(is_closed, "{completion:?}");
+    }
+}
+
+#[test]
+fn a_removed_server_ends_the_reads_that_wait_for_a_command() {
+    let cluster = Cluster::new(3, &[]);
+    let number = cluster.propose("first");
+    let leader = cluster.leader().id;
+    let removed = cluster.nodes.iter().find(|node| node.id != leader).unwrap();
+    let ahead = |tag| ReadRequest::new(tag, Consistency::AtLeast(number + 100));
+    removed.group().read_barrier_submit([ahead(1)], Duration::MAX).unwrap();
+    let change = MemberChange::Remove { id: ServerId(removed.id) };
+    cluster.node(leader).group().change_members(vec![change], BOUND).unwrap();
+    let end_of = |tag| {
+        removed.seen.wait("the end of the read", |state| state.completions.iter().any(|end| end.tag == tag));
+        let state = removed.seen.state.lock().unwrap();
+        state.completions.iter().find(|end| end.tag == tag).unwrap().outcome.clone()
+    };
+    assert_eq!(end_of(1), Outcome::NotApplied(NotApplied::Removed));
+    removed.group().read_barrier_submit([ahead(2)], Duration::MAX).unwrap();
+    assert_eq!(end_of(2), Outcome::NotApplied(NotApplied::Removed));
+}
+
+/// A busy machine makes some calls late. So this looks at the best of many: a wait that is too long makes all of them late.
+#[test]
+fn a_call_returns_at_its_deadline() {
+    const TIMEOUT: Duration = Duration::from_millis(20);
+    let check = |what: &str, call: &dyn Fn() -> bool| {
+        let lateness = |_| {
+            let began = Instant::now();
+            assert!(call(), "{what} has succeeded");
+            began.elapsed().saturating_sub(TIMEOUT)
+        };
+        assert!((0..100).map(lateness).any(|late| late < Duration::from_millis(10)), "{what} is always late");
+    };
+    let mut cluster = Cluster::new(3, &[]);
+    cluster.propose("first");
+    let (node, session) = (&cluster.nodes[0], cluster.nodes[0].group().session());
+    let group = node.group().clone();
+    let check_all = || {
+        check("a proposal", &|| group.propose(b"x", TIMEOUT).is_err());
+        check("a command of a session", &|| session.propose(b"x", TIMEOUT).is_err());
+        check("a query", &|| group.query(Vec::new().into(), Consistency::Linearizable, TIMEOUT).is_err());
+    };
+    // The state machine is busy.
+    _ = group.propose(b"wait", TIMEOUT);
+    until("apply waits", || node.seen.state.lock().unwrap().is_waiting || group.propose(b"wait", TIMEOUT).is_ok());
+    check_all();
+    cluster.nodes.iter().for_each(|node| node.seen.change(|state| state.is_released = true));
+    // There is no majority.
+    cluster.nodes[1..].iter_mut().for_each(Node::stop);
+    check_all();
+}
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use raft_engine::{
+    ApplyBudget, Completion, Consistency, Dispatch, DispatchError, MemberChange, NotApplied, Outcome, ReadRequest,
+    Refused, Role, ServerId, Unknown,
+};
+use raft_tests::machine::SeenState;
+
+use crate::{BOUND, Cluster, Node, number, submit, until};

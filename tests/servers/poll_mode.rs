@@ -1,0 +1,94 @@
+//! A program that polls for the tasks of its state machine.
+
+/// A group of one server.
+fn start() -> (Cluster, Server, Group) {
+    let mut cluster = Cluster::stopped(1, &[]);
+    let server = cluster.open(0).server().clone();
+    let group = server.start_polled_group(GROUP, 0, cluster.bootstrap()).unwrap();
+    group.wait_for_leader(BOUND).unwrap();
+    (cluster, server, group)
+}
+
+fn submit(group: &Group, tags: std::ops::Range<u64>) {
+    group.propose_submit(tags.map(|tag| Proposal::new(tag, b"x")), Duration::MAX).unwrap();
+}
+
+/// The next thing that is no event; `None` if nothing comes in time.
+fn poll(server: &Server, timeout: Duration) -> Result<Option<Polled>, DispatchError> {
+    loop {
+        match server.poll(timeout)? {
+            Some(Polled::Event(..)) => {}
+            other => return Ok(other),
+        }
+    }
+}
+
+fn next_task(server: &Server) -> PendingTask {
+    let Ok(Some(Polled::Task(task))) = poll(server, BOUND) else { panic!("no task") };
+    task
+}
+
+fn next_completion(server: &Server) -> (u64, Outcome, Bytes) {
+    let Ok(Some(Polled::Completions(_, ended))) = poll(server, BOUND) else { panic!("no completions") };
+    let [one] = &ended[..] else { panic!("{ended:?}") };
+    (one.tag, one.outcome.clone(), one.result.clone())
+}
+
+/// How many commands a task has.
+fn commands(task: &PendingTask) -> usize {
+    task.with(|task| if let Task::Apply(batch) = task { batch.len() } else { 0 }).unwrap()
+}
+
+#[test]
+fn the_server_goes_on_while_the_program_has_a_task() {
+    let (_cluster, server, group) = start();
+    submit(&group, 1..2);
+    let first = next_task(&server);
+    assert_eq!(commands(&first), 1);
+    // A task may come before the status that has its commit. The end of a request does not.
+    group.cancel_transfer(BOUND).unwrap_err();
+    // More is committed meanwhile. The program gets it when it is done with the first batch.
+    let before = group.status().unwrap().commit;
+    submit(&group, 2..5);
+    until("a commit", || group.status().unwrap().commit > before);
+    assert!(matches!(poll(&server, Duration::ZERO), Ok(None)));
+    // A query waits for what was committed before it.
+    let query = QueryRequest::new(5, Bytes::new(), Consistency::Linearizable);
+    group.query_submit([query], BOUND).unwrap();
+    first.complete(TaskResult::Done);
+    let second = next_task(&server);
+    assert_eq!(commands(&second), 3);
+    second.complete(TaskResult::Done);
+    next_task(&server).complete(TaskResult::Answer(b"four".to_vec()));
+    assert_eq!(next_completion(&server), (5, Outcome::Answered, Bytes::from_static(b"four")));
+}
+
+#[test]
+fn a_task_that_is_dropped_stops_its_group() {
+    let (_cluster, server, group) = start();
+    submit(&group, 1..2);
+    drop(next_task(&server));
+    assert_eq!(next_completion(&server).1, Outcome::Unknown(Unknown::Stopped));
+}
+
+#[test]
+fn a_close_ends_the_requests_of_a_task_that_the_program_keeps() {
+    let (_cluster, server, group) = start();
+    submit(&group, 1..2);
+    let kept = next_task(&server);
+    server.close().unwrap();
+    assert!(kept.with(|_| ()).is_none());
+    kept.complete(TaskResult::Done);
+    assert_eq!(next_completion(&server).1, Outcome::Unknown(Unknown::Closed));
+    assert!(matches!(poll(&server, BOUND), Ok(Some(Polled::End(GROUP)))));
+    assert!(matches!(poll(&server, BOUND), Err(DispatchError::Closed)));
+}
+
+use std::time::Duration;
+
+use raft_engine::{
+    Bytes, Consistency, DispatchError, Group, Outcome, PendingTask, Polled, Proposal, QueryRequest, Server, Task,
+    TaskResult, Unknown,
+};
+
+use crate::{BOUND, Cluster, GROUP, until};

@@ -1,0 +1,79 @@
+//! The results of commands: how long they may be, and what their proposers learn.
+
+const LEAST_LIMIT: usize = 1 << 20;
+
+/// Answers a command or a query with as many zeros as its bytes say.
+struct Zeros;
+
+fn zeros(data: &[u8]) -> Vec<u8> {
+    vec![0; std::str::from_utf8(data).unwrap().parse().unwrap()]
+}
+
+impl StateMachine for Zeros {
+    fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
+        for (position, command) in batch.commands().enumerate() {
+            batch.set_result(position, &zeros(command.data)).unwrap();
+        }
+        Ok(())
+    }
+
+    fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
+        reply.extend(zeros(query.request));
+        Ok(())
+    }
+
+    fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
+        Ok(Box::new(Cursor::new([])))
+    }
+
+    fn restore(&mut self, _: &mut SnapshotReader) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// A group of one server.
+fn start(max_entry_bytes: &str) -> (Cluster, Group) {
+    let mut cluster = Cluster::stopped(1, &[("max_entry_bytes", max_entry_bytes)]);
+    let mode = cluster.bootstrap();
+    let group = cluster.open(0).start_with(Box::new(Zeros), mode).group().clone();
+    (cluster, group)
+}
+
+fn ask(group: &Group, bytes: usize) -> Result<usize, CallError> {
+    group.propose(bytes.to_string(), BOUND).map(|applied| applied.result.len())
+}
+
+#[test]
+fn a_result_that_is_too_long_is_an_outcome_of_its_own() {
+    let (_cluster, group) = start("4096");
+    assert_eq!(ask(&group, LEAST_LIMIT), Ok(LEAST_LIMIT));
+    let too_large = ask(&group, LEAST_LIMIT + 1).unwrap_err();
+    assert_eq!((too_large.is_retriable(), too_large), (false, CallError::ResultTooLarge));
+    assert_eq!(group.status().unwrap().stopped, None);
+    let answer = group.query(Bytes::from((LEAST_LIMIT + 1).to_string()), Consistency::Stale, BOUND);
+    assert_eq!(answer.unwrap().result.len(), LEAST_LIMIT + 1, "an answer to a query has no limit");
+}
+
+#[test]
+fn a_result_may_be_as_long_as_a_command() {
+    let (_cluster, group) = start("3000000");
+    assert_eq!(ask(&group, 3_000_000), Ok(3_000_000));
+    assert_eq!(ask(&group, 3_000_001), Err(CallError::ResultTooLarge));
+}
+
+#[test]
+fn a_retry_never_gets_an_empty_result_for_a_long_one() {
+    let (_cluster, group) = start("4096");
+    let key = group.open_session(BOUND).unwrap().next_key();
+    let propose = || group.propose_in_session(key, (LEAST_LIMIT + 1).to_string(), BOUND);
+    assert_eq!(propose(), Err(CallError::ResultTooLarge));
+    assert_eq!(propose(), Err(CallError::ReplyForgotten));
+}
+
+use std::io::Cursor;
+
+use raft_engine::{
+    ApplyBatch, ApplyFailure, Bytes, CallError, Consistency, Group, Query, SnapshotReader, SnapshotSource, StateMachine,
+};
+
+use crate::{BOUND, Cluster};

@@ -1,0 +1,138 @@
+//! The life of a group: it is bootstrapped, agrees, reads, loses a server and takes it back.
+
+/// The group is bootstrapped, proposes, reads, loses its leader, and takes it back.
+fn story(dispatch: Dispatch) {
+    let mut cluster = Cluster::with(3, &[], |cluster| cluster.dispatch = dispatch);
+    let mut items = Vec::new();
+    for at in 0..20 {
+        items.push(format!("item {at}"));
+        cluster.propose(&items[at]);
+    }
+    cluster.agree_on(&items);
+
+    let leader = cluster.leader();
+    let index = leader.group().read_barrier(Consistency::Linearizable, BOUND).unwrap();
+    let reply = leader.group().query(Bytes::new(), Consistency::Linearizable, BOUND).unwrap();
+    assert_eq!((number(&reply.result), reply.revision), (20, index));
+    let follower = cluster.nodes.iter().find(|node| !node.is_leader()).unwrap();
+    let reply = follower.group().query(Bytes::new(), Consistency::AtLeast(index), BOUND).unwrap();
+    assert_eq!((number(&reply.result), reply.revision), (20, index));
+    let failed = leader.group().query(Bytes::from_static(b"bad"), Consistency::Stale, BOUND);
+    assert_eq!(failed, Err(CallError::NotApplied(NotApplied::Failed("a bad query".into()))));
+    // A follower forwards to the leader. When a proposal ends as applied, the follower has applied it.
+    for at in [20, 21] {
+        items.push(format!("item {at}"));
+        let applied = follower.group().propose(Bytes::from(items[at].clone()), BOUND).unwrap();
+        assert_eq!((number(&applied.result), follower.seen.items().len()), (at as u64 + 1, at + 1));
+        assert!(follower.group().read_barrier(Consistency::Linearizable, BOUND).unwrap() >= applied.revision);
+    }
+    let status = leader.status();
+    let metadata = &status.configuration.unwrap().member(ServerId(leader.id)).unwrap().metadata.clone();
+    assert_eq!(metadata, format!("client {}", leader.id).as_bytes());
+
+    let place = cluster.nodes.iter().position(Node::is_leader).unwrap();
+    cluster.nodes[place].stop();
+    for at in 22..40 {
+        items.push(format!("item {at}"));
+        cluster.propose(&items[at]);
+    }
+    cluster.agree_on(&items);
+    cluster.restart(place);
+    cluster.agree_on(&items);
+
+    // After a restart of each server, everything that was acknowledged is still there.
+    for place in 0..3 {
+        cluster.restart(place);
+    }
+    items.push("last".into());
+    cluster.propose("last");
+    cluster.agree_on(&items);
+}
+
+#[test]
+fn three_servers_survive_their_leader() {
+    story(Dispatch::Threaded);
+}
+
+#[test]
+fn three_servers_survive_their_leader_in_host_mode() {
+    story(Dispatch::Host);
+}
+
+#[test]
+fn a_server_stays_in_its_directory_when_that_is_renamed() {
+    let mut cluster = Cluster::new(1, &[]);
+    let (old_name, new_name) = (cluster.nodes[0].directory.clone(), cluster.nodes[0].directory.with_extension("new"));
+    std::fs::rename(&old_name, &new_name).unwrap();
+    // The directory of another server.
+    std::fs::create_dir(&old_name).unwrap();
+    let mut items = Vec::new();
+    // They fill several segments.
+    for at in 0..8 {
+        items.push(format!("{at}: {}", "x".repeat(500_000)));
+        cluster.propose(&items[at]);
+    }
+    assert_eq!(old_name.read_dir().unwrap().count(), 0);
+    cluster.nodes[0].directory = new_name;
+    cluster.restart(0);
+    cluster.agree_on(&items);
+}
+
+/// A server that was stopped for so long that the log has dropped the entries it needs receives a snapshot.
+fn away(dispatch: Dispatch) {
+    let mut cluster = Cluster::with(3, &[("snapshot_log_bytes", "200000"), ("cache_bytes", "100000")], |cluster| {
+        cluster.dispatch = dispatch
+    });
+    let mut items = vec!["first".to_owned()];
+    cluster.propose("first");
+    cluster.agree_on(&items);
+    let away = cluster.nodes.iter().position(|node| !node.is_leader()).unwrap();
+    let last = cluster.nodes[away].status().last;
+    cluster.nodes[away].stop();
+    for at in 0..120 {
+        let item = format!("{at}: {}", "x".repeat(10_000));
+        cluster.propose(&item);
+        items.push(item);
+    }
+    let leader = cluster.leader();
+    leader.seen.wait("a snapshot by itself", |state| state.snapshots > 0);
+    until("its end", || leader.status().snapshot > 1);
+    let snapshot = loop {
+        // Busy: the engine is taking a snapshot by itself.
+        match leader.group().snapshot(BOUND) {
+            Ok(index) => break index,
+            Err(CallError::NotApplied(NotApplied::Busy)) => {
+                let status = leader.status();
+                if status.snapshot == status.applied {
+                    break status.snapshot;
+                }
+            }
+            Err(error) => panic!("{error}"),
+        }
+    };
+    assert!(snapshot > 1);
+    // The leader keeps its log for some time for a server that was connected recently.
+    until("a log without what the server lacks", || leader.status().first > last + 1);
+    let restored = |node: &Node| node.seen.state.lock().unwrap().restores > 0;
+    cluster.restart(away);
+    cluster.agree_on(&items);
+    assert!(restored(&cluster.nodes[away]), "the log that it lacks is gone");
+    // At the next start it restores the snapshot again, because its own log begins there.
+    cluster.restart(away);
+    cluster.agree_on(&items);
+    assert!(restored(&cluster.nodes[away]), "its log begins with a snapshot");
+}
+
+#[test]
+fn a_server_far_behind_catches_up_by_a_snapshot() {
+    away(Dispatch::Threaded);
+}
+
+#[test]
+fn a_server_far_behind_catches_up_by_a_snapshot_in_host_mode() {
+    away(Dispatch::Host);
+}
+
+use raft_engine::{Bytes, CallError, Consistency, Dispatch, NotApplied, ServerId};
+
+use crate::{BOUND, Cluster, Node, number, until};

@@ -1,0 +1,302 @@
+//! The key-value server of `examples/kv-c`, once for each member of a group.
+//!
+//! A [`KvCluster`] knows the command line of the server and its commands for operators, and nothing of what it stores.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::in_tree;
+use crate::processes::Cluster;
+use crate::resp::{Client, Connection, Outcome, Value};
+use crate::wait::{poll, retry};
+
+/// The program that each member runs: `RAFT_KV_C` if it is set, else the one that `make` builds.
+pub fn program() -> String {
+    let program = std::env::var("RAFT_KV_C").unwrap_or_else(|_| in_tree("build/kv-c"));
+    assert!(Path::new(&program).exists(), "{program} is missing: run `make examples` first");
+    program
+}
+
+/// How a cluster is set up.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// How many members there are at the beginning. Their ids begin at 1.
+    pub members: u64,
+    /// `--config KEY=VALUE` of every server.
+    pub settings: Vec<(&'static str, String)>,
+    /// A command that runs each server. `{id}` in it becomes the member's id.
+    pub wrapper: Vec<String>,
+}
+
+impl Setup {
+    /// Members with election timeouts of a second, for tests that do not measure failover.
+    pub fn new(members: u64) -> Self {
+        let settings = vec![("election_timeout_ms", "1000".to_owned())];
+        Self { members, settings, wrapper: Vec::new() }
+    }
+
+    /// Sets `key` on every server.
+    pub fn with(mut self, key: &'static str, value: impl ToString) -> Self {
+        self.settings.retain(|(present, _)| *present != key);
+        self.settings.push((key, value.to_string()));
+        self
+    }
+}
+
+/// A group of key-value servers. The [`Cluster`] in it has their processes.
+#[derive(Debug)]
+pub struct KvCluster {
+    processes: Cluster,
+    setup: Setup,
+    /// The servers that were not removed. Those after the initial members join the group.
+    ids: BTreeSet<u64>,
+    last_id: u64,
+    /// `--config KEY=VALUE` of single servers.
+    own_settings: Vec<(u64, String)>,
+}
+
+impl Deref for KvCluster {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.processes
+    }
+}
+
+impl DerefMut for KvCluster {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.processes
+    }
+}
+
+/// The answer of a server to `RAFT.STATUS`, or a row of `RAFT.MEMBERS`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Status {
+    fields: Vec<(String, String)>,
+}
+
+impl Status {
+    fn of(value: &Value) -> Option<Self> {
+        let Value::Array(items) = value else { return None };
+        let field = |pair: &[Value]| {
+            let text = match &pair[1] {
+                Value::Integer(number) => number.to_string(),
+                other => other.text()?.to_owned(),
+            };
+            Some((pair[0].text()?.to_owned(), text))
+        };
+        Some(Self { fields: items.chunks_exact(2).map(field).collect::<Option<_>>()? })
+    }
+
+    /// A field, by its name.
+    ///
+    /// # Panics
+    /// If there is no such field.
+    pub fn field(&self, name: &str) -> &str {
+        let found = self.fields.iter().find(|(key, _)| key == name);
+        found.map(|(_, value)| value.as_str()).unwrap_or_else(|| panic!("no `{name}` in {self:?}"))
+    }
+
+    /// A field that is a number.
+    pub fn number(&self, name: &str) -> u64 {
+        self.field(name).parse().unwrap_or_else(|_| panic!("`{name}` is not a number in {self:?}"))
+    }
+}
+
+impl KvCluster {
+    /// Starts nothing.
+    pub fn prepare(setup: Setup) -> Self {
+        let (ids, last_id) = ((1..=setup.members).collect(), setup.members);
+        Self { processes: Cluster::default(), setup, ids, last_id, own_settings: Vec::new() }
+    }
+
+    /// Starts the initial members, and waits until each is ready and one leads.
+    pub fn start(setup: Setup) -> Self {
+        let mut cluster = Self::prepare(setup);
+        cluster.start_all();
+        cluster
+    }
+
+    /// Starts all members, and waits until each is ready and one leads.
+    #[track_caller]
+    pub fn start_all(&mut self) {
+        self.ids().into_iter().for_each(|id| self.launch(id));
+        self.ids().into_iter().for_each(|id| self.wait_ready(id));
+        self.leader();
+    }
+
+    /// Prepares one more server, which joins the group when it is launched. Returns its id.
+    pub fn prepare_joiner(&mut self) -> u64 {
+        self.last_id += 1;
+        self.ids.insert(self.last_id);
+        self.last_id
+    }
+
+    /// Starts one more server, and waits until the group has added it. Returns its id.
+    #[track_caller]
+    pub fn add(&mut self) -> u64 {
+        let id = self.prepare_joiner();
+        self.restart(id);
+        let (raft, resp) = (self.address(id).to_string(), self.client_address(id).to_string());
+        self.operate(&["RAFT.ADD", &id.to_string(), &raft, &resp], |members| members.contains(&id));
+        id
+    }
+
+    /// Waits until the group has removed a server, and its process has ended by itself.
+    #[track_caller]
+    pub fn remove(&mut self, id: u64) {
+        self.operate(&["RAFT.REMOVE", &id.to_string()], |members| !members.contains(&id));
+        let status = self.wait_exit(id);
+        assert!(status.success(), "server {id} ended with {status} when it was removed");
+        self.ids.remove(&id);
+    }
+
+    /// Repeats a request for a change of members until it is done. After a failure or an unknown outcome, the members
+    /// show whether it was done.
+    #[track_caller]
+    fn operate(&self, words: &[&str], is_done: impl Fn(&[u64]) -> bool) {
+        let mut client = self.client();
+        poll(&format!("{words:?} to be done"), || match client.call(words) {
+            Outcome::Done(_) => Some(()),
+            Outcome::NotApplied(_) | Outcome::Unknown(_) => self.member_ids().filter(|ids| is_done(ids)).map(drop),
+            Outcome::Refused(why) => {
+                let done = self.member_ids().is_some_and(|ids| is_done(&ids));
+                assert!(done, "{words:?} was refused: {why}");
+                Some(())
+            }
+        });
+    }
+
+    /// The members as the leader knows them; `None` while there is no leader, or while a change is in progress.
+    pub fn member_ids(&self) -> Option<Vec<u64>> {
+        let statuses = self.ids().into_iter().filter_map(|id| self.status(id));
+        let leader =
+            statuses.filter(|status| status.field("role") == "leader").max_by_key(|status| status.number("term"))?;
+        let mut connection = Connection::open(self.client_address(leader.number("id"))).ok()?;
+        let Value::Array(rows) = connection.call(&["RAFT.MEMBERS"]).ok()? else { return None };
+        let members: Vec<Status> = rows.iter().filter_map(Status::of).collect();
+        let is_stable = members.iter().all(|member| member.field("role") == member.field("becomes"));
+        is_stable.then(|| members.iter().map(|member| member.number("id")).collect())
+    }
+
+    /// The ids of all servers that were not removed.
+    pub fn ids(&self) -> Vec<u64> {
+        self.ids.iter().copied().collect()
+    }
+
+    /// The client addresses of all servers that were not removed, in order of id.
+    pub fn client_addresses(&self) -> Vec<SocketAddr> {
+        self.ids.iter().map(|&id| self.client_address(id)).collect()
+    }
+
+    /// The client address of one member.
+    pub fn client_address(&self, id: u64) -> SocketAddr {
+        self.address(1000 + id)
+    }
+
+    /// A client that finds the leader.
+    pub fn client(&self) -> Client {
+        Client::new(self.client_addresses(), 0)
+    }
+
+    /// A connection to a running server.
+    pub fn connect(&self, id: u64) -> Connection {
+        Connection::open(self.client_address(id)).expect("a server that runs")
+    }
+
+    /// The data directory of one member.
+    pub fn data(&self, id: u64) -> PathBuf {
+        self.folder().join(format!("data-{id}"))
+    }
+
+    /// The arguments that name all initial members. Every initial member gets the same ones.
+    pub fn member_arguments(&self) -> Vec<String> {
+        let name = |id| format!("{id}={}/{}", self.address(id), self.client_address(id));
+        (1..=self.setup.members).flat_map(|id| ["--member".to_owned(), name(id)]).collect()
+    }
+
+    /// Sets `key` on one server, from its next start on.
+    pub fn configure(&mut self, id: u64, key: &str, value: impl ToString) {
+        self.own_settings.push((id, format!("{key}={}", value.to_string())));
+    }
+
+    /// Starts a member's process, without waiting.
+    pub fn launch(&mut self, id: u64) {
+        let others = self.ids.iter().filter(|&&other| other != id);
+        let contacts = others.flat_map(|&other| ["--join".to_owned(), self.address(other).to_string()]).collect();
+        self.launch_with(id, &if id > self.setup.members { contacts } else { self.member_arguments() });
+    }
+
+    /// Starts a member's process with these arguments in place of the member list.
+    pub fn launch_with(&mut self, id: u64, members: &[String]) {
+        let mut words: Vec<_> = self.setup.wrapper.iter().map(|word| word.replace("{id}", &id.to_string())).collect();
+        words.push(program());
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]).args(["--cluster", "test", "--id", &id.to_string()]);
+        command.arg("--data").arg(self.data(id));
+        command.args(["--raft", &self.address(id).to_string(), "--resp", &self.client_address(id).to_string()]);
+        command.args(members);
+        let own = self.own_settings.iter().filter(|(of, _)| *of == id).map(|(_, setting)| setting.clone());
+        for setting in self.setup.settings.iter().map(|(key, value)| format!("{key}={value}")).chain(own) {
+            command.args(["--config", &setting]);
+        }
+        self.spawn(id, &mut command);
+    }
+
+    /// Starts a member's process and waits until it is ready.
+    pub fn restart(&mut self, id: u64) {
+        self.launch(id);
+        self.wait_ready(id);
+    }
+
+    /// Waits until a server prints that it is ready.
+    #[track_caller]
+    pub fn wait_ready(&self, id: u64) {
+        self.wait_line(id, "its ready line", |line| (line.contains("ready") && !line.starts_with("! ")).then_some(()));
+    }
+
+    /// The status of a server; `None` while it does not answer.
+    pub fn status(&self, id: u64) -> Option<Status> {
+        let mut connection = Connection::open(self.client_address(id)).ok()?;
+        Status::of(&connection.call(&["RAFT.STATUS"]).ok()?)
+    }
+
+    /// Waits until one server leads, all running servers follow it, and it answers a read. Returns its id.
+    #[track_caller]
+    pub fn leader(&self) -> u64 {
+        poll("a leader that all running servers follow", || {
+            let running: Vec<u64> = self.ids().into_iter().filter(|&id| self.is_running(id)).collect();
+            let statuses: Vec<Status> = running.iter().map(|&id| self.status(id)).collect::<Option<_>>()?;
+            let at = statuses.iter().position(|status| status.field("role") == "leader")?;
+            let leader = running[at];
+            let agreed = |status: &Status| {
+                status.field("leader") == leader.to_string() && status.field("term") == statuses[at].field("term")
+            };
+            let reads = || {
+                let answer = Connection::open(self.client_address(leader)).ok()?.call(&["GET", "no-such-key"]).ok()?;
+                (!matches!(answer, Value::Error(_))).then_some(leader)
+            };
+            statuses.iter().all(agreed).then(reads)?
+        })
+    }
+
+    /// Waits until all servers have applied the same commands and have the same state. Returns the number of the last
+    /// command and the digest.
+    #[track_caller]
+    pub fn wait_equal(&self) -> (u64, String) {
+        retry(|| {
+            let statuses: Vec<Status> = self.ids().iter().filter_map(|&id| self.status(id)).collect();
+            let states: Vec<(u64, &str)> =
+                statuses.iter().map(|status| (status.number("applied_revision"), status.field("digest"))).collect();
+            let is_equal = states.len() == self.ids().len() && states.iter().all(|state| *state == states[0]);
+            if is_equal {
+                Ok((states[0].0, states[0].1.to_owned()))
+            } else {
+                Err(format!("equal replicas; they are {statuses:#?}"))
+            }
+        })
+    }
+}

@@ -1,0 +1,91 @@
+//! What Linux tells of a running process: its memory, and its connections. And threads that give way to all others.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+/// The state of an established connection in `/proc/net/tcp`.
+const ESTABLISHED: &str = "01";
+
+/// The resident memory of a process, in bytes; `None` if it has ended.
+pub fn resident_bytes(process: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
+    Some(kib << 10)
+}
+
+/// The established connections of a process over IPv4: its own address and that of the peer.
+///
+/// # Panics
+/// If the process does not run.
+pub fn connections(process: u32) -> Vec<(SocketAddr, SocketAddr)> {
+    let descriptors = fs::read_dir(format!("/proc/{process}/fd")).expect("a running process");
+    // A descriptor may be closed while they are read.
+    let targets = descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+    let sockets: BTreeSet<String> = targets
+        .filter_map(|target| Some(target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.to_owned()))
+        .collect();
+    let table = fs::read_to_string(format!("/proc/{process}/net/tcp")).expect("a running process");
+    let rows = table.lines().skip(1).filter_map(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let is_its = fields[3] == ESTABLISHED && sockets.contains(fields[9]);
+        is_its.then(|| Some((address(fields[1])?, address(fields[2])?)))?
+    });
+    rows.collect()
+}
+
+/// From now on, this thread runs only while no other one wants to, and only on one of the processors. A system call is not
+/// interrupted, so threads with more important work still have the other processors meanwhile.
+///
+/// # Panics
+/// If the system does not allow it.
+pub fn only_idle_time() {
+    let allowed = sched_getaffinity(None).expect("the processors of this thread");
+    if let Some(last) = (0..CpuSet::MAX_CPU).rev().find(|&processor| allowed.is_set(processor)) {
+        let mut one = CpuSet::new();
+        one.set(last);
+        sched_setaffinity(None, &one).expect("it may run there");
+    }
+    let priority = libc::sched_param { sched_priority: 0 };
+    // SAFETY: the call reads the priority and keeps no pointer to it. 0 means the calling thread.
+    let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const priority) };
+    assert_eq!(result, 0, "{}", std::io::Error::last_os_error());
+}
+
+/// Whether a signal has stopped every thread of a process.
+pub(crate) fn has_stopped(process: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("the process runs");
+    let state = |thread: fs::DirEntry| fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+    // The state follows the name, which is in parentheses.
+    threads.flatten().map(state).all(|stat| stat.rsplit(')').next().is_some_and(|rest| rest.starts_with(" T")))
+}
+
+/// An address as in `/proc/net/tcp`: the IPv4 address in the machine's byte order, and the port, both in hex.
+fn address(text: &str) -> Option<SocketAddr> {
+    let (host, port) = text.split_once(':')?;
+    let host = u32::from_str_radix(host, 16).ok()?.to_ne_bytes();
+    Some((Ipv4Addr::from(host), u16::from_str_radix(port, 16).ok()?).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn a_process_has_its_connections_and_its_memory() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let there = listener.local_addr().expect("it is bound");
+        let stream = TcpStream::connect(there).expect("it listens");
+        let here = stream.local_addr().expect("it is connected");
+        let own = std::process::id();
+        assert!(connections(own).contains(&(here, there)));
+        assert!(resident_bytes(own) > Some(1 << 20));
+        drop(stream);
+        assert!(!connections(own).contains(&(here, there)));
+    }
+}

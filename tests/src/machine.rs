@@ -1,0 +1,206 @@
+//! The state machine of [`crate::servers`], and what it shares with a test.
+
+use std::io::Read;
+use std::sync::{Arc, Condvar, Mutex};
+
+use raft_engine::{
+    ApplyBatch, ApplyFailure, Completion, Event, HostDigest, Query, SnapshotReader, SnapshotSource, SnapshotStep,
+    StateMachine,
+};
+
+use crate::wait::BOUND;
+
+/// What the state machine of a test has seen, shared with the test.
+#[derive(Default)]
+pub struct Seen {
+    /// While a test holds the lock, the state machine hangs.
+    pub state: Mutex<SeenState>,
+    changed: Condvar,
+}
+
+/// The record of a state machine, and the faults that a test gives it.
+#[derive(Default)]
+pub struct SeenState {
+    /// The commands that it has applied.
+    pub items: Vec<Vec<u8>>,
+    /// That of the last item. A new [`List`] begins with both, as if it had kept them on a disk.
+    pub revision: u64,
+    /// The ends of submitted requests.
+    pub completions: Vec<Completion>,
+    /// The events of the group.
+    pub events: Vec<Event>,
+    /// How many snapshots it has restored.
+    pub restores: usize,
+    /// How many it has taken.
+    pub snapshots: usize,
+    /// A callback waits for a release.
+    pub is_waiting: bool,
+    /// Callbacks that wait may return.
+    pub is_released: bool,
+    /// Every command and every snapshot fails with this reason.
+    pub failure: Option<String>,
+    /// Falsifies the digest: 1 gives none, 2 fails, 3 panics, and any other number is added to it.
+    pub skew: u32,
+}
+
+impl Seen {
+    /// Waits until a condition holds.
+    #[track_caller]
+    pub fn wait(&self, what: &str, mut condition: impl FnMut(&mut SeenState) -> bool) {
+        let state = self.state.lock().unwrap();
+        let (state, timeout) = self.changed.wait_timeout_while(state, BOUND, |state| !condition(state)).unwrap();
+        assert!(!timeout.timed_out(), "not in time: {what}; {:?}", state.events);
+    }
+
+    /// Waits for an event.
+    #[track_caller]
+    pub fn wait_event(&self, what: &str, is_wanted: impl Fn(&Event) -> bool) {
+        self.wait(what, |state| state.events.iter().any(&is_wanted));
+    }
+
+    /// The commands that the state machine has applied.
+    pub fn items(&self) -> Vec<Vec<u8>> {
+        self.state.lock().unwrap().items.clone()
+    }
+
+    /// Changes the record, and wakes the threads that wait.
+    pub fn change(&self, change: impl FnOnce(&mut SeenState)) {
+        change(&mut self.state.lock().unwrap());
+        self.changed.notify_all();
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.state.lock().unwrap().failure.clone()
+    }
+}
+
+/// Keeps every command. A result is the number of commands so far. Fails at `fail`, panics at `panic`, rejects `reject`,
+/// waits at `wait`.
+pub struct List {
+    items: Vec<Vec<u8>>,
+    seen: Arc<Seen>,
+    /// It is called with each batch of completions.
+    pub in_callback: Callback,
+}
+
+type Callback = Box<dyn FnMut(&[Completion]) + Send>;
+
+impl List {
+    /// The first eight hexadecimal digits of every digest.
+    pub const DIGEST_BEGINS: &str = "feedface";
+
+    /// A state machine that has the items of `seen`.
+    pub fn new(seen: &Arc<Seen>) -> Box<Self> {
+        Box::new(Self { items: seen.items(), seen: seen.clone(), in_callback: Box::new(|_| ()) })
+    }
+}
+
+impl StateMachine for List {
+    fn apply(&mut self, batch: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> {
+        if let Some(reason) = self.seen.failure() {
+            return Err(ApplyFailure::new(0, reason));
+        }
+        for (position, entry) in batch.commands().enumerate() {
+            match entry.data {
+                b"fail" => return Err(ApplyFailure::new(position, "told to fail".into())),
+                b"panic" => panic!("told to panic"),
+                b"reject" => {
+                    batch.reject(position, -7, "told to reject").unwrap();
+                    continue;
+                }
+                b"wait" => {
+                    self.seen.change(|state| state.is_waiting = true);
+                    self.seen.wait("a release", |state| state.is_released);
+                }
+                _ => (),
+            }
+            self.items.push(entry.data.to_vec());
+            self.seen.change(|state| {
+                state.items.push(entry.data.to_vec());
+                state.revision = entry.revision;
+            });
+            batch.set_result(position, &(self.items.len() as u64).to_le_bytes()).unwrap();
+        }
+        Ok(())
+    }
+
+    fn query(&mut self, query: Query<'_>, reply: &mut Vec<u8>) -> Result<(), String> {
+        if query.request == b"bad" {
+            return Err("a bad query".into());
+        }
+        reply.extend_from_slice(&(self.items.len() as u64).to_le_bytes());
+        Ok(())
+    }
+
+    fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> {
+        self.seen.failure().map_or(Ok(()), Err)?;
+        self.seen.change(|state| state.snapshots += 1);
+        let mut bytes = Vec::new();
+        for item in &self.items {
+            bytes.extend_from_slice(&(item.len() as u32).to_le_bytes());
+            bytes.extend_from_slice(item);
+        }
+        Ok(Box::new(ListSnapshot { bytes, done: 0 }))
+    }
+
+    fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), String> {
+        let total_bytes = snapshot.total_bytes();
+        let mut bytes = Vec::new();
+        snapshot.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        assert_eq!(bytes.len() as u64, total_bytes);
+        self.items.clear();
+        let mut rest = &bytes[..];
+        while let Some((length, tail)) = rest.split_first_chunk() {
+            let (item, tail) = tail.split_at(u32::from_le_bytes(*length) as usize);
+            self.items.push(item.to_vec());
+            rest = tail;
+        }
+        self.seen.change(|state| {
+            state.items.clone_from(&self.items);
+            state.revision = snapshot.revision();
+            state.restores += 1;
+        });
+        Ok(())
+    }
+
+    fn digest(&mut self) -> Result<Option<HostDigest>, String> {
+        let sum = |sum: u32, byte: &u8| (sum ^ u32::from(*byte)).wrapping_mul(0x100_0193);
+        let sum = self.items.iter().flatten().fold(0x811c_9dc5, sum);
+        // Release the lock before a panic, which would poison it.
+        let skew = self.seen.state.lock().unwrap().skew;
+        match skew {
+            1 => Ok(None),
+            2 => Err("told to fail".into()),
+            3 => panic!("told to panic"),
+            skew => Ok(Some(HostDigest::from(0xfeed_face << 32 | u64::from(sum.wrapping_add(skew))))),
+        }
+    }
+
+    fn completed(&mut self, completions: &[Completion]) {
+        self.seen.change(|state| state.completions.extend_from_slice(completions));
+        (self.in_callback)(completions);
+    }
+
+    fn applied(&self) -> u64 {
+        self.seen.state.lock().unwrap().revision
+    }
+
+    fn event(&mut self, event: &Event) {
+        self.seen.change(|state| state.events.push(event.clone()));
+    }
+}
+
+struct ListSnapshot {
+    bytes: Vec<u8>,
+    done: usize,
+}
+
+impl SnapshotSource for ListSnapshot {
+    fn write(&mut self, buffer: &mut [u8]) -> Result<SnapshotStep, String> {
+        // Small steps, so that a snapshot has several.
+        let bytes = buffer.len().min(self.bytes.len() - self.done).min(10_000);
+        buffer[..bytes].copy_from_slice(&self.bytes[self.done..self.done + bytes]);
+        self.done += bytes;
+        Ok(SnapshotStep::new(bytes, self.done == self.bytes.len()))
+    }
+}

@@ -1,0 +1,50 @@
+//! Loopback ports that no other test takes, also while no server listens on them.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr as UnixAddress, UnixListener};
+use std::sync::Mutex;
+
+/// The ports of one cluster, by numbers that the test chooses.
+#[derive(Debug, Default)]
+pub(crate) struct Ports(Mutex<BTreeMap<u64, Reservation>>);
+
+#[derive(Debug)]
+struct Reservation {
+    address: SocketAddr,
+    /// Its name is in Linux's abstract namespace, so the reservation ends with this process at the latest. The tests in
+    /// Python use the same names.
+    _socket: UnixListener,
+}
+
+impl Ports {
+    /// The same number always has the same address.
+    pub(crate) fn address(&self, number: u64) -> SocketAddr {
+        self.0.lock().unwrap().entry(number).or_insert_with(reserve).address
+    }
+}
+
+/// Finds a free port below the range of outgoing connections, so that none of them takes it while a server is down.
+fn reserve() -> Reservation {
+    for _ in 0..10_000 {
+        let port = fastrand::u16(10_000..32_000);
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let name = UnixAddress::from_abstract_name(format!("raft-test-port-{port}")).expect("a short name");
+        let Ok(socket) = UnixListener::bind_addr(&name) else { continue };
+        if TcpListener::bind(address).is_ok() {
+            return Reservation { address, _socket: socket };
+        }
+    }
+    panic!("no free port from 10000 to 32000")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn servers_have_ports_of_their_own() {
+        let ports = super::Ports::default();
+        let given: std::collections::BTreeSet<_> = (0..500).map(|number| ports.address(number)).collect();
+        assert_eq!(given.len(), 500);
+    }
+}
