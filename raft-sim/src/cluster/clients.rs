@@ -56,7 +56,7 @@ impl World {
         let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
         match self.rng.u8(..64) {
             0 => self.ask_snapshot(server, group),
-            1..10 => self.read(server, group),
+            1..10 => self.draw_read(server, group),
             _ => {
                 let count = self.rng.usize(1..=self.profile.max_batch);
                 self.propose(server, group, count)
@@ -91,13 +91,31 @@ impl World {
         self.feed(server, Event::Propose { group: group_id(group), entries: proposals, deadline })
     }
 
+    /// Begins a request to the present process of a server. Returns its tag.
+    pub(crate) fn begin_request(&mut self, server: usize, group: usize, request: Request) -> u64 {
+        self.history.begin(group, server, self.servers[server].epoch, request)
+    }
+
+    /// Gives a server a request that is no proposal.
+    pub(crate) fn ask(
+        &mut self,
+        server: usize,
+        group: usize,
+        id: RequestId,
+        request: Wish,
+        timeout: Option<Duration>,
+    ) -> Checked {
+        let deadline = timeout.and_then(|timeout| self.deadline_after(server, timeout));
+        self.feed(server, Event::Request { group: group_id(group), request_id: id, request, deadline })
+    }
+
     /// Until when a server tries a request again that it gets now, by its own clock.
     pub(crate) fn deadline(&self, server: usize) -> Option<Time> {
         self.deadline_after(server, self.profile.attacks.deadline?)
     }
 
     /// The deadline of a request with this timeout that a server gets now.
-    pub(crate) fn deadline_after(&self, server: usize, timeout: Duration) -> Option<Time> {
+    fn deadline_after(&self, server: usize, timeout: Duration) -> Option<Time> {
         Some(self.servers[server].process.as_ref()?.clock(self.queue.now()) + timeout)
     }
 
@@ -133,11 +151,10 @@ impl World {
 
     /// Begins a request for each command of an entry. Returns the tag of the first one; the others follow it.
     pub(crate) fn begin_entry(&mut self, server: usize, group: usize, payload_crc: u32, count: usize) -> u64 {
-        let epoch = self.servers[server].epoch;
         self.wall_clocks.proposed.insert(payload_crc, self.queue.now());
-        let first = self.history.begin(group, server, epoch, Request::Propose { payload_crc });
+        let first = self.begin_request(server, group, Request::Propose { payload_crc });
         for _ in 1..count {
-            self.history.begin(group, server, epoch, Request::Joins);
+            self.begin_request(server, group, Request::Joins);
         }
         first
     }
@@ -195,21 +212,34 @@ impl World {
         (data, command, said)
     }
 
-    fn read(&mut self, server: usize, group: usize) -> Checked {
+    fn draw_read(&mut self, server: usize, group: usize) -> Checked {
         if !self.is_up(server, group) {
             return Ok(());
         }
-        let acknowledged = self.history.acknowledged(group);
-        let (request, consistency, number, floor) = if self.rng.u8(..3) == 0 {
-            let floor = self.draw_revision(group);
-            (Request::ReadAtLeast { floor }, Consistency::AtLeast(floor), 1, floor)
+        let consistency = if self.rng.u8(..3) == 0 {
+            Consistency::AtLeast(self.draw_revision(group))
         } else if !self.profile.group_settings.lease.is_zero() && self.rng.bool() {
-            (Request::ReadByLease { floor: acknowledged }, Consistency::Lease, 2, acknowledged)
+            Consistency::Lease
         } else {
-            (Request::ReadLinearizable { floor: acknowledged }, Consistency::Linearizable, 0, acknowledged)
+            Consistency::Linearizable
         };
-        let epoch = self.servers[server].epoch;
-        let tag = self.history.begin(group, server, epoch, request);
+        self.read(server, group, consistency, self.profile.attacks.deadline)
+    }
+
+    pub(crate) fn read(
+        &mut self,
+        server: usize,
+        group: usize,
+        consistency: Consistency,
+        timeout: Option<Duration>,
+    ) -> Checked {
+        let floor = self.history.acknowledged(group);
+        let (request, number, floor) = match consistency {
+            Consistency::AtLeast(floor) => (Request::ReadAtLeast { floor }, 1, floor),
+            Consistency::Lease => (Request::ReadByLease { floor }, 2, floor),
+            _ => (Request::ReadLinearizable { floor }, 0, floor),
+        };
+        let tag = self.begin_request(server, group, request);
         self.note(server, Kind::Read, [tag, group as u64 + 1, number, floor]);
         if !matches!(request, Request::ReadAtLeast { .. }) {
             let operations = &mut self.operations[group];
@@ -218,33 +248,15 @@ impl World {
         if consistency == Consistency::Lease {
             self.count_lease(server, group);
         }
-        let request_id = request_id(1, tag);
-        self.feed(
-            server,
-            Event::Request {
-                group: group_id(group),
-                request_id,
-                request: Wish::Read { consistency },
-                deadline: self.deadline(server),
-            },
-        )
+        self.ask(server, group, request_id(1, tag), Wish::Read { consistency }, timeout)
     }
 
     pub(crate) fn ask_snapshot(&mut self, server: usize, group: usize) -> Checked {
         if !self.is_up(server, group) {
             return Ok(());
         }
-        let epoch = self.servers[server].epoch;
-        let tag = self.history.begin(group, server, epoch, Request::Snapshot);
+        let tag = self.begin_request(server, group, Request::Snapshot);
         self.note(server, Kind::AskSnapshot, [tag, group as u64 + 1]);
-        self.feed(
-            server,
-            Event::Request {
-                group: group_id(group),
-                request_id: request_id(2, tag),
-                request: Wish::Snapshot,
-                deadline: self.deadline(server),
-            },
-        )
+        self.ask(server, group, request_id(2, tag), Wish::Snapshot, self.profile.attacks.deadline)
     }
 }

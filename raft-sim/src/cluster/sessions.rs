@@ -208,9 +208,8 @@ impl World {
 
     /// Proposes an entry that opens, renews or closes a session.
     fn ask_about_session(&mut self, server: usize, client: usize, proposed: NewEntry) -> Checked {
-        let epoch = self.servers[server].epoch;
         let group = self.clients[client].group;
-        let tag = self.history.begin(group, server, epoch, Request::Session);
+        let tag = self.begin_request(server, group, Request::Session);
         self.asked.insert(tag, client);
         self.propose_in_session(server, group, tag, proposed)
     }
@@ -221,10 +220,8 @@ impl World {
         if deadline.is_some() && Commands::are_in_sessions(&proposed.payload) {
             self.history.may_repeat(tag);
         }
-        self.feed(
-            server,
-            Event::Propose { group: group_id(group), entries: vec![(request_id(3, tag), proposed)], deadline },
-        )
+        let entries = vec![(request_id(3, tag), proposed)];
+        self.feed(server, Event::Propose { group: group_id(group), entries, deadline })
     }
 
     /// A client with a session gets the answer to its request: its entry, its revision, and its key if it is a command.

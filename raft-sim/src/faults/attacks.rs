@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Consistency, Event, Request as Wish, Role};
+use raft_proto::endpoint::{Consistency, Role};
 
 use super::moments::{Ambush, Clocks, Moment, Shape};
-use crate::checkers::history::Request;
-use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, group_id, server_id};
 use crate::network::MAX_SERVERS;
@@ -143,27 +141,7 @@ impl World {
                 _ => {}
             }
         }
-        self.read_by_lease(server, group)
-    }
-
-    pub(crate) fn read_by_lease(&mut self, server: usize, group: usize) -> Checked {
-        let floor = self.history.acknowledged(group);
-        let epoch = self.servers[server].epoch;
-        let tag = self.history.begin(group, server, epoch, Request::ReadByLease { floor });
-        self.note(server, Kind::Read, [tag, group as u64 + 1, 2, floor]);
-        let operations = &mut self.operations[group];
-        operations.reads(tag, operations.key_of_read(tag));
-        self.count_lease(server, group);
-        let request_id = request_id(1, tag);
-        self.feed(
-            server,
-            Event::Request {
-                group: group_id(group),
-                request_id,
-                request: Wish::Read { consistency: Consistency::Lease },
-                deadline: None,
-            },
-        )
+        self.read(server, group, Consistency::Lease, None)
     }
 
     /// Counts whether the leader has a lease for a read by lease.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Event, Request as Wish};
+use raft_proto::endpoint::Request as Wish;
 use raft_proto::types::{Member, MemberChange, MemberRole};
 use serde::Deserialize;
 
@@ -145,14 +145,6 @@ impl InteractiveRun {
     fn change_members(&mut self, leader: usize, change: MemberChange) -> Checked {
         let Some((_, request_id)) = self.world.begin_operation(leader, 0, Request::Change) else { return Ok(()) };
         let request = Wish::ChangeMembers { changes: vec![change] };
-        self.world.feed(
-            leader,
-            Event::Request {
-                group: group_id(0),
-                request_id,
-                request,
-                deadline: self.world.deadline_after(leader, CHANGE_TIMEOUT),
-            },
-        )
+        self.world.ask(leader, 0, request_id, request, Some(CHANGE_TIMEOUT))
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Event, Request as Wish};
+use raft_proto::endpoint::Request as Wish;
 use raft_proto::types::{
     CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, HostDigest, Index, Revision, StateDigest,
 };
@@ -130,23 +130,12 @@ impl World {
     }
 
     fn compare(&mut self, server: usize, group: usize, timeout: Duration) -> Checked<Option<u64>> {
-        let is_there = self.servers[server].process.as_ref().is_some_and(|process| process.started[group]);
-        if !is_there {
+        if !self.is_up(server, group) {
             return Ok(None);
         }
-        let epoch = self.servers[server].epoch;
-        let tag = self.history.begin(group, server, epoch, Request::CheckConsistency);
+        let tag = self.begin_request(server, group, Request::CheckConsistency);
         self.note(server, Kind::CheckConsistency, [tag, group as u64 + 1]);
-        let request_id = request_id(4, tag);
-        self.feed(
-            server,
-            Event::Request {
-                group: group_id(group),
-                request_id,
-                request: Wish::CheckConsistency,
-                deadline: self.deadline_after(server, timeout),
-            },
-        )?;
+        self.ask(server, group, request_id(4, tag), Wish::CheckConsistency, Some(timeout))?;
         Ok(Some(tag))
     }
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Event, Request as Wish};
+use raft_proto::endpoint::Request as Wish;
 use raft_proto::types::{MemberChange, MemberRole};
 
 use crate::checkers::history::Request;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, group_id, server_id};
+use crate::cluster::{Checked, Phase, World, server_id};
 use crate::faults::moments::Mistake;
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
@@ -59,14 +59,6 @@ impl World {
         let Some((tag, request_id)) = self.begin_operation(leader, GROUP, Request::Change) else { return Ok(()) };
         self.note(leader, Kind::ChangeMembers, [tag, GROUP as u64 + 1, 1]);
         let timeout = Duration::from_secs(3);
-        self.feed(
-            leader,
-            Event::Request {
-                group: group_id(GROUP),
-                request_id,
-                request: Wish::ChangeMembers { changes: vec![change] },
-                deadline: self.deadline_after(leader, timeout),
-            },
-        )
+        self.ask(leader, GROUP, request_id, Wish::ChangeMembers { changes: vec![change] }, Some(timeout))
     }
 }

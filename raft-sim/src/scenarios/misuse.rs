@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Event, Request as Wish};
+use raft_proto::endpoint::Request as Wish;
 use raft_proto::types::{MemberChange, MemberRole};
 
 use super::volumes::address;
 use crate::checkers::history::Request;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, World, group_id};
+use crate::cluster::{Checked, World};
 use crate::exemptions::Exemption;
 use crate::network::MAX_SERVERS;
 
@@ -49,16 +49,7 @@ impl World {
             self.coverage.outsiders += 1;
             let (id, role, address, metadata) = (self.id_of(new), MemberRole::Voter, address(place), Vec::new());
             let changes = vec![MemberChange::Add { id, role, priority: 1, address, metadata }];
-            let request = Wish::ChangeMembers { changes };
-            self.feed(
-                leader,
-                Event::Request {
-                    group: group_id(0),
-                    request_id,
-                    request,
-                    deadline: self.deadline_after(leader, Duration::from_secs(6)),
-                },
-            )?;
+            self.ask(leader, 0, request_id, Wish::ChangeMembers { changes }, Some(Duration::from_secs(6)))?;
         }
         self.expect_convergence();
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Event, Request as Wish, RequestId};
+use raft_proto::endpoint::{Request as Wish, RequestId};
 use raft_proto::types::{Configuration, MemberChange, MemberRole, ServerId};
 
 use crate::checkers::history::Request;
@@ -40,29 +40,13 @@ impl World {
     pub(crate) fn transfer(&mut self, server: usize, group: usize, to: Option<ServerId>, timeout: Duration) -> Checked {
         let Some((tag, request_id)) = self.begin_operation(server, group, Request::Transfer) else { return Ok(()) };
         self.note(server, Kind::TransferLeadership, [tag, group as u64 + 1, to.map_or(0, |to| to.0)]);
-        self.feed(
-            server,
-            Event::Request {
-                group: group_id(group),
-                request_id,
-                request: Wish::TransferLeadership { to },
-                deadline: self.deadline_after(server, timeout),
-            },
-        )
+        self.ask(server, group, request_id, Wish::TransferLeadership { to }, Some(timeout))
     }
 
     fn cancel(&mut self, server: usize, group: usize) -> Checked {
         let Some((tag, request_id)) = self.begin_operation(server, group, Request::Change) else { return Ok(()) };
         self.note(server, Kind::CancelChange, [tag, group as u64 + 1]);
-        self.feed(
-            server,
-            Event::Request {
-                group: group_id(group),
-                request_id,
-                request: Wish::CancelChange,
-                deadline: self.deadline(server),
-            },
-        )
+        self.ask(server, group, request_id, Wish::CancelChange, self.profile.attacks.deadline)
     }
 
     fn change(&mut self, server: usize, group: usize, timeout: Duration) -> Checked {
@@ -75,15 +59,7 @@ impl World {
         if self.trace.is_read() {
             self.trace.comment(self.queue.now(), server, format!("    {changes:?} within {timeout:?}"));
         }
-        self.feed(
-            server,
-            Event::Request {
-                group: group_id(group),
-                request_id,
-                request: Wish::ChangeMembers { changes },
-                deadline: self.deadline_after(server, timeout),
-            },
-        )
+        self.ask(server, group, request_id, Wish::ChangeMembers { changes }, Some(timeout))
     }
 
     /// Draws a change of these members, mostly a possible one.
@@ -137,10 +113,7 @@ impl World {
         group: usize,
         request: Request,
     ) -> Option<(u64, RequestId)> {
-        let process = self.servers[server].process.as_ref().filter(|process| process.started[group]);
-        process?;
-        let epoch = self.servers[server].epoch;
-        let tag = self.history.begin(group, server, epoch, request);
+        let tag = self.is_up(server, group).then(|| self.begin_request(server, group, request))?;
         Some((tag, request_id(3, tag)))
     }
 }

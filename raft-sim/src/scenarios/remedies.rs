@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, Event, OpenError, Request as Wish};
+use raft_proto::endpoint::{Endpoint, OpenError, Request as Wish};
 use raft_proto::types::{Configuration, Member, MemberChange, Position};
 
 use crate::checkers::history::Request;
@@ -74,10 +74,7 @@ impl World {
         let add = MemberChange::Add { id, role: old.role, priority: old.priority, address, metadata: Vec::new() };
         let request = Wish::ChangeMembers { changes: vec![add, MemberChange::Remove { id: old.id }] };
         self.note(leader, Kind::ChangeMembers, [tag, group as u64 + 1, 2]);
-        self.feed(
-            leader,
-            Event::Request { group: group_id(group), request_id, request, deadline: self.deadline_after(leader, WAIT) },
-        )?;
+        self.ask(leader, group, request_id, request, Some(WAIT))?;
         Ok(true)
     }
 
