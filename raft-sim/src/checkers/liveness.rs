@@ -11,7 +11,7 @@ use super::invariants::at as server_at;
 use super::invariants::is_quorum;
 use super::violation::Violation;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, group_id, server_id};
+use crate::cluster::{Checked, Phase, World, server_id};
 use crate::exemptions::Exemption;
 use crate::faults::moments::Shape;
 use crate::network::Masks;
@@ -194,10 +194,7 @@ impl World {
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
         let reaches = |one: usize, other: usize| masks[one] >> other & 1 == 0 && masks[other] >> one & 1 == 0;
         let leader = self.leader(group).filter(|&leader| {
-            let configuration = self.servers[leader]
-                .process
-                .as_ref()
-                .and_then(|process| process.endpoint.group_status(group_id(group))?.configuration);
+            let configuration = self.configuration_of(leader, group);
             configuration.is_some_and(|it| is_quorum(&it, |id| reaches(leader, server_at(id))))
         });
         let acknowledged = self.history.acknowledged(group);
@@ -355,10 +352,7 @@ impl World {
     /// The configuration of the group, if it does not change, and if every removed server that would campaign knows
     /// that it was removed.
     pub(crate) fn quiescent(&self, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
-        let status = |server: usize| {
-            let process = self.servers[server].process.as_ref()?;
-            process.endpoint.group_status(group_id(group))
-        };
+        let status = |server: usize| self.status_of(server, group);
         let of_leader = status(leader).ok_or_else(|| format!("server {leader} is down"))?;
         let configuration = of_leader.configuration.ok_or_else(|| format!("group {group} is not bootstrapped"))?;
         if configuration.change.is_some() || of_leader.transferring_to.is_some() {

@@ -165,8 +165,7 @@ impl World {
     /// A majority has the bootstrap entry on its disks. A server whose identity differs from the one in it can never take part.
     fn bootstrapped(&mut self, server: usize, group: usize) {
         self.coverage.seeds_bootstrapped += u64::from(group == 0);
-        let status = self.servers[server].process.as_ref().and_then(|it| it.endpoint.group_status(group_id(group)));
-        let Some(configuration) = status.and_then(|status| status.configuration) else { return };
+        let Some(configuration) = self.configuration_of(server, group) else { return };
         for other in 0..self.profile.servers {
             let identity = self.servers[other].identity;
             let named = configuration.member(server_id(other)).map(|member| member.identity);
@@ -222,9 +221,7 @@ impl World {
 
     /// Counts leadership transfers by leaders that no operator asked for one.
     fn count_transfer(&mut self, server: usize, group: usize) {
-        let process = self.servers[server].process.as_ref();
-        let status = process.and_then(|process| process.endpoint.group_status(group_id(group)));
-        let Some(configuration) = status.as_ref().and_then(|status| status.configuration.as_ref()) else { return };
+        let Some(configuration) = self.configuration_of(server, group) else { return };
         match configuration.member(self.id_of(server)) {
             Some(member) if configuration.is_voter(member.id) => {
                 self.coverage.transfers_by_priority_0 += u64::from(member.priority == 0);

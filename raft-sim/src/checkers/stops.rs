@@ -49,7 +49,7 @@ impl World {
     pub(crate) fn started(&mut self, server: usize, group: GroupId, result: Result<(), String>) -> Checked {
         let Err(reason) = result else { return Ok(()) };
         self.coverage.refusals += 1;
-        self.trace.comment(self.queue.now(), server, format!("group {group} is not started: {reason}"));
+        self.comment(server, format_args!("group {group} is not started: {reason}"));
         let this = &mut self.servers[server];
         let Some(process) = &mut this.process else { return Ok(()) };
         process.started[group_at(group)] = false;

@@ -128,9 +128,7 @@ impl World {
 
     /// What the request ids of a server's proposals say: whether it forwards them.
     pub(crate) fn origin(&self, server: usize, group: usize) -> u64 {
-        let process = self.servers[server].process.as_ref();
-        let observed = process.and_then(|process| process.endpoint.observe(group_id(group)));
-        if observed.is_some_and(|it| it.role == Role::Leader) { 0 } else { FORWARDED }
+        if self.observed(server, group).is_some_and(|it| it.role == Role::Leader) { 0 } else { FORWARDED }
     }
 
     /// An entry with these commands, which have no session, and the requests for them.

@@ -154,9 +154,8 @@ impl World {
         self.coverage.segments_made += u64::from(number == 0);
         self.coverage.files_renamed += u64::from(number == 5);
         self.note(server, Kind::DoneStep, [id.0, number, u64::from(has_failed)]);
-        if let Some(file) = file.filter(|_| self.trace.is_read()) {
-            let text = format!("    {}", file.0);
-            self.trace.comment(self.queue.now(), server, text);
+        if let Some(file) = file {
+            self.comment(server, format_args!("    {}", file.0));
         }
     }
 
@@ -380,7 +379,6 @@ impl World {
     }
 
     fn host_event(&mut self, server: usize, host_event: HostEvent) -> Checked {
-        let now = self.queue.now();
         match &host_event {
             HostEvent::Role { group, role, term, leader, .. } => {
                 let numbers = [group.0, *role as u64, *term, leader.map_or(0, |leader| leader.0)];
@@ -409,9 +407,7 @@ impl World {
             HostEvent::Diverged { group, check } => self.check_difference(group_at(*group), check)?,
             _ => {}
         }
-        if self.trace.is_read() {
-            self.trace.comment(now, server, format!("event: {host_event:?}"));
-        }
+        self.comment(server, format_args!("event: {host_event:?}"));
         match host_event {
             HostEvent::ServerStopped { reason } => self.stopped(server, None, &reason)?,
             HostEvent::GroupStopped { group, reason } => self.stopped(server, Some(group_at(group)), &reason)?,

@@ -30,6 +30,8 @@ use crate::scenarios::lineages::{Lineages, Sequel};
 use crate::scenarios::slow_links::LongCommand;
 use crate::scenarios::volumes::Volumes;
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use self::host::{Host, State};
@@ -49,9 +51,9 @@ use crate::run::panics::caught_panic;
 use crate::run::profile::{Profile, Scale};
 use crate::run::shrink::Reduction;
 use crate::run::trace::{Kind, Trace};
-use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, RareCounts};
+use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, GroupStatus, Observed, RareCounts};
 use raft_proto::memory_disk::{Disk, IoQueues};
-use raft_proto::types::{GroupId, Identity, Index, Revision, ServerId, Term, Time};
+use raft_proto::types::{Configuration, GroupId, Identity, Index, Revision, ServerId, Term, Time};
 
 /// A running process.
 pub(crate) struct Process {
@@ -421,6 +423,11 @@ impl World {
         self.trace.add(self.queue.now(), server.into(), kind, numbers);
     }
 
+    /// Adds a line of text to the trace. It is formatted only if the trace is read.
+    pub(crate) fn comment(&mut self, server: usize, text: fmt::Arguments<'_>) {
+        self.trace.comment(self.queue.now(), server, text);
+    }
+
     /// Records a call of a server's state machine, if this run records them.
     pub(crate) fn called(&mut self, server: usize, call: Call) {
         if let Some(calls) = &mut self.calls {
@@ -432,6 +439,25 @@ impl World {
     pub(crate) fn process(&mut self, server: usize, epoch: u32) -> Option<&mut Process> {
         let server = &mut self.servers[server];
         if server.epoch == epoch { server.process.as_mut() } else { None }
+    }
+
+    /// The endpoint of a server, while it runs.
+    pub(crate) fn endpoint(&self, server: usize) -> Option<&Endpoint> {
+        Some(&self.servers[server].process.as_ref()?.endpoint)
+    }
+
+    /// What a running server shows of a group to the simulator.
+    pub(crate) fn observed(&self, server: usize, group: usize) -> Option<Observed> {
+        self.endpoint(server)?.observe(group_id(group))
+    }
+
+    /// What a running server shows of a group to its host.
+    pub(crate) fn status_of(&self, server: usize, group: usize) -> Option<GroupStatus> {
+        self.endpoint(server)?.group_status(group_id(group))
+    }
+
+    pub(crate) fn configuration_of(&self, server: usize, group: usize) -> Option<Arc<Configuration>> {
+        self.status_of(server, group)?.configuration
     }
 
     pub(crate) fn step(&mut self, what: Scheduled) -> Checked {

@@ -161,9 +161,7 @@ impl World {
 
     fn injure(&mut self, server: usize, injury: Injury, bits: &[u8]) {
         self.note(server, Kind::Damage, [injury.range.start as u64, bits.len() as u64]);
-        if self.trace.is_read() {
-            self.trace.comment(self.queue.now(), server, format!("    {}", injury.file.0));
-        }
+        self.comment(server, format_args!("    {}", injury.file.0));
         let this = &mut self.servers[server];
         this.disk.flip_bits(&injury.file, injury.range.start as u64, bits);
         this.injuries.push(injury);

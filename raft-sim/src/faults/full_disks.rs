@@ -108,8 +108,7 @@ impl World {
     /// Clients go on until a leader with room has committed more. Then the disk gets room again.
     pub(crate) fn check_full_voter(&mut self, mut full: FullVoter) -> Checked {
         self.queue.after(REQUEST_INTERVAL, Scheduled::CheckConvergence);
-        let has_capacity =
-            |server: usize| self.servers[server].process.as_ref().map(|it| it.endpoint.has_capacity_on_disk());
+        let has_capacity = |server: usize| self.endpoint(server).map(|it| it.has_capacity_on_disk());
         let (passed, acknowledged) = (self.queue.now().since(full.since), self.history.acknowledged(GROUP));
         if has_capacity(full.server) == Some(false) {
             full.noticed_at.get_or_insert(acknowledged);

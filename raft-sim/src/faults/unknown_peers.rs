@@ -78,9 +78,7 @@ impl World {
         let message = forge(server_id(confused), &observed, committed, has_majority, &mut self.unknown_peer_rng);
         self.coverage.messages_forged += 1;
         self.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
-        if self.trace.is_read() {
-            self.trace.comment(self.queue.now(), to, format!("    {message:?}"));
-        }
+        self.comment(to, format_args!("    {message:?}"));
         let bytes = frame_of(group_id(group), &message).to_bytes();
         self.feed(to, Event::Received { connection: place.connection, bytes })
     }

@@ -144,7 +144,7 @@ impl Trace {
     }
 
     /// Whether records are printed or kept, so that costly ones are worth making.
-    pub(crate) fn is_read(&self) -> bool {
+    fn is_read(&self) -> bool {
         self.keep > 0 || self.echo
     }
 
@@ -163,8 +163,9 @@ impl Trace {
     }
 
     /// Adds a line of text. It is not hashed.
-    pub(crate) fn comment(&mut self, at: Time, server: usize, text: String) {
+    pub(crate) fn comment(&mut self, at: Time, server: usize, text: fmt::Arguments<'_>) {
         if self.is_read() {
+            let text = text.to_string();
             self.keep(Record { at, server: Some(server), kind: Kind::Note, numbers: [0; MOST_NUMBERS], text });
         }
     }

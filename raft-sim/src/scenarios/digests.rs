@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::Request as Wish;
+use raft_proto::endpoint::{Request as Wish, Role};
 use raft_proto::types::{
     CheckResult, ConsistencyCheck, DigestAnswer, Divergence, Entry, HostDigest, Index, Revision, StateDigest,
 };
@@ -18,7 +18,7 @@ use crate::checkers::invariants::{Invariants, at as server_at};
 use crate::checkers::violation::Violation;
 use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, group_id};
+use crate::cluster::{Checked, Phase, World};
 use crate::exemptions::Exemption;
 use crate::run::trace::Kind;
 
@@ -179,9 +179,7 @@ impl World {
     /// The check result at `index` says that this host's state differs.
     pub(crate) fn count_divergence(&mut self, server: usize, group: usize, index: Index) {
         self.note(server, Kind::Diverged, [group as u64 + 1, index]);
-        let Some(process) = &self.servers[server].process else { return };
-        let is_leader =
-            process.endpoint.observe(group_id(group)).is_some_and(|it| it.role == raft_proto::endpoint::Role::Leader);
+        let is_leader = self.observed(server, group).is_some_and(|it| it.role == Role::Leader);
         self.coverage.diverged_replicas_stopped += 1;
         self.coverage.diverged_leaders_stopped += u64::from(is_leader);
         self.coverage.diverged_replicas_stopped_again += u64::from(!self.comparing[group].stopped.insert(server));
@@ -278,9 +276,7 @@ impl World {
 
     /// Whether a group stopped on a server because its state differs from the majority's.
     pub(crate) fn has_diverged(&self, server: usize, group: usize) -> bool {
-        let process = self.servers[server].process.as_ref();
-        let status = process.and_then(|process| process.endpoint.group_status(group_id(group)));
-        status.is_some_and(|status| status.divergence.is_some())
+        self.status_of(server, group).is_some_and(|status| status.divergence.is_some())
     }
 
     /// After the end of faults, replicas are compared until a consistency check has all answers. Returns what is missing for

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use raft_proto::endpoint::{Event, frame_of};
+use raft_proto::endpoint::{Event, Observed, frame_of};
 use raft_proto::types::{Index, LogTime, MAX_TERM, Message, Time};
 
 use crate::checkers::violation::Violation;
@@ -53,9 +53,7 @@ impl World {
         let message = greatest(&observed, &mut self.unknown_peer_rng);
         self.coverage.greatest_values += 1;
         self.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
-        if self.trace.is_read() {
-            self.trace.comment(self.queue.now(), to, format!("    {message:?}"));
-        }
+        self.comment(to, format_args!("    {message:?}"));
         let bytes = frame_of(group_id(group), &message).to_bytes();
         // Without encryption, unknown peers who pose as a majority can break any rule. As to terms, only one member lies.
         if matches!(message, Message::VoteReply { .. }) || self.unknown_peer_rng.bool() {
@@ -65,17 +63,14 @@ impl World {
     }
 
     fn is_nothing_used_up(&self) -> Checked {
-        for (server, group) in
-            (0..self.profile.servers).flat_map(|it| (0..self.profile.groups).map(move |group| (it, group)))
-        {
-            let process = self.servers[server].process.as_ref();
-            let Some(observed) = process.and_then(|process| process.endpoint.observe(group_id(group))) else {
-                continue;
-            };
-            let (last, log_time) = (observed.last, observed.log_time);
-            if log_time > MAX_LOG_TIME || last.index > MAX_ENTRIES || last.term > MAX_TERM / 2 {
-                let what = format!("the log of server {} ends at {last:?} and {log_time:?}", server_id(server));
-                return Err(Violation::new("no member uses up log time, indexes or terms", what));
+        for server in 0..self.profile.servers {
+            for Observed { last, log_time, .. } in
+                (0..self.profile.groups).filter_map(|group| self.observed(server, group))
+            {
+                if log_time > MAX_LOG_TIME || last.index > MAX_ENTRIES || last.term > MAX_TERM / 2 {
+                    let what = format!("the log of server {} ends at {last:?} and {log_time:?}", server_id(server));
+                    return Err(Violation::new("no member uses up log time, indexes or terms", what));
+                }
             }
         }
         Ok(())

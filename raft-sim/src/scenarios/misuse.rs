@@ -58,9 +58,8 @@ impl World {
 
     /// Whether a server can send messages to another one, or is that one.
     fn is_connected(&self, server: usize, other: usize) -> bool {
-        let process = self.servers[server].process.as_ref();
-        server == other
-            || process.is_some_and(|it| it.endpoint.server_status().connected_peers.contains(&self.id_of(other)))
+        let id = self.id_of(other);
+        server == other || self.endpoint(server).is_some_and(|it| it.server_status().connected_peers.contains(&id))
     }
 
     /// The clone, while the address of this place leads to it.

@@ -9,7 +9,7 @@ use crate::checkers::history::Request;
 use crate::checkers::invariants::at as server_at;
 use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, group_id, server_id};
+use crate::cluster::{Checked, Phase, World, server_id};
 use crate::run::trace::Kind;
 
 impl World {
@@ -50,15 +50,11 @@ impl World {
     }
 
     fn change(&mut self, server: usize, group: usize, timeout: Duration) -> Checked {
-        let Some(process) = &self.servers[server].process else { return Ok(()) };
-        let status = process.endpoint.group_status(group_id(group));
-        let Some(configuration) = status.and_then(|status| status.configuration) else { return Ok(()) };
+        let Some(configuration) = self.configuration_of(server, group) else { return Ok(()) };
         let changes: Vec<_> = (0..self.rng.usize(1..=3)).map(|_| self.draw_change(&configuration)).collect();
         let Some((tag, request_id)) = self.begin_operation(server, group, Request::Change) else { return Ok(()) };
         self.note(server, Kind::ChangeMembers, [tag, group as u64 + 1, changes.len() as u64]);
-        if self.trace.is_read() {
-            self.trace.comment(self.queue.now(), server, format!("    {changes:?} within {timeout:?}"));
-        }
+        self.comment(server, format_args!("    {changes:?} within {timeout:?}"));
         self.ask(server, group, request_id, Wish::ChangeMembers { changes }, Some(timeout))
     }
 

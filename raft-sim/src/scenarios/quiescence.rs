@@ -50,9 +50,7 @@ impl World {
     pub(crate) fn check_quiescence(&mut self, cut: Cut) -> Checked {
         self.queue.after(INTERVAL, Scheduled::CheckConvergence);
         let leads = |server| self.invariants[0].view(server).is_some_and(|view| view.role == Role::Leader);
-        let quiesces = |server: usize| {
-            self.servers[server].process.as_ref().is_some_and(|it| it.endpoint.observe_quiescence(group_id(0)))
-        };
+        let quiesces = |server| self.endpoint(server).is_some_and(|it| it.observe_quiescence(group_id(0)));
         match (cut.leader, self.leader(0)) {
             (None, Some(leader)) if quiesces(leader) => self.cut_off_quiescent(leader),
             (Some(former), Some(leader)) if leader != former && !leads(former) => {

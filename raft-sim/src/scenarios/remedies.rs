@@ -48,7 +48,7 @@ impl World {
             let what = format!("server {server} was not opened: {error}");
             return Err(Violation::new("a server starts, unless the disk format lets it refuse its damage", what));
         }
-        self.trace.comment(self.queue.now(), server, format!("it does not start: {error}"));
+        self.comment(server, format_args!("it does not start: {error}"));
         self.lose_directory(server);
         let this = &mut self.servers[server];
         this.is_gone = self.invariants.iter().any(Invariants::is_bootstrapped);
@@ -120,7 +120,7 @@ impl World {
 
     /// The endpoint of a server, if the group runs there.
     fn active(&self, server: usize, group: usize) -> Option<&Endpoint> {
-        let endpoint = &self.servers[server].process.as_ref()?.endpoint;
+        let endpoint = self.endpoint(server)?;
         let runs = self.invariants[group].takes_part(server) && !endpoint.observe(group_id(group))?.is_stopped;
         runs.then_some(endpoint)
     }

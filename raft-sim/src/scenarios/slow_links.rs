@@ -47,10 +47,8 @@ impl World {
             self.queue.at(arrived_at, Scheduled::CheckConvergence);
             return Ok(true);
         }
-        if self
-            .exemptions
-            .grant(Exemption::StalledDiskDeposes, self.servers.iter().any(|server| server.io_queues.has_job()))
-        {
+        let has_job = self.servers.iter().any(|server| server.io_queues.has_job());
+        if self.exemptions.grant(Exemption::StalledDiskDeposes, has_job) {
             // It may have begun while the disk was slow.
             self.queue.after(CHECK_INTERVAL, Scheduled::CheckConvergence);
             return Ok(true);
@@ -77,7 +75,7 @@ impl World {
     pub(crate) fn check_slow_links(&mut self, command: LongCommand) -> Checked {
         let (passed, (leader, term)) = (self.queue.now().since(command.since), command.leader);
         // The group need not be quiescent: a removed server that restarts has yet to learn of its removal again.
-        let members = self.status_of(leader, 0).and_then(|status| status.configuration);
+        let members = self.configuration_of(leader, 0);
         let voters = members.map(|members| Vec::from_iter(members.voters().map(server_at)));
         let is_in_term = |voters: &Vec<usize>| {
             self.leader(0) == Some(leader) && voters.iter().all(|&voter| self.term(voter, 0) == term)

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, GroupStatus, InitialMember, Me, Role, Settings};
+use raft_proto::endpoint::{Endpoint, InitialMember, Me, Role, Settings};
 use raft_proto::types::{Configuration, Index, Member, MemberRole, ServerId, ServerName, Term, Time};
 
 use crate::checkers::invariants::{SERVER_BITS, at as server_at, is_quorum};
@@ -96,26 +96,20 @@ pub(crate) fn address(place: usize) -> String {
 
 impl World {
     /// What a server is opened with. A new directory draws its id.
-    pub(crate) fn arguments(&mut self, server: usize, settings: Settings) -> (Settings, Me) {
+    pub(crate) fn arguments(&mut self, server: usize, mut settings: Settings) -> (Settings, Me) {
         let Some(volumes) = &mut self.volumes else { return (settings, Self::me(server)) };
         let drawn = ServerId(volumes.rng.u64(..4) << SERVER_BITS | server_id(server).0);
         let id = Endpoint::id_in(&mut self.servers[server].disk).ok().flatten().unwrap_or(drawn);
         let initial_member = |place| InitialMember::new(name(place), address(place), Vec::new());
-        let initial_members = (0..volumes.holders.len()).map(initial_member).collect();
-        let mut settings = settings;
+        settings.initial_members = (0..volumes.holders.len()).map(initial_member).collect();
         settings.name = Some(name(volumes.places[server]));
-        settings.initial_members = initial_members;
         (settings, Me { id, ..Self::me(server) })
     }
 
     /// The id under which a server runs.
     pub(crate) fn id_of(&self, server: usize) -> ServerId {
-        let process = self.servers[server].process.as_ref().filter(|_| self.volumes.is_some());
-        process.map_or(server_id(server), |process| process.endpoint.server_status().id)
-    }
-
-    pub(crate) fn status_of(&self, server: usize, group: usize) -> Option<GroupStatus> {
-        self.servers[server].process.as_ref()?.endpoint.group_status(group_id(group))
+        let endpoint = self.endpoint(server).filter(|_| self.volumes.is_some());
+        endpoint.map_or(server_id(server), |endpoint| endpoint.server_status().id)
     }
 
     // ---- faults ----
@@ -202,10 +196,8 @@ impl World {
 
     /// Whether these servers are a quorum in the last configurations of the longest of their logs. `None`: none has the group.
     fn have_quorum(&self, servers: &[usize], group: usize) -> Option<bool> {
-        let endpoints = servers.iter().filter_map(|&server| Some(&self.servers[server].process.as_ref()?.endpoint));
-        let endpoints: Vec<_> =
-            endpoints.filter_map(|endpoint| Some((endpoint.observe(group_id(group))?, endpoint))).collect();
-        let (observed, longest) = endpoints.iter().max_by_key(|(observed, _)| observed.last)?;
+        let logs = servers.iter().filter_map(|&server| self.observed(server, group).zip(self.endpoint(server)));
+        let (observed, longest) = logs.max_by_key(|(observed, _)| observed.last)?;
         let configurations = longest.observe_configurations(group_id(group));
         let committed = configurations.iter().rposition(|(index, _)| *index <= observed.commit).unwrap_or(0);
         let is_there = |id| servers.contains(&server_at(id));
