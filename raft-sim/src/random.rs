@@ -4,6 +4,7 @@
 //! this draws 64 bits everywhere.
 
 use std::ops::{Deref, DerefMut, RangeBounds};
+use std::time::Duration;
 
 /// A `fastrand::Rng`, in which the methods that depend on the width of `usize` are replaced.
 #[derive(Clone, Debug)]
@@ -23,6 +24,11 @@ impl Rng {
     pub(crate) fn usize(&mut self, range: impl RangeBounds<usize>) -> usize {
         let [start, end] = [range.start_bound(), range.end_bound()].map(|bound| bound.map(|&number| number as u64));
         usize::try_from(self.0.u64((start, end))).expect("the range has an end")
+    }
+
+    /// Whole microseconds below twice the mean.
+    pub(crate) fn delay(&mut self, mean: Duration) -> Duration {
+        Duration::from_micros(self.0.u64(..2 * mean.as_micros() as u64))
     }
 
     pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {

@@ -71,30 +71,23 @@ impl World {
         self.proofs.fill(None);
     }
 
-    /// Checks whether all servers have converged, and schedules the next check if not.
+    /// Makes the next check of the present phase.
     pub(crate) fn check_convergence(&mut self) -> Checked {
-        if let Phase::Stalled { since, masks, may_depose } = self.phase {
-            return self.check_stall(since, &masks, may_depose);
+        match self.phase {
+            Phase::Liveness { since } => self.check_liveness(since),
+            Phase::Stalled { since, masks, may_depose } => self.check_stall(since, &masks, may_depose),
+            Phase::Lagging(laggard) => self.check_laggard(laggard),
+            Phase::Limiting { before, proposed_at } => self.check_long_command(before, proposed_at),
+            Phase::SlowLinks(command) => self.check_slow_links(command),
+            Phase::FullVoter(full) => self.check_full_voter(full),
+            Phase::Exhausting { until } => self.check_exhaustion(until),
+            Phase::Quiescent(cut) => self.check_quiescence(cut),
+            Phase::Faults | Phase::Done => Ok(()),
         }
-        if let Phase::Lagging(laggard) = self.phase {
-            return self.check_laggard(laggard);
-        }
-        if let Phase::Limiting { before, proposed_at } = self.phase {
-            return self.check_long_command(before, proposed_at);
-        }
-        if let Phase::SlowLinks(command) = self.phase {
-            return self.check_slow_links(command);
-        }
-        if let Phase::FullVoter(full) = self.phase {
-            return self.check_full_voter(full);
-        }
-        if let Phase::Exhausting { until } = self.phase {
-            return self.check_exhaustion(until);
-        }
-        if let Phase::Quiescent(cut) = self.phase {
-            return self.check_quiescence(cut);
-        }
-        let Phase::Liveness { since } = self.phase else { return Ok(()) };
+    }
+
+    /// Checks whether all servers have converged, and schedules the next check if not.
+    fn check_liveness(&mut self, since: Time) -> Checked {
         let passed = self.queue.now().since(since);
         // A running peer is connected, or refuses and is seldom dialled again. Servers that keep dialling each other
         // are a defect.

@@ -7,7 +7,7 @@ use raft_proto::endpoint::{ConnectionId, Effect, Event, Frame, HostEvent, NotApp
 use raft_proto::memory_disk::IoQueue;
 use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint};
 
-use super::{Checked, Scheduled, World, group_at, server_at};
+use super::{Checked, Due, Scheduled, World, group_at, server_at};
 use crate::checkers::history::{Ended, Request};
 use crate::checkers::invariants::Invariants;
 use crate::checkers::violation::Violation;
@@ -122,18 +122,17 @@ impl World {
         let delay = self.disk_delay(server);
         let now = self.queue.now();
         let this = &mut self.servers[server];
-        let epoch = this.epoch;
         match this.io_queues.submit(&this.disk, id, work) {
             IoQueue::Log => {
                 // Log writes complete in the order of their submission. A later one that is done earlier is not
                 // reported earlier.
                 let at = (now + delay).max(this.last_log_at);
                 this.last_log_at = at;
-                self.queue.at(at, Scheduled::DiskLog { server, epoch });
+                self.schedule(server, at.since(now), Due::DiskLog);
             }
-            IoQueue::Job { was_idle: true } => self.queue.after(delay, Scheduled::DiskStep { server, epoch }),
+            IoQueue::Job { was_idle: true } => self.schedule(server, delay, Due::DiskStep),
             IoQueue::Job { was_idle: false } => {}
-            IoQueue::Read => self.queue.after(delay, Scheduled::DiskRead { server, epoch, id }),
+            IoQueue::Read => self.schedule(server, delay, Due::DiskRead(id)),
         }
     }
 
@@ -256,26 +255,24 @@ impl World {
             Sending::Late => self.coverage.frames_late += 1,
         }
         let delay = Duration::from_nanos(self.rng.u64(..1_000_000));
-        let this = &mut self.servers[server];
-        let epoch = this.epoch;
-        let Some(process) = &mut this.process else { return Ok(()) };
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         *process.sent.entry(connection).or_default() += length;
         if !std::mem::replace(&mut process.is_sent_scheduled, true) {
-            self.queue.after(delay, Scheduled::Sent { server, epoch });
+            self.schedule(server, delay, Due::Sent);
         }
         Ok(())
     }
 
     /// The system has sent bytes. Over a blocked link it takes no more than a socket buffer holds.
-    pub(crate) fn sent(&mut self, server: usize, epoch: u32) -> Checked {
-        let Some(process) = self.process(server, epoch) else { return Ok(()) };
+    pub(crate) fn sent(&mut self, server: usize) -> Checked {
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         process.is_sent_scheduled = false;
         let (mut is_stuck, mut is_slow) = (false, false);
         for (connection, bytes) in std::mem::take(&mut process.sent) {
             let Some(to) = self.network.peer(server, connection) else { continue };
             let is_blocked = self.network.is_blocked(server, to);
             let untaken = self.network.untaken_bytes(server, connection, self.queue.now()).min(bytes);
-            let Some(process) = self.process(server, epoch) else { return Ok(()) };
+            let Some(process) = &mut self.servers[server].process else { return Ok(()) };
             if is_blocked && bytes > 16_000 {
                 // The server may have sent more meanwhile.
                 *process.sent.entry(connection).or_default() += bytes;
@@ -293,10 +290,10 @@ impl World {
             self.note(server, Kind::Sent, [connection.0, bytes as u64]);
             self.feed(server, Event::Sent { connection, bytes })?;
         }
-        let Some(process) = self.process(server, epoch) else { return Ok(()) };
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         if (is_stuck || is_slow) && !std::mem::replace(&mut process.is_sent_scheduled, true) {
             let delay = Duration::from_millis(if is_slow { 1 } else { 20 });
-            self.queue.after(delay, Scheduled::Sent { server, epoch });
+            self.schedule(server, delay, Due::Sent);
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use raft_proto::types::{
 };
 
 use super::host::{Host, Source, State, end_with, files_at, is_right_end};
-use super::{Checked, Phase, Scheduled, World, group_id};
+use super::{Checked, Due, Phase, World, group_id};
 use crate::calls::Call;
 use crate::checkers::exactly_once::Label;
 use crate::checkers::history::{Ended, Request};
@@ -68,7 +68,6 @@ impl World {
         let mut delay = Duration::from_nanos(self.rng.u64(..=nanos));
         let attacks = self.profile.attacks.ambushes;
         let this = &mut self.servers[server];
-        let epoch = this.epoch;
         let Some(process) = &mut this.process else { return };
         let host = &mut process.hosts[group];
         if attacks > 0 && host.is_restoring() && self.attack_rng.u8(..4) == 0 {
@@ -77,15 +76,15 @@ impl World {
         }
         delay = delay.max(this.hosts_stand_until.since(self.queue.now()));
         if !host.work.is_empty() && !std::mem::replace(&mut host.is_scheduled, true) {
-            self.queue.after(delay, Scheduled::Host { server, epoch, group });
+            self.schedule(server, delay, Due::Host { group });
         }
     }
 
     /// The apply thread does a piece of work, or the first part of a batch.
-    pub(crate) fn host_turn(&mut self, server: usize, epoch: u32, group: usize) -> Checked {
-        let Some(process) = self.process(server, epoch) else { return Ok(()) };
-        process.hosts[group].is_scheduled = false;
-        let Some(mut work) = process.hosts[group].work.pop_front() else { return Ok(()) };
+    pub(crate) fn host_works(&mut self, server: usize, group: usize) -> Checked {
+        let host = self.host(server, group);
+        host.is_scheduled = false;
+        let Some(mut work) = host.work.pop_front() else { return Ok(()) };
         if let Work::Apply { me, entries, proposed } = &mut work
             && self.rng.u8(..4) == 0
             && let count = self.rng.usize(1..=entries.len())

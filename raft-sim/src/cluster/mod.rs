@@ -15,7 +15,7 @@ mod session_objects;
 mod sessions;
 mod workload;
 
-use self::scheduled::Scheduled;
+use self::scheduled::{Due, Scheduled};
 use self::sessions::Client;
 pub(crate) use self::workload::Guest;
 use crate::checkers::stops::ExpectedStop;
@@ -65,7 +65,7 @@ pub(crate) struct Process {
     pub(crate) hosts: Vec<Host>,
     pub(crate) started: Vec<bool>,
     pub(crate) is_ready: bool,
-    /// When the next [`Scheduled::Wake`] comes.
+    /// When the next [`Due::Wake`] comes.
     pub(crate) wake_at: Time,
     /// The endpoint has taken events, and its iteration has not ended.
     pub(crate) is_iteration_open: bool,
@@ -460,107 +460,74 @@ impl World {
         self.status_of(server, group)?.configuration
     }
 
+    /// Schedules something in the present process of a server.
+    pub(crate) fn schedule(&mut self, server: usize, delay: Duration, due: Due) {
+        self.queue.after(delay, Scheduled::InProcess { server, epoch: self.servers[server].epoch, due });
+    }
+
     pub(crate) fn step(&mut self, what: Scheduled) -> Checked {
         let Some(what) = self.unless_paused(what) else { return Ok(()) };
         match what {
-            Scheduled::Wake { server, epoch } => self.wake(server, epoch),
-            Scheduled::EndIteration { server, epoch } => match self.process(server, epoch) {
-                Some(_) => self.end_iteration(server),
-                None => Ok(()),
+            Scheduled::InProcess { server, epoch, .. }
+            | Scheduled::Restart { server, epoch }
+            | Scheduled::Ambush { server, epoch, .. }
+                if self.process(server, epoch).is_none() => {}
+            _ if what.ends_with_faults() && self.phase != Phase::Faults => {}
+            Scheduled::InProcess { server, due, .. } => match due {
+                Due::Wake => self.wake(server)?,
+                Due::EndIteration => self.end_iteration(server)?,
+                Due::DiskLog => self.disk_log(server)?,
+                Due::DiskStep => self.disk_step(server)?,
+                Due::DiskRead(id) => self.disk_read(server, id)?,
+                Due::Sent => self.sent(server)?,
+                Due::Host { group } => self.host_works(server, group)?,
+                Due::StartGroup { group } => self.start_group(server, group)?,
             },
-            Scheduled::DiskLog { server, epoch } => self.disk_log(server, epoch),
-            Scheduled::DiskStep { server, epoch } => self.disk_step(server, epoch),
-            Scheduled::DiskRead { server, epoch, id } => self.disk_read(server, epoch, id),
-            Scheduled::DialArrives { from, to } => self.dial_arrives(from, to),
-            Scheduled::DialFails { from, is_refused } => self.dial_fails(from, is_refused),
+            Scheduled::DialArrives { from, to } => self.dial_arrives(from, to)?,
+            Scheduled::DialFails { from, is_refused } => self.dial_fails(from, is_refused)?,
             Scheduled::Stream(event) => {
                 let arrivals = self.network.happen(event, &mut self.queue, &mut self.rng);
-                arrivals.into_iter().try_for_each(|(place, arrival)| self.arrive(place, arrival))
+                arrivals.into_iter().try_for_each(|(place, arrival)| self.arrive(place, arrival))?;
             }
-            Scheduled::Sent { server, epoch } => self.sent(server, epoch),
-            Scheduled::Host { server, epoch, group } => self.host_turn(server, epoch, group),
-            Scheduled::StartGroup { server, epoch, group } => self.start_group(server, epoch, group),
-            Scheduled::Start { server, epoch } => self.start(server, epoch),
-            Scheduled::PowerCut { server } => {
-                self.power_cut(server);
-                Ok(())
-            }
-            Scheduled::Restart { server, epoch } => {
-                if self.process(server, epoch).is_some() {
-                    self.kill(server);
-                }
-                Ok(())
-            }
-            Scheduled::DiskHeals { server } => {
-                // The end of faults heals all disks.
-                if self.phase == Phase::Faults {
-                    self.disk_heals(server);
-                }
-                Ok(())
-            }
-            Scheduled::FillDisks => {
-                self.fill_disks();
-                Ok(())
-            }
-            Scheduled::Heal => {
-                // The partition that stays after the faults is not healed by the end of an earlier one.
-                if !matches!(self.phase, Phase::Stalled { .. } | Phase::Quiescent(_)) {
-                    self.heal();
-                }
-                Ok(())
-            }
+            Scheduled::Start { server, epoch } => self.start(server, epoch)?,
+            Scheduled::PowerCut { server } => self.power_cut(server),
+            Scheduled::Restart { server, .. } => self.kill(server),
+            Scheduled::DiskHeals { server } => self.disk_heals(server),
+            Scheduled::FillDisks => self.fill_disks(),
+            // The partition that stays after the faults is not healed by the end of an earlier one.
+            Scheduled::Heal if matches!(self.phase, Phase::Stalled { .. } | Phase::Quiescent(_)) => {}
+            Scheduled::Heal => self.heal(),
             Scheduled::Request | Scheduled::SessionRequest if let Some(left) = self.pause_of_clients() => {
                 self.queue.after(left, what);
-                Ok(())
             }
-            Scheduled::Request => self.request(),
-            Scheduled::Operate => self.operate(),
-            Scheduled::SessionRequest => self.session_request(),
-            Scheduled::CheckConsistency => self.ask_to_compare(),
-            Scheduled::Corrupt => {
-                self.corrupt();
-                Ok(())
-            }
-            Scheduled::Fault => self.fault(),
-            Scheduled::Ambush { server, epoch, group, ambush } => self.ambush(server, epoch, group, ambush),
+            Scheduled::Request => self.request()?,
+            Scheduled::Operate => self.operate()?,
+            Scheduled::SessionRequest => self.session_request()?,
+            Scheduled::CheckConsistency => self.ask_to_compare()?,
+            Scheduled::Corrupt => self.corrupt(),
+            Scheduled::Fault => self.fault()?,
+            Scheduled::Ambush { server, group, ambush, .. } => self.ambush(server, group, ambush)?,
             Scheduled::Shape => self.shape(),
-            Scheduled::Mistake { mistake, living, dead } => self.make_mistake(mistake, living, dead),
-            Scheduled::Reshape { masks } => {
-                if self.phase == Phase::Faults {
-                    self.block(masks);
-                }
-                Ok(())
-            }
-            Scheduled::ProbeLease => self.probe_lease(),
-            Scheduled::QuorumLoss => self.lose_quorum(),
-            Scheduled::LoseVolume => {
-                self.lose_volume();
-                Ok(())
-            }
-            Scheduled::Intrude => self.intrude(),
-            Scheduled::Damage => {
-                self.rot();
-                Ok(())
-            }
+            Scheduled::Mistake { mistake, living, dead } => self.make_mistake(mistake, living, dead)?,
+            Scheduled::Reshape { masks } => self.block(masks),
+            Scheduled::ProbeLease => self.probe_lease()?,
+            Scheduled::QuorumLoss => self.lose_quorum()?,
+            Scheduled::LoseVolume => self.lose_volume(),
+            Scheduled::Intrude => self.intrude()?,
+            Scheduled::Damage => self.rot(),
             Scheduled::FaultsEnd => {
                 self.faults_end();
-                self.release_session_objects()
+                self.release_session_objects()?;
             }
-            Scheduled::CheckConvergence => self.check_convergence(),
+            Scheduled::CheckConvergence => self.check_convergence()?,
         }
+        Ok(())
     }
 
     /// Postpones an event of a paused process.
     pub(crate) fn unless_paused(&mut self, what: Scheduled) -> Option<Scheduled> {
         let server = match what {
-            Scheduled::Wake { server, .. }
-            | Scheduled::EndIteration { server, .. }
-            | Scheduled::DiskLog { server, .. }
-            | Scheduled::DiskStep { server, .. }
-            | Scheduled::DiskRead { server, .. }
-            | Scheduled::Sent { server, .. }
-            | Scheduled::Host { server, .. }
-            | Scheduled::StartGroup { server, .. }
+            Scheduled::InProcess { server, .. }
             | Scheduled::DialArrives { to: server, .. }
             | Scheduled::DialFails { from: Place { server, .. }, .. } => server,
             Scheduled::Stream(event) => self.network.receiver(event)?,

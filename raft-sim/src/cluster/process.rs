@@ -8,7 +8,7 @@ use raft_proto::memory_disk::{Ending, is_undone};
 use raft_proto::types::{ClusterId, DiskDone, DiskWorkId, Lack, Time};
 
 use super::host::{Host, State};
-use super::{Checked, Process, Scheduled, World, group_id, server_id};
+use super::{Checked, Due, Process, Scheduled, World, group_id, server_id};
 use crate::calls::Call;
 use crate::faults::moments::{Moment, USUAL_RATE};
 use crate::run::trace::Kind;
@@ -81,17 +81,14 @@ impl World {
         for group in 0..groups {
             self.invariants[group].opened(server);
             let micros = if self.rng.bool() { 0 } else { self.rng.u64(..20_000) };
-            self.queue.after(Duration::from_micros(micros), Scheduled::StartGroup { server, epoch, group });
+            self.schedule(server, Duration::from_micros(micros), Due::StartGroup { group });
         }
         self.moment(server, 0, Moment::Recovering);
         self.end_iteration(server)
     }
 
     /// The host starts a group. It makes the same call at the first start and at every later one.
-    pub(crate) fn start_group(&mut self, server: usize, epoch: u32, group: usize) -> Checked {
-        if self.process(server, epoch).is_none() {
-            return Ok(());
-        }
+    pub(crate) fn start_group(&mut self, server: usize, group: usize) -> Checked {
         // A state without a command is no state of its own.
         let saved = &self.servers[server].saved[group];
         let state = if self.profile.durable_host && saved.revision > 0 { saved.clone() } else { State::default() };
@@ -125,10 +122,10 @@ impl World {
         };
         self.note(server, Kind::StartGroup, [group as u64, how_number, applied]);
         self.invariants[group].started(server, held.index);
-        let process = self.process(server, epoch).expect("it was there");
+        let process = self.servers[server].process.as_mut().expect("the process runs");
         process.hosts[group] = Host::new(state);
+        process.started[group] = true;
         self.comparing[group].started(server, held.index > 0);
-        self.process(server, epoch).expect("it was there").started[group] = true;
         if let Some(calls) = &mut self.calls {
             calls.start(server);
         }
@@ -144,8 +141,7 @@ impl World {
     pub(crate) fn feed(&mut self, server: usize, event: Event) -> Checked {
         let now = self.queue.now();
         let gathers = self.rng.u8(..8) < self.profile.gather_eighths;
-        let this = &mut self.servers[server];
-        let Some(process) = &mut this.process else { return Ok(()) };
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         let clock = process.clock(now);
         process.endpoint.set_wall_clock(clock, self.wall_clocks.read(server, now));
         process.endpoint.handle(clock, event);
@@ -154,9 +150,8 @@ impl World {
         }
         if gathers {
             process.is_iteration_open = true;
-            let epoch = this.epoch;
             let delay = Duration::from_nanos(self.rng.u64(..300_000));
-            self.queue.after(delay, Scheduled::EndIteration { server, epoch });
+            self.schedule(server, delay, Due::EndIteration);
             return Ok(());
         }
         self.end_iteration(server)
@@ -175,7 +170,6 @@ impl World {
         if !was_ready && process.endpoint.server_status().ready {
             process.is_ready = true;
             self.recovering.take_if(|recovering| *recovering == server);
-            let Some(process) = &self.servers[server].process else { return Ok(()) };
             let number = process.endpoint.server_status().incarnation.number;
             self.note(server, Kind::Ready, [number]);
         }
@@ -191,9 +185,7 @@ impl World {
     fn set_alarm(&mut self, server: usize) {
         let now = self.queue.now();
         let late = if self.rng.u8(..64) == 0 { self.rng.u64(..20_000_000) } else { self.rng.u64(..200_000) };
-        let this = &mut self.servers[server];
-        let epoch = this.epoch;
-        let Some(process) = &mut this.process else { return };
+        let Some(process) = &mut self.servers[server].process else { return };
         let deadline = process.endpoint.deadline();
         if deadline == Time::NEVER {
             return;
@@ -201,13 +193,13 @@ impl World {
         let at = Time(process.when(deadline).0.saturating_add(late)).max(now);
         if at < process.wake_at || process.wake_at < now {
             process.wake_at = at;
-            self.queue.at(at, Scheduled::Wake { server, epoch });
+            self.schedule(server, at.since(now), Due::Wake);
         }
     }
 
-    pub(crate) fn wake(&mut self, server: usize, epoch: u32) -> Checked {
+    pub(crate) fn wake(&mut self, server: usize) -> Checked {
         let now = self.queue.now();
-        let Some(process) = self.process(server, epoch) else { return Ok(()) };
+        let Some(process) = &mut self.servers[server].process else { return Ok(()) };
         // A pause of the process delays this, and nothing else may wake it afterwards.
         if process.wake_at > now {
             return Ok(());
@@ -274,10 +266,7 @@ impl World {
     }
 
     /// The oldest log write completes.
-    pub(crate) fn disk_log(&mut self, server: usize, epoch: u32) -> Checked {
-        if self.process(server, epoch).is_none() {
-            return Ok(());
-        }
+    pub(crate) fn disk_log(&mut self, server: usize) -> Checked {
         let this = &mut self.servers[server];
         let completed = this.io_queues.complete_log_write(&mut this.disk, &mut self.rng);
         let Some((id, result)) = completed else { return Ok(()) };
@@ -288,16 +277,13 @@ impl World {
     }
 
     /// The oldest job does its next step.
-    pub(crate) fn disk_step(&mut self, server: usize, epoch: u32) -> Checked {
-        if self.process(server, epoch).is_none() {
-            return Ok(());
-        }
+    pub(crate) fn disk_step(&mut self, server: usize) -> Checked {
         let this = &mut self.servers[server];
         let Some((id, step, end)) = this.io_queues.step_job(&mut this.disk) else { return Ok(()) };
         self.count_step(server, id, &step, end.as_ref().is_some_and(is_undone));
         if self.servers[server].io_queues.has_job() {
             let delay = self.disk_delay(server);
-            self.queue.after(delay, Scheduled::DiskStep { server, epoch });
+            self.schedule(server, delay, Due::DiskStep);
         }
         let Some(result) = end else { return Ok(()) };
         self.note(server, Kind::DoneJob, [id.0, u64::from(is_undone(&result))]);
@@ -316,10 +302,7 @@ impl World {
         self.coverage.waiting_starts += u64::from(!is_ready);
     }
 
-    pub(crate) fn disk_read(&mut self, server: usize, epoch: u32, id: DiskWorkId) -> Checked {
-        if self.process(server, epoch).is_none() {
-            return Ok(());
-        }
+    pub(crate) fn disk_read(&mut self, server: usize, id: DiskWorkId) -> Checked {
         let this = &mut self.servers[server];
         let Some(result) = this.io_queues.complete_read(&mut this.disk, id) else { return Ok(()) };
         self.count_lack(server, &result);

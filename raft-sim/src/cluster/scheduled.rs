@@ -8,28 +8,14 @@ use crate::network::{Masks, Place, StreamEvent};
 /// A future event. It names a process by its server and epoch, and is dropped if that process has ended.
 #[derive(Debug)]
 pub(crate) enum Scheduled {
-    /// The endpoint's deadline may have come.
-    Wake { server: usize, epoch: u32 },
-    /// An iteration that gathered events ends.
-    EndIteration { server: usize, epoch: u32 },
-    /// The oldest log write completes.
-    DiskLog { server: usize, epoch: u32 },
-    /// The oldest job does its next step.
-    DiskStep { server: usize, epoch: u32 },
-    /// A read completes.
-    DiskRead { server: usize, epoch: u32, id: DiskWorkId },
+    /// Something is due in a process. It waits while the process is paused.
+    InProcess { server: usize, epoch: u32, due: Due },
     /// A dial reaches its server.
     DialArrives { from: Place, to: usize },
     /// A dial fails.
     DialFails { from: Place, is_refused: bool },
     /// Something happens to a stream.
     Stream(StreamEvent),
-    /// The system has taken what was sent.
-    Sent { server: usize, epoch: u32 },
-    /// The apply thread has a turn.
-    Host { server: usize, epoch: u32, group: usize },
-    /// The host starts a group.
-    StartGroup { server: usize, epoch: u32, group: usize },
     /// The server's process is started, if it is not running.
     Start { server: usize, epoch: u32 },
     /// The power of one server goes, running or not.
@@ -76,6 +62,49 @@ pub(crate) enum Scheduled {
     FaultsEnd,
     /// Checks whether all servers have converged.
     CheckConvergence,
+}
+
+impl Scheduled {
+    /// Whether it is dropped once the faults have ended. That end heals all disks.
+    pub(crate) fn ends_with_faults(&self) -> bool {
+        matches!(
+            self,
+            Self::DiskHeals { .. }
+                | Self::FillDisks
+                | Self::Operate
+                | Self::CheckConsistency
+                | Self::Corrupt
+                | Self::Fault
+                | Self::Ambush { .. }
+                | Self::Shape
+                | Self::Reshape { .. }
+                | Self::ProbeLease
+                | Self::QuorumLoss
+                | Self::Intrude
+                | Self::LoseVolume
+        )
+    }
+}
+
+/// What can be due in a process.
+#[derive(Debug)]
+pub(crate) enum Due {
+    /// The endpoint's deadline may have come.
+    Wake,
+    /// An iteration that gathered events ends.
+    EndIteration,
+    /// The oldest log write completes.
+    DiskLog,
+    /// The oldest job does its next step.
+    DiskStep,
+    /// A read completes.
+    DiskRead(DiskWorkId),
+    /// The system has taken what was sent.
+    Sent,
+    /// The apply thread of a group does its next piece of work.
+    Host { group: usize },
+    /// The host starts a group.
+    StartGroup { group: usize },
 }
 
 impl From<StreamEvent> for Scheduled {

@@ -41,10 +41,7 @@ impl World {
         self.queue.after(wait, Scheduled::Ambush { server, epoch, group, ambush });
     }
 
-    pub(crate) fn ambush(&mut self, server: usize, epoch: u32, group: usize, ambush: Ambush) -> Checked {
-        if self.phase != Phase::Faults || self.process(server, epoch).is_none() {
-            return Ok(());
-        }
+    pub(crate) fn ambush(&mut self, server: usize, group: usize, ambush: Ambush) -> Checked {
         match ambush {
             Ambush::CutOff { sends, hears, lasts } => self.cut_off(server, sends, hears, lasts),
             Ambush::CutOffSlowly { lasts } => {
@@ -73,27 +70,21 @@ impl World {
     }
 
     /// Starts a partition of a known shape, and schedules the next one.
-    pub(crate) fn shape(&mut self) -> Checked {
-        let Some(interval) = self.profile.attacks.shape_interval else { return Ok(()) };
-        if self.phase != Phase::Faults {
-            return Ok(());
-        }
-        let mean = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
-        let delay = Duration::from_micros(self.attack_rng.u64(..mean * 2));
-        self.queue.after(delay, Scheduled::Shape);
+    pub(crate) fn shape(&mut self) {
+        let Some(interval) = self.profile.attacks.shape_interval else { return };
+        self.queue.after(self.attack_rng.delay(interval), Scheduled::Shape);
         let mut order: Vec<usize> = (0..self.profile.servers).collect();
         self.attack_rng.shuffle(&mut order);
         let lasts = Duration::from_millis(self.attack_rng.u64(200..2_500));
         let leader = self.leaders[0].filter(|_| self.attack_rng.bool());
+        // The leader is at the rim of the star, or at an end of the chain.
+        order.sort_by_key(|&server| leader == Some(server));
         match self.attack_rng.u8(..4) {
-            // The leader is at the rim of the star, or at an end of the chain.
             0 | 1 => {
-                order.sort_by_key(|&server| leader == Some(server));
                 self.coverage.stars += 1;
                 self.partition(Shape::Star.masks(&order), lasts);
             }
             2 => {
-                order.sort_by_key(|&server| leader == Some(server));
                 self.coverage.chains += 1;
                 self.partition(Shape::Chain.masks(&order), lasts);
             }
@@ -101,7 +92,6 @@ impl World {
             // server can be elected before the partition heals: only the hub reaches a majority, and it lacks committed
             // entries.
             _ => {
-                order.sort_by_key(|&server| leader == Some(server));
                 self.coverage.constrained_elections += 1;
                 let first = Duration::from_millis(self.attack_rng.u64(100..800));
                 self.cut_off(order[0], false, false, first + lasts);
@@ -113,19 +103,13 @@ impl World {
                 self.queue.after(first, Scheduled::Reshape { masks });
             }
         }
-        Ok(())
     }
 
     /// Reads by lease at the server that has believed longest that it leads. If any server answers a stale read, it is
     /// this one.
     pub(crate) fn probe_lease(&mut self) -> Checked {
         let Some(interval) = self.profile.attacks.lease_interval else { return Ok(()) };
-        if self.phase != Phase::Faults {
-            return Ok(());
-        }
-        let mean = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
-        let delay = Duration::from_micros(self.attack_rng.u64(..mean * 2));
-        self.queue.after(delay, Scheduled::ProbeLease);
+        self.queue.after(self.attack_rng.delay(interval), Scheduled::ProbeLease);
         let group = self.attack_rng.usize(..self.profile.groups);
         let leads = |server: &usize| {
             let view = self.invariants[group].view(*server);

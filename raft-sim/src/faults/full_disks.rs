@@ -52,9 +52,6 @@ impl World {
 
     /// One disk or all of them begin to fill, and the next time is scheduled.
     pub(crate) fn fill_disks(&mut self) {
-        if self.phase != Phase::Faults {
-            return;
-        }
         let rng = &mut self.attack_rng;
         self.queue.after(Duration::from_millis(rng.u64(..5_000)), Scheduled::FillDisks);
         let (lasts, are_other_files) = (Duration::from_millis(rng.u64(500..8_000)), rng.bool());

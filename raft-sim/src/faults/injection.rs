@@ -9,7 +9,7 @@ use super::schedule::{Fault, draw};
 use crate::checkers::violation::Violation;
 use crate::cluster::host::State;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World};
+use crate::cluster::{Checked, World};
 use crate::exemptions::Exemption;
 use crate::network::{MAX_SERVERS, Masks};
 use crate::run::trace::Kind;
@@ -17,12 +17,7 @@ use crate::run::trace::Kind;
 impl World {
     /// A fault comes, and the next one is scheduled.
     pub(crate) fn fault(&mut self) -> Checked {
-        if self.phase != Phase::Faults {
-            return Ok(());
-        }
-        let mean = u64::try_from(self.profile.fault_interval.as_micros()).unwrap_or(u64::MAX);
-        let delay = Duration::from_micros(self.rng.u64(..mean * 2));
-        self.queue.after(delay, Scheduled::Fault);
+        self.queue.after(self.rng.delay(self.profile.fault_interval), Scheduled::Fault);
         match draw(&self.profile, &mut self.rng) {
             Some(fault) => self.inflict(fault),
             None => Ok(()),

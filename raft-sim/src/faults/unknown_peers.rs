@@ -5,14 +5,13 @@
 //! order, or with changed bytes. Or it falls silent at any point. Neither may stop a server or break a rule.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::endpoint::{ConnectionId, Event, answer_challenge, frame_of};
 
 use super::forgery::forge;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, group_id, server_id};
+use crate::cluster::{Checked, World, group_id, server_id};
 use crate::run::trace::Kind;
 
 /// How many frames of one connection unknown peers remember, and of how many connections.
@@ -52,12 +51,7 @@ impl World {
     /// The confused member sends a message, or an unknown peer comes.
     pub(crate) fn intrude(&mut self) -> Checked {
         let Some(interval) = self.profile.attacks.intrusion_interval else { return Ok(()) };
-        if self.phase != Phase::Faults {
-            return Ok(());
-        }
-        let mean = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
-        let delay = Duration::from_micros(self.unknown_peer_rng.u64(..mean * 2));
-        self.queue.after(delay, Scheduled::Intrude);
+        self.queue.after(self.unknown_peer_rng.delay(interval), Scheduled::Intrude);
         let to = self.unknown_peer_rng.usize(..self.profile.servers);
         let is_up = self.servers[to].process.is_some() && self.servers[to].paused_until <= self.queue.now();
         match self.unknown_peer_rng.u8(..4) {

@@ -18,7 +18,7 @@ use crate::checkers::invariants::{Invariants, at as server_at};
 use crate::checkers::violation::Violation;
 use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World};
+use crate::cluster::{Checked, World};
 use crate::exemptions::Exemption;
 use crate::run::trace::Kind;
 
@@ -116,12 +116,10 @@ impl World {
 
     /// The operator compares the replicas, and the next consistency check is scheduled.
     pub(crate) fn ask_to_compare(&mut self) -> Checked {
-        let Some(interval) = self.profile.digest_interval.filter(|_| self.phase == Phase::Faults) else {
+        let Some(interval) = self.profile.digest_interval else {
             return Ok(());
         };
-        let mean = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
-        let delay = Duration::from_micros(self.rng.u64(..mean * 2));
-        self.queue.after(delay, Scheduled::CheckConsistency);
+        self.queue.after(self.rng.delay(interval), Scheduled::CheckConsistency);
         let group = self.rng.usize(..self.profile.groups);
         let likely = self.leaders[group].filter(|_| self.rng.u8(..8) != 0);
         let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));
@@ -141,9 +139,6 @@ impl World {
 
     /// Corrupts the state of some host.
     pub(crate) fn corrupt(&mut self) {
-        if self.phase != Phase::Faults {
-            return;
-        }
         let (server, group) = (self.rng.usize(..self.profile.servers), self.rng.usize(..self.profile.groups));
         let process = self.servers[server].process.as_mut();
         let host = process.map(|process| &mut process.hosts[group]).filter(|host| !host.executor.applier().is_over());

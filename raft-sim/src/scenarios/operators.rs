@@ -9,19 +9,14 @@ use crate::checkers::history::Request;
 use crate::checkers::invariants::at as server_at;
 use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, World, server_id};
+use crate::cluster::{Checked, World, server_id};
 use crate::run::trace::Kind;
 
 impl World {
     /// The operator sends a request to some server, and the next one is scheduled.
     pub(crate) fn operate(&mut self) -> Checked {
         let Some(interval) = self.profile.operator_interval else { return Ok(()) };
-        if self.phase != Phase::Faults {
-            return Ok(());
-        }
-        let mean = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
-        let delay = Duration::from_micros(self.rng.u64(..mean * 2));
-        self.queue.after(delay, Scheduled::Operate);
+        self.queue.after(self.rng.delay(interval), Scheduled::Operate);
         let group = self.rng.usize(..self.profile.groups);
         let likely = self.leaders[group].filter(|_| self.rng.u8(..8) != 0);
         let server = likely.unwrap_or_else(|| self.rng.usize(..self.profile.servers));

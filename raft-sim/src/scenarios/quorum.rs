@@ -13,7 +13,7 @@ use crate::checkers::invariants::{at as server_at, is_quorum};
 use crate::checkers::violation::Violation;
 use crate::cluster::host::State;
 use crate::cluster::scheduled::Scheduled;
-use crate::cluster::{Checked, Phase, Server, World, group_id, server_id};
+use crate::cluster::{Checked, Server, World, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::run::trace::Kind;
 
@@ -46,9 +46,6 @@ impl World {
     /// A majority is lost for good, if a server is left that can continue without it. Otherwise this is tried again
     /// later.
     pub(crate) fn lose_quorum(&mut self) -> Checked {
-        if self.phase != Phase::Faults {
-            return Ok(());
-        }
         let Some(left) = self.draw_survivors() else {
             self.queue.after(Duration::from_millis(100), Scheduled::QuorumLoss);
             return Ok(());

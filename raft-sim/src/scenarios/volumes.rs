@@ -116,7 +116,7 @@ impl World {
 
     /// A place gets a new volume or an earlier one, and the next such fault is scheduled.
     pub(crate) fn lose_volume(&mut self) {
-        let (Some(mean), Phase::Faults) = (self.profile.attacks.volume_interval, self.phase) else { return };
+        let Some(mean) = self.profile.attacks.volume_interval else { return };
         let Some(mut volumes) = self.volumes.take() else { return };
         let mean = if volumes.rng.u8(..3) == 0 { mean / 8 } else { mean };
         self.queue.after(mean * volumes.rng.u32(..200) / 100, Scheduled::LoseVolume);
