@@ -42,11 +42,12 @@ pub use checkers::linearizability::{Action, NEVER, Operation, Tick, Verdict, che
 pub use checkers::operations::{Cell, Change};
 pub use checkers::violation::Violation;
 pub use exemptions::Exemption;
+pub use faults::schedule::Fault;
 pub use interactive::{Act, InteractiveRun, Scene};
 pub use run::coverage::Coverage;
 pub use run::options::Options;
 pub use run::panics::catching;
 pub use run::profile::Scale;
 pub use run::report::{Failure, Report, address, record, run, run_workload, shrink};
-pub use run::shrink::{FAULTS, Reduction};
+pub use run::shrink::Reduction;
 pub use workload::{Turn, Workload};

@@ -26,11 +26,8 @@ impl World {
         for (done, effect) in effects.into_iter().enumerate() {
             if dies_after.is_some_and(|dies_after| done >= dies_after) {
                 self.coverage.crashes_inside_an_iteration += 1;
-                if self.rng.bool() {
-                    self.kill(server);
-                } else {
-                    self.power_cut(server);
-                }
+                let is_power_cut = !self.rng.bool();
+                self.crash(server, is_power_cut);
                 return Ok(());
             }
             self.effect(server, effect)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use raft_proto::endpoint::{Consistency, Role};
 
 use super::moments::{Ambush, Clocks, Moment, Shape};
+use super::schedule::cut_off_masks;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, group_id, server_id};
 use crate::network::MAX_SERVERS;
@@ -50,8 +51,7 @@ impl World {
                 self.servers[server].slow_times = 200;
                 self.queue.after(lasts * 2, Scheduled::DiskHeals { server });
             }
-            Ambush::Crash { is_power_cut: true } => self.power_cut(server),
-            Ambush::Crash { is_power_cut: false } => self.kill(server),
+            Ambush::Crash { is_power_cut } => self.crash(server, is_power_cut),
             Ambush::Pause { lasts } => self.pause(server, lasts),
             Ambush::Snapshot => return self.ask_snapshot(server, group),
         }
@@ -60,13 +60,7 @@ impl World {
 
     /// Blocks the links from a server, the links to it, or both.
     fn cut_off(&mut self, server: usize, sends: bool, hears: bool, lasts: Duration) {
-        let all = u8::MAX >> (MAX_SERVERS - self.profile.servers);
-        let mut masks = [0; MAX_SERVERS];
-        if !hears {
-            masks[..self.profile.servers].fill(1 << server);
-        }
-        masks[server] = if sends { 0 } else { all & !(1 << server) };
-        self.partition(masks, lasts);
+        self.partition(cut_off_masks(self.profile.servers, server, sends, hears), lasts);
     }
 
     /// Starts a partition of a known shape, and schedules the next one.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_proto::endpoint::Event;
 use raft_proto::memory_disk::{Disk, INJECTED_ERROR};
 
-use super::schedule::{Fault, draw};
+use super::schedule::{Fault, draw, masks};
 use crate::checkers::violation::Violation;
 use crate::cluster::host::State;
 use crate::cluster::scheduled::Scheduled;
@@ -19,24 +19,27 @@ impl World {
     pub(crate) fn fault(&mut self) -> Checked {
         self.queue.after(self.rng.delay(self.profile.fault_interval), Scheduled::Fault);
         match draw(&self.profile, &mut self.rng) {
-            Some(fault) => self.inflict(fault),
+            Some((fault, server)) => self.inflict(fault, server),
             None => Ok(()),
         }
     }
 
-    fn inflict(&mut self, fault: Fault) -> Checked {
+    fn inflict(&mut self, fault: Fault, server: usize) -> Checked {
         match fault {
-            Fault::Kill { server } => self.crash(server, false),
-            Fault::PowerCut { server } => self.crash(server, true),
-            Fault::KillThenPowerCut { server, after } => {
+            Fault::Kill => self.crash_soon(server, false),
+            Fault::PowerCut => self.crash_soon(server, true),
+            Fault::KillThenPowerCut => {
+                let after = Duration::from_micros(self.rng.u64(..100_000));
                 self.kill(server);
                 self.queue.after(after, Scheduled::PowerCut { server });
             }
-            Fault::Close { server } => return self.close(server),
-            Fault::Pause { server, lasts } => {
+            Fault::Close => return self.close(server),
+            Fault::Pause => {
+                let lasts = Duration::from_micros(self.rng.u64(..1_500_000));
                 self.pause(server, lasts);
             }
-            Fault::Partition { masks } => {
+            Fault::Partition => {
+                let masks = masks(self.profile.servers, &mut self.rng);
                 self.coverage.partitions += 1;
                 self.block(masks);
                 // Flapping links heal within a heartbeat or two.
@@ -53,40 +56,38 @@ impl World {
                     self.network.break_stream(stream, &mut self.queue, &mut self.rng);
                 }
             }
-            Fault::SlowDisk { server, times } => {
+            Fault::SlowDisk => {
+                let times = self.rng.u32(2..2_000);
                 self.note(server, Kind::SlowDisk, [u64::from(times)]);
                 self.servers[server].slow_times = times;
                 self.let_disk_heal(server);
             }
-            Fault::FailWrite { server } => {
+            Fault::FailWrite => {
                 if self.expect_stop(server, None, INJECTED_ERROR) {
                     self.note(server, Kind::FailWrite, []);
                     self.servers[server].io_queues.fail_next_log_write();
                 }
             }
-            Fault::FailSync { server } => {
+            Fault::FailSync => {
                 if self.expect_stop(server, None, INJECTED_ERROR) {
                     self.note(server, Kind::FailSync, []);
                     self.servers[server].disk.fail_next_sync();
                 }
             }
-            Fault::FullDisk { server, capacity_bytes } => {
+            Fault::FullDisk => {
+                let capacity_bytes = self.rng.u64(..300_000);
                 self.leave_capacity(server, capacity_bytes);
                 self.let_disk_heal(server);
             }
-            Fault::NoDescriptors { server, opens } => {
+            Fault::NoDescriptors => {
+                let opens = self.rng.u32(1..30);
                 self.note(server, Kind::NoDescriptors, [u64::from(opens)]);
                 self.servers[server].disk.failing_opens = opens as usize;
             }
-            Fault::Wipe { server } => self.wipe(server),
-            Fault::AllDown { is_power_cut } => {
-                for server in 0..self.profile.servers {
-                    if is_power_cut {
-                        self.power_cut(server);
-                    } else {
-                        self.kill(server);
-                    }
-                }
+            Fault::Wipe => self.wipe(server),
+            Fault::AllDown => {
+                let is_power_cut = self.rng.bool();
+                (0..self.profile.servers).for_each(|server| self.crash(server, is_power_cut));
             }
         }
         Ok(())
@@ -111,17 +112,20 @@ impl World {
     }
 
     /// Crashes a server, now or in its next iteration.
-    fn crash(&mut self, server: usize, is_power_cut: bool) {
+    fn crash_soon(&mut self, server: usize, is_power_cut: bool) {
         if self.rng.bool() {
             let effects = self.rng.usize(..6);
             if let Some(process) = &mut self.servers[server].process {
                 process.dies_after = Some(effects);
             }
-        } else if is_power_cut {
-            self.power_cut(server);
         } else {
-            self.kill(server);
+            self.crash(server, is_power_cut);
         }
+    }
+
+    /// Crashes a server now.
+    pub(crate) fn crash(&mut self, server: usize, is_power_cut: bool) {
+        if is_power_cut { self.power_cut(server) } else { self.kill(server) }
     }
 
     fn let_disk_heal(&mut self, server: usize) {
@@ -158,21 +162,25 @@ impl World {
     }
 
     /// The process dies, and the next one finds an empty directory.
-    pub(crate) fn lose_directory(&mut self, server: usize) {
+    pub(crate) fn empty_directory(&mut self, server: usize) {
         self.note(server, Kind::Wipe, []);
         self.kill(server);
         let this = &mut self.servers[server];
         this.disk = Disk::default();
         this.injuries.clear();
-        this.was_wiped = true;
         this.was_killed = false;
         this.identity = None;
         this.saved.fill(State::default());
-        self.comparing.iter_mut().for_each(|group| group.wiped(server));
-        let this = &mut self.servers[server];
         this.synced_terms.fill(0);
-        self.recovering.take_if(|recovering| *recovering == server);
         self.may_refuse = true;
+    }
+
+    /// The same as a fault: the server loses its place in all groups that are bootstrapped.
+    pub(crate) fn lose_directory(&mut self, server: usize) {
+        self.empty_directory(server);
+        self.servers[server].was_wiped = true;
+        self.comparing.iter_mut().for_each(|group| group.wiped(server));
+        self.recovering.take_if(|recovering| *recovering == server);
         for group in &mut self.invariants {
             if self.exemptions.grant(Exemption::WipedFixedId, group.is_bootstrapped()) {
                 self.coverage.wipes += 1;

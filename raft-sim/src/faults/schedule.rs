@@ -1,117 +1,69 @@
 //! Which fault comes next, and at which server. `injection.rs` carries it out.
 
-use std::time::Duration;
-
 use crate::network::{MAX_SERVERS, Masks};
 use crate::random::Rng;
-use crate::run::profile::{Profile, Weights};
+use crate::run::profile::Profile;
 
-/// One fault.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fault {
-    Kill {
-        server: usize,
-    },
-    PowerCut {
-        server: usize,
-    },
+/// A kind of random fault.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Fault {
+    /// The process is killed.
+    Kill,
+    /// The power goes.
+    PowerCut,
     /// The process is killed. The power goes while it is down or while it recovers.
-    KillThenPowerCut {
-        server: usize,
-        after: Duration,
-    },
-    Close {
-        server: usize,
-    },
-    Pause {
-        server: usize,
-        lasts: Duration,
-    },
-    /// Blocked links, as a mask of receivers by sender.
-    Partition {
-        masks: Masks,
-    },
+    KillThenPowerCut,
+    /// The host closes the server.
+    Close,
+    /// The process is paused.
+    Pause,
+    /// Links are blocked.
+    Partition,
+    /// A connection breaks.
     BreakStream,
-    SlowDisk {
-        server: usize,
-        times: u32,
-    },
-    FailWrite {
-        server: usize,
-    },
-    FailSync {
-        server: usize,
-    },
-    FullDisk {
-        server: usize,
-        capacity_bytes: u64,
-    },
-    /// This many files cannot be opened, one after another.
-    NoDescriptors {
-        server: usize,
-        opens: u32,
-    },
-    Wipe {
-        server: usize,
-    },
+    /// The disk is slow for a while.
+    SlowDisk,
+    /// The next log write fails.
+    FailWrite,
+    /// The next sync fails.
+    FailSync,
+    /// The disk is almost full for a while.
+    FullDisk,
+    /// The directory is wiped.
+    Wipe,
     /// Every server goes down at once.
-    AllDown {
-        is_power_cut: bool,
-    },
+    AllDown,
+    /// Some files cannot be opened, one after another.
+    NoDescriptors,
 }
 
-/// Draws the rest of a fault of some kind.
-type Draw<'a> = &'a dyn Fn(&mut Rng) -> Fault;
-
-/// Draws the next fault.
-pub(crate) fn draw(profile: &Profile, rng: &mut Rng) -> Option<Fault> {
-    let Weights {
-        kill,
-        power_cut,
-        kill_then_power_cut,
-        close,
-        pause,
-        partition,
-        break_stream,
-        slow_disk,
-        fail_write,
-        fail_sync,
-        full_disk,
-        wipe,
-        all_down,
-        no_descriptors,
-    } = profile.weights;
+/// Draws the next fault, and its server.
+pub(crate) fn draw(profile: &Profile, rng: &mut Rng) -> Option<(Fault, usize)> {
     let server = rng.usize(..profile.servers);
-    let millis = |rng: &mut Rng, most: u64| Duration::from_micros(rng.u64(..most * 1_000));
-    let choices: [(u32, Draw<'_>); 14] = [
-        (kill, &|_| Fault::Kill { server }),
-        (power_cut, &|_| Fault::PowerCut { server }),
-        (kill_then_power_cut, &|rng| Fault::KillThenPowerCut { server, after: millis(rng, 100) }),
-        (close, &|_| Fault::Close { server }),
-        (pause, &|rng| Fault::Pause { server, lasts: millis(rng, 1_500) }),
-        (partition, &|rng| Fault::Partition { masks: masks(profile.servers, rng) }),
-        (break_stream, &|_| Fault::BreakStream),
-        (slow_disk, &|rng| Fault::SlowDisk { server, times: rng.u32(2..2_000) }),
-        (fail_write, &|_| Fault::FailWrite { server }),
-        (fail_sync, &|_| Fault::FailSync { server }),
-        (full_disk, &|rng| Fault::FullDisk { server, capacity_bytes: rng.u64(..300_000) }),
-        (wipe, &|_| Fault::Wipe { server }),
-        (all_down, &|rng| Fault::AllDown { is_power_cut: rng.bool() }),
-        (no_descriptors, &|rng| Fault::NoDescriptors { server, opens: rng.u32(1..30) }),
-    ];
-    let total: u32 = choices.iter().map(|(weight, _)| weight).sum();
+    let total: u32 = profile.weights.values().sum();
     let mut at = rng.u32(..total.max(1));
-    for (weight, fault) in choices {
+    for (&fault, &weight) in &profile.weights {
         if at < weight {
-            return Some(fault(rng));
+            return Some((fault, server));
         }
         at -= weight;
     }
     None
 }
 
+/// The blocked links of a server that cannot send, cannot receive, or neither.
+pub(crate) fn cut_off_masks(servers: usize, server: usize, sends: bool, hears: bool) -> Masks {
+    let all = u8::MAX >> (MAX_SERVERS - servers);
+    let mut masks = [0; MAX_SERVERS];
+    if !hears {
+        masks[..servers].fill(1 << server);
+    }
+    masks[server] = if sends { 0 } else { all & !(1 << server) };
+    masks
+}
+
 /// A partition of some shape.
-fn masks(servers: usize, rng: &mut Rng) -> Masks {
+pub(super) fn masks(servers: usize, rng: &mut Rng) -> Masks {
     let all = u8::MAX >> (MAX_SERVERS - servers);
     let mut masks = [0; MAX_SERVERS];
     match rng.u8(..5) {
@@ -124,13 +76,8 @@ fn masks(servers: usize, rng: &mut Rng) -> Masks {
         }
         // One server cannot send, or cannot receive.
         2 => {
-            let server = rng.usize(..servers);
-            if rng.bool() {
-                masks[server] = all & !(1 << server);
-            } else {
-                masks.iter_mut().take(servers).for_each(|mask| *mask = 1 << server);
-                masks[server] = 0;
-            }
+            let (server, hears) = (rng.usize(..servers), rng.bool());
+            masks = cut_off_masks(servers, server, !hears, hears);
         }
         // One server is the only bridge between two sides.
         3 => {

@@ -3,33 +3,16 @@
 //! Sizes are small, so that segments roll, caches miss, logs are compacted and snapshots are installed within a few
 //! thousand steps. Some seeds leave out a kind of fault, so that no fault hides what another would show.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_proto::endpoint::Settings;
 use raft_proto::types::GroupSettings;
 
 use crate::faults::moments::{Attacks, Clocks, LONG_COMMAND_BYTES, SmallDisks};
+use crate::faults::schedule::Fault;
 use crate::network::{MAX_SERVERS, NetworkProfile};
 use crate::random::Rng;
-
-/// How often each fault comes, as a relative weight. Zero: never.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Weights {
-    pub(crate) kill: u32,
-    pub(crate) power_cut: u32,
-    pub(crate) kill_then_power_cut: u32,
-    pub(crate) close: u32,
-    pub(crate) pause: u32,
-    pub(crate) partition: u32,
-    pub(crate) break_stream: u32,
-    pub(crate) slow_disk: u32,
-    pub(crate) fail_write: u32,
-    pub(crate) fail_sync: u32,
-    pub(crate) full_disk: u32,
-    pub(crate) wipe: u32,
-    pub(crate) all_down: u32,
-    pub(crate) no_descriptors: u32,
-}
 
 /// What kind of cluster a run has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -77,7 +60,8 @@ pub(crate) struct Profile {
     pub(crate) groups: usize,
     pub(crate) settings: Settings,
     pub(crate) network: NetworkProfile,
-    pub(crate) weights: Weights,
+    /// How often each fault comes, as a relative weight. Zero or absent: never.
+    pub(crate) weights: BTreeMap<Fault, u32>,
     /// The mean time between two faults.
     pub(crate) fault_interval: Duration,
     /// When faults end.
@@ -154,22 +138,21 @@ impl Profile {
             chop_permille: if rng.bool() { rng.u32(..300) } else { 0 },
         };
         let weight = |rng: &mut Rng, most: u32| if rng.u8(..3) == 0 { 0 } else { rng.u32(..=most) };
-        let weights = Weights {
-            kill: weight(rng, 10),
-            power_cut: weight(rng, 10),
-            kill_then_power_cut: weight(rng, 8),
-            close: weight(rng, 3),
-            pause: weight(rng, 5),
-            partition: weight(rng, 15),
-            break_stream: weight(rng, 10),
-            slow_disk: weight(rng, 4),
-            fail_write: weight(rng, 2),
-            fail_sync: weight(rng, 2),
-            full_disk: weight(rng, 3),
-            wipe: if rng.u8(..4) == 0 { rng.u32(1..4) } else { 0 },
-            all_down: weight(rng, 2),
-            no_descriptors: 0,
-        };
+        let weights = BTreeMap::from([
+            (Fault::Kill, weight(rng, 10)),
+            (Fault::PowerCut, weight(rng, 10)),
+            (Fault::KillThenPowerCut, weight(rng, 8)),
+            (Fault::Close, weight(rng, 3)),
+            (Fault::Pause, weight(rng, 5)),
+            (Fault::Partition, weight(rng, 15)),
+            (Fault::BreakStream, weight(rng, 10)),
+            (Fault::SlowDisk, weight(rng, 4)),
+            (Fault::FailWrite, weight(rng, 2)),
+            (Fault::FailSync, weight(rng, 2)),
+            (Fault::FullDisk, weight(rng, 3)),
+            (Fault::Wipe, if rng.u8(..4) == 0 { rng.u32(1..4) } else { 0 }),
+            (Fault::AllDown, weight(rng, 2)),
+        ]);
         let servers = [3, 3, 3, 3, 3, 3, 5, 5, 4, 2, 1][rng.usize(..11)];
         Self {
             scale: Scale::Usual,
@@ -232,7 +215,7 @@ impl Profile {
             groups: 1,
             settings,
             network: NetworkProfile { latency: Duration::from_millis(12), ..NetworkProfile::default() },
-            weights: Weights::default(),
+            weights: BTreeMap::new(),
             fault_interval: Duration::MAX,
             faults_end: Duration::ZERO,
             disk_latency: Duration::from_micros(500),
@@ -278,7 +261,7 @@ impl Profile {
         self.settings.batch_bytes = rng.usize(4 << 10..512 << 10);
         self.settings.forwarding = rng.u8(..8) != 0;
         self.settings.forward_bytes = rng.usize(4 << 10..200_000);
-        self.weights.no_descriptors = if rng.bool() { rng.u32(1..6) } else { 0 };
+        self.weights.insert(Fault::NoDescriptors, if rng.bool() { rng.u32(1..6) } else { 0 });
         self
     }
 
@@ -297,7 +280,7 @@ impl Profile {
             self.operator_interval = Some(Duration::from_millis(rng.u64(30..1_500)));
             self.servers = (self.initial + rng.usize(..=4)).min(MAX_SERVERS);
             // With changing members, there is no safe number of directories to wipe.
-            self.weights.wipe = 0;
+            self.weights.insert(Fault::Wipe, 0);
         }
         self
     }
@@ -324,7 +307,7 @@ impl Profile {
             return self;
         }
         self.digest_interval = Some(Duration::from_millis(rng.u64(50..3_000)));
-        let is_fit = !self.has_operator() && !self.other_members && self.weights.wipe == 0;
+        let is_fit = !self.has_operator() && !self.other_members && self.weights[&Fault::Wipe] == 0;
         if rng.bool() && is_fit && self.attacks.stall.is_none() {
             let micros = u64::try_from(self.faults_end.as_micros()).unwrap_or(u64::MAX);
             self.corrupt_at = Some(Duration::from_micros(rng.u64(micros / 5..micros)));
@@ -419,7 +402,8 @@ impl Profile {
             return self;
         }
         (self.initial, self.servers) = ([3, 3, 3, 4, 5, 5][rng.usize(..6)], MAX_SERVERS);
-        (self.operator_interval, self.other_members, self.weights.wipe) = (None, false, 0);
+        (self.operator_interval, self.other_members) = (None, false);
+        self.weights.insert(Fault::Wipe, 0);
         (self.digest_interval, self.corrupt_at) = (None, None);
         self.settings.replace_after = Some(Duration::from_millis(rng.u64(200..1_000)));
         let Attacks { ambushes, clocks, shape_interval, lease_interval, deadline, .. } = self.attacks;
@@ -519,7 +503,7 @@ impl Profile {
     /// Clocks that differ by more than leases allow, and leases in force, so that some reads are stale.
     pub(crate) fn with_clocks_beyond_the_bound(mut self) -> Self {
         self.group_settings.lease = self.settings.election_timeout;
-        self.weights = Weights::default();
+        self.weights.clear();
         self.client_pause = None;
         self.request_interval = Duration::from_millis(5);
         self.operator_interval = None;

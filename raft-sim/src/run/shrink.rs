@@ -5,14 +5,16 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::profile::{Profile, Weights};
+use super::profile::Profile;
 use crate::faults::moments::Clocks;
+use crate::faults::schedule::Fault;
+use crate::network::NetworkProfile;
 
 /// One thing that a run leaves out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reduction {
-    /// Faults of one kind, by its position in [`FAULTS`].
-    Fault(usize),
+    /// Faults of one kind.
+    Fault(Fault),
     /// Messages that are lost, doubled, late or cut in pieces.
     Network,
     /// All groups but the first.
@@ -63,43 +65,46 @@ pub enum Reduction {
     After(u64),
 }
 
-/// The names of the kinds of faults.
-pub const FAULTS: [&str; 14] = [
-    "kill",
-    "power-cut",
-    "kill-then-power-cut",
-    "close",
-    "pause",
-    "partition",
-    "break-stream",
-    "slow-disk",
-    "fail-write",
-    "fail-sync",
-    "full-disk",
-    "wipe",
-    "all-down",
-    "no-descriptors",
-];
-
-/// All attacks. Without them, only random faults are left.
-const ATTACKS: [Reduction; 17] = [
-    Reduction::FlippedBits,
-    Reduction::Drift,
-    Reduction::Shapes,
-    Reduction::Ambushes,
-    Reduction::QuorumLoss,
-    Reduction::Stall,
-    Reduction::Mistake,
-    Reduction::Laggard,
-    Reduction::SlowLinks,
-    Reduction::SmallDisks,
-    Reduction::LeaseReads,
-    Reduction::CarelessClients,
-    Reduction::Intruders,
-    Reduction::Limits,
-    Reduction::FailingCommands,
-    Reduction::Deadlines,
-    Reduction::LostVolumes,
+/// All reductions but the end of faults, with their names, in the order in which they are tried.
+const NAMES: &[(Reduction, &str)] = &[
+    (Reduction::Groups, "groups"),
+    (Reduction::Operators, "operators"),
+    (Reduction::Digests, "digests"),
+    (Reduction::Network, "network"),
+    // The attacks. Without them, only random faults are left.
+    (Reduction::FlippedBits, "flipped-bits"),
+    (Reduction::Drift, "drift"),
+    (Reduction::Shapes, "shapes"),
+    (Reduction::Ambushes, "ambushes"),
+    (Reduction::QuorumLoss, "quorum-loss"),
+    (Reduction::Stall, "stall"),
+    (Reduction::Mistake, "mistake"),
+    (Reduction::Laggard, "laggard"),
+    (Reduction::SlowLinks, "slow-links"),
+    (Reduction::SmallDisks, "small-disks"),
+    (Reduction::LeaseReads, "lease-reads"),
+    (Reduction::CarelessClients, "careless-clients"),
+    (Reduction::Intruders, "intruders"),
+    (Reduction::Limits, "limits"),
+    (Reduction::FailingCommands, "failing-commands"),
+    (Reduction::Deadlines, "deadlines"),
+    (Reduction::LostVolumes, "lost-volumes"),
+    (Reduction::Fault(Fault::Kill), "kill"),
+    (Reduction::Fault(Fault::PowerCut), "power-cut"),
+    (Reduction::Fault(Fault::KillThenPowerCut), "kill-then-power-cut"),
+    (Reduction::Fault(Fault::Close), "close"),
+    (Reduction::Fault(Fault::Pause), "pause"),
+    (Reduction::Fault(Fault::Partition), "partition"),
+    (Reduction::Fault(Fault::BreakStream), "break-stream"),
+    (Reduction::Fault(Fault::SlowDisk), "slow-disk"),
+    (Reduction::Fault(Fault::FailWrite), "fail-write"),
+    (Reduction::Fault(Fault::FailSync), "fail-sync"),
+    (Reduction::Fault(Fault::FullDisk), "full-disk"),
+    (Reduction::Fault(Fault::Wipe), "wipe"),
+    (Reduction::Fault(Fault::AllDown), "all-down"),
+    (Reduction::Fault(Fault::NoDescriptors), "no-descriptors"),
+    (Reduction::Overlap, "overlap"),
+    (Reduction::Gathering, "gathering"),
 ];
 
 /// The earliest end of faults to try, in milliseconds. Groups have bootstrapped by then.
@@ -109,18 +114,9 @@ impl Reduction {
     /// Changes a profile so that the run leaves this out.
     pub(crate) fn apply(self, profile: &mut Profile) {
         match self {
-            Self::Fault(kind) => *weight(&mut profile.weights, kind) = 0,
+            Self::Fault(fault) => _ = profile.weights.remove(&fault),
             Self::Network => {
-                let network = &mut profile.network;
-                for permille in [
-                    &mut network.slow_permille,
-                    &mut network.loss_permille,
-                    &mut network.double_permille,
-                    &mut network.late_permille,
-                    &mut network.chop_permille,
-                ] {
-                    *permille = 0;
-                }
+                profile.network = NetworkProfile { latency: profile.network.latency, ..Default::default() }
             }
             Self::Groups => profile.groups = 1,
             Self::Operators => profile.operator_interval = None,
@@ -151,54 +147,11 @@ impl Reduction {
     }
 }
 
-fn weight(weights: &mut Weights, kind: usize) -> &mut u32 {
-    let all: [&mut u32; 14] = [
-        &mut weights.kill,
-        &mut weights.power_cut,
-        &mut weights.kill_then_power_cut,
-        &mut weights.close,
-        &mut weights.pause,
-        &mut weights.partition,
-        &mut weights.break_stream,
-        &mut weights.slow_disk,
-        &mut weights.fail_write,
-        &mut weights.fail_sync,
-        &mut weights.full_disk,
-        &mut weights.wipe,
-        &mut weights.all_down,
-        &mut weights.no_descriptors,
-    ];
-    all.into_iter().nth(kind).expect("a kind of fault")
-}
-
 impl fmt::Display for Reduction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Fault(kind) => f.write_str(FAULTS[*kind]),
-            Self::Network => f.write_str("network"),
-            Self::Groups => f.write_str("groups"),
-            Self::Operators => f.write_str("operators"),
-            Self::Digests => f.write_str("digests"),
-            Self::FlippedBits => f.write_str("flipped-bits"),
-            Self::Overlap => f.write_str("overlap"),
-            Self::Drift => f.write_str("drift"),
-            Self::Shapes => f.write_str("shapes"),
-            Self::Ambushes => f.write_str("ambushes"),
-            Self::QuorumLoss => f.write_str("quorum-loss"),
-            Self::Stall => f.write_str("stall"),
-            Self::Mistake => f.write_str("mistake"),
-            Self::Laggard => f.write_str("laggard"),
-            Self::SlowLinks => f.write_str("slow-links"),
-            Self::SmallDisks => f.write_str("small-disks"),
-            Self::LeaseReads => f.write_str("lease-reads"),
-            Self::CarelessClients => f.write_str("careless-clients"),
-            Self::Intruders => f.write_str("intruders"),
-            Self::Limits => f.write_str("limits"),
-            Self::FailingCommands => f.write_str("failing-commands"),
-            Self::Deadlines => f.write_str("deadlines"),
-            Self::LostVolumes => f.write_str("lost-volumes"),
-            Self::Gathering => f.write_str("gathering"),
             Self::After(milliseconds) => write!(f, "after={milliseconds}"),
+            _ => f.write_str(NAMES.iter().find(|(it, _)| it == self).expect("each has a name").1),
         }
     }
 }
@@ -207,38 +160,9 @@ impl FromStr for Reduction {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if let Some(kind) = FAULTS.iter().position(|name| *name == text) {
-            return Ok(Self::Fault(kind));
-        }
-        Ok(match text {
-            "network" => Self::Network,
-            "groups" => Self::Groups,
-            "operators" => Self::Operators,
-            "digests" => Self::Digests,
-            "flipped-bits" => Self::FlippedBits,
-            "overlap" => Self::Overlap,
-            "drift" => Self::Drift,
-            "shapes" => Self::Shapes,
-            "ambushes" => Self::Ambushes,
-            "quorum-loss" => Self::QuorumLoss,
-            "stall" => Self::Stall,
-            "mistake" => Self::Mistake,
-            "laggard" => Self::Laggard,
-            "slow-links" => Self::SlowLinks,
-            "small-disks" => Self::SmallDisks,
-            "lease-reads" => Self::LeaseReads,
-            "careless-clients" => Self::CarelessClients,
-            "intruders" => Self::Intruders,
-            "limits" => Self::Limits,
-            "failing-commands" => Self::FailingCommands,
-            "deadlines" => Self::Deadlines,
-            "lost-volumes" => Self::LostVolumes,
-            "gathering" => Self::Gathering,
-            _ => match text.strip_prefix("after=").and_then(|number| number.parse().ok()) {
-                Some(milliseconds) => Self::After(milliseconds),
-                None => return Err(format!("a run cannot leave out `{text}`: there is no such thing")),
-            },
-        })
+        let named = NAMES.iter().find(|(_, name)| *name == text).map(|&(reduction, _)| reduction);
+        let after = text.strip_prefix("after=").and_then(|number| number.parse().ok()).map(Self::After);
+        named.or(after).ok_or_else(|| format!("a run cannot leave out `{text}`: there is no such thing"))
     }
 }
 
@@ -265,11 +189,7 @@ pub(crate) fn shrink(
         fewest = steps.unwrap_or(fewest);
         steps.is_some()
     };
-    let mut candidates = vec![Reduction::Groups, Reduction::Operators, Reduction::Digests, Reduction::Network];
-    candidates.extend(ATTACKS);
-    candidates.extend((0..FAULTS.len()).map(Reduction::Fault));
-    candidates.extend([Reduction::Overlap, Reduction::Gathering]);
-    for candidate in candidates {
+    for &(candidate, _) in NAMES {
         let with = [&kept[..], &[candidate]].concat();
         if is_smaller(&with) {
             kept = with;
@@ -299,7 +219,7 @@ mod tests {
     fn a_smaller_run_keeps_only_what_the_failure_needs() {
         // The failure needs kills, network faults, and faults for three seconds. Without kills, the run breaks another
         // rule.
-        let kill = Reduction::Fault(0);
+        let kill = Reduction::Fault(Fault::Kill);
         let run = |reductions: &[Reduction]| {
             let is_without = |what| reductions.contains(&what);
             let ends = reductions.iter().find_map(|reduction| match reduction {
@@ -314,7 +234,7 @@ mod tests {
         };
         let kept = shrink("violated: one leader a term: servers 1 and 2", 1, run);
         assert!(!kept.contains(&kill) && !kept.contains(&Reduction::Network));
-        assert!(kept.contains(&Reduction::Groups) && kept.contains(&Reduction::Fault(5)));
+        assert!(kept.contains(&Reduction::Groups) && kept.contains(&Reduction::Fault(Fault::Partition)));
         assert!(matches!(kept.last(), Some(Reduction::After(3_000..=3_100))));
     }
 
@@ -326,9 +246,7 @@ mod tests {
 
     #[test]
     fn every_reduction_can_be_printed_and_parsed() {
-        let others = [Reduction::Network, Reduction::Groups, Reduction::Operators, Reduction::After(1_234)];
-        let more = [Reduction::Overlap, Reduction::Gathering];
-        for reduction in (0..FAULTS.len()).map(Reduction::Fault).chain(others).chain(more).chain(ATTACKS) {
+        for reduction in NAMES.iter().map(|&(reduction, _)| reduction).chain([Reduction::After(1_234)]) {
             assert_eq!(reduction.to_string().parse(), Ok(reduction));
         }
         assert!("everything".parse::<Reduction>().is_err());
@@ -337,7 +255,8 @@ mod tests {
     #[test]
     fn a_run_without_every_fault_has_none() {
         let mut profile = Profile::new(&mut crate::random::Rng::with_seed(3));
-        (0..FAULTS.len()).for_each(|kind| Reduction::Fault(kind).apply(&mut profile));
+        let faults = NAMES.iter().filter(|(reduction, _)| matches!(reduction, Reduction::Fault(_)));
+        faults.for_each(|(reduction, _)| reduction.apply(&mut profile));
         assert!(crate::faults::schedule::draw(&profile, &mut crate::random::Rng::with_seed(4)).is_none());
     }
 }

@@ -9,7 +9,7 @@ use raft_proto::types::Time;
 use crate::checkers::violation::Violation;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, group_id};
-use crate::network::Masks;
+use crate::faults::schedule::cut_off_masks;
 
 /// An idle group quiesces within this time, and its leader is replaced within as long. A step of a slow disk takes seconds.
 const WITHIN: Duration = Duration::from_secs(12);
@@ -73,13 +73,8 @@ impl World {
     }
 
     fn cut_off_quiescent(&mut self, leader: usize) {
-        let (is_mute, is_deaf) = [(true, true), (true, false), (false, true)][self.attack_rng.usize(..3)];
-        let mut masks = Masks::default();
-        for other in (0..self.profile.servers).filter(|&other| other != leader) {
-            masks[leader] |= if is_mute { 1 << other } else { 0 };
-            masks[other] |= if is_deaf { 1 << leader } else { 0 };
-        }
-        self.block(masks);
+        let (sends, hears) = [(false, false), (false, true), (true, false)][self.attack_rng.usize(..3)];
+        self.block(cut_off_masks(self.profile.servers, leader, sends, hears));
         self.coverage.quiesces_cut += 1;
         self.phase = Phase::Quiescent(Cut { since: self.queue.now(), leader: Some(leader) });
     }

@@ -6,12 +6,10 @@
 use std::time::Duration;
 
 use raft_proto::endpoint::{Endpoint, GroupReport, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
-use raft_proto::memory_disk::Disk;
 use raft_proto::types::{ClusterId, RecoveryOptions, ServerId};
 
 use crate::checkers::invariants::{at as server_at, is_quorum};
 use crate::checkers::violation::Violation;
-use crate::cluster::host::State;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Server, World, group_id, server_id};
 use crate::exemptions::Exemption;
@@ -72,7 +70,7 @@ impl World {
         for other in (0..self.profile.servers).filter(|&other| other != server) {
             let is_new = !after.configuration.removed.contains(&server_id(other));
             if is_new || !left.contains(&other) {
-                self.empty(other);
+                self.empty_directory(other);
             }
             if is_new {
                 // It starts with an empty directory, because it may know of the old group.
@@ -268,19 +266,6 @@ impl World {
                 recovery.complete(id, result);
             }
         }
-    }
-
-    /// Wipes a server's directory.
-    fn empty(&mut self, server: usize) {
-        self.note(server, Kind::Wipe, []);
-        let this = &mut self.servers[server];
-        this.disk = Disk::default();
-        this.injuries.clear();
-        this.was_killed = false;
-        this.identity = None;
-        this.saved.fill(State::default());
-        this.synced_terms.fill(0);
-        self.may_refuse = true;
     }
 }
 
