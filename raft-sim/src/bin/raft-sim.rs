@@ -8,16 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use raft_sim::{Coverage, Exemption, Options, Reduction, Report, Scale, address, run, shrink};
+use raft_sim::{Coverage, Exemption, Options, Report, Scale, address, run, shrink};
 
 /// What the command line asks for.
 struct Arguments {
-    first: u64,
+    /// Those of the first seed.
+    options: Options,
     count: u64,
     threads: u64,
-    scale: Scale,
-    trace: bool,
-    reductions: Vec<Reduction>,
     is_single: bool,
 }
 
@@ -34,40 +32,27 @@ fn main() -> ExitCode {
         }
     };
     if arguments.is_single {
-        let report = run(Options {
-            seed: arguments.first,
-            reductions: arguments.reductions.clone(),
-            scale: arguments.scale,
-            trace: arguments.trace,
-            ..Options::default()
-        });
-        println!("seed {}: {} steps, trace hash {:016x}", report.seed, report.steps, report.trace_hash);
+        let Options { seed, scale, reductions, .. } = &arguments.options;
+        let report = run(arguments.options.clone());
+        println!("seed {seed}: {} steps, trace hash {:016x}", report.steps, report.trace_hash);
         if let Some(failure) = &report.failure {
             println!("{failure}");
             return ExitCode::FAILURE;
         }
         print!("{}", report.coverage);
         println!("exemptions: {:?}", report.exemptions);
-        println!("watch it after `make lab`: {}", address(report.seed, arguments.scale, &arguments.reductions));
+        println!("watch it after `make lab`: {}", address(*seed, *scale, reductions));
         return ExitCode::SUCCESS;
     }
     many(&arguments)
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
-    let mut arguments = Arguments {
-        first: 0,
-        count: 200,
-        threads: 1,
-        scale: Scale::Usual,
-        trace: false,
-        reductions: Vec::new(),
-        is_single: false,
-    };
+    let mut arguments = Arguments { options: Options::default(), count: 200, threads: 1, is_single: false };
     while let Some(word) = words.next() {
         if word == "--without" {
             let list = words.next().ok_or("--without needs names")?;
-            arguments.reductions = list.split(',').map(str::parse).collect::<Result<_, _>>()?;
+            arguments.options.reductions = list.split(',').map(str::parse).collect::<Result<_, _>>()?;
             continue;
         }
         let mut number = || {
@@ -76,15 +61,15 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
         };
         match word.as_str() {
             "--seeds" => arguments.count = number()?,
-            "--from" => arguments.first = number()?,
+            "--from" => arguments.options.seed = number()?,
             "--threads" => arguments.threads = number()?.max(1),
             "--seed" => {
-                arguments.first = number()?;
+                arguments.options.seed = number()?;
                 arguments.is_single = true;
             }
-            "--many-groups" => arguments.scale = Scale::ManyGroups,
-            "--long-links" => arguments.scale = Scale::LongLinks,
-            "--trace" => arguments.trace = true,
+            "--many-groups" => arguments.options.scale = Scale::ManyGroups,
+            "--long-links" => arguments.options.scale = Scale::LongLinks,
+            "--trace" => arguments.options.trace = true,
             other => return Err(format!("unknown argument {other}")),
         }
     }
@@ -95,8 +80,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
 #[allow(clippy::disallowed_methods, reason = "it measures itself; no seed sees this clock")]
 fn many(arguments: &Arguments) -> ExitCode {
     let begin = Instant::now();
-    let end = arguments.first.saturating_add(arguments.count);
-    let next = AtomicU64::new(arguments.first);
+    let Options { seed: first, scale, .. } = arguments.options;
+    let end = first.saturating_add(arguments.count);
+    let next = AtomicU64::new(first);
     let (reports, received) = mpsc::channel::<Report>();
     let (mut coverage, mut steps, mut done, mut failed) = (Coverage::default(), 0, 0_u64, Vec::new());
     let mut simulated = Duration::ZERO;
@@ -107,9 +93,7 @@ fn many(arguments: &Arguments) -> ExitCode {
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end
-                        || reports.send(run(Options { seed, scale: arguments.scale, ..Options::default() })).is_err()
-                    {
+                    if seed >= end || reports.send(run(Options { seed, scale, ..Options::default() })).is_err() {
                         return;
                     }
                 }

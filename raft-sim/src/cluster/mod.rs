@@ -90,6 +90,7 @@ pub(crate) struct Process {
 }
 
 /// One server, running or not.
+#[derive(Default)]
 pub(crate) struct Server {
     pub(crate) epoch: u32,
     pub(crate) process: Option<Process>,
@@ -121,22 +122,11 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new(profile: &Profile) -> Self {
         Self {
-            epoch: 0,
-            process: None,
-            disk: Disk::default(),
             io_queues: IoQueues::new(profile.direct_disk),
             slow_times: 1,
-            paused_until: Time(0),
-            hosts_stand_until: Time(0),
-            last_log_at: Time(0),
             saved: vec![State::default(); profile.groups],
-            has_other_members: false,
-            was_wiped: false,
-            is_gone: false,
-            was_killed: false,
-            injuries: Vec::new(),
-            identity: None,
             synced_terms: vec![0; profile.groups],
+            ..Self::default()
         }
     }
 }
@@ -253,23 +243,21 @@ pub(crate) const MAX_STEPS: u64 = 400_000;
 impl World {
     /// The world of a seed, before anything happens.
     pub(crate) fn new(options: &Options, keep: usize) -> Self {
+        let stream = |name: u64| Rng::with_seed(options.seed ^ name);
         let mut rng = Rng::with_seed(options.seed);
-        let mut attack_rng = Rng::with_seed(options.seed ^ 0x6174_7461_636b);
+        let mut attack_rng = stream(0x6174_7461_636b);
         let mut profile = Profile::new(&mut rng).with_attacks(&mut attack_rng);
-        profile = profile.with_digests(&mut Rng::with_seed(options.seed ^ 0x6469_6765_7374));
-        profile = profile.with_laggard(&mut Rng::with_seed(options.seed ^ 0x6c61_6767_6172));
-        let mut damage_rng = Rng::with_seed(options.seed ^ 0x666c_6970);
+        profile = profile.with_digests(&mut stream(0x6469_6765_7374));
+        profile = profile.with_extras(stream);
+        let mut damage_rng = stream(0x666c_6970);
         profile = profile.with_flipped_bits(&mut damage_rng);
-        profile = profile.with_slow_links(&mut Rng::with_seed(options.seed ^ 0x736c_6f77));
-        let mut unknown_peer_rng = Rng::with_seed(options.seed ^ 0x7374_7261_6e67);
+        let mut unknown_peer_rng = stream(0x7374_7261_6e67);
         profile = profile.with_unknown_peers(&mut unknown_peer_rng);
-        let mut limit_rng = Rng::with_seed(options.seed ^ 0x6c69_6d69_7473);
+        let mut limit_rng = stream(0x6c69_6d69_7473);
         profile = profile.with_changed_limits(&mut limit_rng);
-        profile = profile.with_failing_commands(&mut Rng::with_seed(options.seed ^ 0x6661_696c));
-        profile = profile.with_deadlines(&mut Rng::with_seed(options.seed ^ 0x6465_6164));
-        profile = profile.with_files(&mut Rng::with_seed(options.seed ^ 0x66_696c_6573));
-        profile = profile.with_quiesces(&mut Rng::with_seed(options.seed ^ 0x7265_7374));
-        profile = profile.at_scale(options.scale, &mut Rng::with_seed(options.seed ^ 0x73_6361_6c65));
+        profile = profile.with_deadlines(&mut stream(0x6465_6164));
+        profile = profile.with_quiesces(&mut stream(0x7265_7374));
+        profile = profile.at_scale(options.scale, &mut stream(0x73_6361_6c65));
         profile = profile.with_rot(&mut damage_rng);
         if options.clocks_beyond_bound {
             profile = profile.with_clocks_beyond_the_bound();
@@ -283,13 +271,13 @@ impl World {
         if options.has_workload && options.seed % 2 == 1 {
             profile.attacks.quorum_loss_at = Some(profile.faults_end / 2);
         }
-        let mut volume_rng = Rng::with_seed(options.seed ^ 0x766f_6c75_6d65);
+        let mut volume_rng = stream(0x766f_6c75_6d65);
         let is_usual = options.scale == Scale::Usual && !options.clocks_beyond_bound && !options.links_beyond_bound;
         if is_usual && !options.records_calls && !options.reductions.contains(&Reduction::LostVolumes) {
             profile = profile.with_lost_volumes(&mut volume_rng);
         }
         if is_usual && !options.records_calls {
-            profile = profile.with_small_disks(&mut Rng::with_seed(options.seed ^ 0x73_6d61_6c6c));
+            profile = profile.with_small_disks(&mut stream(0x73_6d61_6c6c));
         }
         if let Some(servers) = options.by_hand {
             profile = Profile::by_hand(servers);
@@ -320,7 +308,7 @@ impl World {
             led_through_partition: None,
             recovering: None,
             may_refuse: profile.other_members,
-            comparing: (0..profile.groups).map(|_| Comparing::new(profile.servers)).collect(),
+            comparing: (0..profile.groups).map(|_| Comparing::default()).collect(),
             calls: options.records_calls.then(Calls::default),
             wire: None,
             queue: Queue::new(),

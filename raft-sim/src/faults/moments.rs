@@ -185,16 +185,9 @@ impl Attacks {
             quorum_loss_at: part(rng, 2).then(|| Duration::from_millis(rng.u64(1_500..until.max(1_600)))),
             stall: part(rng, 4).then(|| if rng.bool() { Shape::Star } else { Shape::Chain }),
             mistake: part(&mut mistakes, 4).then_some(mistake),
-            snapshot_rate: None,
-            link_rate: None,
-            small_disks: None,
             // Drawn from a copy, so that the other draws of a seed stay the same.
             careless_clients: part(&mut rng.clone().fork(), 2),
-            intrusion_interval: None,
-            volume_interval: None,
-            changed_limits: false,
-            failing_commands: None,
-            deadline: None,
+            ..Self::default()
         }
     }
 

@@ -44,7 +44,7 @@ pub(crate) const SAFE_SEGMENT_BYTES: u64 = 512 << 10;
 const USUAL_SNAPSHOT_BYTES: u64 = 20_000;
 
 /// Everything that a seed decides before its run begins.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Profile {
     pub(crate) scale: Scale,
     /// Clients send requests for this time, and then none for as long, so that groups quiesce.
@@ -124,7 +124,6 @@ impl Profile {
         settings.connection_bytes = rng.usize(300_000..1_000_000);
         settings.segment_bytes = if has_large_entries { 1 << 20 } else { (64 << 10) << rng.u32(..2) };
         settings.snapshot_log_bytes = if rng.u8(..5) == 0 { 10 << 20 } else { rng.u64(4_000..120_000) };
-        settings.log_bytes = 0;
         settings.writes_in_flight = rng.usize(1..=4);
         settings.log_bytes = settings.segment_bytes * rng.u64(3..8);
         let is_lossy = rng.u8(..3) != 0;
@@ -155,12 +154,8 @@ impl Profile {
         ]);
         let servers = [3, 3, 3, 3, 3, 3, 5, 5, 4, 2, 1][rng.usize(..11)];
         Self {
-            scale: Scale::Usual,
-            client_pause: None,
             servers,
             initial: servers,
-            operator_interval: None,
-            group_settings: GroupSettings::default(),
             groups: [1, 1, 1, 1, 3, 5][rng.usize(..6)],
             settings,
             network,
@@ -173,18 +168,11 @@ impl Profile {
             max_command_bytes,
             max_batch: if has_large_entries { 2 } else { [1, 4, 20][rng.usize(..3)] },
             host_latency: Duration::from_micros([20, 500, 20_000][rng.usize(..3)]),
-            has_files: false,
             durable_host: rng.u8(..4) == 0,
             gather_eighths: rng.u8(..6),
             // A single server would bootstrap the group with whatever members it is given.
             other_members: rng.u8(..12) == 0 && servers > 1,
-            session_clients: 0,
-            attacks: Attacks::default(),
-            digest_interval: None,
-            corrupt_at: None,
-            flipped_bits: 0,
-            rots: false,
-            damaged_reads: 0,
+            ..Self::default()
         }
         .with_batches(rng.clone())
         .with_operators(rng.clone())
@@ -206,16 +194,11 @@ impl Profile {
         settings.scrub_interval = None;
         settings.revision_floor = 0;
         Self {
-            scale: Scale::Usual,
-            client_pause: None,
             servers: MAX_SERVERS,
             initial,
-            operator_interval: None,
-            group_settings: GroupSettings::default(),
             groups: 1,
             settings,
             network: NetworkProfile { latency: Duration::from_millis(12), ..NetworkProfile::default() },
-            weights: BTreeMap::new(),
             fault_interval: Duration::MAX,
             faults_end: Duration::ZERO,
             disk_latency: Duration::from_micros(500),
@@ -224,17 +207,7 @@ impl Profile {
             max_command_bytes: 4_096,
             max_batch: 1,
             host_latency: Duration::from_micros(100),
-            durable_host: false,
-            has_files: false,
-            gather_eighths: 0,
-            other_members: false,
-            session_clients: 0,
-            attacks: Attacks::default(),
-            digest_interval: None,
-            corrupt_at: None,
-            flipped_bits: 0,
-            rots: false,
-            damaged_reads: 0,
+            ..Self::default()
         }
     }
 
@@ -315,16 +288,19 @@ impl Profile {
         self
     }
 
-    /// In a quarter of the runs, a server is left behind. Drawn from a random stream of its own.
-    pub(crate) fn with_laggard(mut self, rng: &mut Rng) -> Self {
+    /// Adds what a single draw decides, each from a random stream of its own.
+    pub(crate) fn with_extras(mut self, stream: impl Fn(u64) -> Rng) -> Self {
+        // In a quarter of the runs, a server is left behind.
+        let mut rng = stream(0x6c61_6767_6172);
         self.attacks.snapshot_rate = (rng.u8(..4) == 0).then(|| rng.u64(200_000..800_000));
-        self
-    }
-
-    /// In a quarter of the runs, links are slow at the end: a frame takes them up to a third of the election timeout. Drawn
-    /// from a random stream of its own.
-    pub(crate) fn with_slow_links(mut self, rng: &mut Rng) -> Self {
+        // In a quarter, links are slow at the end: a frame takes them up to a third of the election timeout.
+        let mut rng = stream(0x736c_6f77);
         self.attacks.link_rate = (rng.u8(..4) == 0).then(|| rng.u64(2_500_000..12_000_000));
+        // In a third, state machines fail at some commands.
+        let mut rng = stream(0x6661_696c);
+        self.attacks.failing_commands = (rng.u8(..3) == 0).then(|| rng.u64(100..2_000));
+        // In a third, snapshots have files.
+        self.has_files = stream(0x66_696c_6573).u8(..3) == 0;
         self
     }
 
@@ -349,12 +325,6 @@ impl Profile {
         2 * (settings.log_bytes + settings.segment_bytes) + 4 * self.groups as u64 * USUAL_SNAPSHOT_BYTES
     }
 
-    /// In a third of the runs, snapshots have files. Drawn from a random stream of its own.
-    pub(crate) fn with_files(mut self, rng: &mut Rng) -> Self {
-        self.has_files = rng.u8(..3) == 0;
-        self
-    }
-
     /// In a third of the runs, a member is confused and unknown peers come. Drawn from a random stream of its own.
     pub(crate) fn with_unknown_peers(mut self, rng: &mut Rng) -> Self {
         let interval = Duration::from_millis(rng.u64(10..400));
@@ -365,12 +335,6 @@ impl Profile {
     /// In a third of the runs, the limits of the servers change. Drawn from a random stream of its own.
     pub(crate) fn with_changed_limits(mut self, rng: &mut Rng) -> Self {
         self.attacks.changed_limits = rng.u8(..3) == 0;
-        self
-    }
-
-    /// In a third of the runs, state machines fail at some commands. Drawn from a random stream of its own.
-    pub(crate) fn with_failing_commands(mut self, rng: &mut Rng) -> Self {
-        self.attacks.failing_commands = (rng.u8(..3) == 0).then(|| rng.u64(100..2_000));
         self
     }
 

@@ -20,6 +20,7 @@ use crate::cluster::request_ids::request_id;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, World};
 use crate::exemptions::Exemption;
+use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
 
 /// How long the last consistency check of a run waits for answers.
@@ -37,13 +38,14 @@ enum Last {
 }
 
 /// What is known of the states of one group's hosts.
+#[derive(Default)]
 pub(crate) struct Comparing {
     /// A state was corrupted.
     is_corrupted: bool,
     /// By server: its state is known to differ from what the log makes.
-    wrong: Vec<bool>,
+    wrong: [bool; MAX_SERVERS],
     /// The same for the durable states of hosts.
-    saved_wrong: Vec<bool>,
+    saved_wrong: [bool; MAX_SERVERS],
     /// All digests that hosts ever gave, by entry and server.
     said: BTreeMap<(Index, usize), BTreeSet<StateDigest>>,
     /// The servers that were ever stopped because they differ.
@@ -52,22 +54,6 @@ pub(crate) struct Comparing {
 }
 
 impl Comparing {
-    pub(crate) fn new(servers: usize) -> Self {
-        Self {
-            is_corrupted: false,
-            wrong: vec![false; servers],
-            saved_wrong: vec![false; servers],
-            said: BTreeMap::new(),
-            stopped: BTreeSet::new(),
-            last: Last::ToAsk,
-        }
-    }
-
-    pub(crate) fn add_server(&mut self) {
-        self.wrong.push(false);
-        self.saved_wrong.push(false);
-    }
-
     /// A host starts, with its durable state or with none.
     pub(crate) fn started(&mut self, server: usize, has_state: bool) {
         self.wrong[server] = has_state && self.saved_wrong[server];

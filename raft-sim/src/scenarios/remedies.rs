@@ -84,7 +84,6 @@ impl World {
         self.profile.servers += 1;
         self.servers.push(Server::new(&self.profile));
         self.invariants.iter_mut().for_each(Invariants::add_server);
-        self.comparing.iter_mut().for_each(|group| group.add_server());
         self.coverage.servers_replaced += 1;
         self.queue.after(Duration::ZERO, Scheduled::Start { server, epoch: 0 });
         Some(server)
