@@ -1,14 +1,14 @@
 //! The end of a run. Faults end, and within a bounded time all servers that take part have the same log and state, and
 //! every request has ended.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raft_proto::endpoint::Role;
-use raft_proto::types::{Configuration, Index, Member, ServerId, Time};
+use raft_proto::types::{Configuration, Index, Member, Revision, ServerId, Time};
 
-use super::invariants::at as server_at;
-use super::invariants::is_quorum;
+use super::invariants::{at as server_at, is_quorum};
 use super::violation::Violation;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, server_id};
@@ -30,12 +30,22 @@ const CONVERGED_WITHIN: Duration = Duration::from_secs(30);
 /// After the end of faults, a host takes at most this long for a batch.
 const QUICK_HOST: Duration = Duration::from_micros(500);
 
+/// What has happened since the servers were last expected to converge.
+#[derive(Default)]
+pub(crate) struct Convergence {
+    /// The last acknowledged command of each group when it first had a leader. A later one proves that the group makes
+    /// progress.
+    pub(crate) proofs: BTreeMap<usize, Revision>,
+    pub(crate) dials: u64,
+    /// After which time a leader was last seen, by group.
+    leader_seen: BTreeMap<usize, Duration>,
+}
+
 impl World {
     /// Repairs everything, and starts the servers that are down.
     pub(crate) fn faults_end(&mut self) {
         self.note(None, Kind::Liveness, []);
-        self.dials_since_faults = 0;
-        self.phase = Phase::Liveness { since: self.queue.now() };
+        self.expect_convergence();
         self.heal();
         self.end_the_unplaced();
         if self.exemptions.grant(Exemption::SlowStateMachine, self.profile.host_latency > QUICK_HOST) {
@@ -66,9 +76,7 @@ impl World {
     /// From now on, all servers must converge once more.
     pub(crate) fn expect_convergence(&mut self) {
         self.phase = Phase::Liveness { since: self.queue.now() };
-        self.dials_since_faults = 0;
-        self.leader_seen.fill(Duration::ZERO);
-        self.proofs.fill(None);
+        self.convergence = Convergence::default();
     }
 
     /// Makes the next check of the present phase.
@@ -93,8 +101,8 @@ impl World {
         // are a defect.
         let pairs = self.profile.servers * self.profile.servers;
         let most_dials = pairs as u64 * (20 + passed.as_millis() as u64 / 20);
-        if self.dials_since_faults > most_dials {
-            let what = format!("{} dials in {passed:?}", self.dials_since_faults);
+        if self.convergence.dials > most_dials {
+            let what = format!("{} dials in {passed:?}", self.convergence.dials);
             return Err(Violation::new("after faults end, connections come to rest", what));
         }
         self.enlarge_exhausted_disks(passed);
@@ -161,7 +169,7 @@ impl World {
         self.coverage.stalls += 1;
         self.network.profile.slow_permille = 0;
         self.block(masks);
-        self.proofs[group] = Some(self.history.acknowledged(group));
+        self.convergence.proofs.insert(group, self.history.acknowledged(group));
         self.phase = Phase::Stalled { since: self.queue.now(), masks, may_depose: false };
         self.queue.after(Duration::from_millis(100), Scheduled::CheckConvergence);
         true
@@ -192,9 +200,9 @@ impl World {
         });
         let acknowledged = self.history.acknowledged(group);
         if passed >= MISTAKE_TAKES {
-            self.proofs[group].get_or_insert(acknowledged);
+            self.convergence.proofs.entry(group).or_insert(acknowledged);
         }
-        let is_done = self.proofs[group].is_some_and(|before| acknowledged > before);
+        let is_done = self.convergence.proofs.get(&group).is_some_and(|&before| acknowledged > before);
         match leader {
             Some(leader) if is_done => {
                 let term = self.term(leader, group);
@@ -281,16 +289,17 @@ impl World {
         }
         let Some(leader) = self.leader(group) else {
             // A slow stream can end a leadership at any time. The next leader has the same time as the first.
-            if passed > self.leader_seen[group] + LEADER_WITHIN {
-                let what = format!("group {group} has no leader for {:?}", passed - self.leader_seen[group]);
+            let seen = self.convergence.leader_seen.get(&group).copied().unwrap_or_default();
+            if passed > seen + LEADER_WITHIN {
+                let what = format!("group {group} has no leader for {:?}", passed - seen);
                 return Err(Violation::new("a connected majority has a leader within ten election timeouts", what));
             }
-            if passed > self.leader_seen[group] + remedies::WAIT {
+            if passed > seen + remedies::WAIT {
                 self.recover_if_stuck(group)?;
             }
             return Ok(Err(format!("group {group} has no leader")));
         };
-        self.leader_seen[group] = passed;
+        self.convergence.leader_seen.insert(group, passed);
         let configuration = match self.quiescent(group, leader) {
             Ok(configuration) => configuration,
             Err(why) => return Ok(Err(why)),
@@ -309,11 +318,8 @@ impl World {
         if let Some(why) = takes_part.iter().find_map(|&server| self.unrepaired(server, group)) {
             return Ok(Err(why));
         }
-        if self.proofs[group].is_none() {
-            let acknowledged = self.history.acknowledged(group);
-            self.proofs[group] = Some(acknowledged);
-        }
-        if self.proofs[group].is_some_and(|before| self.history.acknowledged(group) <= before) {
+        let acknowledged = self.history.acknowledged(group);
+        if acknowledged <= *self.convergence.proofs.entry(group).or_insert(acknowledged) {
             self.propose(leader, group, 1)?;
             return Ok(Err(format!("group {group} applies nothing new")));
         }

@@ -7,7 +7,7 @@ pub(crate) mod exactly_once;
 pub(crate) mod history;
 pub(crate) mod invariants;
 pub(crate) mod linearizability;
-mod liveness;
+pub(crate) mod liveness;
 mod observed;
 pub(crate) mod operations;
 pub(crate) mod stops;

@@ -168,7 +168,7 @@ impl World {
         match to.filter(|&to: &usize| to < self.profile.servers) {
             Some(to) => {
                 self.note(server, Kind::Dial, [to as u64 + 1, connection.0]);
-                self.dials_since_faults += 1;
+                self.convergence.dials += 1;
                 self.queue.after(delay, Scheduled::DialArrives { from, to });
             }
             None => self.queue.after(delay, Scheduled::DialFails { from, is_refused: false }),
@@ -229,7 +229,7 @@ impl World {
         }
         let is_raft = !messages.is_empty();
         if self.profile.attacks.intrusion_interval.is_some() {
-            self.overheard.note((server, self.servers[server].epoch, connection), &bytes, is_raft);
+            self.intruders.overhear((server, self.servers[server].epoch, connection), &bytes, is_raft);
         }
         let length = bytes.len();
         let sending = match &self.wire {

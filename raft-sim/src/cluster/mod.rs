@@ -15,33 +15,32 @@ mod session_objects;
 mod sessions;
 mod workload;
 
-use self::scheduled::{Due, Scheduled};
-use self::sessions::Client;
-pub(crate) use self::workload::Guest;
-use crate::checkers::stops::ExpectedStop;
-use crate::faults::full_disks::FullVoter;
-use crate::faults::unknown_peers::Overheard;
-use crate::faults::wall_clocks::WallClocks;
-use crate::interactive::Wire;
-use crate::scenarios::digests::Comparing;
-use crate::scenarios::laggard::Laggard;
-use crate::scenarios::limits::memory_limits;
-use crate::scenarios::lineages::{Lineages, Sequel};
-use crate::scenarios::slow_links::LongCommand;
-use crate::scenarios::volumes::Volumes;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, GroupStatus, Observed, RareCounts};
+use raft_proto::memory_disk::{Disk, IoQueues};
+use raft_proto::types::{Configuration, GroupId, Identity, Revision, ServerId, Term, Time};
+
 use self::host::{Host, State};
+use self::scheduled::{Due, Scheduled};
+use self::sessions::Client;
+pub(crate) use self::workload::Guest;
 use crate::calls::{Call, Calls};
 use crate::checkers::exactly_once::ExactlyOnce;
 use crate::checkers::history::History;
 use crate::checkers::invariants::{Invariants, at as server_at};
+use crate::checkers::liveness::Convergence;
 use crate::checkers::operations::Operations;
+use crate::checkers::stops::ExpectedStop;
 use crate::checkers::violation::Violation;
 use crate::exemptions::{Exemption, Exemptions};
+use crate::faults::full_disks::FullVoter;
+use crate::faults::unknown_peers::Intruders;
+use crate::faults::wall_clocks::WallClocks;
+use crate::interactive::Wire;
 use crate::network::{Arrival, Masks, Network, Place};
 use crate::queue::Queue;
 use crate::random::Rng;
@@ -51,9 +50,13 @@ use crate::run::panics::caught_panic;
 use crate::run::profile::{Profile, Scale};
 use crate::run::shrink::Reduction;
 use crate::run::trace::{Kind, Trace};
-use raft_proto::endpoint::{ConnectionId, Endpoint, Event, ForwardCounts, GroupStatus, Observed, RareCounts};
-use raft_proto::memory_disk::{Disk, IoQueues};
-use raft_proto::types::{Configuration, GroupId, Identity, Index, Revision, ServerId, Term, Time};
+use crate::scenarios::digests::Comparing;
+use crate::scenarios::laggard::Laggard;
+use crate::scenarios::limits::memory_limits;
+use crate::scenarios::lineages::{Lineages, Sequel};
+use crate::scenarios::remedies::Remedies;
+use crate::scenarios::slow_links::LongCommand;
+use crate::scenarios::volumes::Volumes;
 
 /// A running process.
 pub(crate) struct Process {
@@ -139,14 +142,12 @@ pub(crate) struct World {
     pub(crate) attack_rng: Rng,
     /// The random stream of flipped bits.
     pub(crate) damage_rng: Rng,
-    pub(crate) remedies: crate::scenarios::remedies::Remedies,
-    /// The random stream of the confused member and of unknown peers.
-    pub(crate) unknown_peer_rng: Rng,
+    pub(crate) remedies: Remedies,
+    pub(crate) intruders: Intruders,
     /// The random stream of changed limits.
     pub(crate) limit_rng: Rng,
     /// Which limits the servers have.
     pub(crate) limits: crate::scenarios::limits::Change,
-    pub(crate) overheard: Overheard,
     pub(crate) wall_clocks: WallClocks,
     /// The places of named servers, if this run has them.
     pub(crate) volumes: Option<Volumes>,
@@ -171,24 +172,13 @@ pub(crate) struct World {
     /// The last known leader of each group.
     pub(crate) leaders: Vec<Option<usize>>,
     pub(crate) phase: Phase,
-    /// The last acknowledged index of each group when faults had ended and it had a leader. A higher one proves that
-    /// the group makes progress.
-    pub(crate) proofs: Vec<Option<Index>>,
-    /// Dials since faults ended.
-    pub(crate) dials_since_faults: u64,
-    /// How long after the end of faults a leader was last seen, by group.
-    pub(crate) leader_seen: Vec<Duration>,
+    pub(crate) convergence: Convergence,
     /// This run has already left a server behind.
     pub(crate) has_left_behind: bool,
     /// This run has already had slow links.
     pub(crate) has_slowed_links: bool,
-    /// This run has already had the greatest values.
-    pub(crate) has_exhausted: bool,
     /// The leader and its term when a partial partition healed.
     pub(crate) led_through_partition: Option<(usize, Term)>,
-    /// A group was recovered on this server from the loss of its quorum, and the operator did not learn that it was
-    /// done.
-    pub(crate) recovering: Option<usize>,
     /// Servers may be refused in this run: a directory was wiped, or a server was started with other members.
     pub(crate) may_refuse: bool,
     /// What is known of the states of each group's hosts.
@@ -299,14 +289,10 @@ impl World {
             asked: BTreeMap::new(),
             leaders: vec![None; profile.groups],
             phase: Phase::Faults,
-            proofs: vec![None; profile.groups],
-            dials_since_faults: 0,
-            leader_seen: vec![Duration::ZERO; profile.groups],
+            convergence: Convergence::default(),
             has_left_behind: false,
             has_slowed_links: false,
-            has_exhausted: false,
             led_through_partition: None,
-            recovering: None,
             may_refuse: profile.other_members,
             comparing: (0..profile.groups).map(|_| Comparing::default()).collect(),
             calls: options.records_calls.then(Calls::default),
@@ -319,11 +305,10 @@ impl World {
             rng,
             attack_rng,
             damage_rng,
-            remedies: Default::default(),
-            unknown_peer_rng,
+            remedies: Remedies::default(),
+            intruders: Intruders::new(unknown_peer_rng),
             limit_rng,
             limits: crate::scenarios::limits::Change::Usual,
-            overheard: Overheard::default(),
             volumes: profile.attacks.volume_interval.map(|_| Volumes::new(profile.initial, volume_rng)),
             wall_clocks: WallClocks::new(options.seed ^ 0x7761_6c6c, &profile, options.records_calls),
             profile,

@@ -169,7 +169,7 @@ impl World {
         let was_ready = process.is_ready;
         if !was_ready && process.endpoint.server_status().ready {
             process.is_ready = true;
-            self.recovering.take_if(|recovering| *recovering == server);
+            self.remedies.recovering.take_if(|recovering| *recovering == server);
             let number = process.endpoint.server_status().incarnation.number;
             self.note(server, Kind::Ready, [number]);
         }

@@ -111,7 +111,7 @@ impl World {
     /// In some runs, damages the disk of a server that is about to start.
     pub(crate) fn damage_before_start(&mut self, server: usize) {
         // A recovery from the loss of a quorum that was not reported may be torn, and was already checked.
-        let is_recovering = self.recovering == Some(server);
+        let is_recovering = self.remedies.recovering == Some(server);
         if self.phase == Phase::Faults && !is_recovering && self.damage_rng.u8(..16) < self.profile.flipped_bits {
             (0..self.damage_rng.u8(1..=3)).for_each(|_| self.damage_disk(server));
         }

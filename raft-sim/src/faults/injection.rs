@@ -180,7 +180,7 @@ impl World {
         self.empty_directory(server);
         self.servers[server].was_wiped = true;
         self.comparing.iter_mut().for_each(|group| group.wiped(server));
-        self.recovering.take_if(|recovering| *recovering == server);
+        self.remedies.recovering.take_if(|recovering| *recovering == server);
         for group in &mut self.invariants {
             if self.exemptions.grant(Exemption::WipedFixedId, group.is_bootstrapped()) {
                 self.coverage.wipes += 1;

@@ -12,6 +12,7 @@ use raft_proto::endpoint::{ConnectionId, Event, answer_challenge, frame_of};
 use super::forgery::forge;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, World, group_id, server_id};
+use crate::random::Rng;
 use crate::run::trace::Kind;
 
 /// How many frames of one connection unknown peers remember, and of how many connections.
@@ -21,15 +22,22 @@ const CONNECTIONS: usize = 16;
 /// The kind of the frame that names the lineage of a group (docs/wire-format.md).
 const LINEAGE: u8 = 0x10;
 
-/// What unknown peers overheard: the first frames of connections that servers dialled.
-#[derive(Debug, Default)]
-pub(crate) struct Overheard {
+/// The confused member and the unknown peers of a run.
+pub(crate) struct Intruders {
+    pub(crate) rng: Rng,
+    /// What unknown peers overheard: the first frames of connections that servers dialled.
     connections: VecDeque<((usize, u32, ConnectionId), Vec<Bytes>)>,
+    /// They have already sent the greatest values.
+    pub(crate) has_exhausted: bool,
 }
 
-impl Overheard {
+impl Intruders {
+    pub(crate) fn new(rng: Rng) -> Self {
+        Self { rng, connections: VecDeque::new(), has_exhausted: false }
+    }
+
     /// A server sent a frame. Only frames that are lost and doubled anyway are repeated, and those before them.
-    pub(crate) fn note(&mut self, from: (usize, u32, ConnectionId), frame: &Bytes, is_raft: bool) {
+    pub(crate) fn overhear(&mut self, from: (usize, u32, ConnectionId), frame: &Bytes, is_raft: bool) {
         let was_dialled = from.2.0.is_multiple_of(2);
         let known = self.connections.iter_mut().find(|(connection, _)| *connection == from);
         match known {
@@ -51,10 +59,10 @@ impl World {
     /// The confused member sends a message, or an unknown peer comes.
     pub(crate) fn intrude(&mut self) -> Checked {
         let Some(interval) = self.profile.attacks.intrusion_interval else { return Ok(()) };
-        self.queue.after(self.unknown_peer_rng.delay(interval), Scheduled::Intrude);
-        let to = self.unknown_peer_rng.usize(..self.profile.servers);
+        self.queue.after(self.intruders.rng.delay(interval), Scheduled::Intrude);
+        let to = self.intruders.rng.usize(..self.profile.servers);
         let is_up = self.servers[to].process.is_some() && self.servers[to].paused_until <= self.queue.now();
-        match self.unknown_peer_rng.u8(..4) {
+        match self.intruders.rng.u8(..4) {
             _ if !is_up => Ok(()),
             0 => self.meet_unknown_peer(to),
             _ => self.confuse(to),
@@ -63,13 +71,13 @@ impl World {
 
     /// The confused member, which is always the same, sends `to` a forged message.
     fn confuse(&mut self, to: usize) -> Checked {
-        let (confused, group) = (self.profile.initial - 1, self.unknown_peer_rng.usize(..self.profile.groups));
+        let (confused, group) = (self.profile.initial - 1, self.intruders.rng.usize(..self.profile.groups));
         let Some(place) = self.network.dialled(confused, to) else { return Ok(()) };
         let Some(process) = self.process(to, place.epoch) else { return Ok(()) };
         let Some(observed) = process.endpoint.observe(group_id(group)) else { return Ok(()) };
         let committed = process.endpoint.observe_entry(group_id(group), observed.commit).map_or(0, |(term, _)| term);
         let has_majority = self.profile.initial > 2 && !self.profile.has_operator();
-        let message = forge(server_id(confused), &observed, committed, has_majority, &mut self.unknown_peer_rng);
+        let message = forge(server_id(confused), &observed, committed, has_majority, &mut self.intruders.rng);
         self.coverage.messages_forged += 1;
         self.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
         self.comment(to, format_args!("    {message:?}"));
@@ -80,7 +88,7 @@ impl World {
     /// An unknown peer connects, repeats what it overheard, and closes the connection or falls silent.
     fn meet_unknown_peer(&mut self, to: usize) -> Checked {
         let Some(mut frames) = self.overheard_frames() else { return Ok(()) };
-        let rng = &mut self.unknown_peer_rng;
+        let rng = &mut self.intruders.rng;
         frames.truncate(rng.usize(..=frames.len()));
         match rng.u8(..4) {
             0 => rng.shuffle(&mut frames),
@@ -110,8 +118,8 @@ impl World {
 
     /// The frames of one connection that unknown peers overheard.
     fn overheard_frames(&mut self) -> Option<Vec<Bytes>> {
-        let connections = &self.overheard.connections;
-        let at = (!connections.is_empty()).then(|| self.unknown_peer_rng.usize(..connections.len()))?;
+        let Intruders { rng, connections, .. } = &mut self.intruders;
+        let at = (!connections.is_empty()).then(|| rng.usize(..connections.len()))?;
         Some(connections[at].1.clone())
     }
 

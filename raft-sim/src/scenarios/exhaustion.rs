@@ -24,10 +24,10 @@ const MAX_ENTRIES: Index = 1 << 32;
 impl World {
     /// All servers have converged. If this run has intruders, begins. Returns whether it does.
     pub(crate) fn exhaust(&mut self) -> bool {
-        if self.has_exhausted || self.profile.attacks.intrusion_interval.is_none() {
+        if self.intruders.has_exhausted || self.profile.attacks.intrusion_interval.is_none() {
             return false;
         }
-        self.has_exhausted = true;
+        self.intruders.has_exhausted = true;
         self.note(None, Kind::Exhaustion, []);
         self.phase = Phase::Exhausting { until: self.queue.now() + LASTS };
         self.queue.after(INTERVAL, Scheduled::CheckConvergence);
@@ -41,8 +41,8 @@ impl World {
             self.expect_convergence();
             return self.is_nothing_used_up();
         }
-        let (confused, to) = (self.profile.initial - 1, self.unknown_peer_rng.usize(..self.profile.servers));
-        let group = self.unknown_peer_rng.usize(..self.profile.groups);
+        let (confused, to) = (self.profile.initial - 1, self.intruders.rng.usize(..self.profile.servers));
+        let group = self.intruders.rng.usize(..self.profile.groups);
         // No leader speaks to a server that a recovery has left behind.
         if !self.invariants[group].takes_part(to) {
             return Ok(());
@@ -50,13 +50,13 @@ impl World {
         let Some(place) = self.network.dialled(confused, to) else { return Ok(()) };
         let Some(process) = self.process(to, place.epoch) else { return Ok(()) };
         let Some(observed) = process.endpoint.observe(group_id(group)) else { return Ok(()) };
-        let message = greatest(&observed, &mut self.unknown_peer_rng);
+        let message = greatest(&observed, &mut self.intruders.rng);
         self.coverage.greatest_values += 1;
         self.note(to, Kind::Forged, [confused as u64 + 1, place.connection.0]);
         self.comment(to, format_args!("    {message:?}"));
         let bytes = frame_of(group_id(group), &message).to_bytes();
         // Without encryption, unknown peers who pose as a majority can break any rule. As to terms, only one member lies.
-        if matches!(message, Message::VoteReply { .. }) || self.unknown_peer_rng.bool() {
+        if matches!(message, Message::VoteReply { .. }) || self.intruders.rng.bool() {
             return self.feed(to, Event::Received { connection: place.connection, bytes });
         }
         self.pose_as_a_member(to, bytes)

@@ -36,7 +36,7 @@ impl World {
         self.coverage.mistakes += 1;
         self.network.profile.slow_permille = 0;
         self.block(masks);
-        self.proofs[GROUP] = None;
+        self.convergence.proofs.remove(&GROUP);
         // The server that was told to campaign can do so when it is back. And the change can remove the leader of that
         // time.
         self.phase = Phase::Stalled { since: self.queue.now(), masks, may_depose: true };

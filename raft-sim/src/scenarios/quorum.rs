@@ -60,7 +60,7 @@ impl World {
                 format!("none of {left:?} can continue alone"),
             ));
         };
-        if self.recovering == Some(server) && self.attack_rng.bool() {
+        if self.remedies.recovering == Some(server) && self.attack_rng.bool() {
             // The operator did not learn that the recovery is done, and it may not be durable.
             self.power_cut(server);
         }
@@ -87,7 +87,7 @@ impl World {
 
     /// A power cut may have undone a recovery that was not reported as done. Then it is done again.
     pub(crate) fn repeat_undone_recovery(&mut self, server: usize) -> Checked {
-        if self.recovering != Some(server) || self.inspected(GROUP, server)?.is_recovered {
+        if self.remedies.recovering != Some(server) || self.inspected(GROUP, server)?.is_recovered {
             return Ok(());
         }
         self.exemptions.grant(Exemption::InterruptedRecovery, true);
@@ -194,7 +194,7 @@ impl World {
             let after = self.inspected(group, server)?;
             let is_alone = after.configuration.voters().eq([id]);
             if after.is_recovered && is_alone && after.last.index == before.last.index + 1 {
-                self.recovering = (!is_done).then_some(server);
+                self.remedies.recovering = (!is_done).then_some(server);
                 self.recovered(group, server, &before, &after)?;
                 return Ok(Some(after));
             }

@@ -27,6 +27,8 @@ pub(crate) const WAIT: Duration = Duration::from_secs(3);
 pub(crate) struct Remedies {
     /// The servers that have refused their directories, and the successor of each once it is started.
     successors: BTreeMap<usize, Option<usize>>,
+    /// A group was recovered on this server from the loss of its quorum, and the operator did not learn that it was done.
+    pub(crate) recovering: Option<usize>,
     /// The groups that were recovered after the faults.
     pub(crate) recovered: BTreeSet<usize>,
     /// The groups of which no member has a directory.
@@ -111,7 +113,7 @@ impl World {
         self.exemptions.grant(if lacks_a_copy { Exemption::NoIntactCopy } else { Exemption::MajorityRefused }, true);
         self.remedies.recovered.insert(group);
         // No power cut can undo it any more.
-        (self.recovering, self.may_refuse) = (None, true);
+        (self.remedies.recovering, self.may_refuse) = (None, true);
         let others = (0..self.profile.servers).filter(|&other| other != recovered);
         others.for_each(|other| self.invariants[group].is_of_old_group(other));
         Ok(())
