@@ -26,6 +26,11 @@ const SYSTEM_BYTES: usize = 128 << 10;
 /// The blocked links: bit `to` of `masks[from]` is set if `from` cannot reach `to`.
 pub(crate) type Masks = [u8; MAX_SERVERS];
 
+/// Whether these masks block the link from `from` to `to`.
+fn blocks(masks: Masks, from: usize, to: usize) -> bool {
+    masks[from] >> to & 1 == 1
+}
+
 /// How bad the network of a run is.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NetworkProfile {
@@ -130,6 +135,7 @@ struct Stream {
 }
 
 /// All links and streams.
+#[derive(Default)]
 pub(crate) struct Network {
     pub(crate) profile: NetworkProfile,
     /// How much each direction of a stream carries; `None` for no limit.
@@ -137,22 +143,14 @@ pub(crate) struct Network {
     /// When the frame that was sent last arrives, unless it was lost.
     pub(crate) latest_due: Time,
     streams: Vec<Option<Box<Stream>>>,
-    /// `blocked[from][to]`.
-    blocked: [[bool; MAX_SERVERS]; MAX_SERVERS],
+    blocked: Masks,
     by_place: BTreeMap<(usize, ConnectionId), (usize, usize)>,
 }
 
 impl Network {
     /// A network without streams.
     pub(crate) fn new(profile: NetworkProfile) -> Self {
-        Self {
-            profile,
-            bytes_per_second: None,
-            latest_due: Time(0),
-            streams: Vec::new(),
-            blocked: [[false; MAX_SERVERS]; MAX_SERVERS],
-            by_place: BTreeMap::new(),
-        }
+        Self { profile, ..Self::default() }
     }
 
     /// How many of the bytes that were sent on a connection the system has not taken yet: the link is slow.
@@ -167,25 +165,21 @@ impl Network {
 
     /// Whether the link from `from` to `to` is blocked.
     pub(crate) fn is_blocked(&self, from: usize, to: usize) -> bool {
-        self.blocked[from][to]
+        blocks(self.blocked, from, to)
     }
 
     /// Which links are blocked.
     pub(crate) fn masks(&self) -> Masks {
-        self.blocked.map(|links| links.iter().rev().fold(0, |mask, &is_blocked| mask << 1 | u8::from(is_blocked)))
+        self.blocked
     }
 
     /// Sets which links are blocked. Delivers what the opened links held.
     pub(crate) fn block(&mut self, masks: Masks, queue: &mut Queue<impl From<StreamEvent>>, rng: &mut Rng) {
-        for (from, mask) in masks.into_iter().enumerate() {
-            for to in 0..MAX_SERVERS {
-                self.blocked[from][to] = mask >> to & 1 == 1;
-            }
-        }
+        self.blocked = masks;
         for number in 0..self.streams.len() {
             let Some(stream) = &mut self.streams[number] else { continue };
             for end in 0..2 {
-                if self.blocked[stream.ends[end].server][stream.ends[1 - end].server] {
+                if blocks(masks, stream.ends[end].server, stream.ends[1 - end].server) {
                     continue;
                 }
                 for parcel in std::mem::take(&mut stream.directions[end].held) {
@@ -270,7 +264,7 @@ impl Network {
             return Sending::Lost;
         }
         let to = stream.ends[1 - end].server;
-        let is_blocked = self.blocked[server][to];
+        let is_blocked = blocks(self.blocked, server, to);
         let chance = |permille: u32, rng: &mut Rng| permille > 0 && rng.u32(..1000) < permille;
         if is_raft && (chance(self.profile.loss_permille, rng) || (is_blocked && rng.u8(..4) != 0)) {
             return Sending::Lost;
@@ -305,7 +299,7 @@ impl Network {
     ) -> Option<(Place, Arrival)> {
         let stream = self.streams[number].as_mut()?;
         let to = stream.ends[1 - end];
-        let is_blocked = self.blocked[stream.ends[end].server][to.server];
+        let is_blocked = blocks(self.blocked, stream.ends[end].server, to.server);
         let direction = &mut stream.directions[end];
         let at = direction.parcels.iter().position(|waiting| waiting.number == parcel)?;
         if is_blocked {
@@ -352,10 +346,8 @@ impl Network {
         let length = if rng.bool() { direction.rest.len() } else { rng.usize(1..=direction.rest.len()) };
         let bytes = direction.rest.split_to(length).freeze();
         if !direction.rest.is_empty() {
-            queue.after(
-                Duration::from_nanos(rng.u64(..200_000)),
-                StreamEvent::DeliverRest { stream: number, end }.into(),
-            );
+            let delay = Duration::from_nanos(rng.u64(..200_000));
+            queue.after(delay, StreamEvent::DeliverRest { stream: number, end }.into());
         }
         Some((stream.ends[1 - end], Arrival::Bytes(bytes)))
     }
@@ -373,11 +365,8 @@ impl Network {
         let Some(stream) = &mut self.streams[number] else { return };
         stream.is_open[end] = false;
         stream.directions[1 - end].parcels.clear();
-        let last_at = stream.directions[end].last_at.max(queue.now());
-        queue.at(
-            last_at + random_latency(&self.profile, rng),
-            StreamEvent::Break { stream: number, end: 1 - end }.into(),
-        );
+        let at = stream.directions[end].last_at.max(queue.now()) + random_latency(&self.profile, rng);
+        queue.at(at, StreamEvent::Break { stream: number, end: 1 - end }.into());
     }
 
     /// The process ends. Its peers learn of it soon, or late if `is_silent`.
@@ -388,13 +377,8 @@ impl Network {
         queue: &mut Queue<impl From<StreamEvent>>,
         rng: &mut Rng,
     ) {
-        let gone: Vec<_> = self
-            .by_place
-            .range((server, ConnectionId(0))..=(server, ConnectionId(u64::MAX)))
-            .map(|(&key, &value)| (key, value))
-            .collect();
-        for (key, (number, end)) in gone {
-            self.by_place.remove(&key);
+        let own = (server, ConnectionId(0))..=(server, ConnectionId(u64::MAX));
+        for (_, (number, end)) in self.by_place.extract_if(own, |_, _| true) {
             let Some(stream) = &mut self.streams[number] else { continue };
             stream.is_open[end] = false;
             stream.directions[1 - end].parcels.clear();
@@ -476,95 +460,101 @@ fn delivery_time(
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
     use super::*;
 
+    const DIALLED: ConnectionId = ConnectionId(2);
+    const BLOCKED: Masks = [2, 0, 0, 0, 0, 0, 0, 0];
+
     fn kind() -> NetworkProfile {
-        NetworkProfile {
-            latency: Duration::from_micros(100),
-            slow_permille: 10,
-            loss_permille: 0,
-            double_permille: 0,
-            late_permille: 0,
-            chop_permille: 0,
+        NetworkProfile { latency: Duration::from_micros(100), slow_permille: 10, ..NetworkProfile::default() }
+    }
+
+    /// Frames of ten equal bytes, one for each number.
+    fn frames(numbers: Range<u8>) -> Vec<u8> {
+        numbers.flat_map(|byte| [byte; 10]).collect()
+    }
+
+    /// A stream from server 0 to server 1.
+    struct Link {
+        network: Network,
+        queue: Queue<StreamEvent>,
+        rng: Rng,
+    }
+
+    impl Link {
+        fn new(seed: u64, profile: NetworkProfile) -> Self {
+            let mut network = Network::new(profile);
+            let place = |server, connection| Place { server, epoch: 1, connection };
+            network.connect(place(0, DIALLED), place(1, ConnectionId(1)));
+            Self { network, queue: Queue::new(), rng: Rng::with_seed(seed) }
         }
-    }
 
-    fn connected(profile: NetworkProfile) -> (Network, ConnectionId) {
-        let mut network = Network::new(profile);
-        let place = |server, connection| Place { server, epoch: 1, connection: ConnectionId(connection) };
-        network.connect(place(0, 2), place(1, 1));
-        (network, ConnectionId(2))
-    }
+        fn block(&mut self, masks: Masks) {
+            self.network.block(masks, &mut self.queue, &mut self.rng);
+        }
 
-    fn run(network: &mut Network, queue: &mut Queue<StreamEvent>, rng: &mut Rng) -> (Vec<u8>, usize) {
-        let (mut received, mut closes) = (Vec::new(), 0);
-        while let Some(event) = queue.pop() {
-            let arrivals = network.happen(event, queue, rng);
-            for (place, arrival) in arrivals.into_iter().filter(|(place, _)| place.server == 1) {
-                assert_eq!(place.connection, ConnectionId(1));
-                match arrival {
-                    Arrival::Bytes(bytes) => received.extend_from_slice(&bytes),
-                    Arrival::Closed => closes += 1,
-                }
+        fn send(&mut self, numbers: Range<u8>, is_raft: bool) {
+            for byte in numbers {
+                self.network.send(0, DIALLED, vec![byte; 10].into(), is_raft, &mut self.queue, &mut self.rng);
             }
         }
-        (received, closes)
-    }
 
-    fn send(network: &mut Network, queue: &mut Queue<StreamEvent>, rng: &mut Rng, is_raft: bool, count: u8) {
-        for byte in 0..count {
-            network.send(0, ConnectionId(2), Bytes::from(vec![byte; 10]), is_raft, queue, rng);
+        /// Returns the bytes that server 1 receives, and how often it learns of a close.
+        fn run(&mut self) -> (Vec<u8>, usize) {
+            let (mut received, mut closes) = (Vec::new(), 0);
+            while let Some(event) = self.queue.pop() {
+                let arrivals = self.network.happen(event, &mut self.queue, &mut self.rng);
+                for (place, arrival) in arrivals.into_iter().filter(|(place, _)| place.server == 1) {
+                    assert_eq!(place.connection, ConnectionId(1));
+                    match arrival {
+                        Arrival::Bytes(bytes) => received.extend_from_slice(&bytes),
+                        Arrival::Closed => closes += 1,
+                    }
+                }
+            }
+            (received, closes)
         }
     }
 
     #[test]
     fn a_stream_keeps_order_when_it_is_cut_up_or_held() {
         for seed in 0..100 {
-            let mut rng = Rng::with_seed(seed);
-            let mut queue = Queue::new();
-            let (mut network, connection) = connected(NetworkProfile { chop_permille: 500, ..kind() });
+            let mut link = Link::new(seed, NetworkProfile { chop_permille: 500, ..kind() });
             if seed % 2 == 0 {
-                network.block([2, 0, 0, 0, 0, 0, 0, 0], &mut queue, &mut rng);
+                link.block(BLOCKED);
             }
-            send(&mut network, &mut queue, &mut rng, false, 50);
-            let early = run(&mut network, &mut queue, &mut rng).0;
+            link.send(0..50, false);
+            let early = link.run().0;
             assert_eq!(early.is_empty(), seed % 2 == 0);
-            network.block([0; MAX_SERVERS], &mut queue, &mut rng);
-            let late = run(&mut network, &mut queue, &mut rng).0;
-            let sent: Vec<u8> = (0..50).flat_map(|byte| [byte; 10]).collect();
-            assert_eq!([early, late].concat(), sent);
-            network.close(0, connection, &mut queue, &mut rng);
-            assert_eq!(run(&mut network, &mut queue, &mut rng).1, 1);
+            link.block([0; MAX_SERVERS]);
+            assert_eq!([early, link.run().0].concat(), frames(0..50));
+            link.network.close(0, DIALLED, &mut link.queue, &mut link.rng);
+            assert_eq!(link.run().1, 1);
         }
     }
 
     #[test]
     fn what_a_link_held_comes_before_what_was_on_its_way() {
         for seed in 0..100 {
-            let mut rng = Rng::with_seed(seed);
-            let mut queue = Queue::new();
-            let (mut network, connection) = connected(kind());
-            network.block([2, 0, 0, 0, 0, 0, 0, 0], &mut queue, &mut rng);
-            send(&mut network, &mut queue, &mut rng, false, 25);
-            assert!(run(&mut network, &mut queue, &mut rng).0.is_empty());
-            for byte in 25..50 {
-                network.send(0, ConnectionId(2), Bytes::from(vec![byte; 10]), false, &mut queue, &mut rng);
-            }
-            network.block([0; MAX_SERVERS], &mut queue, &mut rng);
-            let sent: Vec<u8> = (0..50).flat_map(|byte| [byte; 10]).collect();
-            assert_eq!(run(&mut network, &mut queue, &mut rng).0, sent);
-            network.close(0, connection, &mut queue, &mut rng);
+            let mut link = Link::new(seed, kind());
+            link.block(BLOCKED);
+            link.send(0..25, false);
+            assert!(link.run().0.is_empty());
+            link.send(25..50, false);
+            link.block([0; MAX_SERVERS]);
+            assert_eq!(link.run().0, frames(0..50));
+            link.network.close(0, DIALLED, &mut link.queue, &mut link.rng);
         }
     }
 
     #[test]
     fn core_messages_are_lost_doubled_and_reordered_whole() {
-        let mut rng = Rng::with_seed(1);
-        let mut queue = Queue::new();
         let profile = NetworkProfile { loss_permille: 200, double_permille: 200, late_permille: 200, ..kind() };
-        let (mut network, _) = connected(NetworkProfile { chop_permille: 300, ..profile });
-        send(&mut network, &mut queue, &mut rng, true, 200);
-        let (received, _) = run(&mut network, &mut queue, &mut rng);
+        let mut link = Link::new(1, NetworkProfile { chop_permille: 300, ..profile });
+        link.send(0..200, true);
+        let (received, _) = link.run();
         let frames: Vec<u8> = received.chunks(10).map(|frame| frame[0]).collect();
         assert!(received.chunks(10).all(|frame| frame.iter().all(|&byte| byte == frame[0])));
         assert!((0..200).any(|byte| !frames.contains(&byte)));
@@ -575,16 +565,13 @@ mod tests {
     #[test]
     fn a_broken_stream_delivers_a_prefix_and_then_closes() {
         for seed in 0..100 {
-            let mut rng = Rng::with_seed(seed);
-            let mut queue = Queue::new();
-            let (mut network, connection) = connected(kind());
-            send(&mut network, &mut queue, &mut rng, false, 20);
-            network.break_stream(0, &mut queue, &mut rng);
-            let (received, closes) = run(&mut network, &mut queue, &mut rng);
-            let sent: Vec<u8> = (0..20).flat_map(|byte| [byte; 10]).collect();
-            assert!(sent.starts_with(&received));
+            let mut link = Link::new(seed, kind());
+            link.send(0..20, false);
+            link.network.break_stream(0, &mut link.queue, &mut link.rng);
+            let (received, closes) = link.run();
+            assert!(frames(0..20).starts_with(&received));
             assert_eq!(closes, 1);
-            assert_eq!(network.peer(0, connection), None);
+            assert_eq!(link.network.peer(0, DIALLED), None);
         }
     }
 }

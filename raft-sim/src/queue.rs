@@ -2,8 +2,7 @@
 //!
 //! No other part of the simulator has a clock, and nothing waits.
 
-use std::cmp::Ordering;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_proto::types::Time;
@@ -11,20 +10,15 @@ use raft_proto::types::Time;
 /// The future events, and the present time.
 pub(crate) struct Queue<T> {
     now: Time,
-    heap: BinaryHeap<Slot<T>>,
+    /// By their times, and by the numbers of their submissions.
+    events: BTreeMap<(Time, u64), T>,
     next_number: u64,
-}
-
-struct Slot<T> {
-    at: Time,
-    number: u64,
-    what: T,
 }
 
 impl<T> Queue<T> {
     /// An empty queue at time zero.
     pub(crate) fn new() -> Self {
-        Self { now: Time(0), heap: BinaryHeap::new(), next_number: 0 }
+        Self { now: Time(0), events: BTreeMap::new(), next_number: 0 }
     }
 
     /// The present time.
@@ -34,9 +28,8 @@ impl<T> Queue<T> {
 
     /// Schedules `what` at `at`, or now if that time has passed.
     pub(crate) fn at(&mut self, at: Time, what: T) {
-        let number = self.next_number;
+        self.events.insert((at.max(self.now), self.next_number), what);
         self.next_number += 1;
-        self.heap.push(Slot { at: at.max(self.now), number, what });
     }
 
     /// Schedules `what` after a delay.
@@ -46,40 +39,20 @@ impl<T> Queue<T> {
 
     /// Takes the next event, and moves the time to it.
     pub(crate) fn pop(&mut self) -> Option<T> {
-        let slot = self.heap.pop()?;
-        self.now = slot.at;
-        Some(slot.what)
+        let ((at, _), what) = self.events.pop_first()?;
+        self.now = at;
+        Some(what)
     }
 
     /// Takes the next event if it comes by `until`. Otherwise moves the time there.
     pub(crate) fn pop_until(&mut self, until: Time) -> Option<T> {
-        if self.heap.peek().is_some_and(|slot| slot.at <= until) {
+        if self.events.first_key_value().is_some_and(|(&(at, _), _)| at <= until) {
             return self.pop();
         }
         self.now = self.now.max(until);
         None
     }
 }
-
-impl<T> Ord for Slot<T> {
-    fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
-    }
-}
-
-impl<T> PartialOrd for Slot<T> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<T> PartialEq for Slot<T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl<T> Eq for Slot<T> {}
 
 #[cfg(test)]
 mod tests {
