@@ -3,6 +3,7 @@
 //! The measure is a *full replay*: one state machine that applies the whole log from the empty state. Every other state
 //! machine must give the same results and show the same state.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -103,10 +104,8 @@ impl Stage<'_> {
         let server = servers[step.machine] + 1;
         let failed = |what| (DifferenceKind::Failure, format!("server {server}: {what}"));
         let (machine, is_restored) = match self.machines.entry(step.machine) {
-            std::collections::btree_map::Entry::Occupied(entry) => entry.into_mut(),
-            std::collections::btree_map::Entry::Vacant(entry) => {
-                entry.insert((Machine::new(factory).map_err(failed)?, false))
-            }
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert((Machine::new(factory).map_err(failed)?, false)),
         };
         let (kind, name) = match *is_restored {
             true => (DifferenceKind::Snapshot, format!("server {server}, restored from a snapshot,")),

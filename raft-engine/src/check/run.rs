@@ -2,9 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raft_sim::Call;
-use raft_sim::catching;
-use raft_sim::record;
+use raft_sim::{Call, catching, record};
 
 use super::compare::{DeterminismCheck, Earlier, Found};
 use super::history::History;

@@ -128,20 +128,23 @@ impl History {
         self.records.len() as u64
     }
 
+    fn record(&self, tag: u64) -> Option<&Record> {
+        self.records.get(usize::try_from(tag).ok()?)
+    }
+
     /// Whether a request has not ended.
     pub fn is_open(&self, tag: u64) -> bool {
-        let record = usize::try_from(tag).ok().and_then(|tag| self.records.get(tag));
-        record.is_some_and(|record| record.ended.is_none())
+        self.record(tag).is_some_and(|record| record.ended.is_none())
     }
 
     /// How a request ended; `None` while it is open.
     pub fn ended(&self, tag: u64) -> Option<Ended> {
-        self.records.get(usize::try_from(tag).ok()?)?.ended
+        self.record(tag)?.ended
     }
 
     /// The request with this tag.
     pub fn request(&self, tag: u64) -> Option<Request> {
-        self.records.get(usize::try_from(tag).ok()?).map(|record| record.request)
+        self.record(tag).map(|record| record.request)
     }
 
     /// How many commands the entry has whose first one has this tag.
@@ -240,12 +243,10 @@ impl History {
         let count = self.count_with(first);
         for (tag, revision) in (first..first + count).zip(last_revision + 1 - count..) {
             let record = &mut self.records[tag as usize];
-            match record.committed.replace(revision) {
-                Some(before) if before != revision && !record.may_repeat => {
-                    let what = format!("tag {tag} is committed as {before} and as {revision}");
-                    return Err(Violation::new("a command is committed once", what));
-                }
-                _ => {}
+            if let Some(before) = record.committed.replace(revision).filter(|it| *it != revision && !record.may_repeat)
+            {
+                let what = format!("tag {tag} is committed as {before} and as {revision}");
+                return Err(Violation::new("a command is committed once", what));
             }
         }
         Ok(())
@@ -274,19 +275,13 @@ impl History {
     /// Where the command with this tag took effect, if it did. A command of a session can be committed without an
     /// effect.
     pub fn effect_at(&self, tag: u64, is_in_session: bool) -> Option<Revision> {
-        let record = self.records.get(usize::try_from(tag).ok()?)?;
+        let record = self.record(tag)?;
         if is_in_session { record.applied } else { record.committed }
     }
 
     /// The command's tag.
     pub fn tag(&self, payload_crc: u32) -> Option<u64> {
         self.commands.get(&payload_crc).copied()
-    }
-
-    /// How many requests of a running process have not ended.
-    pub fn open(&self, server: usize, epoch: u32) -> usize {
-        let is_open = |record: &&Record| record.server == server && record.epoch == epoch && record.ended.is_none();
-        self.records[self.first_open..].iter().filter(is_open).count()
     }
 
     /// The first request of a running process that has not ended, in one group or in all.

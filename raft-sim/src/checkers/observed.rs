@@ -7,9 +7,9 @@ use raft_proto::memory_disk::SyncedFiles;
 use raft_proto::types::{AppendOutcome, Configuration, FIRST_INDEX, Index, Message, Time};
 
 use super::history::{Ended, Request};
-use super::invariants::at as server_at;
-use super::invariants::{EntryId, Seen, View};
+use super::invariants::{EntryId, Seen, View, at as server_at};
 use super::violation::Violation;
+use crate::cluster::clients::FORWARDED;
 use crate::cluster::request_ids::{origin_of, tag_of};
 use crate::cluster::{Checked, World, group_at, group_id, server_id};
 use crate::exemptions::Exemption;
@@ -333,18 +333,13 @@ impl World {
         let Some(request) = self.history.request(tag_of(request_id)) else { return };
         let coverage = &mut self.coverage;
         let is_applied = matches!(ended, Ended::Applied(_));
-        coverage.forwards_applied +=
-            u64::from(origin_of(request_id) == crate::cluster::clients::FORWARDED && is_applied);
+        coverage.forwards_applied += u64::from(origin_of(request_id) == FORWARDED && is_applied);
         let count = match (request, ended) {
-            (Request::Propose { .. } | Request::InSessionObject | Request::Joins, Ended::Applied(_)) => {
-                &mut coverage.proposals_applied
-            }
-            (Request::Propose { .. } | Request::InSessionObject | Request::Joins, Ended::NotApplied) => {
-                &mut coverage.proposals_not_applied
-            }
-            (Request::Propose { .. } | Request::InSessionObject | Request::Joins, Ended::Unknown) => {
-                &mut coverage.proposals_unknown
-            }
+            (Request::Propose { .. } | Request::InSessionObject | Request::Joins, _) => match ended {
+                Ended::Applied(_) => &mut coverage.proposals_applied,
+                Ended::NotApplied => &mut coverage.proposals_not_applied,
+                Ended::Unknown => &mut coverage.proposals_unknown,
+            },
             (Request::ReadLinearizable { .. }, Ended::Applied(_)) => &mut coverage.reads_linearizable,
             (Request::ReadAtLeast { .. }, Ended::Applied(_)) => &mut coverage.reads_at_least,
             (Request::ReadByLease { .. }, Ended::Applied(_)) => &mut coverage.reads_by_lease,

@@ -8,6 +8,9 @@ pub(crate) const LOG_MATCHING: &str = "logs that agree at an index and term agre
 pub(crate) const LEADER_COMPLETENESS: &str = "a leader has every entry that was committed in earlier terms (§5.4)";
 pub(crate) const STATE_MACHINE_SAFETY: &str = "every server applies the same entry at an index (§5.4.3)";
 
+/// The result of a step or of a check.
+pub(crate) type Checked<T = ()> = Result<T, Violation>;
+
 /// A broken rule, and how it was broken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {

@@ -38,7 +38,7 @@ pub(crate) struct Source {
     sessions: Option<FrozenSessions>,
     bytes: Bytes,
     /// Its name, if the run records calls.
-    name: Option<usize>,
+    pub(crate) name: Option<usize>,
     /// Its files, which come last, and the entry that they stand for.
     files: Option<(Packer, Index)>,
 }
@@ -228,11 +228,6 @@ impl Source {
     pub(crate) fn set_name(&mut self, name: usize) {
         self.name = Some(name);
         self.bytes = [&self.bytes[..], &(name as u64).to_le_bytes()].concat().into();
-    }
-
-    /// The name of the snapshot, if it has one.
-    pub(crate) fn name(&self) -> Option<usize> {
-        self.name
     }
 
     /// The name of the snapshot with these bytes, which has one.

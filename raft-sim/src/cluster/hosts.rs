@@ -1,6 +1,7 @@
 //! The apply threads of the hosts. Each gives its executor one piece of work after the other, with a delay before each, and does
 //! the tasks.
 
+use std::error::Error;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -135,7 +136,7 @@ impl World {
                     let before = executor.applier().reached().index;
                     let (batch, results) = executor.batch();
                     self.check_batch(server, group, before, batch)?;
-                    self.check_wall_times((server, group), wall_time, (batch.entries(), batch))?;
+                    self.check_wall_times(server, group, wall_time, batch)?;
                     applied = batch.entries().last().cloned();
                     TaskResult::Apply(self.apply_commands(server, group, batch, results)?)
                 }
@@ -237,7 +238,7 @@ impl World {
             return Err(Violation::new(rule, format!("server {server}")));
         };
         let (section, bytes, is_last) = source.next(&mut self.rng);
-        if let (SnapshotSection::Host, Some(snapshot)) = (section, source.name()) {
+        if let (SnapshotSection::Host, Some(snapshot)) = (section, source.name) {
             self.called(server, Call::WriteSnapshot { snapshot });
         }
         self.host(server, group).source = Some(source);
@@ -433,53 +434,9 @@ impl World {
             return Ok(Err(format!("{} is damaged", file.0)));
         }
         let index = meta.position.index;
-        let failed =
-            |why: String| Err(Violation::new("a snapshot to restore is whole", format!("server {server}: {why}")));
-        let files = &mut self.servers[server].disk;
-        let mut reader = SnapshotReader::new(group_id(group));
-        let (mut offset, mut bytes, mut sessions) = (0, Vec::new(), SessionsReader::default());
-        let (mut listing, mut contents) = (None, Vec::new());
-        loop {
-            let piece = match files.read(file, offset, 40_000) {
-                Ok(piece) => piece,
-                Err(error) => return failed(error.to_string()),
-            };
-            if piece.is_empty() {
-                break;
-            }
-            offset += piece.len() as u64;
-            let blocks = match reader.push(piece) {
-                Ok(blocks) => blocks,
-                Err(error) => return failed(error.to_string()),
-            };
-            for (section, block) in blocks {
-                match section {
-                    SnapshotSection::Host => bytes.extend_from_slice(&block),
-                    SnapshotSection::Listing => listing = Listing::decode(&block).ok(),
-                    SnapshotSection::Hashes => {}
-                    SnapshotSection::Contents => contents.extend_from_slice(&block),
-                    SnapshotSection::Sessions => {
-                        if let Err(error) = sessions.push(&block) {
-                            return failed(error.to_string());
-                        }
-                    }
-                }
-            }
-        }
-        if let Err(error) = reader.finish() {
-            return failed(error.to_string());
-        }
-        let Some(state) = State::from_bytes(&bytes).filter(|state| state.applied == index) else {
-            return failed(format!("its bytes are not those of a state at {index}"));
-        };
-        let expected = self.profile.has_files.then(|| files_at(index));
-        if listing.map(|listing| (listing, contents)) != expected.map(|(listing, files)| (listing, files.concat())) {
-            return failed(format!("its files are not those of a state at {index}"));
-        }
-        let mut sessions = match sessions.finish() {
-            Ok(sessions) => sessions,
-            Err(error) => return failed(error.to_string()),
-        };
+        let (state, name, mut sessions) = self
+            .read_snapshot(server, group, file, index)
+            .map_err(|why| Violation::new("a snapshot to restore is whole", format!("server {server}: {why}")))?;
         // If the host's own state is newer, it stays.
         let held_wrong = self.comparing[group].is_wrong(server);
         self.comparing[group].check_state(&mut self.invariants[group], server, index, state.digest(), true)?;
@@ -498,7 +455,7 @@ impl World {
             (host.state.applied, host.held.index) = (index, index);
         }
         if with_host {
-            if let (Some(calls), Some(snapshot)) = (&mut self.calls, Source::name_in(&bytes)) {
+            if let (Some(calls), Some(snapshot)) = (&mut self.calls, name) {
                 calls.call(self.steps, server, Call::Restore { snapshot });
             }
             if host.state.applied == 0 {
@@ -516,10 +473,46 @@ impl World {
         Ok(Ok(Box::new(sessions)))
     }
 
+    /// Reads the snapshot at this index. Returns its state, its name and its sessions.
+    fn read_snapshot(
+        &mut self,
+        server: usize,
+        group: usize,
+        file: &FileName,
+        index: Index,
+    ) -> Result<(State, Option<usize>, Sessions), Box<dyn Error>> {
+        let mut reader = SnapshotReader::new(group_id(group));
+        let (mut offset, mut bytes, mut sessions) = (0, Vec::new(), SessionsReader::default());
+        let (mut listing, mut contents) = (None, Vec::new());
+        while let piece = self.servers[server].disk.read(file, offset, 40_000)?
+            && !piece.is_empty()
+        {
+            offset += piece.len() as u64;
+            for (section, block) in reader.push(piece)? {
+                match section {
+                    SnapshotSection::Host => bytes.extend_from_slice(&block),
+                    SnapshotSection::Listing => listing = Listing::decode(&block).ok(),
+                    SnapshotSection::Hashes => {}
+                    SnapshotSection::Contents => contents.extend_from_slice(&block),
+                    SnapshotSection::Sessions => sessions.push(&block)?,
+                }
+            }
+        }
+        reader.finish()?;
+        let Some(state) = State::from_bytes(&bytes).filter(|state| state.applied == index) else {
+            return Err(format!("its bytes are not those of a state at {index}").into());
+        };
+        let expected = self.profile.has_files.then(|| files_at(index));
+        if listing.map(|listing| (listing, contents)) != expected.map(|(listing, files)| (listing, files.concat())) {
+            return Err(format!("its files are not those of a state at {index}").into());
+        }
+        Ok((state, Source::name_in(&bytes), sessions.finish()?))
+    }
+
     fn end_read(&mut self, server: usize, group: usize, request_id: RequestId, completion: &Completion) -> Checked {
         self.check_reason(server, group, completion)?;
         if let Some(Request::ReadAtLeast { floor }) = self.history.request(tag_of(request_id)) {
-            self.check_revision((server, group), floor, completion)?;
+            self.check_revision(server, group, floor, completion)?;
         }
         let ended = match completion.outcome {
             Outcome::Answered => Ended::Applied(completion.revision),
@@ -539,13 +532,11 @@ impl World {
             }
             _ => true,
         };
-        match is_true {
-            true => Ok(()),
-            false => {
-                let what = format!("server {server}: {:?}", completion.outcome);
-                Err(Violation::new("a request says truly why it was not applied", what))
-            }
+        if is_true {
+            return Ok(());
         }
+        let what = format!("server {server}: {:?}", completion.outcome);
+        Err(Violation::new("a request says truly why it was not applied", what))
     }
 }
 

@@ -35,6 +35,7 @@ use crate::checkers::invariants::{Invariants, at as server_at};
 use crate::checkers::liveness::Convergence;
 use crate::checkers::operations::Operations;
 use crate::checkers::stops::ExpectedStop;
+pub(crate) use crate::checkers::violation::Checked;
 use crate::checkers::violation::Violation;
 use crate::exemptions::{Exemption, Exemptions};
 use crate::faults::full_disks::FullVoter;
@@ -224,8 +225,6 @@ pub(crate) enum Phase {
     Quiescent(crate::scenarios::quiescence::Cut),
     Done,
 }
-
-pub(crate) type Checked<T = ()> = Result<T, Violation>;
 
 /// The most steps of a run. No run that ends comes near this.
 pub(crate) const MAX_STEPS: u64 = 400_000;

@@ -123,9 +123,10 @@ impl World {
     /// Checks the wall times of a batch. `before` is that of the last command in the server's state.
     pub(crate) fn check_wall_times(
         &mut self,
-        (server, group): (usize, usize),
+        server: usize,
+        group: usize,
         mut before: WallTime,
-        (entries, batch): (&[Entry], &Batch),
+        batch: &Batch,
     ) -> Checked {
         let clocks = &mut self.wall_clocks;
         if let (Wrong::One(wrong), Some(process)) = (clocks.wrong, &self.servers[server].process) {
@@ -163,7 +164,7 @@ impl World {
         if !has_right_quorum || has_intruders {
             return Ok(());
         }
-        let commands = (0..batch.len()).map(|at| batch.command(at));
+        let (entries, commands) = (batch.entries(), (0..batch.len()).map(|at| batch.command(at)));
         let mut of_entries = commands.filter_map(|command| {
             Some((entries.get(entries.partition_point(|it| it.last_revision < command.revision))?, command.wall_time))
         });

@@ -101,7 +101,8 @@ impl World {
     /// A read that names a revision has ended.
     pub(crate) fn check_revision(
         &mut self,
-        (server, group): (usize, usize),
+        server: usize,
+        group: usize,
         revision: Revision,
         completion: &Completion,
     ) -> Checked {

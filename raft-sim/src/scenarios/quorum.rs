@@ -258,10 +258,8 @@ impl World {
                 }
                 *left -= 1;
             }
-            let completed = match io_queues.complete_log_write(disk, &mut self.attack_rng) {
-                Some((id, result)) => Some((id, result)),
-                None => io_queues.step_job(disk).and_then(|(id, _, end)| end.map(|result| (id, result))),
-            };
+            let written = io_queues.complete_log_write(disk, &mut self.attack_rng);
+            let completed = written.or_else(|| io_queues.step_job(disk).and_then(|(id, _, end)| Some((id, end?))));
             if let Some((id, result)) = completed {
                 recovery.complete(id, result);
             }

@@ -2,7 +2,7 @@
 
 use raft_proto::types::{FIRST_INDEX, Index, Term};
 
-use super::super::violation::Violation;
+use super::super::violation::Checked;
 use super::record::Record;
 use super::{EntryId, Seen, View, broken};
 
@@ -94,14 +94,14 @@ impl Copy {
     }
 
     /// What the process found on its disk is durable.
-    pub(super) fn ready(&mut self, server: usize) -> Result<(), Violation> {
+    pub(super) fn ready(&mut self, server: usize) -> Checked {
         self.is_ready = true;
         self.is_unproven = true;
         self.check_recovered(server)
     }
 
     /// Everything that was durable in the previous process must be there, and every term that it sent.
-    pub(super) fn check_recovered(&mut self, server: usize) -> Result<(), Violation> {
+    pub(super) fn check_recovered(&mut self, server: usize) -> Checked {
         let Some(view) = self.view.filter(|_| self.is_unproven && !self.is_out) else { return Ok(()) };
         self.is_unproven = false;
         let Some(earlier) = self.earlier.take() else { return Ok(()) };
@@ -139,7 +139,7 @@ impl Copy {
         view: &View,
         entry: &dyn Fn(Index) -> Option<Seen>,
         record: &Record,
-    ) -> Result<std::ops::RangeInclusive<Index>, Violation> {
+    ) -> Checked<std::ops::RangeInclusive<Index>> {
         let before = self.view.replace(*view);
         let is_rewritten = before.is_none_or(|before| before.truncations != view.truncations);
         let log = &mut self.log;

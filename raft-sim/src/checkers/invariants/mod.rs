@@ -16,7 +16,7 @@ use self::copy::Copy;
 use self::record::Record;
 use super::exactly_once::Label;
 use super::history::History;
-use super::violation::{LEADER_COMPLETENESS, STATE_MACHINE_SAFETY, Violation};
+use super::violation::{Checked, LEADER_COMPLETENESS, STATE_MACHINE_SAFETY, Violation};
 use raft_proto::endpoint::{ObservedEntry, Role};
 use raft_proto::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, Index, Position, Revision, ServerId, SessionKey, Term,
@@ -117,8 +117,6 @@ pub struct Invariants {
     /// harm that they do.
     pub(crate) waits_for_harm: bool,
 }
-
-type Checked<T = ()> = Result<T, Violation>;
 
 impl Invariants {
     /// The invariants of a group that the first `initial` servers will form.

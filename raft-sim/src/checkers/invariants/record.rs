@@ -2,11 +2,12 @@
 //! from the loss of its quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use raft_proto::endpoint::ObservedEntry;
 use raft_proto::types::{EntryKind, FIRST_INDEX, Index, Position, Revision, SessionId, SessionKey, Term};
 
-use super::super::violation::{ELECTION_SAFETY, LOG_MATCHING, Violation};
+use super::super::violation::{Checked, ELECTION_SAFETY, LOG_MATCHING};
 use super::{EntryId, broken};
 
 const SESSION_RULE: &str = "sessions give one effect and one reply";
@@ -71,7 +72,7 @@ impl Record {
     }
 
     /// A server commits an index. Returns whether it is the first server that does.
-    pub(super) fn commit(&mut self, server: usize, index: Index, id: EntryId, term: Term) -> Result<bool, Violation> {
+    pub(super) fn commit(&mut self, server: usize, index: Index, id: EntryId, term: Term) -> Checked<bool> {
         if let Some(committed) = self.committed(index) {
             if committed != id {
                 return broken(
@@ -158,13 +159,7 @@ impl Record {
     }
 
     /// A server has an entry in its log.
-    pub(super) fn saw(
-        &mut self,
-        server: usize,
-        index: Index,
-        previous: Option<Term>,
-        id: EntryId,
-    ) -> Result<(), Violation> {
+    pub(super) fn saw(&mut self, server: usize, index: Index, previous: Option<Term>, id: EntryId) -> Checked {
         if index == FIRST_INDEX {
             // A wipe during bootstrap can leave several versions. The first one on the disks of a majority counts.
             return Ok(());
@@ -201,7 +196,7 @@ impl Record {
     }
 
     /// A server leads a term.
-    pub(super) fn leads(&mut self, server: usize, term: Term) -> Result<(), Violation> {
+    pub(super) fn leads(&mut self, server: usize, term: Term) -> Checked {
         match self.leaders.insert(term, server) {
             Some(other) if other != server => {
                 broken(ELECTION_SAFETY, format!("servers {other} and {server} lead term {term}"))
@@ -211,7 +206,7 @@ impl Record {
     }
 
     /// A server votes.
-    pub(super) fn votes(&mut self, server: usize, term: Term, candidate: usize) -> Result<(), Violation> {
+    pub(super) fn votes(&mut self, server: usize, term: Term, candidate: usize) -> Checked {
         match self.votes.insert((server, term), candidate) {
             Some(other) if other != candidate => broken(
                 "one vote a term, across restarts (§5.2)",
@@ -233,37 +228,12 @@ impl Record {
         index: Index,
         digests: (u32, Option<u32>),
         is_restored: bool,
-    ) -> Result<(), Violation> {
-        match self.sessions.get(&index) {
-            // The server that took the snapshot had these sessions at the same index.
-            None if is_restored => broken(
-                "a snapshot equals the replay of its prefix",
-                format!("server {server} restores sessions at {index}, which no server ever had there"),
-            ),
-            None => {
-                self.sessions.insert(index, digests);
-                Ok(())
-            }
-            Some(&other) if other != digests => broken(
-                if is_restored {
-                    "a snapshot equals the replay of its prefix"
-                } else {
-                    "equal logs make equal sessions"
-                },
-                format!("server {server} has sessions {digests:x?} at {index}; another had {other:x?}"),
-            ),
-            Some(_) => Ok(()),
-        }
+    ) -> Checked {
+        agree(&mut self.sessions, server, index, digests, is_restored, "equal logs make equal sessions")
     }
 
     /// A host applies a command of a session.
-    pub(super) fn effect(
-        &mut self,
-        server: usize,
-        key: SessionKey,
-        revision: Revision,
-        reply: &[u8],
-    ) -> Result<(), Violation> {
+    pub(super) fn effect(&mut self, server: usize, key: SessionKey, revision: Revision, reply: &[u8]) -> Checked {
         if let Some(before) = self.abandoned.get(&(key.session, key.sequence)) {
             let what = format!("server {server} applies {key:?} as {revision}; {before} said that it never is");
             return broken(SESSION_RULE, what);
@@ -276,13 +246,7 @@ impl Record {
     }
 
     /// A server answers that a command of a session was applied.
-    pub(super) fn answered(
-        &self,
-        server: usize,
-        key: SessionKey,
-        revision: Revision,
-        reply: &[u8],
-    ) -> Result<(), Violation> {
+    pub(super) fn answered(&self, server: usize, key: SessionKey, revision: Revision, reply: &[u8]) -> Checked {
         let effect = self.effects.get(&(key.session, key.sequence));
         if effect.is_some_and(|effect| (effect.0, &effect.1[..]) == (revision, reply)) {
             return Ok(());
@@ -291,7 +255,7 @@ impl Record {
     }
 
     /// A server answers that a command of a session was applied, and that its reply is not kept.
-    pub(super) fn forgotten(&self, server: usize, key: SessionKey) -> Result<(), Violation> {
+    pub(super) fn forgotten(&self, server: usize, key: SessionKey) -> Checked {
         if self.effects.contains_key(&(key.session, key.sequence)) {
             return Ok(());
         }
@@ -299,7 +263,7 @@ impl Record {
     }
 
     /// A server answers, for the command with this revision, that it was never applied and never will be.
-    pub(super) fn abandoned(&mut self, server: usize, key: SessionKey, revision: Revision) -> Result<(), Violation> {
+    pub(super) fn abandoned(&mut self, server: usize, key: SessionKey, revision: Revision) -> Checked {
         if let Some((before, _)) = self.effects.get(&(key.session, key.sequence)) {
             let what = format!("server {server} answers {key:?} as never applied; it was applied as {before}");
             return broken(SESSION_RULE, what);
@@ -314,27 +278,27 @@ impl Record {
     }
 
     /// A state machine has reached an index.
-    pub(super) fn state(
-        &mut self,
-        server: usize,
-        index: Index,
-        digest: u64,
-        is_restored: bool,
-    ) -> Result<(), Violation> {
-        match self.states.get(&index) {
-            None if is_restored => broken(
-                "a snapshot equals the replay of its prefix",
-                format!("server {server} restores {index}, which no host ever applied"),
-            ),
-            None => {
-                self.states.insert(index, digest);
-                Ok(())
-            }
-            Some(&other) if other != digest => broken(
-                if is_restored { "a snapshot equals the replay of its prefix" } else { "equal logs make equal states" },
-                format!("server {server} has state {digest:#x} at {index}; another had {other:#x}"),
-            ),
-            Some(_) => Ok(()),
-        }
+    pub(super) fn state(&mut self, server: usize, index: Index, digest: u64, is_restored: bool) -> Checked {
+        agree(&mut self.states, server, index, digest, is_restored, "equal logs make equal states")
     }
+}
+
+/// Compares a digest with the one that is known at its index, or makes it known.
+fn agree<D: PartialEq + Debug>(
+    known: &mut BTreeMap<Index, D>,
+    server: usize,
+    index: Index,
+    digest: D,
+    is_restored: bool,
+    rule: &'static str,
+) -> Checked {
+    let rule = if is_restored { "a snapshot equals the replay of its prefix" } else { rule };
+    match known.get(&index) {
+        Some(other) if *other == digest => {}
+        Some(other) => return broken(rule, format!("server {server} has {digest:x?} at {index}, not {other:x?}")),
+        // The server that took the snapshot had the same digest at this index.
+        None if is_restored => return broken(rule, format!("server {server} restores {index}, which none reached")),
+        None => _ = known.insert(index, digest),
+    }
+    Ok(())
 }
