@@ -4,11 +4,9 @@
 
 use std::sync::Arc;
 
-use raft_proto::endpoint::{ObservedEntry, Role};
+use raft_proto::endpoint::{Observed, ObservedEntry, Role};
 use raft_proto::types::{Configuration, Entry, EntryKind, Identity, Index, LogTime, Member, Position, ServerId};
-use raft_sim::{
-    Ended, EntryId, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, View, Violation, run,
-};
+use raft_sim::{Ended, EntryId, History, Invariants, Limits, Lost, Options, Request, Scale, Seen, Violation, run};
 
 #[test]
 fn seeds_pass() {
@@ -82,7 +80,7 @@ struct Group {
     history: History,
     /// By server: the term and payload CRC of each entry, from index 1.
     logs: [Vec<(u64, u32)>; 3],
-    views: [View; 3],
+    views: [Observed; 3],
     /// The configurations that all servers show.
     configurations: Vec<(Index, Arc<Configuration>)>,
 }
@@ -102,31 +100,30 @@ impl Group {
 
     /// All servers find the bootstrap entry on their disks, and none is ready.
     fn opened() -> Self {
-        let view = View {
+        let view = Observed {
             role: Role::Follower,
             term: 0,
             vote: None,
+            leader: None,
             commit: 0,
             delivered: 0,
             applied: 0,
             last: Position { term: 0, index: 0 },
-            durable: 0,
+            log_time: LogTime(0),
+            durable: 1,
             base: Position { term: 0, index: 0 },
             truncations: 0,
             uncommitted_bytes: 0,
             cached_bytes: 0,
+            is_stopped: false,
         };
-        let mut group = Self {
+        Self {
             invariants: Invariants::new(3, 3, LIMITS),
             history: History::default(),
             logs: [vec![(0, 1)], vec![(0, 1)], vec![(0, 1)]],
             views: [view; 3],
             configurations: vec![(1, configuration(&[1, 2, 3], &[]))],
-        };
-        for server in 0..3 {
-            group.views[server].durable = 1;
         }
-        group
     }
 
     /// Shows a server to the invariants.

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use raft_proto::endpoint::{Endpoint, Event, Me, RequestId, Role, StartMode};
+use raft_proto::endpoint::{Endpoint, Event, Me, Observed, RequestId, Role, StartMode};
 use raft_proto::memory_disk::SyncedFiles;
 use raft_proto::types::{AppendOutcome, Configuration, FIRST_INDEX, Index, Message, Time};
 
 use super::history::{Ended, Request};
-use super::invariants::{EntryId, Seen, View, at as server_at};
+use super::invariants::{EntryId, Seen, at as server_at};
 use super::violation::Violation;
 use crate::cluster::clients::FORWARDED;
 use crate::cluster::request_ids::{origin_of, tag_of};
@@ -17,29 +17,10 @@ use crate::faults::moments::Moment;
 use crate::run::profile::Scale;
 use crate::run::trace::Kind;
 
-/// What an endpoint shows of a group.
-pub(crate) fn view_of(endpoint: &Endpoint, group: usize) -> Option<View> {
-    let observed = endpoint.observe(group_id(group))?;
-    Some(View {
-        role: observed.role,
-        term: observed.term,
-        vote: observed.vote,
-        commit: observed.commit,
-        delivered: observed.delivered,
-        applied: observed.applied,
-        last: observed.last,
-        durable: observed.durable,
-        base: observed.base,
-        truncations: observed.truncations,
-        uncommitted_bytes: observed.uncommitted_bytes,
-        cached_bytes: observed.cached_bytes,
-    })
-}
-
 /// The step of a change of members that a leader has just reached.
 fn moment_of(
-    view: &View,
-    before: Option<&View>,
+    view: &Observed,
+    before: Option<&Observed>,
     configurations: &[(Index, Arc<Configuration>)],
     is_configured: bool,
 ) -> Option<Moment> {
@@ -75,7 +56,7 @@ impl World {
             if !process.started[group] {
                 continue;
             }
-            let Some(view) = view_of(&process.endpoint, group) else { continue };
+            let Some(view) = process.endpoint.observe(group_id(group)) else { continue };
             let is_newly_ready = process.is_ready && !was_ready;
             let before = self.invariants[group].view(server);
             let endpoint = &process.endpoint;
@@ -250,7 +231,7 @@ impl World {
                 Err(error) => return broken(format!("its synced bytes do not open: {error}")),
             };
         endpoint.handle(Time(0), Event::StartGroup { group: group_id(group), mode: StartMode::Restart, applied: 0 });
-        let Some(view) = view_of(&endpoint, group) else {
+        let Some(view) = endpoint.observe(group_id(group)) else {
             return broken(format!("it names term {term}, and its synced bytes know no such group"));
         };
         if view.term < term {

@@ -1,11 +1,10 @@
 //! What happened in a group, for a time line: found by comparing each server with what it was a step before.
 
-use raft_proto::endpoint::Role;
+use raft_proto::endpoint::{Observed, Role};
 use raft_proto::types::{Index, Term};
 use serde::Serialize;
 
 use super::{millis, shown_id};
-use crate::checkers::invariants::View;
 use crate::cluster::World;
 use crate::network::{MAX_SERVERS, Masks};
 
@@ -66,7 +65,7 @@ pub(super) struct Event {
 
 #[derive(Default)]
 pub(super) struct Journal {
-    before: [(State, Option<View>); MAX_SERVERS],
+    before: [(State, Option<Observed>); MAX_SERVERS],
     masks: Masks,
     /// The events that no scene has taken yet.
     pub(super) news: Vec<Event>,
@@ -93,7 +92,7 @@ impl Journal {
     }
 }
 
-fn changes(before: &View, view: &View) -> [Option<What>; 6] {
+fn changes(before: &Observed, view: &Observed) -> [Option<What>; 6] {
     let (led, leads, term) = (before.role == Role::Leader, view.role == Role::Leader, view.term);
     let vote = view.vote.filter(|_| (before.term, before.vote) != (term, view.vote));
     [

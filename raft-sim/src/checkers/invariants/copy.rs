@@ -1,10 +1,11 @@
 //! A copy of one server's log, updated from what the server shows after each step.
 
+use raft_proto::endpoint::Observed;
 use raft_proto::types::{FIRST_INDEX, Index, Term};
 
 use super::super::violation::Checked;
 use super::record::Record;
-use super::{EntryId, Seen, View, broken};
+use super::{EntryId, Seen, broken};
 
 /// The entries after a snapshot.
 #[derive(Clone, Debug, Default)]
@@ -35,7 +36,7 @@ impl Log {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Copy {
     /// What the present process showed last.
-    pub(super) view: Option<View>,
+    pub(super) view: Option<Observed>,
     /// The bootstrap entry, once synced.
     pub(super) bootstrap_entry: Option<EntryId>,
     /// The directory was wiped after the server could have voted. The server never takes part again.
@@ -136,7 +137,7 @@ impl Copy {
     pub(super) fn update(
         &mut self,
         server: usize,
-        view: &View,
+        view: &Observed,
         entry: &dyn Fn(Index) -> Option<Seen>,
         record: &Record,
     ) -> Checked<std::ops::RangeInclusive<Index>> {

@@ -17,7 +17,7 @@ use self::record::Record;
 use super::exactly_once::Label;
 use super::history::History;
 use super::violation::{Checked, LEADER_COMPLETENESS, STATE_MACHINE_SAFETY, Violation};
-use raft_proto::endpoint::{ObservedEntry, Role};
+use raft_proto::endpoint::{Observed, ObservedEntry, Role};
 use raft_proto::types::{
     Configuration, Entry, EntryKind, FIRST_INDEX, Index, Position, Revision, ServerId, SessionKey, Term,
 };
@@ -40,35 +40,6 @@ impl EntryId {
 
 /// What a server shows of one entry: its term and, if the entry is in memory, the rest.
 pub type Seen = (Term, Option<ObservedEntry>);
-
-/// A group as one server shows it after a step.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct View {
-    /// The server's role.
-    pub role: Role,
-    /// The server's term, synced or not.
-    pub term: Term,
-    /// The server that it voted for in this term.
-    pub vote: Option<ServerId>,
-    /// The last index known to be committed.
-    pub commit: Index,
-    /// The last entry handed to the host.
-    pub delivered: Index,
-    /// The last entry applied.
-    pub applied: Index,
-    /// The last entry of the log in memory.
-    pub last: Position,
-    /// The last entry on the server's own disk.
-    pub durable: Index,
-    /// The log has the terms of all entries after this one. Earlier entries are in a snapshot.
-    pub base: Position,
-    /// How often the log was truncated.
-    pub truncations: u64,
-    /// The size of proposed entries that are not committed, in bytes.
-    pub uncommitted_bytes: usize,
-    /// The size of the entries in memory, in bytes.
-    pub cached_bytes: usize,
-}
 
 /// What a step changed, for the coverage counters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -265,7 +236,7 @@ impl Invariants {
     pub fn observe(
         &mut self,
         server: usize,
-        view: &View,
+        view: &Observed,
         configurations: &[(Index, Arc<Configuration>)],
         entry: &dyn Fn(Index) -> Option<Seen>,
         history: &mut History,
@@ -277,7 +248,7 @@ impl Invariants {
         }
         self.in_bounds(server, view)?;
         let is_same_leader =
-            |before: &View| before.role == Role::Leader && view.role == Role::Leader && before.term == view.term;
+            |before: &Observed| before.role == Role::Leader && view.role == Role::Leader && before.term == view.term;
         if let Some(before) = before {
             never_back(server, &before, view)?;
             if is_same_leader(&before) && (before.truncations != view.truncations || view.last < before.last) {
@@ -316,7 +287,7 @@ impl Invariants {
     }
 
     /// A quorum has voted for a leader, and it has every entry that was committed in earlier terms (§5.2, §5.4).
-    fn elected(&mut self, server: usize, view: &View, configurations: &[(Index, Arc<Configuration>)]) -> Checked {
+    fn elected(&mut self, server: usize, view: &Observed, configurations: &[(Index, Arc<Configuration>)]) -> Checked {
         // The configuration in which it was elected: the last one before those that it has appended since.
         let was_voter = |(_, configuration): &(Index, Arc<Configuration>)| {
             configuration.members.iter().any(|member| at(member.id) == server && configuration.is_voter(member.id))
@@ -351,7 +322,7 @@ impl Invariants {
     }
 
     /// The bootstrap entry counts as committed when a majority of the members has synced it.
-    fn note_bootstrap_entry(&mut self, server: usize, view: &View) -> Checked<bool> {
+    fn note_bootstrap_entry(&mut self, server: usize, view: &Observed) -> Checked<bool> {
         let copy = &mut self.copies[server];
         if !copy.is_ready || view.durable < FIRST_INDEX || copy.bootstrap_entry.is_some() {
             return Ok(false);
@@ -370,7 +341,7 @@ impl Invariants {
         &mut self,
         server: usize,
         from: Index,
-        view: &View,
+        view: &Observed,
         configurations: &[(Index, Arc<Configuration>)],
         history: &mut History,
     ) -> Checked<u64> {
@@ -454,7 +425,7 @@ impl Invariants {
         Ok(())
     }
 
-    fn in_bounds(&self, server: usize, view: &View) -> Checked {
+    fn in_bounds(&self, server: usize, view: &Observed) -> Checked {
         // A host with durable state has already applied entries that this process did not hand to it.
         let fits = view.applied <= view.delivered.max(self.copies[server].held)
             && view.delivered <= view.commit
@@ -477,7 +448,7 @@ impl Invariants {
     }
 
     /// Whether a server has more in memory than the entries of one leader explain.
-    pub(crate) fn exceeds_one_leader(&self, view: &View) -> bool {
+    pub(crate) fn exceeds_one_leader(&self, view: &Observed) -> bool {
         view.cached_bytes > self.limits.cached_bytes + self.limits.leader_bytes
     }
 
@@ -616,7 +587,7 @@ impl Invariants {
     }
 
     /// What a server showed last.
-    pub fn view(&self, server: usize) -> Option<View> {
+    pub fn view(&self, server: usize) -> Option<Observed> {
         self.copies[server].view
     }
 }
@@ -641,7 +612,7 @@ fn broken<T>(rule: &'static str, what: String) -> Checked<T> {
     Err(Violation::new(rule, what))
 }
 
-fn never_back(server: usize, before: &View, view: &View) -> Checked {
+fn never_back(server: usize, before: &Observed, view: &Observed) -> Checked {
     let goes_back = view.term < before.term
         || view.commit < before.commit
         || view.delivered < before.delivered
