@@ -1,5 +1,5 @@
 // Makes and updates elements. A text reaches the page only as a text node or as the value of an attribute, never as HTML:
-// texts from servers may come from strangers. Nothing here needs more than `default-src 'self'`.
+// texts from servers may come from unknown peers. Nothing here needs more than `default-src 'self'`.
 
 function fill(element, attributes, children) {
   set(element, attributes);

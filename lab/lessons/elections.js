@@ -29,7 +29,7 @@ export const roles = {
   title: "Three roles",
   servers: 3,
   source: ["election.rs", "become_candidate"],
-  prepare: (cluster) => cluster.form(),
+  prepare: (cluster) => cluster.bootstrap(),
   *play(cluster) {
     yield ask(`Every server begins as a *follower*: it only answers others. The arc around it is a timer. If that runs out
       before a leader speaks, the follower tries to become the leader itself.`, "Let S1's timer run out");
@@ -85,7 +85,7 @@ export const splitVote = {
   title: "One vote a term",
   servers: 4,
   source: ["election.rs", "on_vote"],
-  prepare: (cluster) => cluster.form(),
+  prepare: (cluster) => cluster.bootstrap(),
   *play(cluster) {
     yield* campaignTogether(cluster);
     yield until(() => cluster.messages("vote").length === 0, 50);

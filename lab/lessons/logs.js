@@ -77,7 +77,7 @@ export const partition = {
     cluster.write(id, "x", 3);
     yield until(() => cluster.outcome === "applied" && [3, 4, 5].every((other) => cluster.server(other).machine === "x=3"));
     yield until(() => cluster.server(1).role !== "leader");
-    yield ask(`The side with three servers has committed x=3. S1 has given up, because no majority answers it. Watch its dashed
+    yield ask(`The side with three servers has committed x=3. S1 has stepped down, because no majority answers it. Watch its dashed
       x=2 when the network heals.`, "Mend the network");
     cluster.cut();
     yield until(() => cluster.isSettled(), 300);

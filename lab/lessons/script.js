@@ -95,7 +95,7 @@ export class Cluster {
   }
 
   /** The servers have found each other, and have not elected a leader yet. */
-  *form() {
+  *bootstrap() {
     yield until(() => this.running.every(({ role }) => role === "follower"));
     expect(this.running.every(({ term }) => term === 0));
   }

@@ -67,7 +67,7 @@ export class Player {
     requestAnimationFrame(frame);
   }
 
-  /** Plays a show from where its run is. Without one, the player rests. */
+  /** Plays a show from where its run is. Without one, the player is idle. */
   begin(show) {
     [this.show, this.#sought] = [show, undefined];
     this.play(true);

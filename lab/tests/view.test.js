@@ -160,7 +160,7 @@ test('an emptied directory: the page names it, and no text of a server is HTML',
   await shows(page, '#events li', 'Server 3, warning');
   assert.equal(await page.locator('img').count(), 0);
   await checkLayout(page, 'view-emptied');
-  // A mistake in a script would not help a stranger either.
+  // A mistake in a script would not help an attacker either.
   await assert.rejects(page.evaluate((text) => (document.body.innerHTML = text), markup), /TrustedHTML/);
 });
 

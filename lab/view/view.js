@@ -1,5 +1,5 @@
 // The page of `raftctl view`: asks for the state of the group once a second, and draws it. raftctl/src/view/state.rs makes the
-// state, with the diagnosis. Its texts come from servers, and strangers can write into them: they only become text nodes.
+// state, with the diagnosis. Its texts come from servers, and unknown peers can write into them: they only become text nodes.
 
 import { html, keyed, set, write } from "../draw/dom.js";
 import { electionsPicture, eventsList } from "./history.js";

@@ -73,8 +73,7 @@ exemptions! {
     /// bootstrap entry is chosen.
     CoordinatorLostWhileBootstrapping: "operations.md",
         "If the first initial member loses its directory while the group is bootstrapped, the others may be left without a majority";
-    /// A bootstrap coordinator that comes back with a bootstrap entry of its own gets no place in the group that another bootstrap
-    /// coordinator has bootstrapped.
+    /// A bootstrap coordinator that comes back with its own entry gets no place in the group that its successor has begun.
     OtherLineage: "operations.md", "gets no place and is not changed. It may have the last copy of your data.";
 
     // ---- damage ----

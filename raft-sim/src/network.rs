@@ -550,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn core_messages_are_lost_doubled_and_reordered_whole() {
+    fn raft_messages_are_lost_doubled_and_reordered_whole() {
         let profile = NetworkProfile { loss_permille: 200, double_permille: 200, late_permille: 200, ..kind() };
         let mut link = Link::new(1, NetworkProfile { chop_permille: 300, ..profile });
         link.send(0..200, true);

@@ -20,7 +20,7 @@ unsafe extern "C" {
 
 thread_local! {
     static REQUEST: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    static STAGE: RefCell<Option<InteractiveRun>> = const { RefCell::new(None) };
+    static RUN: RefCell<Option<InteractiveRun>> = const { RefCell::new(None) };
 }
 
 #[derive(Deserialize)]
@@ -89,7 +89,7 @@ pub extern "C" fn reserve(length: usize) -> *mut u8 {
 #[unsafe(no_mangle)]
 pub extern "C" fn handle() {
     let request = REQUEST.with_borrow(|request| serde_json::from_slice(request)).map_err(|error| error.to_string());
-    let result = request.and_then(|request| STAGE.with_borrow_mut(|interactive| carry_out(request, interactive)));
+    let result = request.and_then(|request| RUN.with_borrow_mut(|interactive| carry_out(request, interactive)));
     let text = serde_json::to_vec(&result).expect("a scene is plain data");
     answer(text.as_ptr(), text.len());
 }
@@ -97,7 +97,7 @@ pub extern "C" fn handle() {
 /// Runs up to a time in milliseconds. Returns whether the run is over.
 #[unsafe(no_mangle)]
 pub extern "C" fn advance(until_ms: f64) -> bool {
-    STAGE.with_borrow_mut(|interactive| {
+    RUN.with_borrow_mut(|interactive| {
         interactive.as_mut().is_none_or(|interactive| {
             interactive.advance(Time((until_ms * 1e6).round() as u64));
             interactive.is_over()

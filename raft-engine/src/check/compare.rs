@@ -55,12 +55,12 @@ impl DeterminismCheck<'_, '_> {
         let shown =
             moves.iter().filter_map(|it| if let Action::Show { reached } = it.action { Some(reached) } else { None });
         let replay = self.replay(history, &shown.chain([history.commands.len()]).collect())?;
-        let mut stage = Stage { history, replay: &replay, machines: BTreeMap::new(), snapshots: BTreeMap::new() };
+        let mut replicas = Replicas { history, replay: &replay, machines: BTreeMap::new(), snapshots: BTreeMap::new() };
         for step in &moves {
-            let acted = stage.act(step, self.factory);
+            let acted = replicas.act(step, self.factory);
             acted.map_err(|(kind, what)| Found { kind, calls: step.calls, what })?;
         }
-        drop(stage);
+        drop(replicas);
         self.compare_with_model(history, &replay)?;
         Ok(replay)
     }
@@ -90,7 +90,7 @@ impl DeterminismCheck<'_, '_> {
 }
 
 /// The state machines of a history while they act.
-struct Stage<'a> {
+struct Replicas<'a> {
     history: &'a History,
     replay: &'a Replay,
     /// The running ones, and whether each was restored from a snapshot.
@@ -98,7 +98,7 @@ struct Stage<'a> {
     snapshots: BTreeMap<usize, Snapshot>,
 }
 
-impl Stage<'_> {
+impl Replicas<'_> {
     fn act(&mut self, step: &Move, factory: &mut Factory<'_>) -> Result<(), (DifferenceKind, String)> {
         let History { commands, queries, servers, .. } = self.history;
         let server = servers[step.machine] + 1;
@@ -140,7 +140,7 @@ impl Stage<'_> {
                         machine.restore(pieces, last).map_err(failed)?;
                         *is_restored = true;
                     }
-                    // The host has no snapshots, or gave this one up. Its log is whole then.
+                    // The host has no snapshots, or aborted this one. Its log is whole then.
                     None => {
                         *machine = Machine::new(factory).map_err(failed)?;
                         machine.apply(&commands[..*reached]).map_err(failed)?;

@@ -19,7 +19,7 @@ use crate::requests::table::OpenRequests;
 /// The id of its server.
 const ME: ServerId = ServerId(1);
 
-/// The room for one step of a snapshot, in bytes. A server gives more. With less, a small state takes several steps.
+/// The capacity for one step of a snapshot, in bytes. A server gives more. With less, a small state takes several steps.
 const STEP_BYTES: usize = 4 << 10;
 
 /// The longest snapshot, in bytes.
@@ -165,9 +165,9 @@ impl Drop for Machine {
 
 /// A snapshot that a state machine began.
 pub(super) struct Snapshot {
-    /// `None` once it is complete or given up.
+    /// `None` once it is complete or aborted.
     source: Option<Box<dyn SnapshotSource>>,
-    /// What was written; `None` if the host gave it up, which is no mistake.
+    /// What was written; `None` if the host aborted it, which is no mistake.
     pieces: Option<Vec<Piece>>,
     bytes: usize,
     /// How many steps wrote nothing.
@@ -217,7 +217,7 @@ impl Snapshot {
         Ok(())
     }
 
-    /// Writes what is left, and returns all of it; `None` if the host gave it up.
+    /// Writes what is left, and returns all of it; `None` if the host aborted it.
     pub(super) fn finish(&mut self) -> Result<Option<&[Piece]>, String> {
         while self.source.is_some() {
             self.step()?;

@@ -41,7 +41,7 @@ pub struct Difference {
     pub seed: u64,
     /// The step of the simulated cluster at which it first showed; 0 if a replay of its log is enough.
     pub step: u64,
-    /// Who answered what, in one sentence.
+    /// Which state machine gave which answer, in one sentence.
     pub what: String,
     /// The commands that are needed to show it, with their revisions.
     pub commands: Vec<(Revision, Vec<u8>)>,

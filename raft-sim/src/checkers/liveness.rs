@@ -179,7 +179,7 @@ impl World {
     pub(crate) fn leader_and_voters(&self) -> Option<(usize, Vec<usize>)> {
         let group = 0;
         let leader = self.leader(group)?;
-        let configuration = self.quiescent(group, leader).ok()?;
+        let configuration = self.stable_configuration(group, leader).ok()?;
         let can_lead = |member: &Member| {
             let server = server_at(member.id);
             member.priority > 0 && self.invariants[group].takes_part(server) && !self.has_diverged(server, group)
@@ -268,15 +268,12 @@ impl World {
         if self.rebuild_diverged(group) {
             return Ok(Err(format!("group {group}: a replica that differs is restarted")));
         }
-        if self.remedies.given_up.contains(&group)
-            || self.lost_its_majority(group)
-            || self.needs_a_person(group, passed)
-        {
+        if self.remedies.lost.contains(&group) || self.lost_its_majority(group) || self.needs_a_person(group, passed) {
             return Ok(Ok(()));
         }
         if !self.invariants[group].is_bootstrapped() {
             // Wipes can leave two versions of the bootstrap entry, each with a minority. Then the group must not bootstrap. And a
-            // server that was wiped after another group had bootstrapped with it is refused by all others, so its not bootstrapped
+            // server that was wiped after another group had bootstrapped with it is refused by all others, so its other
             // groups never bootstrap.
             let is_split = self.invariants[group].first_entries() > 1 && self.coverage.wipes_while_bootstrapping > 0;
             let is_out =
@@ -300,7 +297,7 @@ impl World {
             return Ok(Err(format!("group {group} has no leader")));
         };
         self.convergence.leader_seen.insert(group, passed);
-        let configuration = match self.quiescent(group, leader) {
+        let configuration = match self.stable_configuration(group, leader) {
             Ok(configuration) => configuration,
             Err(why) => return Ok(Err(why)),
         };
@@ -350,7 +347,7 @@ impl World {
 
     /// The configuration of the group, if it does not change, and if every removed server that would campaign knows
     /// that it was removed.
-    pub(crate) fn quiescent(&self, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
+    pub(crate) fn stable_configuration(&self, group: usize, leader: usize) -> Result<Arc<Configuration>, String> {
         let status = |server: usize| self.status_of(server, group);
         let of_leader = status(leader).ok_or_else(|| format!("server {leader} is down"))?;
         let configuration = of_leader.configuration.ok_or_else(|| format!("group {group} is not bootstrapped"))?;

@@ -86,7 +86,7 @@ impl World {
             proposals.push((request_id, proposed));
         }
         self.note(server, Kind::Propose, [count as u64, first_tag, group as u64 + 1, total]);
-        // Some have one attempt, among others that are tried again.
+        // Some get no retries, among others that do.
         let deadline = self.deadline(server).filter(|_| !first_tag.is_multiple_of(8));
         self.feed(server, Event::Propose { group: group_id(group), entries: proposals, deadline })
     }

@@ -331,20 +331,20 @@ impl World {
 
     /// Counts why an operator's request was not carried out.
     fn count_refusal(&mut self, tag: u64, reason: &NotApplied) {
-        let marks = &mut self.coverage;
+        let coverage = &mut self.coverage;
         match (self.history.request(tag), reason) {
-            (Some(Request::Change), NotApplied::Cancelled) => marks.changes_cancelled += 1,
+            (Some(Request::Change), NotApplied::Cancelled) => coverage.changes_cancelled += 1,
             (Some(Request::Change), NotApplied::DeadlineExceeded(why)) if why.contains("catch up") => {
-                marks.changes_without_catching_up += 1
+                coverage.changes_without_catching_up += 1
             }
-            (Some(Request::Change), NotApplied::DeadlineExceeded(_)) => marks.changes_without_connection += 1,
+            (Some(Request::Change), NotApplied::DeadlineExceeded(_)) => coverage.changes_without_connection += 1,
             (Some(Request::Change), NotApplied::Invalid(why)) if why.contains("joint phase") => {
-                marks.cancellations_too_late += 1;
+                coverage.cancellations_too_late += 1;
             }
             (Some(Request::Transfer), NotApplied::DeadlineExceeded(why)) if why.contains("in time") => {
-                marks.transfers_timed_out += 1;
+                coverage.transfers_timed_out += 1;
             }
-            (_, NotApplied::Transferring) => marks.proposals_transferring += 1,
+            (_, NotApplied::Transferring) => coverage.proposals_transferring += 1,
             _ => {}
         }
     }

@@ -71,7 +71,7 @@ pub(crate) struct Host {
     pub(crate) source: Option<Source>,
     /// The session object that the program uses at present.
     pub(crate) session_object: Option<SessionHandle>,
-    /// Whether a turn of the apply thread is scheduled.
+    /// Whether the next piece of work is scheduled.
     pub(crate) is_scheduled: bool,
     /// The state machine failed or differs from the majority.
     pub(crate) has_stopped: bool,

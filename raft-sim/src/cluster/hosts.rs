@@ -102,7 +102,7 @@ impl World {
         Ok(())
     }
 
-    /// Does the reads whose turn it is. They take no time.
+    /// Does the reads at the front of the queue. They take no time.
     fn answer_reads(&mut self, server: usize, group: usize) -> Checked {
         while let Some(process) = &mut self.servers[server].process
             && let Some(read) = process.hosts[group].work.pop_front_if(|work| matches!(work, Work::Read { .. }))
@@ -208,8 +208,8 @@ impl World {
     fn begin_snapshot(&mut self, server: usize, group: usize, index: Index, sessions: FrozenSessions) -> Checked {
         // The host's own state may be ahead of the log, by entries without commands.
         let Reached { index: applied, revision } = self.host(server, group).state.reached();
-        // A server that a recovery from quorum loss left behind has revisions of its own. So has a bootstrap entry without a
-        // majority.
+        // A server that a recovery from quorum loss left behind has revisions of its own. So has one whose bootstrap
+        // entry has no majority.
         let invariants = &self.invariants[group];
         let is_own_entry = index == FIRST_INDEX && !(invariants.is_bootstrapped() && invariants.takes_part(server));
         let is_right = invariants.was_left_behind(server) || is_own_entry || invariants.revision_at(index) == revision;

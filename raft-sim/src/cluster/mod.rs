@@ -108,7 +108,7 @@ pub(crate) struct Server {
     pub(crate) last_log_at: Time,
     /// The durable state of the hosts, by group.
     pub(crate) saved: Vec<State>,
-    /// It is started with another list of members than the rest.
+    /// It is started with another list of members than the others.
     pub(crate) has_other_members: bool,
     pub(crate) was_wiped: bool,
     /// It never starts again.
@@ -322,7 +322,7 @@ impl World {
         if self.volumes.is_some() {
             // The other servers come when volumes are lost.
             self.profile.servers = self.profile.initial;
-            self.invariants.iter_mut().for_each(Invariants::let_any_server_found);
+            self.invariants.iter_mut().for_each(Invariants::let_any_server_bootstrap);
         }
         for server in 0..self.profile.servers {
             let delay = Duration::from_micros(self.rng.u64(..300_000));

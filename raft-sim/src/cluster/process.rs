@@ -96,9 +96,9 @@ impl World {
         let applied = held.revision;
         self.coverage.durable_hosts += u64::from(held.index > 0);
         let mut members = self.members();
-        let mut how_number = 0;
+        let mut mode_number = 0;
         if self.servers[server].has_other_members {
-            how_number = 2;
+            mode_number = 2;
             self.coverage.other_members += 1;
             let at = self.rng.usize(..members.len());
             match self.rng.u8(..3) {
@@ -108,19 +108,19 @@ impl World {
             }
         }
         let has_entry = self.invariants[group].has_bootstrap_entry(server);
-        let mode = if how_number == 0 && has_entry && self.rng.u8(..4) == 0 {
-            how_number = 1;
+        let mode = if mode_number == 0 && has_entry && self.rng.u8(..4) == 0 {
+            mode_number = 1;
             StartMode::Restart
         } else if self.volumes.is_some() {
             StartMode::Bootstrap { members: Vec::new(), settings: self.profile.group_settings.clone() }
         } else if server >= self.profile.initial {
-            how_number = 3;
+            mode_number = 3;
             let contacts = (0..2).map(|_| format!("s{}:1", self.rng.usize(..self.profile.initial))).collect();
             StartMode::Join { contacts }
         } else {
             StartMode::Bootstrap { members, settings: self.profile.group_settings.clone() }
         };
-        self.note(server, Kind::StartGroup, [group as u64, how_number, applied]);
+        self.note(server, Kind::StartGroup, [group as u64, mode_number, applied]);
         self.invariants[group].started(server, held.index);
         let process = self.servers[server].process.as_mut().expect("the process runs");
         process.hosts[group] = Host::new(state);

@@ -22,7 +22,7 @@ pub(crate) enum Scheduled {
     PowerCut { server: usize },
     /// An operator restarts a server that stopped.
     Restart { server: usize, epoch: u32 },
-    /// The disk has its usual speed again, and room.
+    /// The disk has its usual speed and capacity again.
     DiskHeals { server: usize },
     /// Small disks begin to fill.
     FillDisks,

@@ -18,20 +18,20 @@ impl World {
             return;
         }
         let Some(ambush) = self.profile.attacks.ambush(moment, &mut self.attack_rng) else { return };
-        let marks = &mut self.coverage;
-        let mark = match (moment, ambush) {
-            (Moment::ChangeBegun, _) => &mut marks.ambushes_change_begun,
-            (Moment::Joint, _) => &mut marks.ambushes_joint,
-            (Moment::Target, _) => &mut marks.ambushes_target,
-            (Moment::BegunCommitted, _) => &mut marks.ambushes_begun_committed,
-            (Moment::JointCommitted, _) => &mut marks.ambushes_joint_committed,
-            (Moment::TargetCommitted, _) => &mut marks.ambushes_target_committed,
-            (Moment::Transferring, _) => &mut marks.ambushes_transferring,
-            (Moment::Recovering, _) => &mut marks.ambushes_recovering,
-            (Moment::SnapshotBegun, _) => &mut marks.ambushes_snapshot,
-            (Moment::Truncated, _) => &mut marks.ambushes_truncation,
+        let coverage = &mut self.coverage;
+        let count = match (moment, ambush) {
+            (Moment::ChangeBegun, _) => &mut coverage.ambushes_change_begun,
+            (Moment::Joint, _) => &mut coverage.ambushes_joint,
+            (Moment::Target, _) => &mut coverage.ambushes_target,
+            (Moment::BegunCommitted, _) => &mut coverage.ambushes_begun_committed,
+            (Moment::JointCommitted, _) => &mut coverage.ambushes_joint_committed,
+            (Moment::TargetCommitted, _) => &mut coverage.ambushes_target_committed,
+            (Moment::Transferring, _) => &mut coverage.ambushes_transferring,
+            (Moment::Recovering, _) => &mut coverage.ambushes_recovering,
+            (Moment::SnapshotBegun, _) => &mut coverage.ambushes_snapshot,
+            (Moment::Truncated, _) => &mut coverage.ambushes_truncation,
         };
-        *mark += 1;
+        *count += 1;
         // At any of the disk operations of a recovery.
         let wait = match moment {
             Moment::Recovering => self.profile.disk_latency * self.attack_rng.u32(0..24) / 4,

@@ -63,9 +63,9 @@ fn is_snapshot(file: &str) -> bool {
 }
 
 /// The byte of a batch at this offset, also if a stamp has displaced it.
-fn unmarked(batch: &[u8], at: usize) -> u8 {
+fn unstamped(batch: &[u8], at: usize) -> u8 {
     match (at % SECTOR_BYTES).checked_sub(SECTOR_BYTES - 8) {
-        Some(within) => unmarked(batch, 96 + 8 * (at / SECTOR_BYTES) + within),
+        Some(within) => unstamped(batch, 96 + 8 * (at / SECTOR_BYTES) + within),
         None => batch[at],
     }
 }
@@ -90,7 +90,7 @@ fn batches(files: &mut dyn ReadFiles) -> Vec<Batch> {
             let blocks = (96 + records_bytes + behind_tables).div_ceil(BLOCK_BYTES - 64);
             let (range, rows_start) = (at..at + blocks * BLOCK_BYTES, 96 + 64 * blocks);
             let Some(bytes) = content.get(range.clone()) else { continue };
-            let mut kinds = (0..number(16) as usize).map(|row| unmarked(bytes, rows_start + 56 * row));
+            let mut kinds = (0..number(16) as usize).map(|row| unstamped(bytes, rows_start + 56 * row));
             let mut stamps = bytes.chunks_exact(SECTOR_BYTES).map(|sector| &sector[SECTOR_BYTES - 8..]);
             batches.push(Batch {
                 file: file.clone(),

@@ -1,6 +1,6 @@
 //! Disks of the size that docs/operations.md plans. While faults last, and clients and the operator go on, these disks fill:
 //! with the log, because hosts stand still, or with other files. Afterwards the hosts go on and the other files are removed.
-//! Then all servers must converge, without more room.
+//! Then all servers must converge, without more capacity.
 //!
 //! At last, other files fill the disk of one voter and stay. The group must continue to serve.
 
@@ -20,7 +20,7 @@ const GROUP: usize = 0;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 /// A log that reuses its files may never notice the full disk. It gets this time.
 const NOTICED_WITHIN: Duration = Duration::from_secs(2);
-/// A leader with room commits within this time. It may take a transfer of leadership that fails, and an election.
+/// A leader with capacity commits within this time. It may take a transfer of leadership that fails, and an election.
 const SERVES_WITHIN: Duration = Duration::from_secs(12);
 
 /// An operator looks at full disks so long after the faults.
@@ -31,7 +31,7 @@ const OPERATOR_AFTER: Duration = Duration::from_secs(3);
 pub(crate) struct FullVoter {
     server: usize,
     since: Time,
-    /// The last acknowledged command when the server first lacked room.
+    /// The last acknowledged command when the server first lacked capacity.
     noticed_at: Option<Revision>,
 }
 
@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// The reserve of a log with short segments lasts for few writes. If it is used up, the operator makes room.
+    /// The reserve of a log with short segments lasts for few writes. If it is used up, the operator frees space.
     pub(crate) fn enlarge_exhausted_disks(&mut self, passed: Duration) {
         let segment_bytes = self.profile.settings.segment_bytes;
         if passed < OPERATOR_AFTER || segment_bytes >= SAFE_SEGMENT_BYTES {
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    /// All servers have converged. If this run has small disks, that is over: what follows needs more room. If the group
+    /// All servers have converged. If this run has small disks, that is over: what follows needs more capacity. If the group
     /// can do without a voter, fills the disk of one. Returns whether it does.
     pub(crate) fn fill_one_disk(&mut self) -> bool {
         if self.profile.attacks.small_disks.take().is_none() {
@@ -102,7 +102,7 @@ impl World {
         true
     }
 
-    /// Clients go on until a leader with room has committed more. Then the disk gets room again.
+    /// Clients go on until a leader with capacity has committed more. Then the other files are removed.
     pub(crate) fn check_full_voter(&mut self, mut full: FullVoter) -> Checked {
         self.queue.after(REQUEST_INTERVAL, Scheduled::CheckConvergence);
         let has_capacity = |server: usize| self.endpoint(server).map(|it| it.has_capacity_on_disk());

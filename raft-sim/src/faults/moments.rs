@@ -165,7 +165,7 @@ pub(crate) struct Attacks {
 pub(crate) struct SmallDisks {
     /// When they first begin to fill.
     pub(crate) first_at: Duration,
-    /// Overwriting needs room, too.
+    /// Overwriting needs capacity, too.
     pub(crate) copy_on_write: bool,
 }
 

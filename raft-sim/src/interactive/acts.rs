@@ -34,7 +34,7 @@ pub enum Act {
     },
     /// The process dies, and stays down.
     Kill { server: usize },
-    /// A process starts on what the disk has. A server that is not among the first ones waits to be added.
+    /// A process starts on what the disk has. A server that is not among the initial members waits to be added.
     Start { server: usize },
     /// The process stands still for 400 ms.
     Pause { server: usize },
@@ -128,8 +128,8 @@ impl InteractiveRun {
         Ok(())
     }
 
-    /// The invariants follow one group, and one directory of each member. If all first servers lost their disks, they
-    /// would form another group.
+    /// The invariants follow one group, and one directory of each member. If all initial members lost their disks, they
+    /// would bootstrap another group.
     fn lose_disk(&mut self, server: usize) -> Result<(), String> {
         let (invariants, initial) = (&self.world.invariants[0], self.world.profile.initial);
         if !invariants.is_bootstrapped() || !invariants.has_bootstrap_entry(server) || server >= initial {

@@ -51,7 +51,7 @@ pub(crate) struct Profile {
     pub(crate) client_pause: Option<Duration>,
     /// How many servers there are: the initial members and those that may be added.
     pub(crate) servers: usize,
-    /// How many of them form each group: the first ones.
+    /// How many of them bootstrap each group: the first ones.
     pub(crate) initial: usize,
     /// The mean time between two requests of an operator, if there is an operator.
     pub(crate) operator_interval: Option<Duration>,
@@ -84,7 +84,7 @@ pub(crate) struct Profile {
     pub(crate) has_files: bool,
     /// Of eight events, how many wait for later ones before the iteration ends.
     pub(crate) gather_eighths: u8,
-    /// One server is first started with another list of members than quiescence.
+    /// One server is first started with another list of members than the others.
     pub(crate) other_members: bool,
     /// How many clients use sessions.
     pub(crate) session_clients: usize,
@@ -338,7 +338,7 @@ impl Profile {
         self
     }
 
-    /// In some seeds, the servers themselves try requests again. In half of these, leaders have little room, so they refuse
+    /// In some seeds, the servers themselves try requests again. In half of these, leaders have little capacity, so they refuse
     /// some of the commands that a server has under way, and would take others.
     pub(crate) fn with_deadlines(mut self, rng: &mut Rng) -> Self {
         self.attacks.deadline = (rng.u8(..3) == 0).then(|| Duration::from_millis(rng.u64(20..2_000)));
@@ -415,7 +415,7 @@ impl Profile {
     }
 
     /// A cluster for a program's own state machine: one group with many crashes, partitions and snapshots, and with
-    /// some hundred commands. It leaves out what no state machine events, and what makes one stop.
+    /// some hundred commands. It leaves out what no state machine notices, and what makes one stop.
     pub(crate) fn for_a_state_machine(mut self) -> Self {
         (self.groups, self.client_pause) = (1, None);
         (self.durable_host, self.other_members, self.flipped_bits, self.damaged_reads) = (false, false, 0, 0);

@@ -1,4 +1,4 @@
-//! Consistency checks: an operator starts consistency checks at any time, and a state may be corrupted.
+//! Consistency checks: an operator starts them at any time, and a state may be corrupted.
 //!
 //! Healthy replicas never differ, and a digest is that of the state at exactly its entry. Once a state was corrupted,
 //! the rule that equal logs make equal states no longer holds for that replica, nor for a replica that restores its
@@ -261,7 +261,7 @@ impl World {
     }
 
     /// After the end of faults, replicas are compared until a consistency check has all answers. Returns what is missing for
-    /// that, or whether states may differ: without a majority, nobody knows which state is right.
+    /// that, or whether states may differ: without a majority, the right state is not known.
     pub(crate) fn last_comparison(&mut self, leader: usize, group: usize) -> Checked<Result<bool, String>> {
         if self.profile.digest_interval.is_none() {
             return Ok(Ok(false));

@@ -72,7 +72,7 @@ impl World {
     /// A member that the group can do without, and that does not lead.
     pub(crate) fn spare_server(&self, group: usize) -> Option<usize> {
         let leader = self.leader(group)?;
-        let configuration = self.quiescent(group, leader).ok()?;
+        let configuration = self.stable_configuration(group, leader).ok()?;
         let goes_on = |server: usize| {
             let is_there = |id| {
                 let other = server_at(id);

@@ -107,14 +107,14 @@ impl World {
         completion: &Completion,
     ) -> Checked {
         let is_skipped = self.lineages.skipped.get(&group).is_some_and(|skipped| skipped.contains(&revision));
-        let is_behind = completion.outcome == Outcome::NotApplied(NotApplied::Compacted);
-        self.coverage.reads_behind += u64::from(is_behind && is_skipped);
+        let is_compacted = completion.outcome == Outcome::NotApplied(NotApplied::Compacted);
+        self.coverage.reads_behind += u64::from(is_compacted && is_skipped);
         let invariants = &self.invariants[group];
         let rule = match () {
             () if !invariants.takes_part(server) || !invariants.is_bootstrapped() => return Ok(()),
             () if is_skipped && completion.outcome == Outcome::Answered => "no read passes for a lost revision",
-            () if is_behind && invariants.first_revision().is_some_and(|first| revision >= first) => {
-                "no revision of the lineage is behind"
+            () if is_compacted && invariants.first_revision().is_some_and(|first| revision >= first) => {
+                "no revision of the lineage is compacted"
             }
             () => return Ok(()),
         };

@@ -38,7 +38,7 @@ impl World {
         let (Some(_), Some((leader, voters))) = (self.profile.client_pause.take(), self.leader_and_voters()) else {
             return false;
         };
-        if voters.len() < 3 || !self.quiescent(0, leader).is_ok_and(|it| it.settings.lease.is_zero()) {
+        if voters.len() < 3 || !self.stable_configuration(0, leader).is_ok_and(|it| it.settings.lease.is_zero()) {
             return false;
         }
         self.phase = Phase::Quiescent(Cut { since: self.queue.now(), leader: None });

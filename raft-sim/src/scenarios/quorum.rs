@@ -64,9 +64,9 @@ impl World {
             // The operator did not learn that the recovery is done, and it may not be durable.
             self.power_cut(server);
         }
-        // If all initial members came back with empty directories, they could form another group under the same name.
-        let could_form = (0..self.profile.initial).all(|other| !left.contains(&other));
-        self.exemptions.grant(Exemption::InitialMembersAfterRecovery, could_form);
+        // If all initial members came back with empty directories, they could bootstrap another group under the same name.
+        let could_bootstrap = (0..self.profile.initial).all(|other| !left.contains(&other));
+        self.exemptions.grant(Exemption::InitialMembersAfterRecovery, could_bootstrap);
         for other in (0..self.profile.servers).filter(|&other| other != server) {
             let is_new = !after.configuration.removed.contains(&server_id(other));
             if is_new || !left.contains(&other) {
@@ -77,7 +77,7 @@ impl World {
                 self.invariants[GROUP].is_new(other);
             } else {
                 self.invariants[GROUP].is_of_old_group(other);
-                self.servers[other].is_gone = !left.contains(&other) && (could_form || self.attack_rng.bool());
+                self.servers[other].is_gone = !left.contains(&other) && (could_bootstrap || self.attack_rng.bool());
                 self.coverage.servers_of_old_groups += 1;
                 self.exemptions.grant(Exemption::OldGroup, true);
             }

@@ -32,7 +32,7 @@ pub(crate) struct Remedies {
     /// The groups that were recovered after the faults.
     pub(crate) recovered: BTreeSet<usize>,
     /// The groups of which no member has a directory.
-    pub(crate) given_up: BTreeSet<usize>,
+    pub(crate) lost: BTreeSet<usize>,
     /// The servers and groups whose hosts have lost their own state, because it differed.
     rebuilt: BTreeSet<(usize, usize)>,
 }
@@ -107,7 +107,7 @@ impl World {
         (0..self.profile.servers).for_each(|server| self.kill(server));
         let Some((recovered, _)) = self.recover_one_of(group, &left)? else {
             self.exemptions.grant(Exemption::NoDirectoryLeft, true);
-            self.remedies.given_up.insert(group);
+            self.remedies.lost.insert(group);
             return Ok(());
         };
         self.exemptions.grant(if lacks_a_copy { Exemption::NoIntactCopy } else { Exemption::MajorityRefused }, true);

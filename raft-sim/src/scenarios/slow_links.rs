@@ -1,6 +1,6 @@
 //! The end of some runs: every link is slow, and commands take it longer than an election timeout. Heartbeats must find their
 //! way between the parts of such a command. The leader lives, so it must go on to lead, and everything is committed. No step of
-//! a disk takes unusually long meanwhile: a leader whose log stalls makes way.
+//! a disk takes unusually long meanwhile: a leader whose log stalls steps down.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(crate) struct LongCommand {
     at: usize,
     /// The leader and its term when links became slow.
     leader: (usize, Term),
-    /// The last acknowledged index when it was proposed.
+    /// The last acknowledged command when it was proposed.
     acknowledged: Index,
 }
 
@@ -74,7 +74,7 @@ impl World {
     /// Checks that the same server leads, and proposes the next long command when all servers have applied the last one.
     pub(crate) fn check_slow_links(&mut self, command: LongCommand) -> Checked {
         let (passed, (leader, term)) = (self.queue.now().since(command.since), command.leader);
-        // The group need not be quiescent: a removed server that restarts has yet to learn of its removal again.
+        // The configuration need not be stable: a removed server that restarts has yet to learn of its removal again.
         let members = self.configuration_of(leader, 0);
         let voters = members.map(|members| Vec::from_iter(members.voters().map(server_at)));
         let is_in_term = |voters: &Vec<usize>| {

@@ -35,10 +35,10 @@ pub(crate) struct Volumes {
     /// The place that keeps its volume.
     kept: usize,
     /// All holders have had the bootstrap entry of all groups.
-    is_founded: bool,
+    is_bootstrapped: bool,
     /// The place that lost its volume before that. If several did, their old and their new servers could bootstrap a group each.
     lost_early: Option<usize>,
-    /// The bootstrap coordinator is to lose its volume when only some initial members have its bootstrap entry.
+    /// The bootstrap coordinator is to lose its volume when only some initial members have its entry.
     is_coordinator_doomed: bool,
     /// The server that a mistake has started (`misuse.rs`).
     pub(crate) misused: Option<usize>,
@@ -70,7 +70,7 @@ impl Volumes {
             places: all.clone(),
             holders: all,
             kept,
-            is_founded: false,
+            is_bootstrapped: false,
             lost_early: None,
             is_coordinator_doomed,
             misused: None,
@@ -170,13 +170,14 @@ impl World {
     /// Draws the next holder of a place. It seldom takes the majority from a group.
     fn draw_holder(&mut self, volumes: &mut Volumes, place: usize) -> Option<usize> {
         let has_all = |&server: &usize| self.invariants.iter().all(|group| group.has_bootstrap_entry(server));
-        volumes.is_founded |= volumes.holders.iter().all(has_all);
+        volumes.is_bootstrapped |= volumes.holders.iter().all(has_all);
         let others: Vec<_> = volumes.holders.iter().copied().filter(|&other| other != volumes.holders[place]).collect();
         let is_safe = (0..self.profile.groups).all(|group| self.have_quorum(&others, group) != Some(false));
         if !is_safe && volumes.rng.u8(..16) > 0 {
             return None;
         }
-        let is_kept = place == volumes.kept || !volumes.is_founded && *volumes.lost_early.get_or_insert(place) != place;
+        let is_kept =
+            place == volumes.kept || !volumes.is_bootstrapped && *volumes.lost_early.get_or_insert(place) != place;
         if self.exemptions.grant(Exemption::AllInitialMembersLost, is_kept) {
             return None;
         }
@@ -190,7 +191,7 @@ impl World {
         self.profile.servers += 1;
         volumes.places.push(place);
         self.coverage.volumes_lost += 1;
-        self.coverage.volumes_lost_while_named_bootstrap += u64::from(!volumes.is_founded);
+        self.coverage.volumes_lost_while_bootstrapping += u64::from(!volumes.is_bootstrapped);
         Some(new)
     }
 

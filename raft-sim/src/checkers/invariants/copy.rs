@@ -164,8 +164,8 @@ impl Copy {
             // An entry that is not in memory was seen when it was appended, here or at its leader.
             let known = match rest {
                 Some(entry) => Some(EntryId { term, entry }),
-                // If one iteration brings the bootstrap entry and more entries than the cache holds, the bootstrap entry is the one
-                // that bootstrapped the group.
+                // One iteration may bring the bootstrap entry and more entries than the cache holds. Then it is the
+                // one that the group has chosen.
                 None if index == FIRST_INDEX => {
                     self.bootstrap_entry.or(record.committed(FIRST_INDEX)).filter(|first| first.term == term)
                 }

@@ -90,14 +90,14 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// The invariants of a group that the first `initial` servers will form.
+    /// The invariants of a group that the first `initial` servers will bootstrap.
     pub fn new(servers: usize, initial: usize, limits: Limits) -> Self {
         let copies = (0..servers).map(|_| Copy::default()).collect();
         Self { initial, initial_members: initial, limits, record: Record::default(), copies, waits_for_harm: false }
     }
 
     /// The servers have names, so any of them may be one of the initial members.
-    pub(crate) fn let_any_server_found(&mut self) {
+    pub(crate) fn let_any_server_bootstrap(&mut self) {
         self.initial_members = self.copies.len();
     }
 
@@ -469,7 +469,7 @@ impl Invariants {
             let id = EntryId::of(entry);
             let is_right = match self.record.committed(entry.index) {
                 Some(committed) => committed == id && entry.is_intact(),
-                // The server that makes the bootstrap entry applies it before a majority has it.
+                // The server that writes the bootstrap entry applies it before a majority has it.
                 None => entry.index == FIRST_INDEX && copy.entry(FIRST_INDEX) == Some(id),
             };
             if !is_right && (entry.index != FIRST_INDEX || self.takes_part(server)) {
@@ -494,7 +494,7 @@ impl Invariants {
         if index <= copy.handed && index > 0 && !copy.is_of_old_group {
             return broken(
                 "a snapshot never takes a host back",
-                format!("server {server} restores {index} after handing over {}", copy.handed),
+                format!("server {server} restores {index} after its host got {}", copy.handed),
             );
         }
         copy.handed = index;

@@ -90,7 +90,7 @@ impl Record {
         }
         if (index == FIRST_INDEX) != (id.entry.kind == EntryKind::BootstrapEntry) {
             return broken(
-                "the bootstrap entry bootstraps the group",
+                "only the first entry is a bootstrap entry",
                 format!("server {server} commits {id:?} at {index}"),
             );
         }
