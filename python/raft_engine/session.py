@@ -7,7 +7,7 @@ from concurrent.futures import Future
 from typing import Optional
 
 from . import _native
-from ._edge.calls import Bytes, Call, Send, unchanged
+from ._edge.calls import Bytes, Call, unchanged
 from ._edge.requester import Requester
 from ._process import OfOneProcess
 from .types import Applied, Completion
@@ -24,8 +24,7 @@ class _Proposer(OfOneProcess):
 
     def _call(self, name: str, proposals: Iterable[Bytes]) -> Call[Applied]:
         batch = list(proposals)
-        send: Send = lambda tag, timeout: self._native.propose(tag, batch, timeout)  # noqa: E731
-        return Call(name, send, unchanged, len(batch))
+        return Call(name, lambda tag, timeout: self._native.propose(tag, batch, timeout), unchanged, len(batch))
 
 
 class Session(_Proposer):

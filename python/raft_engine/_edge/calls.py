@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from typing import Any, Generic, Optional, TypeVar, Union
 
 from .. import _native
@@ -22,6 +23,7 @@ Send = Callable[[int, Optional[float]], None]
 """Submits requests with consecutive tags. Gets the first tag, and the timeout in seconds; None: no limit."""
 
 
+@dataclass
 class Call(Generic[_Result]):
     """One request or a batch of requests, ready to be submitted.
 
@@ -32,19 +34,10 @@ class Call(Generic[_Result]):
         count: How many requests it is.
     """
 
-    __slots__ = ("convert", "count", "name", "send")
-
-    def __init__(
-        self,
-        name: str,
-        send: Send,
-        convert: Callable[[Applied], _Result],
-        count: int = 1,
-    ) -> None:
-        self.name = name
-        self.send = send
-        self.convert = convert
-        self.count = count
+    name: str
+    send: Send
+    convert: Callable[[Applied], _Result]
+    count: int = 1
 
 
 def _session(opened: Applied) -> PortableSession:

@@ -15,7 +15,7 @@ import secrets
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Optional, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Optional
 
 import msgspec
 
@@ -25,8 +25,6 @@ from ._field import Field, Transactions
 
 if TYPE_CHECKING:
     from ._command import BoundCommand
-
-_Seen = TypeVar("_Seen")
 
 RENEWALS = 3
 """How often a holder renews its lock within the time for which it is held."""
@@ -53,7 +51,7 @@ class Attempt(NamedTuple):
     left: float
 
 
-class _Lease(Field[_Seen], Generic[_Seen]):
+class _Lease(Field[Optional[str]]):
     """A lock without the words of `Lock` and `Election`."""
 
     def __init__(self, transactions: Transactions, name: str) -> None:
@@ -72,6 +70,10 @@ class _Lease(Field[_Seen], Generic[_Seen]):
             running = self._transactions.running
             now = self._transactions.now if running is None else running.now
             return self._holding if self._holding is not None and now < self._holding.until else None
+
+    def _holder(self) -> Optional[str]:
+        present = self._present()
+        return None if present is None else present.name
 
     def _write(self, holding: Optional[_Holding]) -> None:
         with self._lock:
@@ -132,6 +134,9 @@ class _Lease(Field[_Seen], Generic[_Seen]):
             self._holding = self._before
             self._is_changed = False
 
+    def _seen(self, before: Mapping[Any, Any]) -> Iterable[Optional[str]]:
+        return (self._holder(),)
+
     def _parts(self) -> list[Any]:
         return [] if self._holding is None else [self._holding]
 
@@ -144,7 +149,7 @@ def _names(holding: Optional[_Holding]) -> Optional[tuple[int, str]]:
     return None if holding is None else (holding.token, holding.name)
 
 
-class Lock(_Lease[Optional[str]]):
+class Lock(_Lease):
     """A replicated lock. `watch` shows the name of each new holder, and None when the lock is released."""
 
     def __repr__(self) -> str:
@@ -153,8 +158,7 @@ class Lock(_Lease[Optional[str]]):
     @property
     def holder(self) -> Optional[str]:
         """The name of the present holder. None if there is none."""
-        present = self._present()
-        return None if present is None else present.name
+        return self._holder()
 
     def hold(self, ttl: float = 10.0, *, name: str = "", timeout: Optional[float] = None) -> Hold:
         """Hold the lock in a `with` or `async with` block, which gets the token of the holding.
@@ -175,11 +179,8 @@ class Lock(_Lease[Optional[str]]):
         """
         return Hold(self, ttl, name, timeout)
 
-    def _seen(self, before: Mapping[Any, Any]) -> Iterable[Optional[str]]:
-        return (self.holder,)
 
-
-class Election(_Lease[Optional[str]]):
+class Election(_Lease):
     """Elects one of several programs, by name. `watch` shows each new leader, and None when there is none."""
 
     def __repr__(self) -> str:
@@ -188,21 +189,17 @@ class Election(_Lease[Optional[str]]):
     @property
     def leader(self) -> Optional[str]:
         """The name of the present leader. None if there is none."""
-        present = self._present()
-        return None if present is None else present.name
+        return self._holder()
 
     def lead(self, name: str, ttl: float = 10.0, *, timeout: Optional[float] = None) -> Hold:
         """Wait to be elected, and lead during a `with` or `async with` block. As `Lock.hold`."""
         return Hold(self, ttl, name, timeout)
 
-    def _seen(self, before: Mapping[Any, Any]) -> Iterable[Optional[str]]:
-        return (self.leader,)
-
 
 class Hold:
     """Takes a lock at the begin of a `with` or `async with` block, renews it, and releases it at the end."""
 
-    def __init__(self, lease: _Lease[Any], ttl: float, name: str, timeout: Optional[float]) -> None:
+    def __init__(self, lease: _Lease, ttl: float, name: str, timeout: Optional[float]) -> None:
         if not ttl > 0:
             raise ValueError(f"ttl must be positive, not {ttl}")
         self._lease = lease

@@ -46,9 +46,8 @@ _FORMAT = b"raftobj1"
 _ITEMS_PER_PART = 1_000
 _VERSIONS = ".versions"
 _FIELD_COMMANDS = ("take", "renew", "release")
-_envelope: msgspec.msgpack.Decoder[tuple[str, int, msgspec.Raw]]
 _envelope = msgspec.msgpack.Decoder(tuple[str, int, msgspec.Raw])
-_part: msgspec.msgpack.Decoder[tuple[str, msgspec.Raw]] = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw])
+_part = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw])
 
 
 class Machine(StateMachine):

@@ -25,9 +25,7 @@ if TYPE_CHECKING:
 
 _Object = TypeVar("_Object", bound="Replicated")
 
-_FIELDS: dict[Any, Callable[..., Field[Any]]] = {
-    kind: kind for kind in (Counter, Dict, Election, List, Lock, PriorityQueue, Queue, Set)
-}
+_FIELDS: set[Callable[..., Field[Any]]] = {Counter, Dict, Election, List, Lock, PriorityQueue, Queue, Set}
 
 
 class _Attribute:
@@ -84,18 +82,12 @@ class _Schema:
         fields = {name: self._field(transactions, name) for name in self.hints}
         return transactions, fields, {name: found.functions for name, found in self.commands.items()}
 
-    def _value(self, transactions: Transactions, name: str, hint: Any) -> Field[Any]:
-        try:
-            return Value(transactions, name, hint, self.defaults[name])
-        except TypeError as error:
-            raise TypeError(f"{self.kind.__qualname__}.{error}") from None
-
     def _field(self, transactions: Transactions, name: str) -> Field[Any]:
         hint, place = self.hints[name], f"{self.kind.__qualname__}.{name}"
-        make = _FIELDS.get(typing.get_origin(hint) or hint)
-        if make is None:
-            return self._value(transactions, name, hint)
+        make: Callable[..., Field[Any]] = typing.get_origin(hint) or hint
         try:
+            if make not in _FIELDS:
+                return Value(transactions, name, hint, self.defaults[name])
             return make(transactions, name, *typing.get_args(hint))
         except TypeError as error:
             if "positional argument" in str(error):

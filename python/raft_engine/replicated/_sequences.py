@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 import sys
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, MutableSequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableSequence, Sized
 from typing import Any, Generic, Optional, SupportsIndex, TypeVar
 
 from ._field import Field, Missing, Transactions
@@ -16,6 +16,8 @@ _Item = TypeVar("_Item")
 
 class _Sequence(Field[int], Generic[_Item]):
     """Items in an order. `watch` shows how many there are after each change."""
+
+    _items: Sized
 
     def __init__(self, transactions: Transactions, name: str, kept: Any, item: Any) -> None:
         super().__init__(transactions, name, kept)
@@ -39,7 +41,8 @@ class _Sequence(Field[int], Generic[_Item]):
             self._steps_back.pop()
 
     def __len__(self) -> int:
-        raise NotImplementedError
+        with self._lock:
+            return len(self._items)
 
     def _seen(self, before: Mapping[Any, Any]) -> Iterable[int]:
         return (len(self),)
@@ -70,10 +73,6 @@ class List(_Sequence[_Item], MutableSequence[_Item]):
             raise Missing(f"{self.name} has {count} items, and no item {place}")
         return place % count
 
-    def __len__(self) -> int:
-        with self._lock:
-            return len(self._items)
-
     def __iter__(self) -> Iterator[_Item]:
         return iter(self._all())
 
@@ -86,13 +85,12 @@ class List(_Sequence[_Item], MutableSequence[_Item]):
             return self._items[index] if isinstance(index, slice) else self._items[self._place(index)]
 
     def __setitem__(self, index: Any, value: Any) -> None:
-        if isinstance(index, slice):
-            with self._lock:
+        with self._lock:
+            if isinstance(index, slice):
                 changed = self._all()
                 changed[index] = value
                 self.replace(changed)
-            return
-        with self._lock:
+                return
             self._change()
             value = self._codec.keep(value)
             place = self._place(index)
@@ -101,13 +99,12 @@ class List(_Sequence[_Item], MutableSequence[_Item]):
             self._items[place] = value
 
     def __delitem__(self, index: Any) -> None:
-        if isinstance(index, slice):
-            with self._lock:
+        with self._lock:
+            if isinstance(index, slice):
                 changed = self._all()
                 del changed[index]
                 self.replace(changed)
-            return
-        with self._lock:
+                return
             self._change()
             place, count = self._place(index), len(self._items)
             old = self._items[place]
@@ -163,10 +160,6 @@ class Queue(_Sequence[_Item], Generic[_Item]):
     def __repr__(self) -> str:
         return f"Queue({list(self)!r})"
 
-    def __len__(self) -> int:
-        with self._lock:
-            return len(self._items)
-
     def __iter__(self) -> Iterator[_Item]:
         with self._lock:
             return iter(self._items.copy())
@@ -217,20 +210,16 @@ class PriorityQueue(_Sequence[_Item], Generic[_Item]):
     def __init__(self, transactions: Transactions, name: str, item: Any) -> None:
         super().__init__(transactions, name, tuple[float, item], item)
         # A heap of priority, place in the order of arrival, and item. No two places are equal, so items never compare.
-        self._heap: list[tuple[float, int, _Item]] = []
+        self._items: list[tuple[float, int, _Item]] = []
         self._arrivals = 0
 
     def __repr__(self) -> str:
         return f"PriorityQueue({list(self)!r})"
 
-    def __len__(self) -> int:
-        with self._lock:
-            return len(self._heap)
-
     def __iter__(self) -> Iterator[_Item]:
         """Iterate in the order in which `get` would return the items."""
         with self._lock:
-            return iter([item for _, _, item in sorted(self._heap)])
+            return iter([item for _, _, item in sorted(self._items)])
 
     def put(self, item: _Item, priority: float = 0.0) -> None:
         """Add an item."""
@@ -241,36 +230,36 @@ class PriorityQueue(_Sequence[_Item], Generic[_Item]):
                 raise ValueError(f"{self.name}: the priority must be a number, not NaN")
             entry = (float(priority), self._arrivals, item)
             self._arrivals += 1  # This is not undone: only the order counts.
-            self._undo_by(lambda: self._take_back(entry), len(self._heap))
-            heapq.heappush(self._heap, entry)
+            self._undo_by(lambda: self._take_back(entry), len(self._items))
+            heapq.heappush(self._items, entry)
 
     def _take_back(self, entry: tuple[float, int, _Item]) -> None:
-        heap = [each for each in self._heap if each is not entry]
+        heap = [each for each in self._items if each is not entry]
         heapq.heapify(heap)
-        self._heap = heap
+        self._items = heap
 
     def get(self) -> _Item:
         """Remove the next item, and return it. An IndexError if the queue is empty."""
         with self._lock:
             self._change()
             self.peek()
-            entry = self._heap[0]
-            self._undo_by(lambda: heapq.heappush(self._heap, entry), len(self._heap))
-            heapq.heappop(self._heap)
+            entry = self._items[0]
+            self._undo_by(lambda: heapq.heappush(self._items, entry), len(self._items))
+            heapq.heappop(self._items)
             return entry[2]
 
     def peek(self) -> _Item:
         """Return the next item. An IndexError if the queue is empty."""
         with self._lock:
-            if not self._heap:
+            if not self._items:
                 raise Missing(f"{self.name} is empty")
-            return self._heap[0][2]
+            return self._items[0][2]
 
     def _parts(self) -> list[Any]:
         # Places are not equal on all servers: those that restored a snapshot have counted anew.
-        return [(priority, item) for priority, _, item in sorted(self._heap)]
+        return [(priority, item) for priority, _, item in sorted(self._items)]
 
     def _load(self, items: Iterable[Any]) -> None:
-        self._heap = [(priority, place, item) for place, (priority, item) in enumerate(items)]
-        self._arrivals = len(self._heap)
+        self._items = [(priority, place, item) for place, (priority, item) in enumerate(items)]
+        self._arrivals = len(self._items)
         self._tell({None: None})

@@ -7,6 +7,7 @@ describes the bytes.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Generic, TypeVar, Union
 
 import msgspec
@@ -169,9 +170,9 @@ def _require_immutable(info: inspect.Type, place: str, seen: set[type]) -> None:
     if isinstance(info, (inspect.VarTupleType, inspect.FrozenSetType)):
         return _require_immutable(info.item_type, place, seen)
     if isinstance(info, inspect.TupleType):
-        return _require_all((item for item in info.item_types), place, seen)
+        return _require_all(info.item_types, place, seen)
     if isinstance(info, inspect.UnionType):
-        return _require_all((part for part in info.types), place, seen)
+        return _require_all(info.types, place, seen)
     if isinstance(info, (inspect.NamedTupleType, inspect.DataclassType, inspect.StructType)):
         if info.cls in seen:
             return None
@@ -212,6 +213,6 @@ def _has_order(info: inspect.Type) -> bool:
     return isinstance(info, _SIMPLE) and not isinstance(info, inspect.NoneType)
 
 
-def _require_all(parts: Any, place: str, seen: set[type]) -> None:
+def _require_all(parts: Iterable[inspect.Type], place: str, seen: set[type]) -> None:
     for part in parts:
         _require_immutable(part, place, seen)
