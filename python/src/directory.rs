@@ -2,8 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use raft_engine::offline::RecoveryOptions;
-use raft_engine::offline::{GroupReport, RECOVERY_RISK, inspect, recover_quorum};
+use raft_engine::offline::{GroupReport, RECOVERY_RISK, RecoveryOptions, inspect, recover_quorum};
 use raft_engine::{GroupId, Position};
 
 use crate::error;
@@ -11,7 +10,7 @@ use crate::error;
 /// Describes a directory, as dicts whose keys are the fields of `raft_engine.recover.Directory`.
 #[pyfunction]
 pub(crate) fn directory_inspect(py: Python<'_>, directory: std::path::PathBuf) -> PyResult<Bound<'_, PyDict>> {
-    let report = py.detach(|| inspect(&directory)).map_err(|failure| error::offline(&failure))?;
+    let report = py.detach(|| inspect(&directory)).map_err(error::offline)?;
     let fields = PyDict::new(py);
     fields.set_item("cluster", report.cluster.as_str())?;
     fields.set_item("server", report.server.0)?;
@@ -54,7 +53,7 @@ pub(crate) fn directory_recover(
     let last = Position { term: last.0, index: last.1 };
     let options = RecoveryOptions { revision_floor: options.0, are_holders_gone: options.1 };
     let done = py.detach(|| recover_quorum(&directory, cluster, server, GroupId(group), last, options));
-    done.map(drop).map_err(|failure| error::offline(&failure))
+    done.map(drop).map_err(error::offline)
 }
 
 /// What an operator must know before a recovery.

@@ -45,11 +45,11 @@ pub(crate) fn report_unraisable(error: Bound<'_, PyAny>, origin: &Bound<'_, PyAn
     PyErr::from_value(error).write_unraisable(py, Some(origin));
 }
 
-pub(crate) fn config(error: &ConfigError) -> PyErr {
+pub(crate) fn config(error: ConfigError) -> PyErr {
     class::ConfigError::new_err(error.to_string())
 }
 
-pub(crate) fn open(error: &OpenError) -> PyErr {
+pub(crate) fn open(error: OpenError) -> PyErr {
     match error {
         OpenError::Config(error) => config(error),
         OpenError::Locked { .. } => class::DirectoryLockedError::new_err(error.to_string()),
@@ -57,7 +57,7 @@ pub(crate) fn open(error: &OpenError) -> PyErr {
     }
 }
 
-pub(crate) fn offline(error: &OfflineError) -> PyErr {
+pub(crate) fn offline(error: OfflineError) -> PyErr {
     match error {
         OfflineError::Directory(error) => open(error),
         OfflineError::Refused { .. } => class::RecoveryError::new_err(error.to_string()),
@@ -71,7 +71,7 @@ pub(crate) fn operator(py: Python<'_>, error: OperatorError) -> PyErr {
     let outcome = match error {
         OperatorError::NotApplied(reason) => Outcome::NotApplied(reason),
         OperatorError::Unknown(reason) => Outcome::Unknown(reason),
-        OperatorError::Credentials(error) => return config(&error),
+        OperatorError::Credentials(error) => return config(error),
         OperatorError::NoConnection { .. } => return class::UnreachableError::new_err(message),
         OperatorError::ConnectionLost { .. } => return class::ConnectionLostError::new_err(message),
         OperatorError::InCallback => return class::InCallbackError::new_err(message),
@@ -108,12 +108,12 @@ pub(crate) fn coordination(error: raft_coordination::Error) -> PyErr {
     }
 }
 
-pub(crate) fn simulation(error: &SimulationError) -> PyErr {
+pub(crate) fn simulation(error: SimulationError) -> PyErr {
     pyo3::exceptions::PyValueError::new_err(error.to_string())
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(crate) fn refused(error: &Refused) -> PyErr {
+pub(crate) fn refused(error: Refused) -> PyErr {
     let message = error.to_string();
     match error {
         Refused::Full { .. } => class::OverloadedError::new_err(message),
@@ -128,15 +128,15 @@ pub(crate) fn refused(error: &Refused) -> PyErr {
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(crate) fn reload(error: &ReloadError) -> PyErr {
+pub(crate) fn reload(error: ReloadError) -> PyErr {
     match error {
         ReloadError::Refused(error) => refused(error),
-        ReloadError::Unusable { message } => class::ConfigError::new_err(message.clone()),
+        ReloadError::Unusable { message } => class::ConfigError::new_err(message),
         _ => unreachable!("the lint finds a variant without an arm"),
     }
 }
 
-pub(crate) fn start(error: &StartError) -> PyErr {
+pub(crate) fn start(error: StartError) -> PyErr {
     match error {
         StartError::Refused(error) => refused(error),
         _ => class::StartError::new_err(error.to_string()),
@@ -144,7 +144,7 @@ pub(crate) fn start(error: &StartError) -> PyErr {
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(crate) fn dispatch(error: &DispatchError) -> PyErr {
+pub(crate) fn dispatch(error: DispatchError) -> PyErr {
     let message = error.to_string();
     match error {
         DispatchError::Closed => class::ClosedError::new_err(message),
@@ -155,7 +155,7 @@ pub(crate) fn dispatch(error: &DispatchError) -> PyErr {
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(crate) fn close(error: &CloseError) -> PyErr {
+pub(crate) fn close(error: CloseError) -> PyErr {
     let message = error.to_string();
     match error {
         CloseError::InCallback => class::InCallbackError::new_err(message),

@@ -43,7 +43,7 @@ impl Group {
         let proposals = (first_tag..).zip(&commands).zip(keys);
         let proposals =
             proposals.map(|((tag, command), session)| Proposal::new(tag, command.as_bytes()).with_session(session));
-        self.group.propose_submit(proposals, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
+        self.group.propose_submit(proposals, duration(timeout)?).map_err(error::refused)
     }
 
     fn query(
@@ -58,58 +58,49 @@ impl Group {
         let consistency = consistency(freshness, revision)?;
         self.group
             .query_submit([QueryRequest::new(tag, request, consistency)], duration(timeout)?)
-            .map_err(|refusal| error::refused(&refusal))
+            .map_err(error::refused)
     }
 
     fn read_barrier(&self, tag: u64, freshness: &str, revision: u64, timeout: Option<f64>) -> PyResult<()> {
         let consistency = consistency(freshness, revision)?;
-        self.group
-            .read_barrier_submit([ReadRequest::new(tag, consistency)], duration(timeout)?)
-            .map_err(|refusal| error::refused(&refusal))
+        self.group.read_barrier_submit([ReadRequest::new(tag, consistency)], duration(timeout)?).map_err(error::refused)
     }
 
     fn snapshot(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
-        self.group.snapshot_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
+        self.group.snapshot_submit(tag, duration(timeout)?).map_err(error::refused)
     }
 
     fn open_session(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
-        self.group.open_session_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
+        self.group.open_session_submit(tag, duration(timeout)?).map_err(error::refused)
     }
 
     fn renew_session(&self, tag: u64, session: u64, timeout: Option<f64>) -> PyResult<()> {
-        self.group
-            .renew_session_submit(tag, SessionId(session), duration(timeout)?)
-            .map_err(|refusal| error::refused(&refusal))
+        self.group.renew_session_submit(tag, SessionId(session), duration(timeout)?).map_err(error::refused)
     }
 
     fn close_session(&self, tag: u64, session: u64, timeout: Option<f64>) -> PyResult<()> {
-        self.group
-            .close_session_submit(tag, SessionId(session), duration(timeout)?)
-            .map_err(|refusal| error::refused(&refusal))
+        self.group.close_session_submit(tag, SessionId(session), duration(timeout)?).map_err(error::refused)
     }
 
     fn change_members(&self, tag: u64, changes: Vec<ChangeRow>, timeout: Option<f64>) -> PyResult<()> {
         let changes = changes.into_iter().map(change).collect::<PyResult<_>>()?;
-        let submitted = self.group.change_members_submit(tag, changes, duration(timeout)?);
-        submitted.map_err(|refusal| error::refused(&refusal))
+        self.group.change_members_submit(tag, changes, duration(timeout)?).map_err(error::refused)
     }
 
     fn cancel_change(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
-        self.group.cancel_change_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
+        self.group.cancel_change_submit(tag, duration(timeout)?).map_err(error::refused)
     }
 
     fn transfer_leadership(&self, tag: u64, to: Option<u64>, timeout: Option<f64>) -> PyResult<()> {
-        let submitted = self.group.transfer_leadership_submit(tag, to.map(ServerId), duration(timeout)?);
-        submitted.map_err(|refusal| error::refused(&refusal))
+        self.group.transfer_leadership_submit(tag, to.map(ServerId), duration(timeout)?).map_err(error::refused)
     }
 
     fn cancel_transfer(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
-        self.group.cancel_transfer_submit(tag, duration(timeout)?).map_err(|refusal| error::refused(&refusal))
+        self.group.cancel_transfer_submit(tag, duration(timeout)?).map_err(error::refused)
     }
 
     fn check_consistency(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
-        let submitted = self.group.check_consistency_submit(tag, duration(timeout)?);
-        submitted.map_err(|refusal| error::refused(&refusal))
+        self.group.check_consistency_submit(tag, duration(timeout)?).map_err(error::refused)
     }
 
     /// A session object. The group opens its session with the first command.

@@ -1,6 +1,7 @@
 //! The engine's client for operators: asks running servers over the network.
 
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyTuple};
@@ -19,9 +20,11 @@ impl Operator {
     fn ask<R: Send>(
         &self,
         py: Python<'_>,
-        request: impl FnOnce(&mut Engine) -> Result<R, OperatorError> + Send,
+        timeout: Option<f64>,
+        request: impl FnOnce(&mut Engine, Duration) -> Result<R, OperatorError> + Send,
     ) -> PyResult<R> {
-        let answer = py.detach(|| request(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner)));
+        let timeout = duration(timeout)?;
+        let answer = py.detach(|| request(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), timeout));
         answer.map_err(|failure| error::operator(py, failure))
     }
 }
@@ -38,7 +41,7 @@ impl Operator {
     ) -> PyResult<Self> {
         let mut credentials = Credentials::new(cluster);
         for (key, value) in &settings {
-            credentials.set(key, value).map_err(|refusal| error::config(&refusal))?;
+            credentials.set(key, value).map_err(error::config)?;
         }
         let timeout = duration(timeout)?;
         let connected = py.detach(|| Engine::connect(address, &credentials, timeout));
@@ -47,8 +50,7 @@ impl Operator {
 
     /// The fields of `raft_engine.operator.ServerReport`.
     fn server_status<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyDict>> {
-        let timeout = duration(timeout)?;
-        let report = self.ask(py, |operator| operator.server_status(timeout))?;
+        let report = self.ask(py, timeout, |operator, timeout| operator.server_status(timeout))?;
         let fields = described::of_engine(py, &report.server)?;
         let groups =
             report.groups.iter().map(|group| described::of_summary(py, group)).collect::<PyResult<Vec<_>>>()?;
@@ -57,8 +59,7 @@ impl Operator {
     }
 
     fn group_status<'py>(&self, py: Python<'py>, group: u64, timeout: Option<f64>) -> PyResult<Bound<'py, PyDict>> {
-        let timeout = duration(timeout)?;
-        let found = self.ask(py, |operator| operator.group_status(GroupId(group), timeout))?;
+        let found = self.ask(py, timeout, |operator, timeout| operator.group_status(GroupId(group), timeout))?;
         status::of_group(py, &found)
     }
 
@@ -70,24 +71,21 @@ impl Operator {
         timeout: Option<f64>,
     ) -> PyResult<u64> {
         let changes = changes.into_iter().map(change).collect::<PyResult<Vec<_>>>()?;
-        let timeout = duration(timeout)?;
-        self.ask(py, |operator| operator.change_members(GroupId(group), changes, timeout))
+        self.ask(py, timeout, |operator, timeout| operator.change_members(GroupId(group), changes, timeout))
     }
 
     fn cancel_change(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<u64> {
-        let timeout = duration(timeout)?;
-        self.ask(py, |operator| operator.cancel_change(GroupId(group), timeout))
+        self.ask(py, timeout, |operator, timeout| operator.cancel_change(GroupId(group), timeout))
     }
 
     fn transfer_leadership(&self, py: Python<'_>, group: u64, to: Option<u64>, timeout: Option<f64>) -> PyResult<u64> {
-        let timeout = duration(timeout)?;
         let to = to.map(ServerId);
-        self.ask(py, |operator| operator.transfer_leadership(GroupId(group), to, timeout)).map(|leader| leader.0)
+        self.ask(py, timeout, |operator, timeout| operator.transfer_leadership(GroupId(group), to, timeout))
+            .map(|leader| leader.0)
     }
 
     fn cancel_transfer(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<()> {
-        let timeout = duration(timeout)?;
-        self.ask(py, |operator| operator.cancel_transfer(GroupId(group), timeout))
+        self.ask(py, timeout, |operator, timeout| operator.cancel_transfer(GroupId(group), timeout))
     }
 
     fn check_consistency<'py>(
@@ -96,13 +94,11 @@ impl Operator {
         group: u64,
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyTuple>> {
-        let timeout = duration(timeout)?;
-        let check = self.ask(py, |operator| operator.check_consistency(GroupId(group), timeout))?;
+        let check = self.ask(py, timeout, |operator, timeout| operator.check_consistency(GroupId(group), timeout))?;
         digest::row(py, &check)
     }
 
     fn snapshot(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<u64> {
-        let timeout = duration(timeout)?;
-        self.ask(py, |operator| operator.snapshot(GroupId(group), timeout))
+        self.ask(py, timeout, |operator, timeout| operator.snapshot(GroupId(group), timeout))
     }
 }

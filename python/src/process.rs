@@ -23,6 +23,6 @@ impl Process {
 
     /// Refuses a call in a child.
     pub(crate) fn check(self) -> PyResult<()> {
-        if self.is_forked() { Err(error::refused(&Refused::Forked)) } else { Ok(()) }
+        if self.is_forked() { Err(error::refused(Refused::Forked)) } else { Ok(()) }
     }
 }

@@ -46,13 +46,13 @@ impl Server {
         let mut config = Config::new(cluster, id, data_dir, listen);
         config.dispatch = if is_threaded { Dispatch::Threaded } else { Dispatch::Host };
         for (key, value) in &settings {
-            config.set(key, value).map_err(|refusal| error::config(&refusal))?;
+            config.set(key, value).map_err(error::config)?;
         }
         let lines = Arc::new(Lines::default());
         let log = lines.clone();
         config.log = Some(Log::new(LogLevel::Info, move |record| log.add(record)));
         let process = Process::current();
-        let server = py.detach(|| raft_engine::Server::open(config)).map_err(|failure| error::open(&failure))?;
+        let server = py.detach(|| raft_engine::Server::open(config)).map_err(error::open)?;
         Ok(Self { server: ManuallyDrop::new(server), process, lines })
     }
 
@@ -67,7 +67,7 @@ impl Server {
         let mode = start_mode(start)?;
         let machine = Box::new(PythonMachine::new(bridge, applied_revision));
         let started = py.detach(|| self.server.start_group(GroupId(group), machine, mode));
-        Ok(Group::new(started.map_err(|failure| error::start(&failure))?, self.process))
+        Ok(Group::new(started.map_err(error::start)?, self.process))
     }
 
     fn start_coordination(
@@ -88,7 +88,7 @@ impl Server {
         match py.detach(|| self.server.dispatch(ApplyBudget::ALL, timeout)) {
             Ok(_) => Ok(true),
             Err(DispatchError::Closed) => Ok(false),
-            Err(failure) => Err(error::dispatch(&failure)),
+            Err(failure) => Err(error::dispatch(failure)),
         }
     }
 
@@ -110,11 +110,11 @@ impl Server {
     }
 
     fn reload_credentials(&self, py: Python<'_>) -> PyResult<()> {
-        py.detach(|| self.server.reload_credentials()).map_err(|failure| error::reload(&failure))
+        py.detach(|| self.server.reload_credentials()).map_err(error::reload)
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<()> {
-        py.detach(|| self.server.close()).map_err(|failure| error::close(&failure))?;
+        py.detach(|| self.server.close()).map_err(error::close)?;
         self.lines.close();
         Ok(())
     }

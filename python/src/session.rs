@@ -33,8 +33,7 @@ impl Session {
         let commands = proposals.iter().map(bytes_of).collect::<PyResult<Vec<_>>>()?;
         let tagged = (first_tag..).zip(&commands);
         let proposals = tagged.map(|(tag, command)| Proposal::new(tag, command.as_bytes()));
-        let submitted = self.session.propose_submit(proposals, duration(timeout)?);
-        submitted.map_err(|refusal| error::refused(&refusal))
+        self.session.propose_submit(proposals, duration(timeout)?).map_err(error::refused)
     }
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn simulate(
     if let Some(error) = raised.into_inner() {
         return Err(error);
     }
-    let report = report.map_err(|failure| error::simulation(&failure))?;
+    let report = report.map_err(error::simulation)?;
     let difference = report.difference.as_ref().map(|difference| {
         let kind = match difference.kind {
             DifferenceKind::Replicas => "replicas",

@@ -4,6 +4,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use raft_engine::{Change, Configuration, GroupStatus, ServerStatus};
 
+use crate::change::SettingsRow;
 use crate::{described, digest, event};
 
 pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<Bound<'py, PyDict>> {
@@ -29,7 +30,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
 }
 
 /// The fields of `raft_engine.GroupSettings`, in their order.
-fn settings(configuration: &Configuration) -> (f64, f64, u32, u32) {
+fn settings(configuration: &Configuration) -> SettingsRow {
     let settings = &configuration.settings;
     let (lease, expiry) = (settings.lease.as_secs_f64(), settings.session_expiry.as_secs_f64());
     (lease, expiry, settings.max_sessions, settings.session_reply_bytes)
