@@ -23,7 +23,7 @@ class Command:
     @property
     def revision(self) -> int:
         """The revision of the command: unique and ascending in its group, and the same on all replicas. So it can serve
-        as a revision or as a fencing token. There are gaps, because requests about sessions take revisions, too."""
+        as a version or as a fencing token. There are gaps, because requests about sessions take revisions, too."""
     @property
     def term(self) -> int:
         """The term of the leader that appended the command."""

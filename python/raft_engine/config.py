@@ -23,16 +23,15 @@ class Config:
     Attributes:
         cluster: The name that all servers of the cluster share. 1 to 64 bytes without control characters.
         id: This server's id, never used again for another data directory. 0 is `auto`: the directory draws one, and
-            the server needs the settings `name` and `initial_members` instead of `members`. Then it comes back by itself when it
-            has lost its directory.
+            the server needs the settings `name` and `initial_members` instead of `members`. Then it comes back by itself
+            when it has lost its directory.
         data_dir: The directory for the log and the snapshots. It is created if it does not exist, but its parent is
-        not.
+            not.
         members: The servers that bootstrap the group, the same on each of them: addresses as `host:port` by id, such as
             `{1: "10.0.0.1:7101", 2: "10.0.0.2:7101"}`, or a list of `Member`.
         listen: The address for the other servers, as `host:port`. By default the one in `members`.
         join: Joins an existing group, instead of `members`: the addresses of one or more of its members. The server
-        then
-            waits until the leader adds it (`Group.change_members`). Needs `listen`.
+            then waits until the leader adds it (`Group.change_members`). Needs `listen`.
         settings: Settings of the engine by name. Servers on several machines need a secret that all of them share:
             `{"secret_file": "/etc/shop.secret"}`, see `generate_secret`. Others, with their defaults:
             `election_timeout_ms` (300): how soon a lost leader is replaced, at least three times `heartbeat_ms` (100).

@@ -14,25 +14,25 @@
      +-- RequestError
           +-- NotAppliedError            the request is not applied, and never will be
           |    +-- AbandonedError
-          |    +-- CompactedError
+          |    +-- AuthError
+          |    +-- BootstrappingError
           |    +-- BusyError
           |    +-- ClosedError
           |    |    +-- StoppedError
+          |    +-- CompactedError
           |    +-- ConditionError
+          |    +-- DeadlineExceededError
           |    +-- DiskFullError
           |    +-- DiskStalledError
-          |    +-- BootstrappingError
-          |    +-- DeadlineExceededError
           |    +-- HeldError
           |    +-- InvalidRequestError
           |    +-- InvalidSequenceError
           |    +-- LeaseEndedError
           |    +-- NotLeaderError
           |    +-- OverloadedError
-          |    +-- AuthError
+          |    +-- QuotaError
           |    +-- RemovedError
           |    +-- RequestCancelledError
-          |    +-- QuotaError
           |    +-- StateMachineError
           |    +-- TooLargeError
           |    +-- TransferringError
@@ -58,19 +58,20 @@ from typing import ClassVar, Optional
 
 __all__ = [
     "AbandonedError",
-    "CompactedError",
+    "AuthError",
+    "BootstrappingError",
     "BusyError",
     "ClosedError",
     "ClosedWhilePendingError",
+    "CompactedError",
     "ConditionError",
     "ConfigError",
     "ConnectionLostError",
+    "DeadlineExceededError",
     "DirectoryLockedError",
     "DiskFullError",
     "DiskStalledError",
     "ForkedError",
-    "BootstrappingError",
-    "DeadlineExceededError",
     "HeldError",
     "InCallbackError",
     "InvalidRequestError",
@@ -84,9 +85,9 @@ __all__ = [
     "NotLeaderError",
     "OpenError",
     "OverloadedError",
+    "QuotaError",
     "RaftError",
     "RecoveryError",
-    "AuthError",
     "Rejected",
     "RemovedError",
     "ReplyForgottenError",
@@ -96,7 +97,6 @@ __all__ = [
     "ResultTooLargeError",
     "SessionExpiredError",
     "StartError",
-    "QuotaError",
     "StateMachineError",
     "StoppedError",
     "StoppedWhilePendingError",
@@ -343,7 +343,7 @@ class StoppedWhilePendingError(UnknownOutcomeError):
 
 
 class RequestTimeoutError(UnknownOutcomeError, TimeoutError):
-    """The caller's timeout expired. The request itself continues."""
+    """The timeout expired. The request may still take effect."""
 
 
 class SessionExpiredError(UnknownOutcomeError):

@@ -19,9 +19,9 @@ from .types import (
     Completion,
     Consistency,
     ConsistencyCheck,
-    PastEvent,
     GroupStatus,
     MemberChange,
+    PastEvent,
     PortableSession,
     SessionKey,
 )
@@ -61,13 +61,15 @@ class Group(OfOneProcess):
         the engine waits for one, until the timeout. `query` and `read_barrier` do the same. `OverloadedError` says that too
         much is in progress: wait for the end of other requests.
 
-        No command is applied after one that was proposed later at this server. One that fails gives up its place.
+        No command is applied after one that was proposed later at this server. One that fails holds up no later one.
 
         `key` makes the proposal a command of a session: see `open_session`.
         """
         return self._requester.wait(self._calls.propose(data, key), timeout)
 
-    def propose_submit(self, data: Bytes, timeout: Optional[float] = None, *, key: Optional[SessionKey] = None) -> Future[Applied]:
+    def propose_submit(
+        self, data: Bytes, timeout: Optional[float] = None, *, key: Optional[SessionKey] = None
+    ) -> Future[Applied]:
         """As `propose`, but return a future at once."""
         return self._requester.submit(self._calls.propose(data, key), timeout)
 
@@ -84,7 +86,9 @@ class Group(OfOneProcess):
         """
         return self._requester.wait_all(self._calls.propose_many(proposals, keys), timeout)
 
-    def propose_many_submit(self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, keys: Keys = ()) -> list[Future[Applied]]:
+    def propose_many_submit(
+        self, proposals: Iterable[Bytes], timeout: Optional[float] = None, *, keys: Keys = ()
+    ) -> list[Future[Applied]]:
         """As `propose_many`, but return a future for each proposal at once."""
         return self._requester.submit_all(self._calls.propose_many(proposals, keys), timeout)
 
@@ -137,7 +141,9 @@ class Group(OfOneProcess):
         """
         return self._requester.wait(self._calls.query(request, consistency), timeout)
 
-    def query_submit(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None) -> Future[bytes]:
+    def query_submit(
+        self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: Optional[float] = None
+    ) -> Future[bytes]:
         """As `query`, but return a future at once."""
         return self._requester.submit(self._calls.query(request, consistency), timeout)
 
@@ -173,7 +179,7 @@ class Group(OfOneProcess):
         caught up, the old and the new voters decide on the change together (joint consensus). Return the index of the
         entry that completes the change.
 
-        If the new voters have not caught up shortly before the timeout, the leader gives the change up and removes
+        If the new voters have not caught up shortly before the timeout, the leader aborts the change and removes
         the added servers again. New addresses, metadata and settings remain. Once the joint consensus has begun, the
         change cannot be aborted any more.
 
@@ -204,9 +210,9 @@ class Group(OfOneProcess):
 
         `to` is the voter's id. Without it, the leader chooses the voter.
 
-        Meanwhile proposals raise `TransferringError`. The leader gives the transfer up, and continues to lead, shortly
-        before the timeout, if the voter does not answer for an election timeout, or if it does not take over within
-        three of them.
+        Meanwhile new proposals wait, and raise `TransferringError` if their timeout ends first. The leader aborts the
+        transfer, and continues to lead, shortly before the timeout, if the voter does not answer for an election timeout,
+        or if it does not take over within three of them.
 
         Raises `InvalidRequestError` if that server cannot lead, `BusyError` if another transfer is in progress,
         `DeadlineExceededError`, `RequestCancelledError` or `NotLeaderError`.

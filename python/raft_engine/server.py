@@ -109,8 +109,8 @@ class Server(OfOneProcess):
 
         Args:
             state_machine: The state that the group replicates.
-            members: Bootstraps a new group of these members. This server is one of them, and each of them starts the group
-                with the same list.
+            members: Bootstraps a new group with these initial members. This server is one of them, and each of them starts
+                the group with the same list.
             group: The group's id in the cluster.
             group_settings: The settings of a new group, the same on all members.
             join: Joins an existing group, instead of `members`: the addresses of one or more of its members, as

@@ -61,9 +61,8 @@ class Report:
     Attributes:
         text: Everything, for people. If there is a difference: what differs, and the commands and events that show it.
         difference: What differs. None if nothing does. `"replicas"`: servers that applied the same commands.
-        `"snapshot"`:
-            a server that was restored from a snapshot. `"time"`: the same log a second later. `"model"`: the results
-            and those of the model. `"failure"`: a method raised an exception, or the invariant does not hold.
+            `"snapshot"`: a server that was restored from a snapshot. `"time"`: the same log a second later. `"model"`:
+            the results and those of the model. `"failure"`: a method raised an exception, or the invariant does not hold.
         seed: The seed that shows the difference. 0 if there is none.
     """
 
@@ -89,8 +88,7 @@ def simulate(
     Args:
         create: Returns a new state machine or replicated object in the empty state, such as its class.
         commands: Gets what `create` returned and a `random.Random`. For a state machine, it returns the bytes of a
-            command. For a replicated object, it calls a command:
-            `lambda shop, random: shop.reserve("a", 2)`. The same
+            command. For a replicated object, it calls a command: `lambda shop, random: shop.reserve("a", 2)`. The same
             random numbers must always give the same command. Let few keys and values occur, so that commands meet.
         queries: Makes requests for `StateMachine.query`, whose answers are then compared, too.
         model: Returns the same state machine, written as simply as possible. Its results are compared.

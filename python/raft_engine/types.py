@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import NamedTuple, Optional, Union
 
 from ._described import (
-    DigestAnswer,
     CheckResult,
+    DigestAnswer,
     EngineStatus,
+    EventKind,
     GroupState,
     MemberRole,
-    EventKind,
     Role,
 )
 from .errors import RequestError
@@ -25,13 +25,14 @@ __all__ = [
     "Applied",
     "AtLeast",
     "Change",
+    "CheckResult",
     "Completion",
     "Consistency",
-    "DigestAnswer",
     "ConsistencyCheck",
-    "CheckResult",
+    "DigestAnswer",
     "EngineStatus",
-    "PastEvent",
+    "Event",
+    "EventKind",
     "Freshness",
     "GroupSettings",
     "GroupState",
@@ -39,8 +40,7 @@ __all__ = [
     "Member",
     "MemberChange",
     "MemberRole",
-    "Event",
-    "EventKind",
+    "PastEvent",
     "PortableSession",
     "RemoveMember",
     "ReplicaDigest",
@@ -312,11 +312,11 @@ class ReplicaDigest:
 
 @dataclass(frozen=True)
 class ConsistencyCheck:
-    """A consistency check: a comparison of the replicas of a group.
+    """A comparison of the replicas of a group.
 
     Attributes:
         index: The compared entry. Each digest is of the state right after this entry.
-        result: The result.
+        result: Whether the replicas agree.
         replicas: The answers of the members, in the order of their ids.
     """
 
@@ -338,7 +338,7 @@ class GroupStatus(GroupState):
         followers: On the leader, the index of the last entry that each other member has on its disk, by the member's
             id.
         consistency_check: The latest consistency check that this server knows. After a start, a server knows the
-            consistency checks that it made as the leader, and those in which replicas differed.
+            checks that it made as the leader, and those in which replicas differed.
         diverged: The index at which this server's state differed from that of the majority. The group stopped on this
             server for that reason. None if the state did not differ.
     """
@@ -398,7 +398,7 @@ class Event:
 
 
 class PastEvent(NamedTuple):
-    """Something that happened to a group.
+    """An event in the history of a group, which `Group.events` returns.
 
     Attributes:
         time: When it happened: seconds since 1970, by the clock of this machine.

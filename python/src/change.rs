@@ -1,4 +1,4 @@
-//! Membership changes and group settings, from the tuples that `raft_engine._edge.calls` makes.
+//! Membership changes and group settings, from the tuples that `raft_engine._edge.rows` makes.
 
 use std::time::Duration;
 

@@ -8,15 +8,15 @@ use pyo3::types::{PyByteArray, PyBytes, PyMemoryView};
 #[pyclass(frozen, get_all, module = "raft_engine.machine")]
 pub(crate) struct Command {
     /// The revision of the command: unique and ascending in its group, and the same on all replicas. So it can serve as a
-    /// revision or as a fencing token. There are gaps, because requests about sessions take revisions, too.
+    /// version or as a fencing token. There are gaps, because requests about sessions take revisions, too.
     revision: u64,
     /// The term of the leader that appended the command.
     term: u64,
     /// The group's own time when the command was appended: nanoseconds since the group was bootstrapped. It is the same on
     /// all replicas, never goes back, and does not follow the wall clock.
     log_time: u64,
-    /// The time of day when the command was appended, as `time.time_ns` gives it. It is the same on all replicas, never
-    /// goes back, and follows the median of the voters' clocks.
+    /// The time of day when the command was appended, as `time.time_ns` gives it. It is the same on all replicas, goes
+    /// back only if an operator resets it, and follows the median of the voters' clocks.
     wall_time: u64,
     /// The proposed bytes.
     data: Py<PyBytes>,

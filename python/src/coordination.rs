@@ -1,4 +1,4 @@
-//! The client of `raft-coordination`. Every call waits without the interpreter.
+//! The client of `raft-coordination`. A call that waits detaches from the interpreter.
 
 use std::mem::ManuallyDrop;
 
@@ -15,8 +15,8 @@ use crate::process::Process;
 /// An op's kind, key, value, and its revision or lease.
 type OpRow<'py> = (String, String, Bound<'py, PyBytes>, u64);
 
-/// A lease's time in seconds, whether it is manual, and whether it may end early.
-type TermsRow = (f64, bool, bool);
+/// The options of a lease: its ttl in seconds, whether it is manual, and whether it may end early.
+type OptionsRow = (f64, bool, bool);
 
 /// A revision, and the fields of each `raft_engine.coordination.Item`.
 type AnswerRow<'py> = (u64, Vec<(String, Bound<'py, PyBytes>, u64, u64, u64, bool, bool)>);
@@ -58,7 +58,7 @@ impl Client {
         Ok(answer(py, self.ask(py, |client| client.watch_once(prefix, after, timeout))?))
     }
 
-    fn grant(&self, py: Python<'_>, row: TermsRow, timeout: Option<f64>) -> PyResult<u64> {
+    fn grant(&self, py: Python<'_>, row: OptionsRow, timeout: Option<f64>) -> PyResult<u64> {
         let (options, timeout) = (options(row)?, duration(timeout)?);
         self.ask(py, |client| client.grant(options, timeout))
     }
@@ -68,7 +68,7 @@ impl Client {
         py: Python<'_>,
         name: &str,
         value: &[u8],
-        row: TermsRow,
+        row: OptionsRow,
         waits: bool,
         timeout: f64,
     ) -> PyResult<u64> {
@@ -89,7 +89,7 @@ impl Client {
         self.ask(py, |client| client.release(lease, timeout))
     }
 
-    /// It keeps the interpreter: to wait for it again would make the answer old.
+    /// Does not detach: the answer would grow old while the thread waits to attach again.
     fn remaining(&self, lease: u64) -> PyResult<f64> {
         self.process.check()?;
         Ok(self.client.remaining(lease).as_secs_f64())
@@ -137,7 +137,7 @@ pub(crate) fn settings(words: &[(String, String)]) -> PyResult<Settings> {
     Ok(settings)
 }
 
-fn options((ttl, is_manual, may_end_early): TermsRow) -> PyResult<LeaseOptions> {
+fn options((ttl, is_manual, may_end_early): OptionsRow) -> PyResult<LeaseOptions> {
     Ok(LeaseOptions::new(seconds(ttl)?).manual(is_manual).may_end_early(may_end_early))
 }
 

@@ -1,13 +1,13 @@
-//! The result of comparing replicas, as the tuples that `raft_engine._edge.bridge.check_of` reads.
+//! A consistency check, as the tuple that `raft_engine._edge.rows.check_of` reads.
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
 use raft_engine::{CheckResult, ConsistencyCheck, DigestAnswer};
 
-/// Index, check result, and a row for each replica: id, answer, digest, digest of the sessions, whether it differs.
+/// Index, result, and a row for each replica: id, answer, digest, digest of the sessions, whether it differs.
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn row<'py>(py: Python<'py>, check: &ConsistencyCheck) -> PyResult<Bound<'py, PyTuple>> {
-    let check_result = match check.result() {
+    let result = match check.result() {
         CheckResult::Agreed => "agreed",
         CheckResult::Diverged => "diverged",
         CheckResult::Split => "split",
@@ -25,5 +25,5 @@ pub(crate) fn row<'py>(py: Python<'py>, check: &ConsistencyCheck) -> PyResult<Bo
         let digest = given.map(|digest| PyBytes::new(py, &digest.host.0));
         (id.0, name, digest, given.map_or(0, |digest| digest.sessions), check.differs_from_majority(*id))
     });
-    (check.index, check_result, PyList::new(py, replicas)?).into_pyobject(py)
+    (check.index, result, PyList::new(py, replicas)?).into_pyobject(py)
 }

@@ -13,8 +13,9 @@ use crate::outcome;
 mod class {
     #![allow(missing_docs, reason = "the macro cannot document what it defines")]
 
-    pyo3::import_exception!(raft_engine.errors, CompactedError);
+    pyo3::import_exception!(raft_engine.errors, AuthError);
     pyo3::import_exception!(raft_engine.errors, ClosedError);
+    pyo3::import_exception!(raft_engine.errors, CompactedError);
     pyo3::import_exception!(raft_engine.errors, ConditionError);
     pyo3::import_exception!(raft_engine.errors, ConfigError);
     pyo3::import_exception!(raft_engine.errors, ConnectionLostError);
@@ -27,10 +28,9 @@ mod class {
     pyo3::import_exception!(raft_engine.errors, LeaseEndedError);
     pyo3::import_exception!(raft_engine.errors, OpenError);
     pyo3::import_exception!(raft_engine.errors, OverloadedError);
-    pyo3::import_exception!(raft_engine.errors, RecoveryError);
-    pyo3::import_exception!(raft_engine.errors, AuthError);
-    pyo3::import_exception!(raft_engine.errors, StartError);
     pyo3::import_exception!(raft_engine.errors, QuotaError);
+    pyo3::import_exception!(raft_engine.errors, RecoveryError);
+    pyo3::import_exception!(raft_engine.errors, StartError);
     pyo3::import_exception!(raft_engine.errors, StoppedError);
     pyo3::import_exception!(raft_engine.errors, TooLargeError);
     pyo3::import_exception!(raft_engine.errors, UnavailableError);

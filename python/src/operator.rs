@@ -16,7 +16,7 @@ use crate::{described, digest, error, status};
 pub(crate) struct Operator(Mutex<Engine>);
 
 impl Operator {
-    /// Makes a request without the interpreter.
+    /// Makes a request, detached from the interpreter.
     fn ask<R: Send>(
         &self,
         py: Python<'_>,

@@ -60,8 +60,8 @@ pub(crate) fn detail<'py>(py: Python<'py>, completion: &Completion) -> PyResult<
         Outcome::Applied | Outcome::Answered | Outcome::SnapshotTaken => {
             Ok(PyBytes::new(py, &completion.result).into_any())
         }
-        Outcome::Rejected { rejection_code: code } => {
-            (String::from_utf8_lossy(&completion.result), *code).into_bound_py_any(py)
+        Outcome::Rejected { rejection_code } => {
+            (String::from_utf8_lossy(&completion.result), *rejection_code).into_bound_py_any(py)
         }
         Outcome::Done => completion.index.into_bound_py_any(py),
         Outcome::ConsistencyChecked(check) => Ok(digest::row(py, check)?.into_any()),

@@ -1,5 +1,5 @@
-//! An open server. A Python thread calls `dispatch`, which runs the callbacks. A server for coordination has none in
-//! Python, and dispatches on its own threads.
+//! An open server. A Python thread calls `dispatch`, which runs the callbacks. A server for coordination has no
+//! callbacks in Python, and dispatches on its own threads.
 
 use std::mem::ManuallyDrop;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::machine::PythonMachine;
 use crate::process::Process;
 use crate::{error, status};
 
-/// The members that bootstrap a group, its settings, and the contacts of a server that joins it.
+/// The initial members of a group, its settings, and the contacts of a server that joins it.
 type StartRow = (Option<Vec<MemberRow>>, SettingsRow, Option<Vec<String>>);
 
 /// The engine's server. Dropping it closes it.

@@ -18,7 +18,7 @@ from .. import errors
 from .._native import Command, report_unraisable
 from .._native import SnapshotReader as NativeReader
 from ..machine import SnapshotReader, StateMachine
-from ..types import Applied, Member, EventKind
+from ..types import Applied, EventKind, Member
 from .requests import Requests, Waiter, Wakeups
 from .rows import event_of
 
@@ -205,7 +205,7 @@ class Bridge:
     # ---- Called by the group ----
 
     def grace(self) -> float:
-        """A `Grace`. No completion comes while the state machine runs. Else one is late only on a busy machine."""
+        """A `Grace`: none while the state machine runs, because no completion comes then; else enough for a busy machine."""
         return 0.0 if self.has_task else 0.1
 
     @contextlib.contextmanager
@@ -213,7 +213,7 @@ class Bridge:
         """Complete a waiter when a leader is known, or when there will be none. At exit, forget it."""
         self._leader_waits.append(waiter)
         try:
-            # A leader may have become known before the batch was in the list.
+            # A leader may have become known before the waiter was in the list.
             self._wake_leader_waits()
             yield
         finally:

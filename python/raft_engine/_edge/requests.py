@@ -89,9 +89,9 @@ def running_loop() -> asyncio.AbstractEventLoop:
 
 
 Grace = Callable[[], float]
-"""Asked when a timeout has expired: for how many more seconds the engine's own end of the request is worth waiting for."""
+"""Is called when a timeout has expired. Returns for how many more seconds to wait for the engine's completion."""
 
-# The engine ends a request at its deadline, and only it knows whether the request was begun. Its word takes so many seconds.
+# The engine ends a request at its deadline, and only it knows the outcome. Its completion takes so many seconds to arrive.
 _DELIVERY = 0.003
 
 
@@ -242,7 +242,7 @@ class Waker:
         self._idle = deque([True])
 
     def deliver(self, results: list[tuple[asyncio.Future[Any], Any]]) -> None:
-        """Hand over results. Runs on any thread, also on several at once."""
+        """Pass results to the event loop. Runs on any thread, also on several at once."""
         self._gathered.append(results)
         if self._must_wake():
             try:

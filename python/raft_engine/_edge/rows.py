@@ -10,21 +10,21 @@ from ..types import (
     AddMember,
     AtLeast,
     Change,
-    Consistency,
-    DigestAnswer,
-    ConsistencyCheck,
     CheckResult,
+    Consistency,
+    ConsistencyCheck,
+    DigestAnswer,
+    Event,
+    EventKind,
     Freshness,
     GroupSettings,
     GroupStatus,
     Member,
     MemberChange,
     MemberRole,
-    Event,
-    EventKind,
     RemoveMember,
-    ResetWallTime,
     ReplicaDigest,
+    ResetWallTime,
     Role,
     SetAddress,
     SetMetadata,
@@ -52,12 +52,12 @@ def members_of(rows: Iterable[MemberRow]) -> tuple[Member, ...]:
 
 def check_of(row: CheckRow) -> ConsistencyCheck:
     """Return the consistency check that the row describes."""
-    index, check_result, replicas = row
+    index, result, replicas = row
     answers = (
         ReplicaDigest(server, DigestAnswer(answer), digest, sessions, differs)
         for server, answer, digest, sessions, differs in replicas
     )
-    return ConsistencyCheck(index, CheckResult(check_result), tuple(answers))
+    return ConsistencyCheck(index, CheckResult(result), tuple(answers))
 
 
 def event_of(row: EventRow) -> Event:
@@ -105,7 +105,7 @@ def settings_row(settings: GroupSettings) -> tuple[float, float, int, int]:
 
 
 def initial_member_row(member: Member) -> tuple[int, str, bytes, int]:
-    """Return the id, address, metadata and priority of a member that bootstraps a group."""
+    """Return the id, address, metadata and priority of an initial member."""
     if member.role is not MemberRole.VOTER:
         raise ValueError(f"member {member.id} is a learner, but the initial members of a group must be voters")
     return member.id, member.address, member.metadata, member.priority
@@ -114,7 +114,7 @@ def initial_member_row(member: Member) -> tuple[int, str, bytes, int]:
 def start_row(
     members: Optional[Iterable[Member]], settings: Optional[GroupSettings], join: Optional[Iterable[str]]
 ) -> tuple[Any, ...]:
-    """Return how a group starts: the members that bootstrap it, its settings, and the contacts of a server that joins."""
+    """Return how a group starts: its initial members, its settings, and the contacts of a server that joins."""
     if members is not None and join is not None:
         raise ConfigError("`members` bootstraps a new group and `join` joins an existing one: give only one of them")
     if settings is not None and join is not None:

@@ -27,8 +27,8 @@ from ._ops import IfLease as IfLease
 from ._ops import IfRevision as IfRevision
 from ._ops import IfValue as IfValue
 from ._ops import List as List
-from ._ops import Put as Put
 from ._ops import Op as Op
+from ._ops import Put as Put
 from ._values import Answer as Answer
 from ._values import Item as Item
 from ._values import MemberState as MemberState

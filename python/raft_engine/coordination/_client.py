@@ -1,4 +1,4 @@
-"""The one way to the group, for members and for other programs."""
+"""The client of a coordination group, for members and for other programs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .._process import OfOneProcess, refuse_greenlets
 from ..config import Config, Settings
 from ..errors import ConfigError, HeldError, RequestError, UnavailableError, UnknownOutcomeError
 from ._lease import Lease
-from ._ops import Delete, Get, IfRevision, List, Put, Op, Value, bytes_of, op_row
+from ._ops import Delete, Get, IfRevision, List, Op, Put, Value, bytes_of, op_row
 from ._values import Answer, Item, MemberState
 from ._waits import TIMEOUT, Deadline, interruptible
 
@@ -40,8 +40,7 @@ class Client(OfOneProcess):
         """Open a server that is a member of the group. The first start needs all members; until then, requests wait.
 
         Besides those of the engine, `config.settings` may have `state_bytes`, `max_ttl_ms`, and those that begin with
-        `client_`:
-        `client_listen` opens an address for programs that are no members. The engine reports to the logger
+        `client_`: `client_listen` opens an address for programs that are no members. The engine reports to the logger
         `raft_engine`.
 
         Raises `ConfigError`, `OpenError` or `StartError`.

@@ -132,7 +132,7 @@ class BoundCommand(Generic[_Arguments, _Result]):
     @overload
     def __call__(self, *args: Any, timeout: Optional[float], **kwargs: Any) -> _Result: ...
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        """Run the command on all servers, and return its result. After `timeout` seconds, raise what is known."""
+        """Run the command on all servers, and return its result. After `timeout` seconds, raise a `RequestError`."""
         timeout: Optional[float] = kwargs.pop("timeout", None)
         core = self._owner._core
         core.transactions.refuse_wait(self._name)
@@ -176,7 +176,7 @@ class Version:
             if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
                 raise TypeError(f"{place}: a command cannot take *{parameter.name}: use a tuple")
             if parameter.name == "timeout":
-                raise TypeError(f"{place}: `timeout` is what `wait` takes: give the argument another name")
+                raise TypeError(f"{place}: every call takes a `timeout` already: give the argument another name")
             if parameter.name not in hints:
                 raise TypeError(f"{place}: `{parameter.name}` needs an annotation")
             default = () if parameter.default is parameter.empty else (parameter.default,)

@@ -1,10 +1,10 @@
 """`Lock` and `Election`: one holder at a time, also if a holder dies.
 
 A lock is held for a time, and the holder renews it. The time is that of the group: it is the same on all
-servers, and stands still only while all of them are stopped. So a lock can expire while the group has no leader. A holder that was stopped for longer than its time does not know at once
-that it has lost the lock. So each holding has a *token*: a number that is higher than those of all earlier holdings.
-Whatever the lock protects must refuse a lower token than it has seen (`Lock.check` in a command; a condition in a
-database).
+servers, and stands still only while all of them are stopped. So a lock can expire while the group has no leader. A holder
+that was stopped for longer than its time does not know at once that it has lost the lock. So each holding has a *token*: a
+number that is higher than those of all earlier holdings. Whatever the lock protects must refuse a lower token than it has
+seen (`Lock.check` in a command; a condition in a database).
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Attempt(NamedTuple):
 
 
 class _Lease(Field[Optional[str]]):
-    """A lock without the words of `Lock` and `Election`."""
+    """What `Lock` and `Election` have in common: the state and the commands."""
 
     def __init__(self, transactions: Transactions, name: str) -> None:
         super().__init__(transactions, name, _Holding)
@@ -168,8 +168,7 @@ class Lock(_Lease):
 
         Args:
             ttl: For how many seconds the lock stays held after this program has died. The block may take longer,
-            because
-                the lock is renewed meanwhile.
+                because the lock is renewed meanwhile.
             name: What `holder` shows to others.
             timeout: For how many seconds to wait for another holder, before a `LockTimeoutError`. 0: do not wait.
 
@@ -197,7 +196,7 @@ class Election(_Lease):
 
 
 class Hold:
-    """Takes a lock at the begin of a `with` or `async with` block, renews it, and releases it at the end."""
+    """Takes a lock at the beginning of a `with` or `async with` block, renews it, and releases it at the end."""
 
     def __init__(self, lease: _Lease, ttl: float, name: str, timeout: Optional[float]) -> None:
         if not ttl > 0:
@@ -218,7 +217,7 @@ class Hold:
             raise LockTimeoutError(f"{self._lease.name} is held by another: it has {attempt.left:.1f} s left")
         return min(left, attempt.left)
 
-    def _patience(self, end: Optional[float]) -> Optional[float]:
+    def _attempt_timeout(self, end: Optional[float]) -> Optional[float]:
         """Return how long the group may take to answer an attempt. Without a majority it would be for ever."""
         return None if end is None else max(end - time.monotonic(), self._ttl)
 
@@ -233,7 +232,7 @@ class Hold:
         end = self._end()
         while True:
             watch = self._lease.watch()
-            attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=self._patience(end))
+            attempt = self._lease.take(self._owner, self._ttl, self._name, timeout=self._attempt_timeout(end))
             if attempt.token:
                 break
             watch.wait(self._left(end, attempt))
@@ -269,7 +268,7 @@ class Hold:
             watch = self._lease.watch()
             taking = self._lease.take.aio(self._owner, self._ttl, self._name)
             try:
-                attempt = await asyncio.wait_for(taking, self._patience(end))
+                attempt = await asyncio.wait_for(taking, self._attempt_timeout(end))
             except asyncio.TimeoutError:
                 raise RequestTimeoutError(f"the group did not answer whether {self._lease.name} is free") from None
             if attempt.token:

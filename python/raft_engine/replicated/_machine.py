@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, Optional, Union
 import msgspec
 
 from ..errors import (
-    ClosedError,
-    ForkedError,
     BootstrappingError,
+    ClosedError,
     DeadlineExceededError,
+    ForkedError,
     NotLeaderError,
     RaftError,
     Rejected,

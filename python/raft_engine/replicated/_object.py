@@ -176,7 +176,7 @@ class Replicated(OfOneProcess):
 
     @property
     def revision(self) -> int:
-        """The revision of the command: unique and ascending, so it can serve as an id or as a revision."""
+        """The revision of the command: unique and ascending, so it can serve as an id or as a version."""
         transactions = self._core.transactions
         with transactions.lock:
             return transactions.revision if transactions.running is None else transactions.running.revision

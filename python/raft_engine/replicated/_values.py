@@ -42,7 +42,7 @@ _SIMPLE = (
 MAX_NESTING = 64
 """How deep lists, dicts and objects may be nested in each other, in arguments, in results and in the state.
 
-Python gives up at some depth, which depends on how many calls are in progress. So without a limit far below that, a command
+Python raises a RecursionError at some depth, which depends on how many calls are in progress. So without a limit far below that, a command
 could succeed where it is tried, and fail on the servers that apply it.
 """
 

@@ -33,8 +33,8 @@ from raft_engine.coordination import (
     IfValue,
     Item,
     Lease,
-    Put,
     Op,
+    Put,
 )
 
 from .keys import cluster_of
@@ -60,7 +60,7 @@ class LibraftError(DCSError):
     """A call failed, or its outcome is unknown. `__cause__` says which."""
 
 
-class _Keeper:
+class _RenewedLease:
     """Keeps one lease, and replaces it when it has ended or when the `ttl` has changed."""
 
     def __init__(self, client: Client) -> None:
@@ -89,8 +89,8 @@ class Libraft(AbstractDCS):
             self._client = open_client(config)
         except RaftError as error:
             raise PatroniFatalException(f"libraft: {error}") from None
-        self._leader_lease = _Keeper(self._client)
-        self._member_lease = _Keeper(self._client)
+        self._leader_lease = _RenewedLease(self._client)
+        self._member_lease = _RenewedLease(self._client)
         self._is_follower = False
         if not self._ctl:
             threading.Thread(target=self._wake_on_changes, name="libraft-watch", daemon=True).start()
