@@ -38,6 +38,11 @@ static void *allocate(size_t count, size_t size) {
     return memory;
 }
 
+static void snapshot_release(void *user, void *snapshot) {
+    (void)user;
+    free(snapshot);
+}
+
 static void answer(const char *format, ...) {
     va_list values;
     va_start(values, format);

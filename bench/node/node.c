@@ -97,32 +97,22 @@ static size_t apply(void *user, const struct raft_command *commands, size_t coun
     return count;
 }
 
-struct snapshot {
-    struct state state;
-};
-
+/* A snapshot is a copy of the state. */
 static int32_t snapshot_begin(void *user, void **out) {
     (void)user;
-    struct snapshot *snapshot = malloc(sizeof *snapshot);
-    if (snapshot == NULL) return 1;
-    snapshot->state = node.state;
+    struct state *snapshot = allocate(1, sizeof *snapshot);
+    *snapshot = node.state;
     *out = snapshot;
     return 0;
 }
 
 static int32_t snapshot_write(void *user, void *from, uint8_t *buffer, size_t capacity, size_t *written, bool *done) {
     (void)user;
-    const struct snapshot *snapshot = from;
-    if (capacity < sizeof snapshot->state) return 1;
-    memcpy(buffer, &snapshot->state, sizeof snapshot->state);
-    *written = sizeof snapshot->state;
+    if (capacity < sizeof(struct state)) return 1;
+    memcpy(buffer, from, sizeof(struct state));
+    *written = sizeof(struct state);
     *done = true;
     return 0;
-}
-
-static void snapshot_release(void *user, void *snapshot) {
-    (void)user;
-    free(snapshot);
 }
 
 static int32_t restore(void *user, struct raft_snapshot_reader *reader) {
@@ -245,17 +235,6 @@ static void on_event(void *user, const struct raft_event *event) {
             event->server, event->message);
 }
 
-static const char *role_name(uint32_t role) {
-    switch (role) {
-    case RAFT_ROLE_BOOTSTRAPPING: return "bootstrapping";
-    case RAFT_ROLE_FOLLOWER: return "follower";
-    case RAFT_ROLE_PRE_CANDIDATE: return "pre-candidate";
-    case RAFT_ROLE_CANDIDATE: return "candidate";
-    case RAFT_ROLE_LEADER: return "leader";
-    default: return "?";
-    }
-}
-
 static void say_status(void) {
     struct raft_group_info group = {.size = sizeof group};
     struct raft_server_info server = {.size = sizeof server};
@@ -277,8 +256,8 @@ static void say_status(void) {
            ", \"last\": %" PRIu64 ", \"durable\": %" PRIu64 ", \"commit\": %" PRIu64 ", \"applied\": %" PRIu64
            ", \"snapshot\": %" PRIu64 ", \"commands\": %" PRIu64 ", \"checksum\": \"%016" PRIx64
            "\", \"disk\": \"%s\", \"log_writes\": %" PRIu64 ", \"log_bytes\": %" PRIu64 "}",
-           role_name(group.role), group.term, group.leader, group.last_index, group.durable_index, group.commit_index,
-           group.applied_index, group.snapshot_index, state.commands, state.checksum,
+           raft_name(RAFT_ENUM_ROLE, group.role), group.term, group.leader, group.last_index, group.durable_index,
+           group.commit_index, group.applied_index, group.snapshot_index, state.commands, state.checksum,
            server.disk == RAFT_DISK_DIRECT ? "direct" : "buffered", server.log_writes, server.log_bytes);
 }
 

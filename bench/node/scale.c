@@ -86,11 +86,6 @@ static int32_t snapshot_write(void *user, void *from, uint8_t *buffer, size_t ca
     return 0;
 }
 
-static void snapshot_release(void *user, void *snapshot) {
-    (void)user;
-    free(snapshot);
-}
-
 static int32_t restore(void *user, struct raft_snapshot_reader *reader) {
     (void)user, (void)reader;
     restored_ns = now_ns();
