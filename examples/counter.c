@@ -28,7 +28,7 @@ int main(int argc, char **argv) {
     snprintf(directory, sizeof directory, "counter-%d", (int)id);
 
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP,
-                        .members = members, .member_count = 3};
+                                .members = members, .member_count = 3};
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &counter, .apply = apply};
     raft_config *config;
     raft_server *server;

@@ -178,9 +178,9 @@ static bool step(struct client *client) {
         memmove(client->input, end + 1, client->input_length);
         return true;
     } else {
-        // If a line is too long, there is no room, and recv returns 0.
-        size_t room = sizeof client->input - client->input_length;
-        moved = recv(client->descriptor, client->input + client->input_length, room, 0);
+        // If a line is too long, the buffer is full, and recv returns 0.
+        size_t capacity = sizeof client->input - client->input_length;
+        moved = recv(client->descriptor, client->input + client->input_length, capacity, 0);
         if (moved > 0) client->input_length += (size_t)moved;
     }
     if (moved == 0 || (moved < 0 && errno != EAGAIN)) {
@@ -272,7 +272,7 @@ int main(int argc, char **argv) {
 
     static struct queue queue;
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP,
-                        .members = members, .member_count = member_count};
+                                .members = members, .member_count = member_count};
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &queue, .apply = apply, .query = query, .save = save,
                                   .restore = restore, .completed = completed, .event = on_event};
     raft_server *server;

@@ -22,11 +22,11 @@ enum { TIMEOUT_MS = 10000 };
 // again: they are in its log.
 static const char SCHEMA[] = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;"
                              "CREATE TABLE IF NOT EXISTS words (word TEXT PRIMARY KEY, count INTEGER NOT NULL);"
-                             "CREATE TABLE IF NOT EXISTS applied (id INTEGER PRIMARY KEY, number INTEGER NOT NULL);"
+                             "CREATE TABLE IF NOT EXISTS applied (id INTEGER PRIMARY KEY, revision INTEGER NOT NULL);"
                              "INSERT OR IGNORE INTO applied VALUES (1, 0)";
 static const char COUNT[] = "INSERT INTO words VALUES (?, 1) "
                             "ON CONFLICT DO UPDATE SET count = count + 1 RETURNING count";
-static const char APPLIED[] = "SELECT number FROM applied";
+static const char APPLIED[] = "SELECT revision FROM applied";
 
 static bool run(sqlite3 *database, const char *sql) {
     return sqlite3_exec(database, sql, NULL, NULL, NULL) == SQLITE_OK;
@@ -59,7 +59,7 @@ struct words {
     char saved[32];  // of a copy that becomes a snapshot
 };
 
-// Applies a batch in one transaction, together with the number of its last command. So the database always knows which
+// Applies a batch in one transaction, together with the revision of its last command. So the database always knows which
 // commands it has, whenever the process dies.
 static size_t apply(void *user, const raft_command *commands, size_t count, raft_results *results) {
     struct words *words = user;
@@ -69,7 +69,7 @@ static size_t apply(void *user, const raft_command *commands, size_t count, raft
         succeeds = number > 0 && raft_results_set(results, i, (const uint8_t *)&number, sizeof number) == RAFT_OK;
     }
     char remember[64];
-    snprintf(remember, sizeof remember, "UPDATE applied SET number = %" PRIu64, commands[count - 1].revision);
+    snprintf(remember, sizeof remember, "UPDATE applied SET revision = %" PRIu64, commands[count - 1].revision);
     if (succeeds && run(words->database, remember) && run(words->database, "COMMIT")) return count;
     // The group stops on this server, and the whole batch comes again after the next start.
     raft_fail(sqlite3_errmsg(words->database));
@@ -201,7 +201,7 @@ int main(int argc, char **argv) {
 
     // With `applied`, the library continues with the first command that the database does not have.
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT, .group = 1, .mode = RAFT_START_BOOTSTRAP, .members = members,
-                        .member_count = member_count, .applied = (uint64_t)applied};
+                                .member_count = member_count, .applied = (uint64_t)applied};
     raft_state_machine machine = {RAFT_STATE_MACHINE_INIT, .user = &words, .apply = apply, .restore = restore,
                                   .snapshot_begin = snapshot_begin, .snapshot_files = snapshot_files,
                                   .snapshot_release = snapshot_release};

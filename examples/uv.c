@@ -38,7 +38,7 @@ static void add_one(uv_timer_t *timer) {
     check(raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), 5000, &error), error);
 }
 
-/* What connects the library with the event loop: at most 100 commands or 5 ms, and then it is the turn of other clients. */
+/* Connects the library with the event loop: after at most 100 commands or 5 ms, the loop does its other work. */
 static void work(uv_poll_t *poll, int status, int events) {
     raft_error *error = NULL;
     check(raft_server_dispatch(server, 100, 5, 0, NULL, &error), error);

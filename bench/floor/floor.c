@@ -97,12 +97,12 @@ static void no_delay(int socket_fd) {
 
 /* Receives batches, writes and syncs all complete ones, and answers with their number so far. */
 static void follow(int leader, struct log log, size_t batch_bytes) {
-    size_t room = batch_bytes > GATHER_BYTES ? batch_bytes : GATHER_BYTES / batch_bytes * batch_bytes;
-    char *buffer = allocate(room);
+    size_t capacity = batch_bytes > GATHER_BYTES ? batch_bytes : GATHER_BYTES / batch_bytes * batch_bytes;
+    char *buffer = allocate(capacity);
     size_t have = 0;
     uint64_t batches = 0;
     for (;;) {
-        ssize_t got = recv(leader, buffer + have, room - have, 0);
+        ssize_t got = recv(leader, buffer + have, capacity - have, 0);
         if (got == 0 || (got < 0 && errno == ECONNRESET)) exit(0);
         if (got < 0) fail("receive a batch");
         have += (size_t)got;
@@ -221,13 +221,13 @@ int main(int argc, char **argv) {
     for (int i = 0; i < FOLLOWERS; i++) followers[i] = start_follower(dir, i + 2, batch_bytes);
     struct log log = log_open(dir, 1);
     char *batch = allocate(batch_bytes);
-    size_t room = 1u << 20, count = 0;
-    uint32_t *latencies_ns = allocate(room * sizeof *latencies_ns);
+    size_t capacity = 1u << 20, count = 0;
+    uint32_t *latencies_ns = allocate(capacity * sizeof *latencies_ns);
 
     uint64_t acknowledged[FOLLOWERS] = {0}, batches = 0;
     uint64_t begin = now_ns() + WARM_UP_NS, end = begin + (uint64_t)ms * 1000000u;
     uint64_t start = now_ns(), first = 0, last = 0;
-    while (start < end && count < room) {
+    while (start < end && count < capacity) {
         batches++;
         for (int i = 0; i < FOLLOWERS; i++) send_all(followers[i], batch, batch_bytes);
         log_append(&log, batch, batch_bytes);

@@ -171,12 +171,12 @@ static void open_host(struct host *host, int argc, char **argv) {
 
 static struct raft_group *start_group(struct host *host, uint64_t id, const struct raft_state_machine *machine) {
     struct raft_group_options start = {RAFT_GROUP_OPTIONS_INIT,
-                               .group = id,
-                               .mode = RAFT_START_BOOTSTRAP,
-                               .members = host->members,
-                               .member_count = host->member_count,
-                               .settings = &host->lease,
-                               .setting_count = 1};
+                                       .group = id,
+                                       .mode = RAFT_START_BOOTSTRAP,
+                                       .members = host->members,
+                                       .member_count = host->member_count,
+                                       .settings = &host->lease,
+                                       .setting_count = 1};
     struct raft_group *group = NULL;
     struct raft_error *error = NULL;
     must(raft_server_start_group(host->server, &start, machine, &group, &error), &error, "starting a group");

@@ -302,7 +302,7 @@ static void begin_load(enum load_kind kind, size_t outstanding, size_t bytes, ui
     }
 }
 
-/* Whether another try may succeed. */
+/* Whether a retry may succeed. */
 static bool is_passing(int32_t status) {
     return status == RAFT_ERR_NOT_LEADER || status == RAFT_ERR_BOOTSTRAPPING || status == RAFT_ERR_OVERLOADED;
 }
@@ -350,7 +350,7 @@ static bool obey_load(const char *line) {
     for (enum load_kind kind = 0; kind < LOAD_KINDS; kind++) {
         if (strcmp(name, LOAD_NAMES[kind]) != 0) continue;
         if (node.loading || first == 0 || second == 0 || third == 0) {
-            answer("{\"reply\": \"%s\", \"error\": \"not now, or not so\"}", name);
+            answer("{\"reply\": \"%s\", \"error\": \"a load is in progress, or an argument is 0\"}", name);
         } else if (kind == COUNTED) {
             begin_load(kind, third, second, first, 0);
         } else {

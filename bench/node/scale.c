@@ -4,7 +4,7 @@
  */
 #include "common.h"
 
-enum { SHORT_BYTES = 128, MOST_AT_ONCE = 4096, PATIENCE_MS = 600000 };
+enum { SHORT_BYTES = 128, MOST_AT_ONCE = 4096, TIMEOUT_MS = 600000 };
 
 /* The tag of a command that is sent at a steady rate is the time at which it was due. Others have these. */
 enum { TAG_REPEATED, TAG_LONG };
@@ -169,9 +169,9 @@ static void obey(const char *line) {
                percentile_us(&steady.latencies, 0.99), percentile_us(&steady.latencies, 0.999), (uint64_t)failures);
     } else if (strcmp(name, "snapshot") == 0) {
         /* A snapshot needs a new entry. */
-        must(raft_group_propose(groups[0], data, SHORT_BYTES, PATIENCE_MS, NULL, &error), &error, "proposing");
+        must(raft_group_propose(groups[0], data, SHORT_BYTES, TIMEOUT_MS, NULL, &error), &error, "proposing");
         state_bytes = first;
-        must(raft_group_snapshot(groups[0], PATIENCE_MS, NULL, &error), &error, "the snapshot");
+        must(raft_group_snapshot(groups[0], TIMEOUT_MS, NULL, &error), &error, "the snapshot");
         answer("{\"reply\": \"snapshot\"}");
     } else if (strcmp(name, "transfer") == 0) {
         for (size_t group = 0; group < host.groups; group++) {
@@ -180,7 +180,7 @@ static void obey(const char *line) {
         }
         answer("{\"reply\": \"transfer\"}");
     } else {
-        answer("{\"reply\": \"%s\", \"error\": \"not now, or not so\"}", name);
+        answer("{\"reply\": \"%s\", \"error\": \"the request is unknown, has a wrong argument, or is not possible now\"}", name);
     }
 }
 

@@ -8,7 +8,7 @@
 /* The version of Redis whose protocol this is. */
 #define REDIS_VERSION "7.4.0"
 
-/* How long the leader tries, in milliseconds. */
+/* The timeouts of operations, in milliseconds. */
 enum { CHANGE_MS = 60000, TRANSFER_MS = 10000, DIGEST_MS = 5000 };
 
 static struct server *server_of(const struct call *call) {
@@ -254,7 +254,7 @@ static void reply_session(struct request *request, const raft_completion *comple
     resp_integer(&request->bytes, id);
 }
 
-/* The entry, the check result, and for each server its id, its answer and its digest as in RAFT.STATUS. */
+/* The entry, the result, and for each server its id, its answer and its digest as in RAFT.STATUS. */
 static void reply_digests(struct request *request, const raft_completion *completion) {
     raft_consistency_check *check = NULL;
     raft_group_last_consistency_check(request->client->server->group, &check, NULL);
@@ -283,7 +283,7 @@ static void reply_digests(struct request *request, const raft_completion *comple
 static void submitted(const struct call *call, int32_t status, raft_error **error, reply_function *reply) {
     call->request->reply = reply;
     if (status == RAFT_OK) {
-        call->request->stage = REQUEST_OPEN;
+        call->request->state = REQUEST_OPEN;
     } else {
         request_refuse(call->request, *error);
     }

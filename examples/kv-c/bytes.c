@@ -25,7 +25,7 @@ size_t buffer_length(const struct buffer *buffer) {
     return buffer->end - buffer->start;
 }
 
-unsigned char *buffer_room(struct buffer *buffer, size_t bytes) {
+unsigned char *buffer_reserve(struct buffer *buffer, size_t bytes) {
     if (bytes > buffer->capacity - buffer->end) {
         size_t length = buffer_length(buffer);
         if (buffer->start > 0) {
@@ -44,7 +44,7 @@ unsigned char *buffer_room(struct buffer *buffer, size_t bytes) {
 
 void buffer_add(struct buffer *buffer, struct bytes bytes) {
     if (bytes.length > 0) {
-        memcpy(buffer_room(buffer, bytes.length), bytes.data, bytes.length);
+        memcpy(buffer_reserve(buffer, bytes.length), bytes.data, bytes.length);
         buffer->end += bytes.length;
     }
 }
@@ -52,9 +52,9 @@ void buffer_add(struct buffer *buffer, struct bytes bytes) {
 void buffer_print_list(struct buffer *buffer, const char *format, va_list arguments) {
     va_list again;
     va_copy(again, arguments);
-    int length = vsnprintf((char *)buffer_room(buffer, PRINTED_BYTES), PRINTED_BYTES, format, arguments);
+    int length = vsnprintf((char *)buffer_reserve(buffer, PRINTED_BYTES), PRINTED_BYTES, format, arguments);
     if (length >= PRINTED_BYTES) {
-        vsnprintf((char *)buffer_room(buffer, (size_t)length + 1), (size_t)length + 1, format, again);
+        vsnprintf((char *)buffer_reserve(buffer, (size_t)length + 1), (size_t)length + 1, format, again);
     }
     va_end(again);
     buffer->end += (size_t)length;

@@ -33,8 +33,8 @@ void *allocate(void *old, size_t bytes);
 
 struct bytes buffer_bytes(const struct buffer *buffer);
 size_t buffer_length(const struct buffer *buffer);
-/* Room for at least so many bytes at the end. Add to `end` what was written there. */
-unsigned char *buffer_room(struct buffer *buffer, size_t bytes);
+/* Reserves at least so many bytes at the end, and returns their address. Add to `end` what was written there. */
+unsigned char *buffer_reserve(struct buffer *buffer, size_t bytes);
 void buffer_add(struct buffer *buffer, struct bytes bytes);
 __attribute__((format(printf, 2, 3))) void buffer_print(struct buffer *buffer, const char *format, ...);
 void buffer_print_list(struct buffer *buffer, const char *format, va_list arguments);

@@ -35,13 +35,13 @@ void client_free(struct client *client) {
     free(client);
 }
 
-static bool has_room(const struct client *client) {
+static bool has_capacity(const struct client *client) {
     return client->socket >= 0 && !client->server->is_ending && client->open_bytes < OPEN_BYTES_MAX &&
            buffer_length(&client->output) < OUTPUT_BYTES_MAX;
 }
 
 short client_events(const struct client *client) {
-    bool reads = has_room(client) && buffer_length(&client->input) < REQUEST_BYTES_MAX;
+    bool reads = has_capacity(client) && buffer_length(&client->input) < REQUEST_BYTES_MAX;
     return (short)((reads ? POLLIN : 0) | (buffer_length(&client->output) > 0 ? POLLOUT : 0));
 }
 
@@ -49,8 +49,8 @@ void client_receive(struct client *client, short events) {
     if ((events & (POLLERR | POLLHUP)) != 0) {
         hang_up(client);
     } else if ((events & POLLIN) != 0) {
-        unsigned char *room = buffer_room(&client->input, RECEIVED_BYTES);
-        ssize_t received = recv(client->socket, room, client->input.capacity - client->input.end, 0);
+        unsigned char *to = buffer_reserve(&client->input, RECEIVED_BYTES);
+        ssize_t received = recv(client->socket, to, client->input.capacity - client->input.end, 0);
         if (received > 0) {
             client->input.end += (size_t)received;
         } else if (received == 0 || (errno != EAGAIN && errno != EINTR)) {
@@ -103,10 +103,10 @@ static const char *error_code(const struct request *request, const raft_completi
 
 static void request_complete(struct request *request, const raft_completion *completion) {
     if (request->reply == NULL && completion->status == RAFT_OK) {
-        request->stage = REQUEST_READABLE;
+        request->state = REQUEST_READABLE;
         return;
     }
-    request->stage = REQUEST_DONE;
+    request->state = REQUEST_DONE;
     request->client->open_reads -= request->reply == NULL;
     buffer_free(&request->bytes);
     if (completion->status == RAFT_OK) {
@@ -157,13 +157,13 @@ static void read_now(struct request *request) {
 /* Moves replies to the output, in the order of the requests. False if there was none, or no room. */
 static bool reply(struct client *client) {
     bool has_replied = false;
-    while (client->first != NULL && client->first->stage != REQUEST_OPEN &&
+    while (client->first != NULL && client->first->state != REQUEST_OPEN &&
            buffer_length(&client->output) < OUTPUT_BYTES_MAX) {
         struct request *request = client->first;
-        if (request->stage == REQUEST_READABLE) {
+        if (request->state == REQUEST_READABLE) {
             client->open_reads--;
         }
-        if (client->socket >= 0 && request->stage == REQUEST_READABLE) {
+        if (client->socket >= 0 && request->state == REQUEST_READABLE) {
             read_now(request);
         } else if (client->socket >= 0) {
             buffer_add(&client->output, buffer_bytes(&request->bytes));
@@ -267,7 +267,7 @@ static bool begin(struct client *client, const struct bytes *words, size_t count
                                     .request = request,
                                     .tag = (uintptr_t)request});
     } else {
-        request->stage = REQUEST_OPEN;
+        request->state = REQUEST_OPEN;
         request_encode(&request->bytes, words, count);
         if (command->kind == WRITES) {
             add_write(request, proposal);
@@ -290,7 +290,7 @@ static bool take_requests(struct client *client) {
     struct words words = {0};
     struct bytes input = buffer_bytes(&client->input);
     ptrdiff_t length = 0;
-    while (has_room(client) && batch->write_count < BATCH_MAX && batch->read_count < BATCH_MAX) {
+    while (has_capacity(client) && batch->write_count < BATCH_MAX && batch->read_count < BATCH_MAX) {
         length = resp_read(input, &words);
         if (length < 0 || (words.count > 0 && !begin(client, words.at, words.count))) {
             break;
@@ -319,7 +319,7 @@ void client_serve(struct client *client) {
 
 /* ---- Submitting ---- */
 
-/* Submits writes, and returns how many were refused. If the library has no room for all of them, or if one is too long,
+/* Submits writes, and returns how many were refused. If the library cannot take all of them, or if one is too long,
  * they are submitted one by one. */
 static size_t submit_writes(raft_group *group, const raft_proposal *writes, size_t count) {
     raft_error *error;

@@ -29,7 +29,7 @@ struct request {
         REQUEST_DONE,     /* `bytes` is the reply */
         REQUEST_OPEN,     /* submitted to the library, which completes it */
         REQUEST_READABLE, /* the state is fresh enough for this read */
-    } stage;
+    } state;
     const struct command *command; /* NULL if there is none of this name */
     reply_function *reply; /* NULL for a read that looks at the state */
     size_t cost_bytes;
@@ -58,7 +58,7 @@ void client_receive(struct client *client, short events);
 /* Does everything that is possible now: sends replies, and adds requests to the batch. */
 void client_serve(struct client *client);
 
-/* The library calls this when it has carried out requests, or has given them up. */
+/* The library calls this when requests have ended, with any outcome. */
 void requests_completed(void *user, const raft_completion *completions, size_t count);
 /* Replies to a request that the library has not accepted. */
 void request_refuse(struct request *request, const raft_error *error);

@@ -146,13 +146,13 @@ static void length(const struct call *call) {
 static void keys(const struct call *call) {
     struct buffer pattern = {0}, key_text = {0}, found = {0};
     buffer_add(&pattern, call->words[1]);
-    *buffer_room(&pattern, 1) = '\0';
+    *buffer_reserve(&pattern, 1) = '\0';
     size_t count = 0;
     const struct entry *cursor = NULL;
     for (struct bytes key; store_next(call->store, &cursor, &key);) {
         buffer_drop(&key_text, buffer_length(&key_text));
         buffer_add(&key_text, key);
-        *buffer_room(&key_text, 1) = '\0';
+        *buffer_reserve(&key_text, 1) = '\0';
         if (fnmatch((char *)pattern.data, (char *)key_text.data, 0) == 0) {
             resp_string(&found, key);
             count++;

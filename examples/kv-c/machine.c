@@ -39,9 +39,9 @@ static int32_t begin_snapshot(void *user, void **snapshot) {
     return 0;
 }
 
-static int32_t write_snapshot(void *user, void *snapshot, uint8_t *room, size_t capacity, size_t *written, bool *done) {
+static int32_t write_snapshot(void *user, void *snapshot, uint8_t *to, size_t capacity, size_t *written, bool *done) {
     (void)user;
-    *written = snapshot_write(snapshot, room, capacity);
+    *written = snapshot_write(snapshot, to, capacity);
     *done = *written < capacity;
     return 0;
 }
@@ -51,8 +51,8 @@ static void release_snapshot(void *user, void *snapshot) {
     snapshot_end(snapshot);
 }
 
-static bool read_snapshot(void *reader, void *room, size_t bytes) {
-    return raft_snapshot_reader_read_exact(reader, room, bytes) == RAFT_OK;
+static bool read_snapshot(void *reader, void *to, size_t bytes) {
+    return raft_snapshot_reader_read_exact(reader, to, bytes) == RAFT_OK;
 }
 
 static int32_t restore(void *user, raft_snapshot_reader *reader) {

@@ -135,7 +135,7 @@ static raft_config *configure(const struct options *options, int count, char **w
     return config;
 }
 
-/* ---- What the library tells ---- */
+/* ---- Events ---- */
 
 /* Takes no more requests. The alarm ends the wait for those that are open. */
 static void finish(struct server *server, int exit_code) {
@@ -175,14 +175,14 @@ static void on_event(void *user, const raft_event *event) {
 
 static void start_group(struct server *server, const struct options *options) {
     raft_group_options start = {RAFT_GROUP_OPTIONS_INIT,
-                        .group = GROUP,
-                        .mode = options->contact_count > 0  ? RAFT_START_JOIN
-                               : options->member_count > 0 ? RAFT_START_BOOTSTRAP
-                                                           : RAFT_START_RESTART,
-                        .members = options->member_count > 0 ? options->members : NULL,
-                        .member_count = options->member_count,
-                        .contacts = options->contact_count > 0 ? options->contacts : NULL,
-                        .contact_count = options->contact_count};
+                                .group = GROUP,
+                                .mode = options->contact_count > 0  ? RAFT_START_JOIN
+                                        : options->member_count > 0 ? RAFT_START_BOOTSTRAP
+                                                                    : RAFT_START_RESTART,
+                                .members = options->member_count > 0 ? options->members : NULL,
+                                .member_count = options->member_count,
+                                .contacts = options->contact_count > 0 ? options->contacts : NULL,
+                                .contact_count = options->contact_count};
     raft_state_machine callbacks = {
         RAFT_STATE_MACHINE_INIT, .user = server, .completed = requests_completed, .event = on_event};
     machine_callbacks(&callbacks);

@@ -179,7 +179,7 @@ struct snapshot *snapshot_begin(const struct store *store) {
     return snapshot;
 }
 
-size_t snapshot_write(struct snapshot *snapshot, unsigned char *room, size_t capacity) {
+size_t snapshot_write(struct snapshot *snapshot, unsigned char *to, size_t capacity) {
     size_t written = 0;
     while (written < capacity && snapshot->next < snapshot->count) {
         const struct entry *entry = snapshot->entries[snapshot->next];
@@ -187,7 +187,7 @@ size_t snapshot_write(struct snapshot *snapshot, unsigned char *room, size_t cap
                             LENGTHS_BYTES + (size_t)entry->key_length + entry->value_length};
         struct bytes rest = bytes_after(all, snapshot->offset_bytes);
         size_t part = rest.length < capacity - written ? rest.length : capacity - written;
-        memcpy(room + written, rest.data, part);
+        memcpy(to + written, rest.data, part);
         written += part;
         snapshot->offset_bytes += part;
         if (snapshot->offset_bytes == all.length) {

@@ -43,11 +43,11 @@ bool store_next(const struct store *store, const struct entry **cursor, struct b
 
 struct snapshot *snapshot_begin(const struct store *store);
 /* Writes the next bytes. They are fewer than `capacity` only at the end. */
-size_t snapshot_write(struct snapshot *snapshot, unsigned char *room, size_t capacity);
+size_t snapshot_write(struct snapshot *snapshot, unsigned char *to, size_t capacity);
 void snapshot_end(struct snapshot *snapshot);
 
 /* Reads exactly so many bytes of a snapshot; false if it cannot. */
-typedef bool snapshot_source(void *user, void *room, size_t bytes);
+typedef bool snapshot_source(void *user, void *to, size_t bytes);
 /* Fills an empty store from a snapshot of this length. False if it is not one. */
 bool snapshot_restore(struct store *store, snapshot_source *source, void *user, uint64_t length);
 

@@ -80,7 +80,7 @@ static size_t apply_sql(void *user, const raft_command *commands, size_t count, 
     bool succeeds = run(database, "BEGIN IMMEDIATE");
     for (size_t i = 0; i < count && succeeds; i++) succeeds = run(database, (const char *)commands[i].data);
     char remember[64];
-    snprintf(remember, sizeof remember, "UPDATE applied SET number = %" PRIu64, commands[count - 1].revision);
+    snprintf(remember, sizeof remember, "UPDATE applied SET revision = %" PRIu64, commands[count - 1].revision);
     if (succeeds && run(database, remember) && run(database, "COMMIT")) return count;
     raft_fail(sqlite3_errmsg(database));
     return 0;

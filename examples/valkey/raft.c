@@ -356,10 +356,10 @@ static int call_command(Context *client, String **words, int count) {
     if (vk.GetContextFlags(client) & IN_MULTI) refused = "MULTI";
     if (refused) return vk.ReplyWithErrorFormat(client, "ERR '%.64s' is not available under Raft", refused);
     /* A dry run checks the number of arguments, and what this user may do. */
-    Reply *trial = vk.Call(client, text(words[1]), "vCD", words + 2, (size_t)count - 2);
-    bool is_refused = vk.CallReplyType(trial) == REPLY_ERROR;
-    if (is_refused) vk.ReplyWithCallReply(client, trial);
-    if (trial != NULL) vk.FreeCallReply(trial);
+    Reply *dry_run = vk.Call(client, text(words[1]), "vCD", words + 2, (size_t)count - 2);
+    bool is_refused = vk.CallReplyType(dry_run) == REPLY_ERROR;
+    if (is_refused) vk.ReplyWithCallReply(client, dry_run);
+    if (dry_run != NULL) vk.FreeCallReply(dry_run);
     if (is_refused) return 0;
     size_t length = 0, size;
     for (int i = 1; i < count; i++) vk.StringPtrLen(words[i], &size), length += sizeof(uint32_t) + size;
@@ -395,7 +395,7 @@ static void before_sleep(Context *context, Event event, uint64_t subevent, void 
     if (subevent == BEFORE_SLEEP) submit();
 }
 
-/* After 5 ms it is the turn of the clients. While `restore` loads, Valkey calls this again, and the library refuses. */
+/* After 5 ms Valkey serves its clients again. While `restore` loads, Valkey calls this again, and the library refuses. */
 static void dispatch(int descriptor, void *user, int mask) { raft_server_dispatch(server, 0, 5, 0, NULL, NULL); }
 
 /* Keys must also expire while no client writes. */

@@ -144,10 +144,10 @@ static void change(struct store *store) {
     }
 }
 
-static bool take(void *user, void *room, size_t bytes) {
+static bool take(void *user, void *to, size_t bytes) {
     struct bytes *rest = user;
     assert(bytes <= rest->length);
-    memcpy(room, rest->data, bytes);
+    memcpy(to, rest->data, bytes);
     *rest = bytes_after(*rest, bytes);
     return true;
 }
@@ -165,7 +165,7 @@ static void a_snapshot_has_the_state_at_its_beginning(void) {
         do {
             change(&store);
             capacity = 1 + (size_t)rand() % 200;
-            written = snapshot_write(snapshot, buffer_room(&bytes, capacity), capacity);
+            written = snapshot_write(snapshot, buffer_reserve(&bytes, capacity), capacity);
             bytes.end += written;
         } while (written == capacity);
         snapshot_end(snapshot);

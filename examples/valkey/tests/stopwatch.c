@@ -65,6 +65,6 @@ int32_t __wrap_raft_group_propose_submit(raft_group *group, const raft_proposal 
 }
 
 int32_t __wrap_raft_group_read_barrier_submit(raft_group *group, const raft_read *reads, size_t count, size_t stride, int64_t ms,
-                                      raft_error **error) {
+                                              raft_error **error) {
     TIMED(__real_raft_group_read_barrier_submit(group, reads, count, stride, ms, error));
 }
