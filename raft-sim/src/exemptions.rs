@@ -72,7 +72,7 @@ exemptions! {
     /// A group does not bootstrap after the bootstrap coordinator has lost its volume, if no initial member can know that a
     /// bootstrap entry is chosen.
     CoordinatorLostWhileBootstrapping: "operations.md",
-        "If the first initial member loses its directory while the group is bootstrapped, the others may be left without a majority";
+        "If the first initial member loses its directory while the group is being bootstrapped, the others may be left without a majority";
     /// A bootstrap coordinator that comes back with its own entry gets no place in the group that its successor has begun.
     OtherLineage: "operations.md", "gets no place and is not changed. It may have the last copy of your data.";
 
