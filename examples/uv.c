@@ -26,22 +26,23 @@ static void completed(void *user, const raft_completion *completions, size_t cou
     }
 }
 
-static void check(int32_t status, raft_error *error) {
+/* It takes the address of the error, because C may read an argument before the call beside it has set it. */
+static void check(int32_t status, raft_error **error) {
     if (status == RAFT_OK) return;
-    fprintf(stderr, "%s\n", raft_error_message(error));
+    fprintf(stderr, "%s\n", raft_error_message(*error));
     exit(1);
 }
 
 static void add_one(uv_timer_t *timer) {
     raft_proposal proposal = {.data = (const uint8_t *)"+", .length = 1};
     raft_error *error = NULL;
-    check(raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), 5000, &error), error);
+    check(raft_group_propose_submit(group, &proposal, 1, sizeof(raft_proposal), 5000, &error), &error);
 }
 
 /* Connects the library with the event loop: after at most 100 commands or 5 ms, the loop does its other work. */
 static void work(uv_poll_t *poll, int status, int events) {
     raft_error *error = NULL;
-    check(raft_server_dispatch(server, 100, 5, 0, NULL, &error), error);
+    check(raft_server_dispatch(server, 100, 5, 0, NULL, &error), &error);
 }
 
 int main(int argc, char **argv) {
@@ -58,11 +59,11 @@ int main(int argc, char **argv) {
     raft_config *config = NULL;
     raft_error *error = NULL;
     int32_t descriptor = -1;
-    check(raft_config_new("uv", id, directory, members[id - 1].address, &config, &error), error);
-    check(raft_config_set(config, "dispatch", "host", &error), error);
-    check(raft_server_open(config, &server, &error), error);
-    check(raft_server_start_group(server, &start, &machine, &group, &error), error);
-    check(raft_server_descriptor(server, &descriptor, &error), error);
+    check(raft_config_new("uv", id, directory, members[id - 1].address, &config, &error), &error);
+    check(raft_config_set(config, "dispatch", "host", &error), &error);
+    check(raft_server_open(config, &server, &error), &error);
+    check(raft_server_start_group(server, &start, &machine, &group, &error), &error);
+    check(raft_server_descriptor(server, &descriptor, &error), &error);
 
     uv_poll_t poll;
     uv_poll_init(uv_default_loop(), &poll, descriptor);
