@@ -3,7 +3,7 @@
 //! The functions check that no input causes a panic, and that a value that was read is written as the same bytes. Most
 //! inputs of a fuzzer would fail a checksum and reach nothing else. So the functions first make the checksums right.
 //!
-//! which adds its own. CONTRIBUTING.md says how to add one.
+//! `raft-engine` adds decoders of its own to this list. CONTRIBUTING.md says how to add one.
 
 use crate::{apply, endpoint, storage, transport};
 

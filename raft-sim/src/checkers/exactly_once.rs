@@ -1,7 +1,7 @@
 //! The commands of session objects. The endpoint gives them their keys, and other keys in another session. So each command says
-//! in its bytes which request it is. The checks: it is applied at most once, in its order, and as its completion says.
+//! in its bytes which request it is. The checks: it was proposed, and it is applied at most once, in its order, and as its completion says.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_proto::apply::{Completion, Outcome, Unknown};
 use raft_proto::types::Revision;
@@ -41,6 +41,8 @@ impl Label {
 /// What the state machines of one group have applied of these commands.
 #[derive(Debug, Default)]
 pub(crate) struct ExactlyOnce {
+    /// The bytes of each, as its host proposed them.
+    proposed: BTreeSet<Vec<u8>>,
     /// The revision of each, by tag.
     applied: BTreeMap<u64, Revision>,
     /// The tag of the last one of each session object.
@@ -48,9 +50,16 @@ pub(crate) struct ExactlyOnce {
 }
 
 impl ExactlyOnce {
-    /// A state machine applies a command.
-    pub(crate) fn applies(&mut self, label: Label, revision: Revision, history: &History) -> Result<(), Violation> {
-        let Label { tag, object } = label;
+    /// A host proposes a command.
+    pub(crate) fn proposes(&mut self, command: Vec<u8>) {
+        self.proposed.insert(command);
+    }
+
+    /// A state machine applies a command that has a label.
+    pub(crate) fn applies(&mut self, command: &[u8], revision: Revision, history: &History) -> Result<(), Violation> {
+        let Some(Label { tag, object }) = Label::of(command).filter(|_| self.proposed.contains(command)) else {
+            return Err(Violation::new("only what was proposed is applied", format!("{command:x?} as {revision}")));
+        };
         match self.applied.insert(tag, revision) {
             Some(before) if before == revision => return Ok(()),
             Some(before) => {

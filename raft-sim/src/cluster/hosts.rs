@@ -286,8 +286,10 @@ impl World {
                 let label = Label::of(command.data);
                 match label {
                     _ if !self.invariants[group].takes_part(server) => {}
-                    Some(label) => self.exactly_once[group].applies(label, revision, &self.history)?,
-                    None => self.history.check_order(entry.payload_crc, position as u64, revision)?,
+                    _ if Label::is_in(command.data) => {
+                        self.exactly_once[group].applies(command.data, revision, &self.history)?
+                    }
+                    _ => self.history.check_order(entry.payload_crc, position as u64, revision)?,
                 }
                 if let Some(key) = keys[position] {
                     self.coverage.session_commands_applied += 1;

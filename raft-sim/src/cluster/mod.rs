@@ -366,7 +366,7 @@ impl World {
     /// Runs until all servers have converged.
     pub(crate) fn run(&mut self, mut guest: Option<Guest<'_>>) -> Checked {
         while self.phase != Phase::Done {
-            let Some(what) = self.queue.pop() else { break };
+            let what = self.queue.pop().ok_or_else(|| Violation::new("a run ends", "nothing is scheduled".into()))?;
             self.counted_step(what)?;
             if let Some(guest) = &mut guest {
                 self.serve_guest(guest)?;

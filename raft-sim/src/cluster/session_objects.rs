@@ -31,6 +31,7 @@ impl World {
                 let (mut data, command, _) = self.command(group, None, OWN_BYTES);
                 data.extend(Label { tag, object: session.0 }.to_bytes());
                 commands.push(Some(&SessionKey::PLACEHOLDER), &data);
+                self.exactly_once[group].proposes(data);
                 self.operations[group].asks(tag, command, true);
             }
             self.note(server, Kind::Propose, [commands.count().into(), first, group as u64 + 1, 0]);
