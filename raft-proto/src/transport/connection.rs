@@ -13,8 +13,8 @@ use bytes::Bytes;
 
 use super::error::Violation;
 use super::fragment::Reassembly;
-use super::frame::{Frame, FrameCutter, MAX_FRAME_BYTES, ReceivedFrame};
-use super::handshake::{End, Handshake, Local, Peer, Purpose, Registry};
+use super::frame::{Frame, FrameCutter, MAX_FRAME_BYTES, ReceivedFrame, check_length};
+use super::handshake::{Handshake, Local, Peer, Purpose, Registry};
 use super::heartbeats::OF_ALL_GROUPS;
 use super::kind::FrameKind;
 use super::message::PeerMessage;
@@ -343,74 +343,46 @@ impl Connection {
         registry: &dyn Registry,
         events: &mut Vec<ConnectionEvent>,
     ) -> Result<(), Violation> {
-        let ReceivedFrame { kind, group, metadata, payload } = frame;
+        let kind = frame.kind;
         match &mut self.state {
             State::Handshake { handshake, .. } => {
-                if !payload.is_empty() {
-                    return Err(Violation::PayloadLength { kind, named: 0, found: payload.len() });
+                check_length(kind, 0, &frame.payload)?;
+                let step = handshake.receive(kind, &frame.metadata, registry)?;
+                if let Some(reply) = step.reply {
+                    self.queue_handshake(reply);
                 }
-                let step = handshake.receive(kind, &metadata, registry)?;
-                if let Some(frame) = step.reply {
-                    self.queue_handshake(frame);
+                match &step.end {
+                    Some(ConnectionEvent::Established(peer)) => {
+                        self.state = State::Open;
+                        self.peer = Some(peer.clone());
+                    }
+                    Some(_) => self.close(),
+                    None => {}
                 }
-                if let Some(end) = step.end {
-                    self.end_handshake(end, events);
-                }
+                events.extend(step.end);
                 Ok(())
             }
             // After the handshake, an acceptor sends only the reason why it ends the connection.
             State::Open if self.is_dialled && kind == FrameKind::Refused => {
                 let peer = self.peer.as_ref().map(|peer| (peer.id, peer.identity));
-                let refusal = read_refusal(&metadata)?;
+                let refusal = read_refusal(&frame.metadata)?;
                 self.close();
                 events.push(ConnectionEvent::Refused { by: RefusedBy::Peer, peer, refusal });
                 Ok(())
             }
             State::Open if self.is_dialled => Err(Violation::OutOfIteration { kind }),
-            State::Open if kind == FrameKind::Fragment => match self.reassembly.receive(group, &metadata, &payload)? {
-                Some(whole) => self.deliver(whole.kind, group, &whole.metadata, whole.payload, events),
+            State::Open if kind == FrameKind::Fragment => match self.reassembly.receive(frame)? {
+                Some(whole) => self.deliver(whole, events),
                 None => Ok(()),
             },
-            State::Open => self.deliver(kind, group, &metadata, payload, events),
+            State::Open => self.deliver(frame, events),
             State::Closed => Ok(()),
         }
     }
 
-    fn end_handshake(&mut self, end: End, events: &mut Vec<ConnectionEvent>) {
-        events.push(match end {
-            End::Established(peer) => {
-                self.state = State::Open;
-                self.peer = Some(peer.clone());
-                ConnectionEvent::Established(peer)
-            }
-            End::Operator => {
-                self.close();
-                ConnectionEvent::Operator
-            }
-            End::Refused { by, peer, refusal } => {
-                self.close();
-                ConnectionEvent::Refused { by, peer, refusal }
-            }
-            End::Newcomer(peer) => {
-                self.close();
-                ConnectionEvent::Newcomer(peer)
-            }
-            End::Copy { reported_by, incarnation } => {
-                self.close();
-                ConnectionEvent::CopyDetected { reported_by, incarnation }
-            }
-        });
-    }
-
     /// Delivers a complete message, from one frame or from fragments.
-    fn deliver(
-        &mut self,
-        kind: FrameKind,
-        group: GroupId,
-        metadata: &[u8],
-        payload: Bytes,
-        events: &mut Vec<ConnectionEvent>,
-    ) -> Result<(), Violation> {
+    fn deliver(&mut self, frame: ReceivedFrame, events: &mut Vec<ConnectionEvent>) -> Result<(), Violation> {
+        let ReceivedFrame { kind, group, metadata, payload } = frame;
         if !self.peer.as_ref().is_some_and(|peer| is_allowed(kind, peer.purpose)) {
             return Err(Violation::OutOfIteration { kind });
         }
@@ -422,7 +394,7 @@ impl Connection {
         if kind.needs_lineage() && !is_of_all {
             knows(group)?;
         }
-        let message = PeerMessage::decode(kind, metadata, payload)?;
+        let message = PeerMessage::decode(kind, &metadata, payload)?;
         match &message {
             PeerMessage::Heartbeats(rows) => rows.iter().try_for_each(|row| knows(row.group))?,
             PeerMessage::HeartbeatReplies(rows) => rows.iter().try_for_each(|row| knows(row.group))?,
@@ -445,19 +417,10 @@ impl Connection {
     }
 }
 
-/// Whether a kind of message is allowed on a connection of this purpose.
+/// Whether a kind of message is allowed on a connection of this purpose. [`PeerMessage::decode`] refuses the kinds of frames
+/// that are no messages, such as those of the handshake.
 fn is_allowed(kind: FrameKind, purpose: Purpose) -> bool {
     match kind {
-        FrameKind::Hello
-        | FrameKind::Welcome
-        | FrameKind::Confirm
-        | FrameKind::Ready
-        | FrameKind::Refused
-        | FrameKind::OperatorHello
-        | FrameKind::OperatorWelcome
-        | FrameKind::OperatorRequest
-        | FrameKind::OperatorAnswer
-        | FrameKind::Fragment => false,
         FrameKind::Lineage => true,
         FrameKind::SnapshotStart | FrameKind::SnapshotChunk => purpose == Purpose::Snapshot,
         _ => purpose == Purpose::Messages,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::error::Violation;
-use super::frame::{Frame, FrameDraft, HEADER_BYTES, MAX_FRAME_BYTES, read_metadata};
+use super::frame::{Frame, FrameDraft, HEADER_BYTES, MAX_FRAME_BYTES, ReceivedFrame, read_metadata};
 use super::kind::FrameKind;
 use super::message::Encoded;
 use crate::types::GroupId;
@@ -96,13 +96,6 @@ impl Fragmenter {
     }
 }
 
-/// A message that was put together from its fragments.
-pub(super) struct Reassembled {
-    pub(super) kind: FrameKind,
-    pub(super) metadata: Bytes,
-    pub(super) payload: Bytes,
-}
-
 /// Puts fragments together, one message at a time.
 pub(super) struct Reassembly {
     /// The longest message taken, in bytes.
@@ -135,13 +128,9 @@ impl Reassembly {
     }
 
     /// Takes a fragment. Returns the message if this was the last one.
-    pub(super) fn receive(
-        &mut self,
-        group: GroupId,
-        metadata: &[u8],
-        piece: &[u8],
-    ) -> Result<Option<Reassembled>, Violation> {
-        let head: FragmentHead = read_metadata(FrameKind::Fragment, metadata)?;
+    pub(super) fn receive(&mut self, fragment: ReceivedFrame) -> Result<Option<ReceivedFrame>, Violation> {
+        let (group, piece) = (fragment.group, &fragment.payload);
+        let head: FragmentHead = read_metadata(FrameKind::Fragment, &fragment.metadata)?;
         if piece.is_empty() {
             return Err(Violation::Fragment { detail: "it is empty" });
         }
@@ -169,7 +158,7 @@ impl Reassembly {
         let kind = FrameKind::from_number(head.kind).ok_or(Violation::UnknownKind { kind: head.kind })?;
         let mut metadata = Bytes::from(open.bytes);
         let payload = metadata.split_off(head.metadata_length as usize);
-        Ok(Some(Reassembled { kind, metadata, payload }))
+        Ok(Some(ReceivedFrame { kind, group, metadata, payload }))
     }
 
     /// Begins a message. Its first fragment must be the expected one, and the lengths that it names must be within the

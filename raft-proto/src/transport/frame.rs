@@ -173,7 +173,8 @@ fn check_magic(found: [u8; 3]) -> Result<(), Violation> {
     if found == MAGIC { Ok(()) } else { Err(Violation::NotAFrame { found }) }
 }
 
-/// A received frame. Its header and metadata are verified, its payload is not: the metadata says how.
+/// A received frame, or a message that was put together from fragments. Its metadata is verified. Its payload is not: the
+/// metadata says how.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ReceivedFrame {
     pub(super) kind: FrameKind,
@@ -235,9 +236,7 @@ impl FrameCutter {
 fn verified(header: Header, bytes: Bytes, is_shared: bool) -> Result<ReceivedFrame, Violation> {
     let head_length = HEADER_BYTES + header.metadata_length as usize;
     let (head, payload) = bytes.split_at(head_length);
-    let stored =
-        u32::from_le_bytes([head[CRC_OFFSET], head[CRC_OFFSET + 1], head[CRC_OFFSET + 2], head[CRC_OFFSET + 3]]);
-    if header_crc(head) != stored {
+    if head[CRC_OFFSET..HEADER_BYTES] != header_crc(head).to_le_bytes() {
         return Err(Violation::HeadDamaged { kind: header.kind });
     }
     let payload = if is_shared && payload.len() < SHARE_FROM_BYTES {
@@ -245,12 +244,8 @@ fn verified(header: Header, bytes: Bytes, is_shared: bool) -> Result<ReceivedFra
     } else {
         bytes.slice(head_length..)
     };
-    Ok(ReceivedFrame {
-        kind: header.kind,
-        group: header.group,
-        metadata: bytes.slice(HEADER_BYTES..head_length),
-        payload,
-    })
+    let metadata = bytes.slice(HEADER_BYTES..head_length);
+    Ok(ReceivedFrame { kind: header.kind, group: header.group, metadata, payload })
 }
 
 /// Makes a frame of the handshake: it belongs to no group and has no payload.
@@ -261,4 +256,12 @@ pub(super) fn handshake_frame<T: Serialize>(kind: FrameKind, metadata: &T) -> Fr
 /// Decodes the metadata of a frame.
 pub(super) fn read_metadata<T: DeserializeOwned>(kind: FrameKind, metadata: &[u8]) -> Result<T, Violation> {
     codec::decode(metadata).map_err(|error| Violation::Metadata { kind, error })
+}
+
+/// Checks that a payload has the length that the metadata names.
+pub(super) fn check_length(kind: FrameKind, named: u64, payload: &[u8]) -> Result<(), Violation> {
+    match payload.len() as u64 == named {
+        true => Ok(()),
+        false => Err(Violation::PayloadLength { kind, named, found: payload.len() }),
+    }
 }

@@ -14,7 +14,7 @@ use super::{
     PeerMessage, Purpose, Refusal, Registry,
 };
 use crate::codec;
-use crate::types::{ClusterId, Identity, Incarnation, ServerId, Time};
+use crate::types::{ClusterId, Identity, Incarnation, ServerId, ServerName, Time};
 
 /// The offsets of the two lengths in the header of a frame.
 const METADATA_LENGTH_AT: usize = 16;
@@ -119,12 +119,7 @@ fn receive(is_dialled: bool, stream: &[u8], piece_bytes: usize) -> Vec<Connectio
 struct Facts;
 
 impl Registry for Facts {
-    fn check_peer(
-        &self,
-        _id: ServerId,
-        _identity: Identity,
-        _name: Option<crate::types::ServerName>,
-    ) -> Result<(), Refusal> {
+    fn check_peer(&self, _id: ServerId, _identity: Identity, _name: Option<ServerName>) -> Result<(), Refusal> {
         Ok(())
     }
 

@@ -28,11 +28,12 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::connection::ConnectionEvent;
 use super::error::Violation;
 use super::frame::{Frame, FrameCutter, MAX_FRAME_BYTES, ReceivedFrame, handshake_frame, read_metadata};
 use super::kind::FrameKind;
 use super::operator::check_hello;
-use super::refusal::{Refusal, RefusalKind, RefusedBy, check_certificate, read_refusal, refused_frame};
+use super::refusal::{Refusal, RefusalKind, RefusedBy, check_certificate, read_refusal, refused_frame, wrong_server};
 use crate::types::{ClusterId, Identity, Incarnation, ServerId, ServerName, Subject, is_plain};
 
 /// The protocol version of this program. So far it is both the lowest and the highest that it speaks.
@@ -217,26 +218,7 @@ pub(super) struct Step {
     /// The frame to send, if any.
     pub(super) reply: Option<Frame>,
     /// How the handshake ended, if it did.
-    pub(super) end: Option<End>,
-}
-
-/// How a handshake ended.
-pub(super) enum End {
-    Established(Peer),
-    /// The dialler is an operator.
-    Operator,
-    Refused {
-        by: RefusedBy,
-        peer: Option<(ServerId, Identity)>,
-        refusal: Refusal,
-    },
-    /// The peer is a newcomer, and was refused.
-    Newcomer(Peer),
-    /// The peer has met an incarnation that our own history lacks: our data directory is a copy.
-    Copy {
-        reported_by: ServerId,
-        incarnation: Incarnation,
-    },
+    pub(super) end: Option<ConnectionEvent>,
 }
 
 impl Handshake {
@@ -289,7 +271,8 @@ impl Handshake {
     ) -> Result<Step, Violation> {
         match (&self.state, kind) {
             (State::SentHello { .. } | State::SentConfirm { .. } | State::SentWelcome { .. }, FrameKind::Refused) => {
-                let end = End::Refused { by: RefusedBy::Peer, peer: self.peer(), refusal: read_refusal(metadata)? };
+                let refusal = read_refusal(metadata)?;
+                let end = ConnectionEvent::Refused { by: RefusedBy::Peer, peer: self.peer(), refusal };
                 Ok(Step { reply: None, end: Some(end) })
             }
             (&State::Silent { challenge }, FrameKind::Hello) => {
@@ -297,7 +280,7 @@ impl Handshake {
             }
             (State::Silent { .. }, FrameKind::OperatorHello) => {
                 Ok(match check_hello(metadata, &self.local.cluster, self.local.id, self.authenticated)? {
-                    Ok(()) => Step { reply: None, end: Some(End::Operator) },
+                    Ok(()) => Step { reply: None, end: Some(ConnectionEvent::Operator) },
                     Err(refusal) => refuse(None, refusal),
                 })
             }
@@ -387,8 +370,7 @@ impl Handshake {
         }
         // Only the dialler knows whether it wants the former holder of this server's name.
         if hello.to != *id && hello.to != ANYBODY && self.local.name.is_none() {
-            let text = format!("another server than server {} has this address: check the address", hello.to);
-            return Err(Refusal::new(RefusalKind::WrongServer, text));
+            return Err(wrong_server(hello.to));
         }
         self.check_other(hello.from, hello.identity, hello.incarnation)
     }
@@ -434,7 +416,8 @@ impl Handshake {
         let confirm = Confirm { challenge, holds, remembered: remembered(identity, incarnation, registry) };
         let reply = Some(handshake_frame(FrameKind::Confirm, &confirm));
         if let (Holds::No, Some(pair)) = (holds, handed_back) {
-            return Ok(Step { reply, end: Some(End::Copy { reported_by: id, incarnation: pair }) });
+            let end = ConnectionEvent::CopyDetected { reported_by: id, incarnation: pair };
+            return Ok(Step { reply, end: Some(end) });
         }
         self.state = State::SentConfirm { peer, confirm };
         Ok(Step { reply, end: None })
@@ -481,16 +464,16 @@ fn on_confirm(
     let holds = holds(confirm.remembered, registry);
     let reply = Some(handshake_frame(FrameKind::Ready, &Ready { holds }));
     let end = match (holds, confirm.remembered) {
-        (Holds::No, Some(pair)) => End::Copy { reported_by: peer.id, incarnation: pair },
-        _ => End::Established(Peer { may_remember, ..peer }),
+        (Holds::No, Some(pair)) => ConnectionEvent::CopyDetected { reported_by: peer.id, incarnation: pair },
+        _ => ConnectionEvent::Established(Peer { may_remember, ..peer }),
     };
     Ok(Step { reply, end: Some(end) })
 }
 
 fn on_ready(peer: Peer, confirm: &Confirm, ready: &Ready) -> Result<Step, Violation> {
     let end = match check(FrameKind::Ready, &peer, confirm.remembered, ready.holds)? {
-        Ok(may_remember) => End::Established(Peer { may_remember, ..peer }),
-        Err(refusal) => End::Refused { by: RefusedBy::Us, peer: Some((peer.id, peer.identity)), refusal },
+        Ok(may_remember) => ConnectionEvent::Established(Peer { may_remember, ..peer }),
+        Err(refusal) => ConnectionEvent::Refused { by: RefusedBy::Us, peer: Some((peer.id, peer.identity)), refusal },
     };
     Ok(Step { reply: None, end: Some(end) })
 }
@@ -502,7 +485,7 @@ fn refuse_newcomer(peer: &Peer, registry: &dyn Registry) -> Option<Step> {
     (connected != peer.incarnation && connected.number <= peer.incarnation.number).then(|| {
         let text = format!("an earlier start of the data directory of server {} is still connected", peer.id);
         let reply = Some(refused_frame(&Refusal::new(RefusalKind::Contested, text)));
-        Step { reply, end: Some(End::Newcomer(peer.clone())) }
+        Step { reply, end: Some(ConnectionEvent::Newcomer(peer.clone())) }
     })
 }
 
@@ -543,13 +526,10 @@ fn check(
         Holds::Yes | Holds::TooOld
             if incarnation.number < pair.number || (incarnation.number == pair.number && *incarnation != pair) =>
         {
-            Err(Refusal::new(
-                RefusalKind::StaleIncarnation,
-                format!(
-                    "server {id} connects as incarnation {}, but incarnation {} connected before",
-                    incarnation.number, pair.number
-                ),
-            ))
+            let (present, before) = (incarnation.number, pair.number);
+            let text =
+                format!("server {id} connects as incarnation {present}, but incarnation {before} connected before");
+            Err(Refusal::new(RefusalKind::StaleIncarnation, text))
         }
         Holds::Yes => Ok(*incarnation != pair),
         Holds::Void => Ok(true),
@@ -559,5 +539,5 @@ fn check(
 
 fn refuse(peer: Option<(ServerId, Identity)>, refusal: Refusal) -> Step {
     let reply = Some(refused_frame(&refusal));
-    Step { reply, end: Some(End::Refused { by: RefusedBy::Us, peer, refusal }) }
+    Step { reply, end: Some(ConnectionEvent::Refused { by: RefusedBy::Us, peer, refusal }) }
 }

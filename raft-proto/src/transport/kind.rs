@@ -109,53 +109,36 @@ impl FrameKind {
 
     /// Whether the group's lineage must come before a message of this kind: the message concerns the log of a bootstrapped group.
     pub(super) fn needs_lineage(self) -> bool {
-        match self {
-            Self::PreVote
-            | Self::PreVoteReply
-            | Self::Vote
-            | Self::VoteReply
-            | Self::Append
-            | Self::AppendReply
-            | Self::Heartbeats
-            | Self::HeartbeatReplies
-            | Self::TimeoutNow
-            | Self::Removed
-            | Self::SnapshotStart
-            | Self::SnapshotChunk
-            | Self::SnapshotProgress
-            | Self::SnapshotRefused
-            | Self::SnapshotWanted
-            | Self::Forward
-            | Self::ForwardReply
-            | Self::ReadIndex
-            | Self::ReadIndexReply
-            | Self::DigestQuery
-            | Self::DigestReport
-            | Self::RepairRequest
-            | Self::RepairReply => true,
+        !matches!(
+            self,
             Self::Hello
-            | Self::Welcome
-            | Self::Confirm
-            | Self::Ready
-            | Self::Refused
-            | Self::OperatorHello
-            | Self::OperatorWelcome
-            | Self::Newcomer
-            | Self::Disproof
-            | Self::Lineage
-            | Self::LineageRefused
-            | Self::Introduce
-            | Self::BootstrapEntryRequest
-            | Self::BootstrapEntry
-            | Self::BootstrapRefused
-            | Self::NotMember
-            | Self::PlaceRequest
-            | Self::NamedBootstrap
-            | Self::ServerHeartbeat
-            | Self::Fragment
-            | Self::OperatorRequest
-            | Self::OperatorAnswer => false,
-        }
+                | Self::Welcome
+                | Self::Confirm
+                | Self::Ready
+                | Self::Refused
+                | Self::OperatorHello
+                | Self::OperatorWelcome
+                | Self::Newcomer
+                | Self::Disproof
+                | Self::Lineage
+                | Self::LineageRefused
+                | Self::Introduce
+                | Self::BootstrapEntryRequest
+                | Self::BootstrapEntry
+                | Self::BootstrapRefused
+                | Self::NotMember
+                | Self::PlaceRequest
+                | Self::NamedBootstrap
+                | Self::ServerHeartbeat
+                | Self::Fragment
+                | Self::OperatorRequest
+                | Self::OperatorAnswer
+        )
+    }
+
+    /// Whether a frame of this kind carries messages of Raft. Their numbers follow each other.
+    pub(super) fn is_raft(self) -> bool {
+        (Self::PreVote..=Self::Removed).contains(&self)
     }
 
     /// Whether a frame of this kind concerns the whole server, or several groups. It names no group then.

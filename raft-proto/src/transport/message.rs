@@ -7,12 +7,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::Violation;
 use super::forward::{self, ForwardAnswer, ForwardId, ForwardRow};
-use super::frame::{Frame, FrameCutter, FrameDraft, MAX_FRAME_BYTES, read_metadata};
+use super::frame::{Frame, FrameCutter, FrameDraft, MAX_FRAME_BYTES, check_length, read_metadata};
 use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ServerHeartbeat};
 use super::kind::FrameKind;
 use super::text::{cut, received};
@@ -267,41 +266,13 @@ struct EntryRow {
     crc: u32,
 }
 
-/// The metadata of an Append to be sent. It encodes to the same bytes as [`AppendIn`], without collecting the rows
-/// first.
-struct AppendOut<'a> {
-    term: Term,
-    number: u64,
-    previous: Position,
-    commit: Index,
-    entries: &'a [Entry],
-}
+/// The rows of entries to be sent. They encode to the same bytes as a `Vec<EntryRow>`, without being collected first.
+struct Rows<'a>(&'a [Entry]);
 
-impl Serialize for AppendOut<'_> {
+impl Serialize for Rows<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        struct Rows<'a>(&'a [Entry]);
-        impl Serialize for Rows<'_> {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_seq(self.0.iter().map(EntryRow::of))
-            }
-        }
-        let mut fields = serializer.serialize_struct("Append", 5)?;
-        fields.serialize_field("term", &self.term)?;
-        fields.serialize_field("number", &self.number)?;
-        fields.serialize_field("previous", &self.previous)?;
-        fields.serialize_field("commit", &self.commit)?;
-        fields.serialize_field("entries", &Rows(self.entries))?;
-        fields.end()
+        serializer.collect_seq(self.0.iter().map(EntryRow::of))
     }
-}
-
-#[derive(Deserialize)]
-struct AppendIn {
-    term: Term,
-    number: u64,
-    previous: Position,
-    commit: Index,
-    entries: Vec<EntryRow>,
 }
 
 /// [`AppendOutcome`] on the wire.
@@ -403,9 +374,9 @@ impl PeerMessage {
                 Message::Append { term, number, previous, commit, ref entries } => {
                     let follows = |(at, entry): (Index, &Entry)| entry.index == previous.index + at;
                     assert!((1..).zip(entries).all(follows), "entries must follow {previous:?}");
-                    let out = AppendOut { term, number, previous, commit, entries };
+                    let fields = (term, number, previous, commit, Rows(entries));
                     let metadata_bytes = 48 + entries.len() * ENTRY_ROW_BYTES;
-                    encoded(FrameDraft::with(&out, metadata_bytes), gather(entries, |entry| &entry.payload))
+                    encoded(FrameDraft::with(&fields, metadata_bytes), gather(entries, |entry| &entry.payload))
                 }
                 Message::AppendReply { term, number, outcome } => {
                     let outcome = match outcome {
@@ -439,10 +410,8 @@ impl PeerMessage {
             Self::NamedBootstrap { digest, ballot } => plain!(digest, ballot),
             Self::SnapshotStart { term, number, meta, bootstrap_entry } => {
                 let fields = (*term, *number, meta, bootstrap_entry_row(bootstrap_entry));
-                encoded(
-                    FrameDraft::with(&fields, 512),
-                    gather(std::slice::from_ref(bootstrap_entry), |entry| &entry.payload),
-                )
+                let payloads = gather(std::slice::from_ref(bootstrap_entry), |entry| &entry.payload);
+                encoded(FrameDraft::with(&fields, 512), payloads)
             }
             Self::SnapshotChunk { position, offset, crc, bytes } => {
                 let payloads = if bytes.is_empty() { Vec::new() } else { vec![bytes.clone()] };
@@ -466,7 +435,7 @@ impl PeerMessage {
             Self::DigestReport { index, incarnation, digest } => plain!(index, incarnation, digest),
             Self::RepairRequest { from, through, wants_snapshot } => plain!(from, through, wants_snapshot),
             Self::RepairReply { from, entries } => {
-                let rows = entries.as_ref().map(|entries| entries.iter().map(EntryRow::of).collect::<Vec<_>>());
+                let rows = entries.as_deref().map(Rows);
                 let payloads = gather(entries.as_deref().unwrap_or_default(), |entry| &entry.payload);
                 encoded(FrameDraft::with(&(from, rows), 64), payloads)
             }
@@ -477,18 +446,16 @@ impl PeerMessage {
     pub(super) fn decode(kind: FrameKind, metadata: &[u8], payload: Bytes) -> Result<Self, Violation> {
         macro_rules! plain {
             (|$($field:ident),*| $message:expr) => {{
-                exactly(kind, 0, &payload)?;
+                check_length(kind, 0, &payload)?;
                 let ($($field,)*) = read_metadata(kind, metadata)?;
                 $message
             }};
         }
         Ok(match kind {
             FrameKind::PreVote => plain!(|campaign_term, last| Self::Raft(Message::PreVote { campaign_term, last })),
-            FrameKind::PreVoteReply => plain!(|term, campaign_term, granted| Self::Raft(Message::PreVoteReply {
-                term,
-                campaign_term,
-                granted
-            })),
+            FrameKind::PreVoteReply => plain!(|term, campaign_term, granted| {
+                Self::Raft(Message::PreVoteReply { term, campaign_term, granted })
+            }),
             FrameKind::Vote => {
                 plain!(|term, last, is_transfer| Self::Raft(Message::Vote { term, last, is_transfer }))
             }
@@ -496,8 +463,9 @@ impl PeerMessage {
                 plain!(|term, granted, clock| Self::Raft(Message::VoteReply { term, granted, clock }))
             }
             FrameKind::Append => {
-                let AppendIn { term, number, previous, commit, entries } = read_metadata(kind, metadata)?;
-                let entries = scatter(kind, previous.index, &entries, payload)?;
+                let (term, number, previous, commit, rows): (_, _, Position, _, Vec<_>) =
+                    read_metadata(kind, metadata)?;
+                let entries = scatter(kind, previous.index, &rows, payload)?;
                 Self::Raft(Message::Append { term, number, previous, commit, entries })
             }
             FrameKind::AppendReply => plain!(|term, number, outcome| {
@@ -507,22 +475,10 @@ impl PeerMessage {
                 };
                 Self::Raft(Message::AppendReply { term, number, outcome })
             }),
-            FrameKind::Heartbeats => {
-                exactly(kind, 0, &payload)?;
-                Self::Heartbeats(some_rows(kind, read_metadata(kind, metadata)?)?)
-            }
-            FrameKind::HeartbeatReplies => {
-                exactly(kind, 0, &payload)?;
-                Self::HeartbeatReplies(some_rows(kind, read_metadata(kind, metadata)?)?)
-            }
-            FrameKind::TimeoutNow => {
-                exactly(kind, 0, &payload)?;
-                Self::Raft(Message::TimeoutNow { term: read_metadata(kind, metadata)? })
-            }
-            FrameKind::Removed => {
-                exactly(kind, 0, &payload)?;
-                Self::Raft(Message::Removed { index: read_metadata(kind, metadata)? })
-            }
+            FrameKind::Heartbeats => plain!(|rows| Self::Heartbeats(some_rows(kind, rows)?)),
+            FrameKind::HeartbeatReplies => plain!(|rows| Self::HeartbeatReplies(some_rows(kind, rows)?)),
+            FrameKind::TimeoutNow => plain!(|term| Self::Raft(Message::TimeoutNow { term })),
+            FrameKind::Removed => plain!(|index| Self::Raft(Message::Removed { index })),
             FrameKind::ServerHeartbeat => plain!(|heartbeat| Self::ServerHeartbeat(heartbeat)),
             FrameKind::Newcomer => plain!(|newcomer| Self::Newcomer(newcomer)),
             FrameKind::Disproof => plain!(|newcomer, disproof| Self::Disproof { newcomer, disproof }),
@@ -532,7 +488,7 @@ impl PeerMessage {
             FrameKind::BootstrapEntryRequest => plain!(|digest| Self::BootstrapEntryRequest { digest }),
             FrameKind::BootstrapEntry => {
                 let (lineage, is_chosen, row): (_, _, EntryRow) = read_metadata(kind, metadata)?;
-                exactly(kind, row.length.into(), &payload)?;
+                check_length(kind, row.length.into(), &payload)?;
                 Self::BootstrapEntry { lineage, is_chosen, entry: row.entry(kind, FIRST_INDEX, payload)? }
             }
             FrameKind::BootstrapRefused => plain!(|reason| Self::BootstrapRefused { reason: received(reason) }),
@@ -543,7 +499,7 @@ impl PeerMessage {
             FrameKind::NamedBootstrap => plain!(|digest, ballot| Self::NamedBootstrap { digest, ballot }),
             FrameKind::SnapshotStart => {
                 let (term, number, meta, row): (_, _, _, EntryRow) = read_metadata(kind, metadata)?;
-                exactly(kind, row.length.into(), &payload)?;
+                check_length(kind, row.length.into(), &payload)?;
                 let bootstrap_entry = row.entry(kind, FIRST_INDEX, payload)?;
                 Self::SnapshotStart { term, number, meta, bootstrap_entry }
             }
@@ -564,16 +520,13 @@ impl PeerMessage {
             FrameKind::Forward => {
                 let (request, previous, term, rows): (_, _, _, Vec<ForwardRow>) = read_metadata(kind, metadata)?;
                 let named = rows.iter().map(|row| u64::from(row.length)).sum();
-                exactly(kind, named, &payload)?;
+                check_length(kind, named, &payload)?;
                 Self::Forward { request, previous, term, proposals: forward::scatter(rows, payload)? }
             }
             FrameKind::ForwardReply => plain!(|request, answer| Self::ForwardReply { request, answer }),
             FrameKind::ReadIndex => plain!(|request, term| Self::ReadIndex { request, term }),
             FrameKind::ReadIndexReply => plain!(|request, index| Self::ReadIndexReply { request, index }),
-            FrameKind::DigestQuery => {
-                exactly(kind, 0, &payload)?;
-                Self::DigestQuery { index: read_metadata(kind, metadata)? }
-            }
+            FrameKind::DigestQuery => plain!(|index| Self::DigestQuery { index }),
             FrameKind::DigestReport => {
                 plain!(|index, incarnation, digest| Self::DigestReport { index, incarnation, digest })
             }
@@ -628,7 +581,7 @@ fn gather<T>(items: &[T], payload: impl Fn(&T) -> &Bytes) -> Vec<Bytes> {
 /// Decodes the entries after `previous`. Cuts their payloads from `payload` without a copy, and verifies them.
 fn scatter(kind: FrameKind, previous: Index, rows: &[EntryRow], mut payload: Bytes) -> Result<Vec<Entry>, Violation> {
     let named: u64 = rows.iter().map(|row| u64::from(row.length)).sum();
-    exactly(kind, named, &payload)?;
+    check_length(kind, named, &payload)?;
     if previous.checked_add(rows.len() as u64).is_none() {
         return Err(Violation::Value { kind, field: "previous index" });
     }
@@ -641,13 +594,6 @@ fn scatter(kind: FrameKind, previous: Index, rows: &[EntryRow], mut payload: Byt
 
 fn some_rows<T>(kind: FrameKind, rows: Vec<T>) -> Result<Vec<T>, Violation> {
     if rows.is_empty() { Err(Violation::Value { kind, field: "number of groups" }) } else { Ok(rows) }
-}
-
-fn exactly(kind: FrameKind, named: u64, payload: &Bytes) -> Result<(), Violation> {
-    match payload.len() as u64 == named {
-        true => Ok(()),
-        false => Err(Violation::PayloadLength { kind, named, found: payload.len() }),
-    }
 }
 
 impl Encoded {
@@ -668,20 +614,7 @@ pub fn raft_messages(frame: &Frame) -> Vec<(GroupId, Message)> {
     let Ok(Some(whole)) = FrameCutter::default().next(&mut frame.to_bytes(), MAX_FRAME_BYTES) else {
         return Vec::new();
     };
-    let is_raft = matches!(
-        whole.kind,
-        FrameKind::PreVote
-            | FrameKind::PreVoteReply
-            | FrameKind::Vote
-            | FrameKind::VoteReply
-            | FrameKind::Append
-            | FrameKind::AppendReply
-            | FrameKind::Heartbeats
-            | FrameKind::HeartbeatReplies
-            | FrameKind::TimeoutNow
-            | FrameKind::Removed
-    );
-    match is_raft.then(|| PeerMessage::decode(whole.kind, &whole.metadata, whole.payload)) {
+    match whole.kind.is_raft().then(|| PeerMessage::decode(whole.kind, &whole.metadata, whole.payload)) {
         Some(Ok(PeerMessage::Raft(message))) => vec![(whole.group, message)],
         Some(Ok(PeerMessage::Heartbeats(rows))) => rows.into_iter().map(HeartbeatRow::message).collect(),
         Some(Ok(PeerMessage::HeartbeatReplies(rows))) => rows.into_iter().map(HeartbeatReplyRow::message).collect(),

@@ -25,10 +25,10 @@ use serde::{Deserialize, Serialize};
 
 use super::error::Violation;
 use super::fragment::{Fragmenter, Reassembly};
-use super::frame::{Frame, FrameCutter, FrameDraft, MAX_FRAME_BYTES, handshake_frame, read_metadata};
+use super::frame::{Frame, FrameCutter, FrameDraft, MAX_FRAME_BYTES, check_length, handshake_frame, read_metadata};
 use super::kind::FrameKind;
 use super::message::Encoded;
-use super::refusal::{Refusal, RefusalKind, check_certificate, read_refusal, refused_frame};
+use super::refusal::{Refusal, RefusalKind, check_certificate, read_refusal, refused_frame, wrong_server};
 use super::text::{cut, received};
 use crate::types::{
     ClusterId, EventReport, GroupId, GroupStatus, GroupSummary, LogLevel, MemberChange, NotApplied, Outcome,
@@ -218,28 +218,24 @@ pub(super) fn check_hello(
     if let Err(refusal) = check_certificate(authenticated, Subject::Operator) {
         return Ok(Err(refusal));
     }
-    let (kind, text) = if !(version_min..=version_max).contains(&OPERATOR_VERSION) {
+    let refusal = if !(version_min..=version_max).contains(&OPERATOR_VERSION) {
         let text = format!(
             "the operator speaks versions {version_min} to {version_max} of the requests of operators, and the server at \
              this address speaks {OPERATOR_VERSION}: upgrade the older one"
         );
-        (RefusalKind::Version, text)
+        Refusal::new(RefusalKind::Version, text)
     } else if named != *cluster {
         let text = format!(
             "the operator wants cluster \"{named}\", and the server at this address belongs to another one: check the \
              cluster id and the address"
         );
-        (RefusalKind::Cluster, text)
+        Refusal::new(RefusalKind::Cluster, text)
     } else if to != id && to != ANY_SERVER {
-        (RefusalKind::WrongServer, wrong_server(to))
+        wrong_server(to)
     } else {
         return Ok(Ok(()));
     };
-    Ok(Err(Refusal::new(kind, text)))
-}
-
-fn wrong_server(wanted: ServerId) -> String {
-    format!("another server than server {wanted} has this address: check the address")
+    Ok(Err(refusal))
 }
 
 /// The first frame of a dialler, at a server that talks to operators only.
@@ -322,9 +318,7 @@ impl OperatorConnection {
         if frame.kind != kind || !bytes.is_empty() {
             return Err(Violation::OutOfIteration { kind: frame.kind });
         }
-        if !frame.payload.is_empty() {
-            return Err(Violation::PayloadLength { kind, named: 0, found: frame.payload.len() });
-        }
+        check_length(kind, 0, &frame.payload)?;
         let request: OperatorRequest = read_metadata(kind, &frame.metadata)?;
         if matches!(request, OperatorRequest::ServerStatus { .. }) && frame.group != GroupId(0) {
             return Err(Violation::Value { kind, field: "group" });
@@ -408,19 +402,12 @@ impl OperatorClient {
     /// The server broke a rule: the connection is over.
     pub fn receive(&mut self, bytes: &mut Bytes) -> Result<Option<OperatorReply>, Violation> {
         while let Some(frame) = self.cutter.next(bytes, MAX_FRAME_BYTES)? {
-            let (kind, metadata, payload) = match frame.kind {
-                FrameKind::Fragment if self.is_welcome => {
-                    match self.reassembly.receive(frame.group, &frame.metadata, &frame.payload)? {
-                        Some(whole) => (whole.kind, whole.metadata, whole.payload),
-                        None => continue,
-                    }
-                }
-                kind => (kind, frame.metadata, frame.payload),
-            };
-            if !payload.is_empty() {
-                return Err(Violation::PayloadLength { kind, named: 0, found: payload.len() });
+            let is_fragment = frame.kind == FrameKind::Fragment && self.is_welcome;
+            let whole = if is_fragment { self.reassembly.receive(frame)? } else { Some(frame) };
+            if let Some(whole) = whole {
+                check_length(whole.kind, 0, &whole.payload)?;
+                return self.reply(whole.kind, whole.group, &whole.metadata).map(Some);
             }
-            return self.reply(kind, frame.group, &metadata).map(Some);
         }
         Ok(None)
     }
@@ -439,8 +426,7 @@ impl OperatorClient {
                     return Ok(OperatorReply::Refused(refusal));
                 }
                 if let Some(to) = self.to.filter(|to| *to != id) {
-                    let refusal = Refusal::new(RefusalKind::WrongServer, wrong_server(to));
-                    return Ok(OperatorReply::Refused(refusal));
+                    return Ok(OperatorReply::Refused(wrong_server(to)));
                 }
                 self.is_welcome = true;
                 Ok(OperatorReply::Welcome(id))

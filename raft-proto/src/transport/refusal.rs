@@ -6,7 +6,7 @@ use super::error::Violation;
 use super::frame::{Frame, handshake_frame, read_metadata};
 use super::kind::FrameKind;
 use super::text::{cut, received};
-use crate::types::Subject;
+use crate::types::{ServerId, Subject};
 
 /// The reason of a refusal. The numbers are on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,6 +96,12 @@ impl Refusal {
     pub fn new(kind: RefusalKind, text: impl Into<String>) -> Self {
         Self { kind, text: text.into() }
     }
+}
+
+/// The refusal if the address of server `wanted` leads to another one.
+pub(super) fn wrong_server(wanted: ServerId) -> Refusal {
+    let text = format!("another server than server {wanted} has this address: check the address");
+    Refusal::new(RefusalKind::WrongServer, text)
 }
 
 /// Checks that a peer is the subject of its certificate. `None`: the connection is not encrypted, and there is no

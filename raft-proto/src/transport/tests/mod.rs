@@ -20,7 +20,7 @@ use super::refusal::{Refusal, RefusalKind};
 use super::{Connection, ConnectionEvent, ConnectionLimits, Frame, HeartbeatRow, PeerMessage, Violation};
 use crate::types::{
     ClusterId, Configuration, Entry, EntryKind, GroupId, GroupSettings, Identity, Incarnation, Lineage, LogTime,
-    Member, MemberRole, Message, Position, ServerId, SnapshotMeta, Time,
+    Member, MemberRole, Message, Position, ServerId, ServerName, SnapshotMeta, Time,
 };
 
 pub(super) const GROUP: GroupId = GroupId(7);
@@ -61,12 +61,7 @@ pub(super) fn pair(id: u64, number: u64) -> Incarnation {
 }
 
 impl Registry for Book {
-    fn check_peer(
-        &self,
-        id: ServerId,
-        identity: Identity,
-        _name: Option<crate::types::ServerName>,
-    ) -> Result<(), Refusal> {
+    fn check_peer(&self, id: ServerId, identity: Identity, _name: Option<ServerName>) -> Result<(), Refusal> {
         match self.bound.get(&id) {
             Some(bound) if *bound != identity => Err(Refusal::new(
                 RefusalKind::IdentityBound,
