@@ -5,6 +5,7 @@ use std::path::{Component, Path};
 use bytes::Bytes;
 
 use super::format::batch::{self, Frame, ROW_BYTES, Tables};
+use super::format::header::{FILE_HEADER_BYTES, seal, u32_at, u64_at};
 use super::format::listing::Listing;
 use super::format::manifest::Manifest;
 use super::format::record::Control;
@@ -16,9 +17,6 @@ use super::recovery::replay::ReplayedLog;
 use crate::codec;
 use crate::types::{Entry, GroupId, SnapshotSection};
 
-/// The length of the header of a manifest and of a snapshot file, in bytes.
-const FILE_HEADER_BYTES: usize = 24;
-
 /// A manifest, as its header describes it and with the right length.
 pub fn manifest(input: &[u8]) -> bool {
     let Some(body_bytes) = input.len().checked_sub(FILE_HEADER_BYTES) else { return false };
@@ -29,7 +27,7 @@ pub fn manifest(input: &[u8]) -> bool {
 }
 
 fn check_manifest(file: &mut [u8]) -> bool {
-    seal(file, 12);
+    seal(file);
     let manifest = Manifest::decode(file);
     assert!(manifest.iter().all(|manifest| manifest.encode() == *file));
     manifest.is_ok()
@@ -41,7 +39,7 @@ pub fn batch(input: &[u8]) -> bool {
     let Some((header, parts)) = input.split_first_chunk::<{ batch::HEADER_BYTES }>() else { return false };
     let id = SegmentId { number: u32_at(header, 28), nonce: header[40..56].try_into().expect("16 bytes") };
     let mut header = *header;
-    seal(&mut header, 12);
+    seal(&mut header);
     // With these lengths, the batch may be longer than what is left of the segment.
     let _ = batch::parse([&header[..], parts].concat().into(), id);
     if let Some(copied) = batch::copied_header(&header[8..], id) {
@@ -89,7 +87,7 @@ fn laid_out(mut header: [u8; batch::HEADER_BYTES], mut parts: Vec<u8>, id: Segme
     header[60..64].fill(0);
     header[84..].fill(0);
     header[80..84].copy_from_slice(&crc32c::crc32c(&parts[..payload_at]).to_le_bytes());
-    seal(&mut header, 12);
+    seal(&mut header);
 
     let total = batch::batch_bytes(payload_at, parts.len() - payload_at);
     let mut bytes = vec![0; total as usize];
@@ -99,7 +97,7 @@ fn laid_out(mut header: [u8; batch::HEADER_BYTES], mut parts: Vec<u8>, id: Segme
     for (sector, part) in bytes.rchunks_mut(512).zip(copy.chunks(504)) {
         sector[..part.len()].copy_from_slice(part);
     }
-    Stamp::new(id, u64::from(u32_at(&header, 32)) | u64::from(u32_at(&header, 36)) << 32).put(&mut bytes);
+    Stamp::new(id, u64_at(&header, 32)).put(&mut bytes);
     bytes.into()
 }
 
@@ -155,10 +153,9 @@ pub fn listing(input: &[u8]) -> bool {
 
 /// Makes the checksums of the header, of all blocks and of the footer right.
 fn seal_snapshot(file: &mut [u8]) {
-    let body_bytes = u64::from(u32_at(file, 16)) | u64::from(u32_at(file, 20)) << 32;
-    let header_bytes = usize::try_from(body_bytes).unwrap_or(usize::MAX).saturating_add(FILE_HEADER_BYTES);
+    let header_bytes = usize::try_from(u64_at(file, 16)).unwrap_or(usize::MAX).saturating_add(FILE_HEADER_BYTES);
     let Some((header, mut rest)) = file.split_at_mut_checked(header_bytes) else { return };
-    seal(header, 12);
+    seal(header);
     while rest.len() >= 12 && u32_at(rest, 0) != 0 {
         let Some((block, behind)) = rest.split_at_mut_checked(12 + u32_at(rest, 4) as usize) else { return };
         let crc = crc32c::crc32c_append(crc32c::crc32c(&block[..8]), &block[12..]);
@@ -171,48 +168,27 @@ fn seal_snapshot(file: &mut [u8]) {
     }
 }
 
-/// Puts the checksum of all bytes at `at`. Its own bytes count as zero.
-fn seal(bytes: &mut [u8], at: usize) {
-    bytes[at..at + 4].fill(0);
-    let crc = crc32c::crc32c(bytes);
-    bytes[at..at + 4].copy_from_slice(&crc.to_le_bytes());
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::storage::DirectoryKey;
-    use crate::storage::SnapshotHead;
     use crate::storage::format::batch::{BatchHead, BatchKind};
     use crate::storage::format::listing::{ListedFile, Packer};
     use crate::storage::format::manifest::{LiveSegment, Refused};
     use crate::storage::format::record::StoredEntry;
     use crate::storage::format::snapshot_file::FileHead;
     use crate::storage::format::stamps;
+    use crate::storage::{DirectoryKey, SnapshotHead};
     use crate::types::{
-        ClusterId, Configuration, EntryKind, GroupSettings, HardState, Identity, Incarnation, Lineage, LogTime, Member,
-        MemberRole, NewEntry, Position, ServerId,
+        ClusterId, Configuration, EntryKind, HardState, Identity, Incarnation, Lineage, LogTime, Member, NewEntry,
+        Position, ServerId,
     };
 
     const GROUP: GroupId = GroupId(7);
     const LINEAGE: Lineage = Lineage([0xaa; 32]);
 
     fn configuration() -> Configuration {
-        let member = Member {
-            id: ServerId(1),
-            role: MemberRole::Voter,
-            priority: 1,
-            identity: Identity([0x11; 16]),
-            address: "a:1".to_owned(),
-            metadata: vec![0xc1],
-            name: None,
-        };
-        let settings = GroupSettings::default();
-        Configuration { members: vec![member], outgoing_voters: vec![], removed: Vec::new(), change: None, settings }
+        let voter = Member::voter(ServerId(1), Identity([0x11; 16]), "a:1".to_owned());
+        Configuration { members: vec![Member { metadata: vec![0xc1], ..voter }], ..Configuration::default() }
     }
 
     fn entries() -> Vec<Entry> {
@@ -260,8 +236,7 @@ pub(crate) mod tests {
             BatchHead { kind: BatchKind::Records, sequence: 9, segment, synced_segment, synced_offset, incarnation: 1 };
         let frame = |control| Frame { rows_before: entries.len() as u32, body: codec::encode(control) };
         let frames: Vec<Frame> = controls.iter().map(frame).collect();
-        let batch = batch::encode(&head, entries.iter().map(|entry| (GROUP, entry, false)), &frames);
-        let mut bytes = batch.as_slice().to_vec();
+        let mut bytes = batch::encode(&head, entries.iter().map(|entry| (GROUP, entry, false)), &frames);
         stamps::remove(&mut bytes);
         let parts = entries.iter().map(|entry| ROW_BYTES + entry.payload.len()).sum::<usize>()
             + frames.iter().map(|frame| batch::FRAME_BYTES + frame.body.len()).sum::<usize>();

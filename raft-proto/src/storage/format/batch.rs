@@ -13,6 +13,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::header::{is_sealed, seal, u32_at, u64_at};
 use super::segment::{BLOCK_BYTES, SegmentId, VERSION};
 use super::stamps::{self, DISPLACED_AT, DISPLACED_BYTES, SECTOR_BYTES, STAMP_BYTES, Stamp};
 use crate::types::{Entry, EntryKind, GroupId, Index, LogContent, LogData, LogTime, Revision, Term};
@@ -204,8 +205,7 @@ impl BatchDraft {
         header[72..80].copy_from_slice(&head.incarnation.to_le_bytes());
         header[80..84].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
         header[0..8].copy_from_slice(&MAGIC);
-        let crc = crc32c::crc32c(header);
-        header[12..16].copy_from_slice(&crc.to_le_bytes());
+        seal(header);
 
         Self {
             stamp: Stamp::new(head.segment, head.sequence),
@@ -295,8 +295,7 @@ pub(crate) fn header(bytes: &[u8], segment: SegmentId) -> Result<Header, Fault> 
     if bytes[..8] != MAGIC || bytes[40..56] != segment.nonce || u32_at(bytes, 28) != segment.number {
         return Err(Fault::Header("there is no batch of this segment"));
     }
-    let zeroed = crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &[0; 4]);
-    if crc32c::crc32c_append(zeroed, &bytes[16..]) != u32_at(bytes, 12) {
+    if !is_sealed(bytes) {
         return Err(Fault::Header("the checksum of the batch header is wrong"));
     }
     let version = u32::from(u16::from_le_bytes([bytes[8], bytes[9]]));
@@ -439,12 +438,4 @@ impl Batch {
         }
         Ok(frames)
     }
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
-}
-
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from(u32_at(bytes, at)) | u64::from(u32_at(bytes, at + 4)) << 32
 }

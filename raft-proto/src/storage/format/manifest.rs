@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::header::{FILE_HEADER_BYTES, is_sealed, u32_at, u64_at, with_file_header};
 use super::names::{manifest_name, new_manifest_name};
 use super::segment::{SegmentId, SegmentNonce};
 use crate::codec;
@@ -13,7 +14,6 @@ use crate::types::{Ballot, ClusterId, DiskStep, GroupId, Identity, ServerId};
 
 const MAGIC: [u8; 8] = *b"raftmani";
 const VERSION: u32 = 1;
-const HEADER_BYTES: usize = 24;
 
 /// The content of the manifest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -71,16 +71,7 @@ impl Manifest {
 
     /// The bytes of the file.
     pub(crate) fn encode(&self) -> Bytes {
-        let body = codec::encode(self);
-        let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
-        bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&VERSION.to_le_bytes());
-        bytes.extend_from_slice(&[0; 4]);
-        bytes.extend_from_slice(&(body.len() as u64).to_le_bytes());
-        bytes.extend_from_slice(&body);
-        let crc = crc32c::crc32c(&bytes);
-        bytes[12..16].copy_from_slice(&crc.to_le_bytes());
-        bytes.into()
+        with_file_header(MAGIC, VERSION, &codec::encode(self))
     }
 
     /// Reads the bytes of the file.
@@ -89,23 +80,20 @@ impl Manifest {
     /// They are damaged, or a newer version wrote them.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StorageError> {
         let damaged = |what: &str| corrupt(&manifest_name(), 0, what);
-        if bytes.len() < HEADER_BYTES || bytes[..8] != MAGIC {
+        if bytes.len() < FILE_HEADER_BYTES || bytes[..8] != MAGIC {
             return Err(damaged("this is not a manifest"));
         }
-        let version = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
-        let crc = u32::from_le_bytes([bytes[12], bytes[13], bytes[14], bytes[15]]);
-        let with_zero =
-            crc32c::crc32c_append(crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &[0; 4]), &bytes[16..]);
-        if crc != with_zero || version == 0 {
+        let version = u32_at(bytes, 8);
+        if !is_sealed(bytes) || version == 0 {
             return Err(damaged("the manifest's checksum is wrong"));
         }
         if version > VERSION {
             return Err(StorageError::UnknownVersion { file: manifest_name(), version, known: VERSION });
         }
-        if bytes[16..24] != ((bytes.len() - HEADER_BYTES) as u64).to_le_bytes() {
+        if u64_at(bytes, 16) != (bytes.len() - FILE_HEADER_BYTES) as u64 {
             return Err(damaged("the manifest has another length than its header says"));
         }
-        codec::decode_own(&bytes[HEADER_BYTES..]).map_err(|error| damaged(&error.to_string()))
+        codec::decode_own(&bytes[FILE_HEADER_BYTES..]).map_err(|error| damaged(&error.to_string()))
     }
 
     /// The steps that replace the file by this manifest.

@@ -1,5 +1,6 @@
 //! The header of a segment file.
 
+use super::header::{is_sealed, seal, u32_at};
 use super::names::segment_name;
 use crate::storage::StorageError;
 use crate::storage::error::corrupt;
@@ -45,8 +46,7 @@ pub(crate) fn encode_header(id: SegmentId, directory: Identity, length: u64) -> 
     bytes.extend_from_slice(&id.nonce);
     bytes.extend_from_slice(&directory.0);
     bytes.resize(BLOCK_BYTES as usize, 0);
-    let crc = crc32c::crc32c(&bytes);
-    bytes[12..16].copy_from_slice(&crc.to_le_bytes());
+    seal(&mut bytes);
     bytes
 }
 
@@ -73,12 +73,10 @@ pub(crate) fn check_header(
     if bytes == expected {
         return Ok(None);
     }
-    let is_intact = |head: &&[u8; 16]| {
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&[&head[..12], &[0; 4]].concat()), &bytes[16..]);
-        head.starts_with(&MAGIC) && head.ends_with(&crc.to_le_bytes())
-    };
-    let Some(head) = bytes.first_chunk().filter(is_intact) else { return Ok(Some(expected)) };
-    match u32::from_le_bytes([head[8], head[9], head[10], head[11]]) {
+    if !bytes.starts_with(&MAGIC) || !is_sealed(bytes) {
+        return Ok(Some(expected));
+    }
+    match u32_at(bytes, 8) {
         version if version > VERSION => Err(StorageError::UnknownVersion { file, version, known: VERSION }),
         _ => Err(corrupt(&file, 0, "the segment's header is not the one that the manifest names")),
     }

@@ -7,6 +7,7 @@
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use super::header::{FILE_HEADER_BYTES, is_sealed, u32_at, u64_at, with_file_header};
 use super::listing::{Expected, Listing, MAX_BLOCK_BYTES};
 use super::record::StoredEntry;
 use crate::codec;
@@ -17,7 +18,6 @@ use crate::types::{
 
 const MAGIC: [u8; 8] = *b"raftsnap";
 const VERSION: u32 = 1;
-const HEADER_BYTES: usize = 24;
 pub(crate) const BLOCK_HEADER_BYTES: usize = 12;
 pub(crate) const FOOTER_BYTES: usize = 24;
 
@@ -74,16 +74,7 @@ impl FileHead {
 
 /// The bytes of the header.
 pub(crate) fn encode_header(head: &FileHead) -> Bytes {
-    let body = codec::encode(head);
-    let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
-    bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&VERSION.to_le_bytes());
-    bytes.extend_from_slice(&[0; 4]);
-    bytes.extend_from_slice(&(body.len() as u64).to_le_bytes());
-    bytes.extend_from_slice(&body);
-    let crc = crc32c::crc32c(&bytes);
-    bytes[12..16].copy_from_slice(&crc.to_le_bytes());
-    bytes.into()
+    with_file_header(MAGIC, VERSION, &codec::encode(head))
 }
 
 /// The blocks that hold these bytes of a section.
@@ -244,7 +235,7 @@ impl SnapshotReader {
     }
 
     fn read_header(&mut self) -> Result<bool, SnapshotError> {
-        if self.rest.len() < HEADER_BYTES {
+        if self.rest.len() < FILE_HEADER_BYTES {
             return Ok(false);
         }
         if self.rest[..8] != MAGIC {
@@ -253,19 +244,18 @@ impl SnapshotReader {
         if u32_at(&self.rest, 8) != VERSION {
             return Err(self.damaged("a newer library wrote it: its format version is unknown"));
         }
-        let body_bytes = u64::from(u32_at(&self.rest, 16)) | u64::from(u32_at(&self.rest, 20)) << 32;
+        let body_bytes = u64_at(&self.rest, 16);
         if body_bytes > MAX_BODY_BYTES {
             return Err(self.damaged("its header is too long"));
         }
-        if self.rest.len() < HEADER_BYTES + body_bytes as usize {
+        if self.rest.len() < FILE_HEADER_BYTES + body_bytes as usize {
             return Ok(false);
         }
-        let header = self.rest.split_to(HEADER_BYTES + body_bytes as usize);
-        let zeroed = crc32c::crc32c_append(crc32c::crc32c(&header[..12]), &[0; 4]);
-        if crc32c::crc32c_append(zeroed, &header[16..]) != u32_at(&header, 12) {
+        let header = self.rest.split_to(FILE_HEADER_BYTES + body_bytes as usize);
+        if !is_sealed(&header) {
             return Err(self.damaged("the checksum of its header is wrong"));
         }
-        let head: FileHead = codec::decode(&header[HEADER_BYTES..]).map_err(|error| self.damaged(error))?;
+        let head: FileHead = codec::decode(&header[FILE_HEADER_BYTES..]).map_err(|error| self.damaged(error))?;
         if head.group != self.group || head.bootstrap_entry().is_none() {
             return Err(self.damaged("it belongs to another group, or its bootstrap entry is damaged"));
         }
@@ -289,8 +279,4 @@ impl SnapshotReader {
     fn damaged(&self, what: impl ToString) -> SnapshotError {
         SnapshotError::Damaged { group: self.group, what: what.to_string() }
     }
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }

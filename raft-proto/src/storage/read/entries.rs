@@ -208,10 +208,8 @@ impl Storage {
             let work = DiskWork::Read { file, offset: piece.offset, length: piece.length, is_uncached };
             self.work.submit(work, Purpose::ReadPiece { read: self.reads.last, piece: at });
         }
-        let missing = pieces.len();
-        self.reads
-            .under_way
-            .insert(self.reads.last, Read { purpose, group, from, through, is_stale: false, pieces, missing });
+        let read = Read { purpose, group, from, through, is_stale: false, missing: pieces.len(), pieces };
+        self.reads.under_way.insert(self.reads.last, read);
     }
 
     pub(in crate::storage) fn complete_read(&mut self, number: u64, piece: usize, result: Result<Bytes, DiskError>) {
@@ -326,7 +324,7 @@ impl Storage {
             }
             Some(pinned)
         };
-        self.groups.iter().filter(|(group, _)| !self.reads.moving.contains_key(group)).filter_map(pinned).collect()
+        self.groups.iter().filter(|(group, _)| !self.reads.is_moving(**group)).filter_map(pinned).collect()
     }
 
     /// The number of groups whose entries are being moved.
@@ -339,7 +337,7 @@ impl Storage {
     /// [`Storage::can_spare`] their length. A damaged entry is copied as it is.
     pub fn relocate(&mut self, group: GroupId) {
         let Some(oldest) = self.oldest_segment_in_use() else { return };
-        if self.reads.moving.contains_key(&group) {
+        if self.reads.is_moving(group) {
             return;
         }
         let Some(log) = self.groups.get(&group).filter(|log| !log.locations.damaged.lacks_a_row()) else { return };
@@ -363,7 +361,7 @@ impl Storage {
     /// copies of each of the `groups` may take a write of their own.
     pub fn can_spare(&self, bytes: u64, groups: usize) -> bool {
         let written_bytes = bytes + groups as u64 * batch::LEAST_BYTES + self.pending_bytes as u64;
-        2 * (written_bytes + MARK_BYTES) <= self.active.bytes - self.active.offset
+        2 * (written_bytes + MARK_BYTES) <= self.active.left_bytes()
     }
 
     fn move_entries(&mut self, group: GroupId, entries: Option<Result<Found, ReadError>>) {

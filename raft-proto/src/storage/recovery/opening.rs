@@ -150,8 +150,7 @@ impl Storage {
         // The log continues behind its recorded end. The manifest that says so is durable before the first batch is
         // written.
         last.end = None;
-        let (id, bytes) = (last.id(), last.bytes);
-        storage.active = ActiveSegment { id, bytes, offset: end, synced: end, named: tail.0, content_end: end };
+        storage.active = ActiveSegment { named: tail.0, ..ActiveSegment::new(last.id(), last.bytes, end) };
         for (file, bytes) in spares {
             storage.rotation.adopt_spare(file, bytes);
         }

@@ -17,7 +17,7 @@ use crate::storage::format::stamps::{SECTOR_BYTES, Stamp, batches_after};
 use crate::storage::format::state::{LogChange, State, keeps_payload};
 use crate::storage::read::locations::{LiveEntries, Location, Locations, Run};
 use crate::storage::{StorageError, TornTail};
-use crate::types::{FileName, GroupId, Identity, Index, ReadFiles};
+use crate::types::{FileName, GroupId, Identity, ReadFiles};
 
 /// A sector behind the end of the log may come from a batch that was in flight at the crash. There are never so many.
 const MAX_IN_FLIGHT: u64 = 1 << 16;
@@ -384,23 +384,13 @@ impl ReplayedLog {
 
     fn replay_control(&mut self, body: &[u8]) -> Result<(), String> {
         let control: Control = codec::decode_own(body).map_err(|error| error.to_string())?;
-        let change = self.state.apply(&control)?;
-        self.change_locations(change);
-        Ok(())
-    }
-
-    fn change_locations(&mut self, change: LogChange) {
-        match change {
+        let (locations, live) = (&mut self.locations, &mut self.live);
+        match self.state.apply(&control)? {
             LogChange::None => {}
-            LogChange::Truncated { group, from } => self.truncate_locations(group, from),
-            LogChange::Replaced { group } => self.truncate_locations(group, 0),
-            LogChange::Marked { group, through } => {
-                self.locations.entry(group).or_default().compact(through, &mut self.live);
-            }
+            LogChange::Truncated { group, from } => locations.entry(group).or_default().truncate(from, live),
+            LogChange::Replaced { group } => locations.entry(group).or_default().truncate(0, live),
+            LogChange::Marked { group, through } => locations.entry(group).or_default().compact(through, live),
         }
-    }
-
-    fn truncate_locations(&mut self, group: GroupId, from: Index) {
-        self.locations.entry(group).or_default().truncate(from, &mut self.live);
+        Ok(())
     }
 }

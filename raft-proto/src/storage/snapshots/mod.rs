@@ -182,11 +182,8 @@ impl Storage {
     pub fn receive_chunk(&mut self, group: GroupId, offset: u64, bytes: Bytes, crc: u32) -> Result<(), SnapshotError> {
         self.copy_until(group, offset);
         let storing = self.snapshots.storing.get_mut(&(group, SnapshotOrigin::Peer));
-        let Some((storing, announced)) = storing
-            .and_then(|storing| storing.announced.as_ref().map(|meta| meta.file_bytes).map(|all| (storing, all)))
-        else {
-            return Err(SnapshotError::NotBegun { group });
-        };
+        let storing = storing.ok_or(SnapshotError::NotBegun { group })?;
+        let announced = storing.announced.as_ref().ok_or(SnapshotError::NotBegun { group })?.file_bytes;
         if storing.file_bytes - storing.written_bytes > MOST_UNWRITTEN_BYTES {
             return Err(SnapshotError::Behind { group });
         }
@@ -194,10 +191,8 @@ impl Storage {
             return Err(SnapshotError::OutOfOrder { group, expected: storing.file_bytes, offset });
         }
         if bytes.len() as u64 > announced - offset || crc32c::crc32c(&bytes) != crc {
-            return Err(SnapshotError::Damaged {
-                group,
-                what: format!("the chunk at {offset} is damaged or too long"),
-            });
+            let what = format!("the chunk at {offset} is damaged or too long");
+            return Err(SnapshotError::Damaged { group, what });
         }
         storing.is_finished = offset + bytes.len() as u64 == announced;
         self.store(group, SnapshotOrigin::Peer, bytes);
@@ -228,9 +223,8 @@ impl Storage {
             self.events.push(StorageEvent::SnapshotRead { token, group, offset, bytes });
             return;
         }
-        let purpose = Purpose::SnapshotRead { token, group, key, offset };
-        self.work
-            .submit(DiskWork::Read { file: snapshot_name(group, key), offset, length, is_uncached: false }, purpose);
+        let read = DiskWork::Read { file: snapshot_name(group, key), offset, length, is_uncached: false };
+        self.work.submit(read, Purpose::SnapshotRead { token, group, key, offset });
     }
 
     /// The group's latest snapshot whose mark was put into a write, and its file.
@@ -354,12 +348,8 @@ impl Storage {
         if origin == SnapshotOrigin::Host {
             storing.crc = crc32c::crc32c_append(storing.crc, &data);
         }
-        self.extend(
-            group,
-            origin,
-            data.len() as u64,
-            (!data.is_empty()).then_some(DiskStep::Write { file, offset, data }),
-        );
+        let length = data.len() as u64;
+        self.extend(group, origin, length, (length > 0).then_some(DiskStep::Write { file, offset, data }));
     }
 
     /// Submits the step that appends `length` bytes to the temporary file, and a sync if one is due.

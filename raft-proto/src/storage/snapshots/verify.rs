@@ -28,10 +28,8 @@ impl Storing {
         self.verified.is_busy = true;
         let file = self.temporary.clone();
         if length > 0 {
-            return Ok(Some((
-                DiskWork::Read { file, offset, length: length as usize, is_uncached: false },
-                StoringStep::Verify,
-            )));
+            let read = DiskWork::Read { file, offset, length: length as usize, is_uncached: false };
+            return Ok(Some((read, StoringStep::Verify)));
         }
         let key = SnapshotKey::from(&self.verify_whole(group)?);
         let sync = (self.found_bytes > 0).then(|| DiskStep::Sync { file: file.clone() });

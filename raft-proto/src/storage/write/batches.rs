@@ -10,7 +10,7 @@ use crate::codec;
 use crate::storage::format::batch::{self, BatchDraft, BatchHead, BatchKind, Frame};
 use crate::storage::format::names::{SnapshotKey, segment_name};
 use crate::storage::format::record::Control;
-use crate::storage::format::segment::BLOCK_BYTES;
+use crate::storage::format::segment::{BLOCK_BYTES, SegmentId};
 use crate::storage::format::state::LogChange;
 use crate::storage::read::locations::{Location, Run};
 use crate::storage::work::Purpose;
@@ -74,7 +74,7 @@ impl Storage {
             return None;
         }
         let plan = self.plan(self.capacity_for_records());
-        let left_bytes = self.active.bytes - self.active.offset;
+        let left_bytes = self.active.left_bytes();
         if left_bytes >= MARK_BYTES && left_bytes < MARK_BYTES + plan.total_bytes && self.keeps_capacity_for_mark() {
             return None;
         }
@@ -89,10 +89,8 @@ impl Storage {
     /// no other one.
     pub(in crate::storage) fn capacity_for_records(&self) -> u64 {
         match self.rotation.lacks_capacity {
-            true if self.keeps_capacity_for_mark() => {
-                (self.active.bytes - self.active.offset).saturating_sub(MARK_BYTES)
-            }
-            true => self.active.bytes - self.active.offset,
+            true if self.keeps_capacity_for_mark() => self.active.left_bytes().saturating_sub(MARK_BYTES),
+            true => self.active.left_bytes(),
             false => u64::MAX,
         }
     }
@@ -129,7 +127,7 @@ impl Storage {
             return None;
         }
         let plan = Plan::watermark();
-        if plan.total_bytes > self.active.bytes - self.active.offset {
+        if plan.total_bytes > self.active.left_bytes() {
             // The checkpoint of the next segment names the synced position as well.
             self.begin_rotation(plan.total_bytes);
             return None;
@@ -163,16 +161,16 @@ impl Storage {
         plan
     }
 
+    /// The head of the next batch, which goes to this segment.
+    pub(in crate::storage) fn next_head(&self, kind: BatchKind, segment: SegmentId) -> BatchHead {
+        let (synced_segment, synced_offset) = (self.active.id.number, self.active.synced);
+        let (sequence, incarnation) = (self.next_sequence, self.incarnation);
+        BatchHead { kind, sequence, segment, synced_segment, synced_offset, incarnation }
+    }
+
     /// Queues the write that a plan describes.
     pub(in crate::storage) fn write(&mut self, plan: Plan) -> WriteNumber {
-        let head = BatchHead {
-            kind: BatchKind::Records,
-            sequence: self.next_sequence,
-            segment: self.active.id,
-            synced_segment: self.active.id.number,
-            synced_offset: self.active.synced,
-            incarnation: self.incarnation,
-        };
+        let head = self.next_head(BatchKind::Records, self.active.id);
         let total_bytes = plan.total_bytes;
         let rows = self.pending.range(..plan.records).filter_map(Pending::row);
         let batch = BatchDraft::new(&head, rows, &plan.frames);

@@ -48,8 +48,7 @@ impl Storage {
             return;
         }
         let watermark = Plan::watermark();
-        let has_capacity = watermark.total_bytes <= self.active.bytes - self.active.offset;
-        if self.active.named < self.active.content_end && has_capacity {
+        if self.active.named < self.active.content_end && watermark.total_bytes <= self.active.left_bytes() {
             self.write(watermark);
             return;
         }

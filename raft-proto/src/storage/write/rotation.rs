@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 use super::batches::MARK_BYTES;
 use super::closing::Closing;
-use crate::storage::format::batch::{self, BatchHead, BatchKind, Frame};
+use crate::storage::format::batch::{self, BatchKind, Frame};
 use crate::storage::format::manifest::{LiveSegment, Refused};
 use crate::storage::format::names::{segment_name, spare_name};
 use crate::storage::format::segment::{BLOCK_BYTES, SegmentId, encode_header};
@@ -52,9 +52,19 @@ pub(crate) struct ActiveSegment {
 }
 
 impl ActiveSegment {
+    /// A segment that is durable up to `offset`, where its next batch goes.
+    pub(crate) fn new(id: SegmentId, bytes: u64, offset: u64) -> Self {
+        Self { id, bytes, offset, synced: offset, named: offset, content_end: offset }
+    }
+
     /// Before the first segment is made: takes no batch.
     pub(crate) fn none() -> Self {
-        Self { id: SegmentId::NONE, bytes: 0, offset: 0, synced: 0, named: 0, content_end: 0 }
+        Self::new(SegmentId::NONE, 0, 0)
+    }
+
+    /// How many more bytes it takes.
+    pub(crate) fn left_bytes(&self) -> u64 {
+        self.bytes - self.offset
     }
 }
 
@@ -173,10 +183,14 @@ impl Rotation {
         !self.ready.is_empty() || self.filling.as_ref().is_some_and(|filling| filling.filled > 0)
     }
 
+    /// What is left to do when a manifest is durable: the one that is being written, or the next one.
+    fn open_goals(&self) -> impl Iterator<Item = &Goal> {
+        self.goals.iter().chain(self.goals_under_way.iter().flatten())
+    }
+
     /// Whether dead segments become spare files.
     fn is_recycling(&self) -> bool {
-        let is_released = |goal: &Goal| matches!(goal, Goal::Released { .. });
-        !self.recycling.is_empty() || self.goals.iter().chain(self.goals_under_way.iter().flatten()).any(is_released)
+        !self.recycling.is_empty() || self.open_goals().any(|goal| matches!(goal, Goal::Released { .. }))
     }
 
     /// Forgets a spare file that was given up while a piece of it was written. Returns whether there was one.
@@ -202,8 +216,7 @@ impl Storage {
     /// Writes the manifest, now that what recovery kept is durable.
     pub(in crate::storage) fn recovered(&mut self, leftovers: Vec<FileName>) {
         self.rotation.is_recovered = true;
-        self.rotation.goals.push(Goal::Recovered { leftovers });
-        self.pump_manifest();
+        self.write_manifest(Goal::Recovered { leftovers });
     }
 
     /// Starts a rotation, because the active segment has no room for a batch of `need` bytes.
@@ -240,7 +253,7 @@ impl Storage {
     /// Whether the active segment has room for some of the records that wait, though not for all of a write. Copies of
     /// entries that needed the next segment may have given way.
     fn can_continue(&self) -> bool {
-        self.plan(self.capacity_for_records()).total_bytes <= self.active.bytes - self.active.offset
+        self.plan(self.capacity_for_records()).total_bytes <= self.active.left_bytes()
     }
 
     /// The disk has no room for something. Copies of entries, which would free the oldest segment, give way: a snapshot frees
@@ -275,14 +288,7 @@ impl Storage {
         let number = self.active.id.number.checked_add(1).expect("the log never needs 2^32 segments");
         let id = SegmentId { number, nonce };
         let frames: Vec<Frame> = self.state.frames().into_iter().map(|body| Frame { rows_before: 0, body }).collect();
-        let head = BatchHead {
-            kind: BatchKind::Checkpoint,
-            sequence: self.next_sequence,
-            segment: id,
-            synced_segment: self.active.id.number,
-            synced_offset: self.active.synced,
-            incarnation: self.incarnation,
-        };
+        let head = self.next_head(BatchKind::Checkpoint, id);
         let checkpoint = batch::encode(&head, std::iter::empty(), &frames);
         let offset = BLOCK_BYTES + checkpoint.len() as u64;
         let bytes = file_bytes.max(offset + need).next_multiple_of(BLOCK_BYTES);
@@ -336,21 +342,13 @@ impl Storage {
         if let Some(closed) = self.manifest.segments.last_mut() {
             closed.end = Some(self.active.offset);
         }
-        self.active = ActiveSegment {
-            id: next.id(),
-            bytes: next.bytes,
-            offset,
-            synced: offset,
-            named: offset,
-            content_end: offset,
-        };
+        self.active = ActiveSegment::new(next.id(), next.bytes, offset);
         self.next_sequence += 1;
         self.manifest.segments.push(next);
         let dead = self.take_dead();
         self.rotation.is_recovered = true;
         self.rotation.stage = Stage::Manifest;
-        self.rotation.goals.push(Goal::Rotated { dead });
-        self.pump_manifest();
+        self.write_manifest(Goal::Rotated { dead });
     }
 
     /// Takes the oldest segments out of the manifest, as far as they have no live entries. No write may be in flight: if a
@@ -382,7 +380,12 @@ impl Storage {
         }
         // What is filled of the spare file may be the room that the manifest needs.
         self.give_way();
-        self.rotation.goals.push(Goal::Released { dead });
+        self.write_manifest(Goal::Released { dead });
+    }
+
+    /// Writes the manifest as soon as that is possible. `goal` is what to do when it is durable.
+    fn write_manifest(&mut self, goal: Goal) {
+        self.rotation.goals.push(goal);
         self.pump_manifest();
     }
 
@@ -558,23 +561,16 @@ impl Storage {
     /// [`StorageEvent::DirectoryRefused`] follows when that is durable.
     pub fn refuse_directory(&mut self, reason: String, incarnation: u64) {
         self.manifest.refused = Some(Refused { reason, incarnation });
-        self.rotation.goals.push(Goal::Refused);
-        self.pump_manifest();
+        self.write_manifest(Goal::Refused);
     }
 
     pub(in crate::storage) fn record_promise(&mut self) {
-        self.rotation.goals.push(Goal::Promise);
-        self.pump_manifest();
+        self.write_manifest(Goal::Promise);
     }
 
     /// Whether every call of [`Storage::promise`] is durable.
     pub fn is_promise_durable(&self) -> bool {
-        !self
-            .rotation
-            .goals
-            .iter()
-            .chain(self.rotation.goals_under_way.iter().flatten())
-            .any(|goal| *goal == Goal::Promise)
+        !self.rotation.open_goals().any(|goal| *goal == Goal::Promise)
     }
 
     /// Whether the directory is refused.
@@ -587,8 +583,7 @@ impl Storage {
         if let Some(last) = self.manifest.segments.last_mut() {
             last.end = Some(self.active.offset);
         }
-        self.rotation.goals.push(Goal::Closed);
-        self.pump_manifest();
+        self.write_manifest(Goal::Closed);
     }
 
     /// The length of all batches in live segments, in bytes.
@@ -600,7 +595,7 @@ impl Storage {
     /// active one is then for votes, truncations and the marks of snapshots. Storage tries again by itself
     /// ([`Storage::tick`]).
     pub fn has_capacity(&self) -> bool {
-        let is_near_end = self.active.bytes - self.active.offset < self.options.segment_bytes / 4;
+        let is_near_end = self.active.left_bytes() < self.options.segment_bytes / 4;
         let is_needed = |purpose: &Purpose| match purpose {
             // Writing a spare file failed for another cause than room. The log continues in the active segment until that ends.
             Purpose::Fill => is_near_end,
@@ -635,8 +630,7 @@ mod tests {
     #[test]
     fn a_spare_file_is_filled_as_fast_as_the_log_grows() {
         const SEGMENT: u64 = 64 << 20;
-        let id = SegmentId { number: 1, nonce: [1; 16] };
-        let at = |offset| ActiveSegment { id, bytes: SEGMENT, offset, synced: 0, named: 0, content_end: 0 };
+        let at = |offset| ActiveSegment::new(SegmentId { number: 1, nonce: [1; 16] }, SEGMENT, offset);
         for since in [4096, SEGMENT / 2, SEGMENT - (1 << 20), SEGMENT] {
             let file = spare_name(1);
             let mut filling =
