@@ -6,32 +6,17 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::codec::{CodecError, MAX_ENCODED_BYTES, decode, encode};
+use crate::transport::tests::samples;
 use crate::types::{
     Change, ClusterId, Configuration, ConsistencyCheck, DigestAnswer, EntryKind, GroupId, GroupSettings, HardState,
-    HostDigest, Identity, Incarnation, Lineage, LogTime, Member, MemberRole, Position, ServerId, SnapshotMeta,
-    StateDigest,
+    HostDigest, Identity, Incarnation, Lineage, LogTime, MemberRole, Position, ServerId, SnapshotMeta, StateDigest,
 };
 use serde::{Deserialize, Serialize};
 
 fn configuration() -> Configuration {
-    let member = |id, role, byte, address: &str, metadata: &[u8]| Member {
-        id: ServerId(id),
-        role,
-        priority: byte,
-        identity: Identity([byte; 16]),
-        address: address.to_owned(),
-        metadata: metadata.to_vec(),
-        name: None,
-    };
     Configuration {
-        members: vec![
-            member(1, MemberRole::Voter, 0x11, "a:1", &[0xc1]),
-            member(2, MemberRole::Learner, 0x22, "b:2", &[]),
-        ],
-        outgoing_voters: vec![ServerId(1)],
-        removed: vec![ServerId(9)],
         change: Some(Change {
-            target: vec![member(2, MemberRole::Voter, 0x22, "b:2", &[])],
+            target: vec![samples::member(2, MemberRole::Voter, "b:2", &[])],
             added: vec![ServerId(2)],
             deadline: LogTime(9),
         }),
@@ -41,14 +26,14 @@ fn configuration() -> Configuration {
             max_sessions: 7,
             session_reply_bytes: 8,
         },
+        ..samples::configuration()
     }
 }
 
 /// Checks that a value has this encoding, and that decoding gives the value back.
 fn pinned<T: Serialize + for<'a> Deserialize<'a> + PartialEq + Debug>(value: &T, hex: &str) {
     let bytes = encode(value);
-    let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(found, hex.replace(' ', ""), "{value:?}");
+    assert_eq!(samples::hex(&bytes), hex.replace(' ', ""), "{value:?}");
     assert_eq!(&decode::<T>(&bytes).unwrap(), value);
 }
 
@@ -64,16 +49,7 @@ fn the_encoding_of_every_type_is_fixed() {
         0100000000000000 0200000000000000 0900000000000000 \
         0500000000000000 0600000000000000 07000000 08000000";
     pinned(&configuration(), members);
-    let meta = SnapshotMeta {
-        position: Position { term: 5, index: 90 },
-        log_time: LogTime(77),
-        last_revision: 66,
-        configuration: configuration().into(),
-        configuration_index: 4,
-        file_bytes: 4096,
-        file_crc: 0x0102_0304,
-        hashes_end: 512,
-    };
+    let meta = SnapshotMeta { configuration: configuration().into(), ..samples::snapshot_meta() };
     let around = "0500000000000000 5a00000000000000 4d00000000000000 4200000000000000 {} 0400000000000000 0010000000000000 04030201 \
         0002000000000000";
     pinned(&meta, &around.replace("{}", members));

@@ -4,46 +4,15 @@
 
 use crate::codec;
 use crate::endpoint::bootstrap::bootstrap_entry::BootstrapEntry;
+use crate::transport::tests::samples::{configuration, from_hex, hex};
 use crate::types::{
-    Change, ClusterId, Configuration, GroupId, GroupSettings, Identity, Incarnation, Lineage, LogTime, Member,
-    MemberRole, Position, QuorumRecovery, RecoveryOptions, ServerId,
+    Change, ClusterId, Configuration, GroupId, Identity, Incarnation, Lineage, LogTime, Position, QuorumRecovery,
+    RecoveryOptions, ServerId,
 };
-
-fn member(id: u64, role: MemberRole, byte: u8, address: &str, metadata: &[u8]) -> Member {
-    Member {
-        id: ServerId(id),
-        role,
-        priority: byte,
-        identity: Identity([byte; 16]),
-        address: address.to_owned(),
-        metadata: metadata.to_vec(),
-        name: None,
-    }
-}
-
-fn configuration() -> Configuration {
-    Configuration {
-        members: vec![
-            member(1, MemberRole::Voter, 0x11, "a:1", &[0xc1]),
-            member(2, MemberRole::Learner, 0x22, "b:2", &[]),
-        ],
-        outgoing_voters: vec![ServerId(1)],
-        removed: vec![ServerId(9)],
-        change: None,
-        settings: GroupSettings::default(),
-    }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 #[test]
 fn entry_1_has_the_documented_bytes() {
-    let bytes: Vec<u8> = (0..FORMATION.len() / 2)
-        .map(|at| u8::from_str_radix(&FORMATION[2 * at..2 * at + 2], 16).expect("hexadecimal digits"))
-        .collect();
-    let payload: BootstrapEntry = codec::decode(&bytes).expect("a bootstrap entry");
+    let payload: BootstrapEntry = codec::decode(&from_hex(FORMATION)).expect("a bootstrap entry");
     assert_eq!(payload.check_join(&ClusterId::new("golden").unwrap(), GroupId(7)), Ok(()));
     assert_eq!(hex(&codec::encode(&payload)), FORMATION);
 }

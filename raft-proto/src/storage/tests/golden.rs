@@ -5,11 +5,8 @@ use bytes::Bytes;
 use crate::storage::format::batch::{self, BatchHead, BatchKind, Frame, Tables};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::format::snapshot_file::{encode_blocks, encode_footer};
+use crate::transport::tests::samples::hex;
 use crate::types::{Entry, EntryKind, GroupId, LogTime, Position, SnapshotSection};
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 const SEGMENT: SegmentId = SegmentId { number: 0x0102_0304, nonce: *b"0123456789abcdef" };
 

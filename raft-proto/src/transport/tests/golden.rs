@@ -11,6 +11,7 @@ use super::super::{
     Connection, ForwardAnswer, ForwardId, ForwardRefusal, HeartbeatReplyRow, HeartbeatRow, PeerMessage, Purpose,
     Refusal, RefusalKind, SnapshotRefusal,
 };
+use super::samples::{from_hex, hex};
 use super::{Book, GROUP, NOW, Side, append, entry, exchange, limits, snapshot_meta};
 use crate::transport::{Load, ServerHeartbeat};
 use crate::types::{
@@ -288,18 +289,14 @@ const FRAMES: &[(&str, &str)] = &[
     ),
 ];
 
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Every frame of the table, by its name.
 pub(crate) fn frames() -> impl Iterator<Item = (&'static str, Vec<u8>)> {
-    let byte = |digits: &[u8]| u8::from_str_radix(std::str::from_utf8(digits).unwrap(), 16).unwrap();
-    FRAMES.iter().map(move |(name, hex)| (*name, hex.replace(' ', "").as_bytes().chunks(2).map(byte).collect()))
+    FRAMES.iter().map(|(name, digits)| (*name, from_hex(digits)))
 }
 
-fn pinned(name: &str) -> String {
-    let found = FRAMES.iter().find(|(known, _)| *known == name);
+/// The digits of the frame with this name, from this table or from that of operators.
+pub(super) fn pinned(name: &str) -> String {
+    let found = FRAMES.iter().chain(super::operators::FRAMES).find(|(known, _)| *known == name);
     found.unwrap_or_else(|| panic!("no bytes are pinned for {name}")).1.replace(' ', "")
 }
 

@@ -8,6 +8,7 @@ mod heartbeats;
 mod messages;
 pub(super) mod operators;
 mod queues;
+pub(crate) mod samples;
 mod stream;
 
 use std::collections::BTreeMap;
@@ -15,12 +16,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::samples::snapshot_meta;
 use super::handshake::{Holds, Local, Peer, Purpose, Registry};
 use super::refusal::{Refusal, RefusalKind};
 use super::{Connection, ConnectionEvent, ConnectionLimits, Frame, HeartbeatRow, PeerMessage, Violation};
 use crate::types::{
-    ClusterId, Configuration, Entry, EntryKind, GroupId, GroupSettings, Identity, Incarnation, Lineage, LogTime,
-    Member, MemberRole, Message, Position, ServerId, ServerName, SnapshotMeta, Time,
+    ClusterId, Entry, EntryKind, GroupId, Identity, Incarnation, Lineage, LogTime, Message, Position, ServerId,
+    ServerName, Time,
 };
 
 pub(super) const GROUP: GroupId = GroupId(7);
@@ -211,35 +213,4 @@ pub(super) fn heartbeat(round: u64) -> PeerMessage {
 pub(super) fn heartbeats(rounds: &[(GroupId, u64)]) -> PeerMessage {
     let row = |&(group, round)| HeartbeatRow { group, term: 4, round, commit: 15, log_time: LogTime(0) };
     PeerMessage::Heartbeats(rounds.iter().map(row).collect())
-}
-
-pub(super) fn snapshot_meta() -> SnapshotMeta {
-    let member = |id, role, byte, address: &str, metadata: &[u8]| Member {
-        id: ServerId(id),
-        role,
-        priority: byte,
-        identity: Identity([byte; 16]),
-        address: address.to_owned(),
-        metadata: metadata.to_vec(),
-        name: None,
-    };
-    SnapshotMeta {
-        position: Position { term: 5, index: 90 },
-        log_time: LogTime(77),
-        last_revision: 66,
-        configuration: Box::new(Configuration {
-            members: vec![
-                member(1, MemberRole::Voter, 0x11, "a:1", &[0xc1]),
-                member(2, MemberRole::Learner, 0x22, "b:2", &[]),
-            ],
-            outgoing_voters: vec![ServerId(1)],
-            removed: vec![ServerId(9)],
-            change: None,
-            settings: GroupSettings::default(),
-        }),
-        configuration_index: 4,
-        file_bytes: 4096,
-        file_crc: 0x0102_0304,
-        hashes_end: 512,
-    }
 }

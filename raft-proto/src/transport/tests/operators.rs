@@ -13,7 +13,8 @@ use super::super::{
     Connection, OperatorAnswer, OperatorClient, OperatorConnection, OperatorReply, OperatorRequest, RefusalKind,
     Violation,
 };
-use super::golden::hex;
+use super::golden::pinned;
+use super::samples::{from_hex, hex, member};
 use super::{Book, CHALLENGE, ConnectionEvent, GROUP, NOW, Purpose, Side, limits};
 use crate::types::{
     Change, ClusterId, Configuration, ConsistencyCheck, DigestAnswer, Divergence, Election, ElectionReason, EventKind,
@@ -145,16 +146,10 @@ pub(super) const FRAMES: &[(&str, &str)] = &[
 
 /// The whole frames of the table, by their names.
 pub(crate) fn frames() -> impl Iterator<Item = (&'static str, Vec<u8>)> {
-    let byte = |digits: &[u8]| u8::from_str_radix(std::str::from_utf8(digits).unwrap(), 16).unwrap();
     let pinned = FRAMES.iter().filter(|(name, _)| *name != "answer: group status");
-    let pinned = pinned.map(move |(name, _)| (*name, self::pinned(name).as_bytes().chunks(2).map(byte).collect()));
+    let pinned = pinned.map(|(name, digits)| (*name, from_hex(digits)));
     let status = asked().1.answer(GROUP, OperatorAnswer::GroupStatus(Box::new(group_status())));
     pinned.chain([("answer: group status", status[0].to_bytes().to_vec())])
-}
-
-fn pinned(name: &str) -> String {
-    let found = FRAMES.iter().find(|(known, _)| *known == name);
-    found.unwrap_or_else(|| panic!("no bytes are pinned for {name}")).1.replace(' ', "")
 }
 
 fn requests() -> Vec<(&'static str, OperatorRequest)> {
@@ -191,22 +186,11 @@ fn consistency_check() -> ConsistencyCheck {
 }
 
 fn group_status() -> GroupStatus {
-    let member = |id: u8, role, priority, address: &str, metadata: &[u8]| Member {
-        id: ServerId(id.into()),
-        role,
-        priority,
-        identity: Identity([id * 0x11; 16]),
-        address: address.into(),
-        metadata: metadata.to_vec(),
-        name: None,
-    };
-    let configuration = Configuration {
-        members: vec![member(1, MemberRole::Voter, 1, "a:1", b""), member(2, MemberRole::Learner, 0, "b:2", b"c")],
-        outgoing_voters: Vec::new(),
-        removed: vec![ServerId(9)],
-        change: None,
-        settings: GroupSettings::default(),
-    };
+    let members = vec![
+        Member { priority: 1, ..member(1, MemberRole::Voter, "a:1", b"") },
+        Member { priority: 0, ..member(2, MemberRole::Learner, "b:2", b"c") },
+    ];
+    let configuration = Configuration { members, removed: vec![ServerId(9)], ..Configuration::default() };
     GroupStatus {
         role: Role::Leader,
         term: 5,
@@ -470,15 +454,7 @@ fn lists_of_texts_are_limited_and_plain() {
 #[test]
 fn the_status_of_the_largest_group_arrives() {
     let mut status = group_status();
-    let longest = Member {
-        id: ServerId(1),
-        role: MemberRole::Voter,
-        priority: 1,
-        identity: Identity([1; 16]),
-        address: "a".repeat(512),
-        metadata: vec![7; 1024],
-        name: None,
-    };
+    let longest = member(1, MemberRole::Voter, &"a".repeat(512), &[7; 1024]);
     let mut configuration = Configuration::clone(status.configuration.as_ref().unwrap());
     configuration.members = vec![longest.clone(); 2 * Configuration::MAX_MEMBERS];
     let target = vec![longest; Configuration::MAX_MEMBERS];
