@@ -13,7 +13,7 @@ use super::super::{
 };
 use super::samples::{from_hex, hex};
 use super::{Book, GROUP, NOW, Side, append, entry, exchange, limits, snapshot_meta};
-use crate::transport::{Load, ServerHeartbeat};
+use crate::transport::{Load, NoCopy, ServerHeartbeat};
 use crate::types::{
     AppendOutcome, Ballot, Entry, EntryKind, GroupId, HostDigest, Incarnation, Lineage, LogTime, Message, NewEntry,
     Position, ServerId, StateDigest, WallTime,
@@ -305,6 +305,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
     let position = Position { term: 5, index: 90 };
     let lineage = Lineage(std::array::from_fn(|at| at as u8));
     let digest = [0xdd; 32];
+    let clock = WallTime(1 << 60);
     let form =
         || Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::BootstrapEntry, Bytes::from("form"));
     let no_op = NewEntry::of_engine(EntryKind::NoOp, Bytes::new());
@@ -338,7 +339,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("PreVote", raft(Message::PreVote { campaign_term: 4, last })),
         ("PreVoteReply", raft(Message::PreVoteReply { term: 3, campaign_term: 4, granted: true })),
         ("Vote", raft(Message::Vote { term: 4, last, is_transfer: true })),
-        ("VoteReply", raft(Message::VoteReply { term: 4, granted: false, clock: WallTime(1 << 60) })),
+        ("VoteReply", raft(Message::VoteReply { term: 4, granted: false, clock })),
         ("Append, empty", raft(Message::Append { term: 4, number: 8, previous: last, commit: 10, entries: vec![] })),
         ("Append, of three", append(12, entries)),
         ("AppendReply, matched", {
@@ -351,24 +352,13 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             raft(Message::AppendReply { term: 4, number: 9, outcome })
         }),
         ("Heartbeats", {
-            let row = |group, term, round, commit, log_time| HeartbeatRow {
-                group: GroupId(group),
-                term,
-                round,
-                commit,
-                log_time: LogTime(log_time),
-            };
-            PeerMessage::Heartbeats(vec![row(7, 4, 33, 15, 1_500_000_000), row(9, 5, 2, 0, 0)])
+            let row = |group, term, round, commit, log_time| HeartbeatRow { group, term, round, commit, log_time };
+            let rows = vec![row(GROUP, 4, 33, 15, LogTime(1_500_000_000)), row(GroupId(9), 5, 2, 0, LogTime(0))];
+            PeerMessage::Heartbeats(rows)
         }),
         ("HeartbeatReplies", {
-            let row = |group, term, round, promise| HeartbeatReplyRow {
-                group: GroupId(group),
-                term,
-                round,
-                promise,
-                clock: WallTime(1 << 60),
-            };
-            PeerMessage::HeartbeatReplies(vec![row(7, 4, 33, 10_000_000), row(9, 5, 0, 0)])
+            let row = |group, term, round, promise| HeartbeatReplyRow { group, term, round, promise, clock };
+            PeerMessage::HeartbeatReplies(vec![row(GROUP, 4, 33, 10_000_000), row(GroupId(9), 5, 0, 0)])
         }),
         ("TimeoutNow", raft(Message::TimeoutNow { term: 4 })),
         ("Removed", raft(Message::Removed { index: 15 })),
@@ -402,7 +392,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("ReadIndexReply", PeerMessage::ReadIndexReply { request, index: Some(15) }),
         ("ReadIndexReply, refused", PeerMessage::ReadIndexReply { request, index: None }),
         ("ServerHeartbeat", {
-            let idle = vec![(GROUP, Some(Position { term: 4, index: 15 })), (crate::types::GroupId(8), None)];
+            let idle = vec![(GROUP, Some(Position { term: 4, index: 15 })), (GroupId(8), None)];
             PeerMessage::ServerHeartbeat(ServerHeartbeat { load: Load { leads: 2, votes: 6 }, idle })
         }),
         ("Newcomer", PeerMessage::Newcomer(Incarnation { number: 6, nonce: 7, mac: [0xa2; 16] })),
@@ -422,10 +412,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             let entry = Entry::new(Position { term: 4, index: 15 }, LogTime(9), EntryKind::Commands, "hello".into());
             PeerMessage::RepairReply { from: 15, entries: Ok(vec![entry]) }
         }),
-        (
-            "RepairReply, no copy",
-            PeerMessage::RepairReply { from: 15, entries: Err(crate::transport::NoCopy::Compacted) },
-        ),
+        ("RepairReply, no copy", PeerMessage::RepairReply { from: 15, entries: Err(NoCopy::Compacted) }),
     ]
 }
 

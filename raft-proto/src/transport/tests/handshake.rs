@@ -1,5 +1,7 @@
 //! Which servers accept each other, and how copies of data directories are detected.
 
+use bytes::Bytes;
+
 use super::super::{Connection, FrameKind, RefusedBy, forge_confirm};
 use super::{
     Book, CHALLENGE, ConnectionEvent, NOW, Purpose, Refusal, RefusalKind, Side, Violation, exchange, heartbeat, limits,
@@ -12,6 +14,15 @@ fn meet(from: Book, to: Book) -> (Side, Side) {
     let mut acceptor = Side::accept(to, limits());
     exchange(&mut dialler, &mut acceptor);
     (dialler, acceptor)
+}
+
+/// What a dialler sends to this server in a handshake: its Hello and its Confirm.
+fn record(from: Book, to: &mut Side) -> (Bytes, Bytes) {
+    let mut from = Side::dial(from, 1, Purpose::Messages, limits());
+    let hello = from.take_bytes();
+    to.receive(hello.clone());
+    from.receive(to.take_bytes());
+    (hello, from.take_bytes())
 }
 
 /// The refusal that a side reports.
@@ -251,12 +262,8 @@ fn an_incarnation_older_than_the_history_proves_nothing() {
 #[test]
 fn a_replay_of_an_older_incarnation_is_refused() {
     // The messages of server 2 in incarnation 3, when server 1 remembered incarnation 2.
-    let mut from = Side::dial(Book::new(2, 3), 1, Purpose::Messages, limits());
     let mut to = Side::accept(Book::new(1, 1).remembering(identity(2), pair(2, 2)), limits());
-    let hello = from.take_bytes();
-    to.receive(hello.clone());
-    from.receive(to.take_bytes());
-    let confirm = from.take_bytes();
+    let (hello, confirm) = record(Book::new(2, 3), &mut to);
 
     // The same messages, after server 1 has met incarnation 4.
     let mut to = Side::accept(Book::new(1, 1).remembering(identity(2), pair(2, 4)), limits());
@@ -269,12 +276,8 @@ fn a_replay_of_an_older_incarnation_is_refused() {
 
 #[test]
 fn what_was_recorded_on_another_connection_is_refused() {
-    let mut from = Side::dial(Book::new(2, 1), 1, Purpose::Messages, limits());
     let mut to = Side::accept(Book::new(1, 1), limits());
-    let hello = from.take_bytes();
-    to.receive(hello.clone());
-    from.receive(to.take_bytes());
-    let confirm = from.take_bytes();
+    let (hello, confirm) = record(Book::new(2, 1), &mut to);
     to.receive(confirm.clone());
     assert!(to.established().is_some());
 
@@ -294,12 +297,8 @@ fn what_was_recorded_on_another_connection_is_refused() {
 
 #[test]
 fn a_peer_cannot_lack_what_was_not_asked_for() {
-    let mut from = Side::dial(Book::new(2, 1), 1, Purpose::Messages, limits());
     let mut to = Side::accept(Book::new(1, 1).remembering(identity(2), pair(2, 9)), limits());
-    let hello = from.take_bytes();
-    to.receive(hello.clone());
-    from.receive(to.take_bytes());
-    let confirm_of_a_copy = from.take_bytes();
+    let (hello, confirm_of_a_copy) = record(Book::new(2, 1), &mut to);
 
     let mut to = Side::accept(Book::new(1, 1), limits());
     to.receive(hello);

@@ -10,13 +10,9 @@ use crate::types::{GroupId, LogTime, Message, WallTime};
 #[test]
 fn heartbeats_of_all_groups_share_a_frame() {
     let (mut dialler, mut acceptor) = open(Purpose::Messages, limits());
+    let clock = WallTime(1 << 60);
     let reply = |round| {
-        PeerMessage::Raft(Message::HeartbeatReply {
-            term: 4,
-            round,
-            promise: Duration::from_nanos(round),
-            clock: WallTime(1 << 60),
-        })
+        PeerMessage::Raft(Message::HeartbeatReply { term: 4, round, promise: Duration::from_nanos(round), clock })
     };
     for group in 1..=1_000 {
         let group = GroupId(group);
@@ -33,13 +29,7 @@ fn heartbeats_of_all_groups_share_a_frame() {
     frames.iter().for_each(|frame| acceptor.receive(frame.to_bytes()));
     let came: Vec<_> = acceptor.events.iter().skip(1_000).collect();
     let row = |group| HeartbeatRow { group: GroupId(group), term: 4, round: group, commit: 15, log_time: LogTime(0) };
-    let reply_row = |group| HeartbeatReplyRow {
-        group: GroupId(group),
-        term: 4,
-        round: group,
-        promise: group,
-        clock: WallTime(1 << 60),
-    };
+    let reply_row = |group| HeartbeatReplyRow { group: GroupId(group), term: 4, round: group, promise: group, clock };
     let expected = [
         PeerMessage::Heartbeats((1..=1_000).map(row).collect()),
         PeerMessage::HeartbeatReplies((1..=1_000).map(reply_row).collect()),

@@ -3,12 +3,17 @@
 use std::time::Duration;
 
 use super::super::outbox::{PROMPT_RESERVE_BYTES, RELEASE_BELOW_BYTES};
-use super::{GROUP, LINEAGE, NOW, Purpose, Violation, append, entry, heartbeat, limits, open};
+use super::{GROUP, LINEAGE, NOW, Purpose, Side, Violation, append, entry, heartbeat, limits, open};
 use crate::transport::{Backoff, ConnectionLimits, Frame, MAX_FRAME_BYTES, PeerMessage};
 use crate::types::{EntryKind, Time};
 
 fn batch(bytes: usize) -> PeerMessage {
     append(12, vec![entry(13, 4, EntryKind::Commands, vec![1; bytes])])
+}
+
+/// Releases all frames that can be sent now, and does not report them as sent. Returns their length.
+fn release(side: &mut Side) -> usize {
+    std::iter::from_fn(|| side.connection.next_frame(NOW)).map(|frame| frame.len()).sum()
 }
 
 fn kind(frame: &Frame) -> u8 {
@@ -21,10 +26,7 @@ fn bulk_waits_for_unsent_bytes_and_heartbeats_do_not() {
     for _ in 0..20 {
         dialler.send(&batch(100_000));
     }
-    let mut released = 0;
-    while let Some(frame) = dialler.connection.next_frame(NOW) {
-        released += frame.len();
-    }
+    let released = release(&mut dialler);
     assert!((RELEASE_BELOW_BYTES..RELEASE_BELOW_BYTES + MAX_FRAME_BYTES).contains(&released), "{released}");
 
     dialler.send(&heartbeat(1));
@@ -42,15 +44,15 @@ fn on_a_slow_link_a_heartbeat_waits_behind_little() {
     for _ in 0..20 {
         dialler.send(&batch(100_000));
     }
-    let mut release = |sent: usize| {
+    let mut release_after = |sent: usize| {
         dialler.connection.sent(sent, NOW);
-        std::iter::from_fn(|| dialler.connection.next_frame(NOW)).map(|frame| frame.len()).sum::<usize>()
+        release(&mut dialler)
     };
-    let all = release(0);
+    let all = release_after(0);
     assert!(all >= RELEASE_BELOW_BYTES);
     // The system takes a part only: nothing more is released before most of the rest is sent, and then one frame.
-    assert_eq!(release(all - 70_000), 0);
-    assert!((1..MAX_FRAME_BYTES).contains(&release(20_000)));
+    assert_eq!(release_after(all - 70_000), 0);
+    assert!((1..MAX_FRAME_BYTES).contains(&release_after(20_000)));
 }
 
 #[test]
@@ -71,10 +73,7 @@ fn the_budget_keeps_a_reserve_for_heartbeats() {
     assert!(dialler.connection.pending_bytes() <= (1 << 20) + PROMPT_RESERVE_BYTES);
 
     // Released bytes that are not sent count, too.
-    let mut released = 0;
-    while let Some(frame) = dialler.connection.next_frame(NOW) {
-        released += frame.len();
-    }
+    let released = release(&mut dialler);
     assert!(!dialler.connection.send(GROUP, Some(LINEAGE), &batch(600_000)));
     dialler.connection.sent(released, NOW);
     dialler.take_frames();
