@@ -1,13 +1,13 @@
 //! The end of the log: recovery removes torn writes, never cuts damage, and expects a closed log to be whole.
 
 use super::recovery::three_entries;
-use super::rules::{FIRST, append, batch_offsets, file, kept, last_of, ready, refused, write};
+use super::rules::{FIRST, append, batch_offsets, file, kept, last_of, ready, refused, submit, write};
 use super::world::{Crash, World};
 use crate::memory_disk::Disk;
 use crate::storage::TornTail;
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::stamps::SECTOR_BYTES;
-use crate::types::{BLANK, DiskDone, DiskError, DiskWork, FileName, Time};
+use crate::types::{BLANK, DiskError, DiskWork, FileName, Time};
 
 /// A log whose last batch has one entry and is longer than 51 sectors, so that stamps displace some of its displaced
 /// bytes. Returns the disk before that batch, the disk with it, and the offset and the bytes of the batch.
@@ -167,8 +167,7 @@ fn an_idle_log_names_its_last_batch_as_synced() {
 fn recovery_completes_a_batch_that_lacks_no_record() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 1, 1, 100);
-    append(&mut world, 2, 2, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 2);
     let writes = world.take_writes();
     let DiskWork::WriteLog { file: segment, offset, data } = &writes[0].1 else { panic!() };
     let (at, data) = (*offset as usize, data.to_vec());
@@ -193,8 +192,7 @@ fn recovery_completes_a_batch_that_lacks_no_record() {
 #[test]
 fn a_closed_log_must_be_whole_up_to_its_recorded_end() {
     let (mut world, offsets) = three_entries();
-    append(&mut world, 4, 4, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 4);
     append(&mut world, 5, 5, 1, 100);
     // Closing waits for the write in flight, and drops the record that is in no write.
     close(&mut world);
@@ -247,8 +245,7 @@ fn a_log_closes_even_if_it_cannot_record_its_end() {
     world.disk.is_full = false;
     // After a failed write.
     let mut world = ready(killed(world), 4);
-    append(&mut world, 5, 5, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 5);
     world.storage.close();
     assert!(!world.storage.is_closed());
     let writes = world.take_writes();
@@ -285,13 +282,11 @@ fn a_log_can_close_during_a_segment_rotation() {
 #[test]
 fn closing_reports_the_writes_that_it_waits_for() {
     let mut world = ready(Disk::default(), 1);
-    append(&mut world, 1, 1, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 1);
     world.storage.close();
     let writes = world.take_writes();
     assert_eq!(writes.len(), 1, "nothing else is written before the last write is durable");
-    world.carry_out(&writes[0].1);
-    world.storage.complete(writes[0].0, Ok(DiskDone::Done));
+    world.complete(&writes[0]);
     assert_eq!(world.storage.durable_index(super::rules::GROUP), 1);
     world.settle();
     assert!(world.storage.is_closed());

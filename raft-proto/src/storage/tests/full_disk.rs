@@ -4,15 +4,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::rules::{GROUP, append, file, last_of, ready, write};
-use super::world::{Crash, World, options};
+use super::damage::killed;
+use super::rules::{GROUP, append, file, last_of, ready, ready_with, write, write_while};
+use super::world::{World, options};
 use crate::memory_disk::Disk;
 use crate::storage::{Record, Storage, StorageOptions};
-use crate::types::{DiskDone, DiskStep, HardState, Index, ServerId, SnapshotSection, Time};
+use crate::types::{DiskStep, HardState, Index, ServerId, SnapshotSection, Time};
 
 /// Segments of four pieces, so that a full disk can end in the middle of a spare file.
 fn long_segments() -> StorageOptions {
     StorageOptions { segment_bytes: 1 << 20, ..options() }
+}
+
+/// Writes entries of this length until the log has reached `offset` in its third segment. Returns the last index.
+fn write_into_third_segment(world: &mut World, offset: u64, length: usize) -> Index {
+    write_while(world, length, |world| world.storage.active.id.number < 3 || world.storage.active.offset < offset)
 }
 
 /// Lets five seconds pass.
@@ -47,15 +53,11 @@ fn takes_snapshot(world: &mut World, index: Index, data: &'static [u8]) -> bool 
 
 #[test]
 fn a_directory_that_its_log_has_filled_recovers() {
-    let mut world = World::open_with(Disk::default(), 1, long_segments()).unwrap();
-    world.settle();
-    let mut last = 0;
-    while world.storage.active.id.number < 3 || world.storage.active.bytes - world.storage.active.offset >= 8192 {
-        last += 1;
-        write(&mut world, last, last, 1, 100);
-    }
+    let mut world = ready_with(Disk::default(), 1, long_segments());
+    let has_space = |world: &World| world.storage.active.id.number < 3 || world.storage.active.left_bytes() >= 8192;
+    let last = write_while(&mut world, 100, has_space);
     // The last segment is full to the end, and so is the disk, with a part of the next segment.
-    let (mut disk, ..) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1));
+    let mut disk = killed(world);
     disk.names().iter().filter(|name| name.0.starts_with("spare-")).for_each(|name| disk.remove(name));
     disk.step(&DiskStep::CreateBlank { file: file("spare-99"), length: 700 << 10 }).unwrap();
     disk.step(&DiskStep::SyncDirectory).unwrap();
@@ -78,13 +80,8 @@ fn a_directory_that_its_log_has_filled_recovers() {
 #[test]
 fn spare_files_give_way_to_a_snapshot() {
     for ready_or_partial in [700, 100] {
-        let mut world = World::open_with(Disk::default(), 1, long_segments()).unwrap();
-        world.settle();
-        let mut last = 0;
-        while world.storage.active.id.number < 3 || world.storage.active.offset < ready_or_partial << 10 {
-            last += 1;
-            write(&mut world, last, last, 1, 1_000);
-        }
+        let mut world = ready_with(Disk::default(), 1, long_segments());
+        let last = write_into_third_segment(&mut world, ready_or_partial << 10, 1_000);
         world.disk.set_capacity(Some(0));
         assert!(takes_snapshot(&mut world, last, &[7; 200_000]), "at the first attempt");
         write(&mut world, last + 1, last + 1_500, 1, 1_000);
@@ -99,13 +96,8 @@ fn a_log_longer_than_planned_leaves_capacity_for_a_snapshot() {
         let mut disk = Disk::default();
         disk.set_capacity(Some((5 << 20) + more_bytes));
         let options = StorageOptions { planned_bytes: 3 << 20, ..long_segments() };
-        let mut world = World::open_with(disk, 1, options).unwrap();
-        world.settle();
-        let mut last = 0;
-        while world.storage.has_capacity() {
-            last += 1;
-            write(&mut world, last, last, 1, 10_000);
-        }
+        let mut world = ready_with(disk, 1, options);
+        let last = write_while(&mut world, 10_000, |world| world.storage.has_capacity());
         pass(&mut world);
         assert!(!world.storage.has_capacity(), "entries do not get the reserve");
         assert!(takes_snapshot(&mut world, last, &[7; 900_000]), "{more_bytes} bytes behind the last segment");
@@ -146,10 +138,7 @@ fn the_log_leaves_capacity_for_a_mark_until_a_spare_file_begins() {
     while !world.storage.rotation.is_idle() {
         world.step(&mut random);
     }
-    for (id, work) in world.take_writes() {
-        world.carry_out(&work);
-        world.storage.complete(id, Ok(DiskDone::Done));
-    }
+    world.take_writes().iter().for_each(|write| world.complete(write));
     // The job that fills the spare file waits meanwhile.
     let mut last = 0;
     while last == 0 || world.storage.write_next().is_some() {
@@ -165,13 +154,8 @@ fn the_log_leaves_capacity_for_a_mark_until_a_spare_file_begins() {
 #[test]
 fn records_that_wait_need_no_capacity_for_all_of_them() {
     let options = StorageOptions { batch_bytes: 4 << 20, ..long_segments() };
-    let mut world = World::open_with(Disk::default(), 1, options).unwrap();
-    world.settle();
-    let mut last = 0;
-    while world.storage.active.offset < 400 << 10 {
-        last += 1;
-        write(&mut world, last, last, 1, 1_000);
-    }
+    let mut world = ready_with(Disk::default(), 1, options);
+    let last = write_while(&mut world, 1_000, |world| world.storage.active.offset < 400 << 10);
     world.disk.set_capacity(Some(0));
     append(&mut world, last + 1, last + 800, 1, 1_000);
     assert!(
@@ -185,17 +169,12 @@ fn records_that_wait_need_no_capacity_for_all_of_them() {
 /// segment that only they needed.
 #[test]
 fn copies_of_entries_give_way_to_a_snapshot() {
-    let mut world = World::open_with(Disk::default(), 1, long_segments()).unwrap();
-    world.settle();
+    let mut world = ready_with(Disk::default(), 1, long_segments());
     // The copy of the long entry needs another segment.
     write(&mut world, 1, 1, 1, 1_000);
     write(&mut world, 2, 2, 1, 300_000);
-    let mut last = 2;
-    while world.storage.active.id.number < 3 || world.storage.active.offset < 900 << 10 {
-        last += 1;
-        write(&mut world, last, last, 1, 1_000);
-    }
-    let (mut disk, ..) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1));
+    let last = write_into_third_segment(&mut world, 900 << 10, 1_000);
+    let mut disk = killed(world);
     disk.names().iter().filter(|name| name.0.starts_with("spare-")).for_each(|name| disk.remove(name));
     disk.step(&DiskStep::SyncDirectory).unwrap();
     for (capacity_bytes, seed) in
@@ -224,11 +203,7 @@ fn copies_of_entries_give_way_to_a_snapshot() {
 #[test]
 fn a_spare_file_that_was_given_up_lacks_no_capacity() {
     let mut world = ready(Disk::default(), 1);
-    let mut last = 0;
-    while world.storage.active.id.number < 3 || world.storage.active.offset < 96 << 10 {
-        last += 1;
-        write(&mut world, last, last, 1, 100);
-    }
+    let last = write_into_third_segment(&mut world, 96 << 10, 100);
     world.open_snapshot(GROUP, last);
     world.storage.finish_snapshot(GROUP);
     world.settle();

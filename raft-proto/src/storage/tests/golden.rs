@@ -30,12 +30,14 @@ fn small() -> (BatchHead, Vec<(GroupId, Entry, bool)>, Vec<Frame>) {
     (head, entries, vec![Frame { rows_before: 1, body: b"body".to_vec() }])
 }
 
+fn small_bytes() -> Vec<u8> {
+    let (head, entries, frames) = small();
+    batch::encode(&head, entries.iter().map(|(group, entry, is_moved)| (*group, entry, *is_moved)), &frames)
+}
+
 #[test]
 fn a_small_batch_has_the_documented_bytes() {
-    let (head, entries, frames) = small();
-    let rows = entries.iter().map(|(group, entry, is_moved)| (*group, entry, *is_moved));
-    let bytes = batch::encode(&head, rows, &frames);
-    let bytes = bytes.as_slice();
+    let bytes = small_bytes();
     assert_eq!(bytes.len(), 8192);
     assert_eq!(hex(&bytes[..96]), HEADER);
     // Only padding was displaced by the stamps.
@@ -60,10 +62,8 @@ fn a_long_batch_has_the_documented_bytes() {
 
 #[test]
 fn a_batch_is_read_as_it_was_written() {
-    let (head, entries, frames) = small();
-    let rows = entries.iter().map(|(group, entry, is_moved)| (*group, entry, *is_moved));
-    let bytes = Bytes::copy_from_slice(batch::encode(&head, rows, &frames).as_slice());
-    let batch = batch::parse(bytes, SEGMENT).unwrap();
+    let (head, entries, _) = small();
+    let batch = batch::parse(small_bytes().into(), SEGMENT).unwrap();
     assert_eq!((batch.head, batch.total_bytes), (head, 8192));
     assert_eq!(batch.verify_payloads(), Ok(()));
     assert_eq!(batch.frames().unwrap(), [(1, &b"body"[..])]);
@@ -93,9 +93,7 @@ fn no_block_has_a_part_of_the_tables_and_of_their_copy() {
 
 #[test]
 fn every_flipped_bit_of_a_batch_that_matters_is_found() {
-    let (head, entries, frames) = small();
-    let rows = entries.iter().map(|(group, entry, is_moved)| (*group, entry, *is_moved));
-    let bytes = batch::encode(&head, rows, &frames);
+    let bytes = small_bytes();
     for at in 0..512 {
         for bit in 0..8 {
             let mut damaged = bytes.as_slice().to_vec();

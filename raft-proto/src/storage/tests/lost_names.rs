@@ -1,6 +1,6 @@
 //! File systems that do not sync directories: after a power cut, the names are older than the bytes.
 
-use super::rules::{GROUP, file, last_of, ready, refused, write};
+use super::rules::{GROUP, file, last_of, ready, refused, write, write_while};
 use super::world::{Crash, World};
 use crate::memory_disk::Disk;
 use crate::storage::format::manifest::Manifest;
@@ -15,11 +15,7 @@ fn with_manifest_of(before: &Disk, mut now: Disk) -> Disk {
 
 /// Writes until the log is in this segment, and some more.
 fn write_until(world: &mut World, segment: u32) -> Index {
-    let mut last = world.storage.last_index(GROUP);
-    while world.storage.active.id.number < segment {
-        last += 1;
-        write(world, last, last, 1, 1_500);
-    }
+    let last = write_while(world, 1_500, |world| world.storage.active.id.number < segment);
     write(world, last + 1, last + 5, 1, 100);
     last + 5
 }
@@ -95,12 +91,11 @@ fn a_segment_that_lost_its_name_is_never_dropped() {
 #[test]
 fn an_unnamed_segment_is_found_by_the_copy_of_its_checkpoint() {
     let mut world = ready(Disk::default(), 1);
-    let manifest = world.disk.content(&file("manifest")).unwrap().to_vec();
-    write_until(&mut world, 2);
-    let last = world.storage.last_index(GROUP);
-    world.disk.damage(&file("manifest"), |bytes| *bytes = manifest);
-    world.disk.damage(&file("segment-0000000002"), |bytes| bytes[4096..8192].fill(0));
-    assert_eq!(last_of(&World::open(world.disk, 2).unwrap()), last);
+    let before = world.disk.clone();
+    let last = write_until(&mut world, 2);
+    let mut disk = with_manifest_of(&before, world.disk);
+    disk.damage(&file("segment-0000000002"), |bytes| bytes[4096..8192].fill(0));
+    assert_eq!(last_of(&World::open(disk, 2).unwrap()), last);
 }
 
 #[test]
@@ -108,8 +103,7 @@ fn an_interrupted_rotation_that_the_log_left_behind_is_ignored() {
     let mut world = ready(Disk::default(), 1);
     write_until(&mut world, 2);
     // The next segment as a crash left it, in a directory whose log has grown since.
-    let mut next = World::open(world.disk.clone(), 2).unwrap();
-    next.settle();
+    let mut next = ready(world.disk.clone(), 2);
     while next.storage.active.id.number < 3 {
         next.storage.begin_rotation(4096);
         next.settle();

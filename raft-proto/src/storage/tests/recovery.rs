@@ -3,17 +3,20 @@
 
 use bytes::Bytes;
 
+use super::damage::killed;
 use super::rules::{
-    FIRST, GROUP, MANY_TERMS, append, batch_offsets, file, last_of, long_log, ready, refused, short_log, write,
+    FIRST, GROUP, MANY_TERMS, answer, append, batch_offsets, file, last_of, long_log, read, ready, ready_with, refused,
+    short_log, submit, write,
 };
-use super::world::{Crash, World, entry, is_explained, options};
+use super::world::{Crash, World, entry, options};
 use crate::memory_disk::Disk;
 use crate::storage::format::batch::ROW_BYTES;
+use crate::storage::format::header::{seal, u32_at, u64_at};
 use crate::storage::format::manifest::Manifest;
 use crate::storage::format::segment::{SegmentId, encode_header};
 use crate::storage::format::stamps::{self, Stamp};
 use crate::storage::recovery::directory::{Directory, recover};
-use crate::storage::{ReadToken, Record, Storage, StorageError, StorageEvent, StorageOptions, TornTail};
+use crate::storage::{Record, Storage, StorageError, StorageEvent, StorageOptions, TornTail};
 use crate::types::{BLANK, ClusterId, DiskStep, DiskWork, Entry, FileName, Identity, Incarnation, ServerId};
 
 /// The offset of the rows in a batch of two blocks. The control area begins there if the batch has no rows.
@@ -25,15 +28,12 @@ fn forge(disk: &mut Disk, name: &FileName, offset: usize, change: impl FnOnce(&m
         let batch = &mut bytes[offset..offset + 8192];
         stamps::remove(batch);
         change(batch);
-        let length = |at: usize| u32::from_le_bytes(batch[at..at + 4].try_into().unwrap()) as usize;
+        let length = |at| u32_at(batch, at) as usize;
         let crc = crc32c::crc32c(&batch[ROWS..ROWS + ROW_BYTES * length(16) + length(20)]);
         batch[80..84].copy_from_slice(&crc.to_le_bytes());
-        batch[12..16].fill(0);
-        let crc = crc32c::crc32c(&batch[..96]);
-        batch[12..16].copy_from_slice(&crc.to_le_bytes());
-        let number = u32::from_le_bytes(batch[28..32].try_into().unwrap());
-        let segment = SegmentId { number, nonce: batch[40..56].try_into().unwrap() };
-        Stamp::new(segment, u64::from_le_bytes(batch[32..40].try_into().unwrap())).put(batch);
+        seal(&mut batch[..96]);
+        let segment = SegmentId { number: u32_at(batch, 28), nonce: batch[40..56].try_into().unwrap() };
+        Stamp::new(segment, u64_at(batch, 32)).put(batch);
     });
 }
 
@@ -61,21 +61,17 @@ pub(super) fn three_entries() -> (World, Vec<usize>) {
 fn a_torn_tail_is_removed_and_never_comes_back() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 1, 1, 100);
-    append(&mut world, 2, 2, 1, 100);
-    world.storage.write_next().unwrap();
-    append(&mut world, 3, 3, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 2);
+    submit(&mut world, 3);
     let writes = world.take_writes();
     assert_eq!(writes.len(), 2);
     // Only the second write reached the disk.
     world.carry_out(&writes[1].1);
     let mut random = fastrand::Rng::with_seed(1);
-    let (disk, history, written) = world.crash(Crash::PowerCut, &mut random);
-    let mut world = World::open(disk, 2).unwrap();
+    let mut world = world.recover_from(Crash::PowerCut, &mut random);
     assert_eq!(last_of(&world), 1);
     let DiskWork::WriteLog { offset, .. } = &writes[0].1 else { panic!() };
     assert_eq!(world.recovered.torn_tail, Some(TornTail { file: file(FIRST), offset: *offset, bytes: 16_384 }));
-    assert!(is_explained(&world.recovered, &history, written));
     world.settle();
     // The new batch is as long as the lost one. If the torn tail were still there, it would continue the log.
     write(&mut world, 2, 2, 2, 100);
@@ -89,14 +85,11 @@ fn a_torn_tail_is_removed_and_never_comes_back() {
 fn cached_writes_of_a_killed_server_are_synced_first() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 1, 1, 100);
-    append(&mut world, 2, 2, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 2);
     let writes = world.take_writes();
     let DiskWork::WriteLog { file, offset, data } = &writes[0].1 else { panic!() };
     world.disk.write(file, *offset, &data.to_vec()).unwrap();
-    let mut random = fastrand::Rng::with_seed(1);
-    let (disk, ..) = world.crash(Crash::Kill, &mut random);
-    let mut world = World::open(disk, 2).unwrap();
+    let mut world = World::open(killed(world), 2).unwrap();
     assert_eq!(last_of(&world), 2);
     world.settle();
     for seed in 0..20 {
@@ -111,12 +104,11 @@ fn recovery_rewrites_unsynced_bytes_and_clears_the_rest() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 1, 1, 100);
     write(&mut world, 2, 2, 1, 100);
-    append(&mut world, 3, 3, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 3);
     let writes = world.take_writes();
     let DiskWork::WriteLog { file: segment, offset, data } = &writes[0].1 else { panic!() };
     world.disk.write(segment, *offset, &data.to_vec()).unwrap();
-    let (disk, ..) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1));
+    let disk = killed(world);
     let end = *offset + data.length() as u64;
     let length = disk.content(segment).unwrap().len() as u64 - end;
     let mut world = World::open(disk, 2).unwrap();
@@ -141,8 +133,7 @@ fn a_batch_that_an_earlier_incarnation_left_is_refused() {
 #[test]
 fn recovery_leaves_alone_what_no_interrupted_write_has_touched() {
     let options = StorageOptions { segment_bytes: 16 << 20, ..options() };
-    let mut world = World::open_with(Disk::default(), 1, options.clone()).unwrap();
-    world.settle();
+    let mut world = ready_with(Disk::default(), 1, options.clone());
     write(&mut world, 1, 1, 1, 100);
     let cleared_after_a_crash = |world: &World| {
         let mut world = World::open_with(world.disk.clone(), 2, options.clone()).unwrap();
@@ -217,7 +208,7 @@ fn an_entry_that_no_segment_holds_is_reported() {
 #[test]
 fn each_reason_to_refuse_a_directory_has_its_own_error() {
     let mut world = ready(Disk::default(), 1);
-    let open = |disk: &Disk, change: fn(&mut crate::storage::StorageOptions)| {
+    let open = |disk: &Disk, change: fn(&mut StorageOptions)| {
         let mut options = options();
         change(&mut options);
         World::open_with(disk.clone(), 2, options).map(|_| ())
@@ -326,7 +317,7 @@ fn unused_files_of_the_log_are_removed_and_others_stay() {
     write(&mut world, 1, 5, 1, 100);
     world.begin_snapshot(GROUP, 5, b"never marked");
     world.settle();
-    let mut disk = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(1)).0;
+    let mut disk = killed(world);
     for name in ["lock", "manifest.new", "segment-0000000009", "snapshot-new-1-1"] {
         disk.step(&DiskStep::Create { file: file(name), data: Bytes::from_static(b"x") }).unwrap();
     }
@@ -390,7 +381,7 @@ fn a_checkpoint_must_equal_the_replay_of_earlier_segments() {
     // The checkpoint has another term than the last record before it.
     let mut disk = world.disk.clone();
     forge(&mut disk, &second, checkpoint, |batch| {
-        let control = u32::from_le_bytes(batch[20..24].try_into().unwrap()) as usize;
+        let control = u32_at(batch, 20) as usize;
         let mut terms = MANY_TERMS..MANY_TERMS + 1_000;
         let location = |term: u64| batch[ROWS..ROWS + control].windows(8).position(|bytes| bytes == term.to_le_bytes());
         let at = terms.find_map(location).unwrap();
@@ -464,13 +455,8 @@ fn entries_read_back_keep_no_more_memory_than_they_need() {
         ends.max().unwrap() - starts.min().unwrap()
     };
     let payload_bytes = |entries: &[Entry]| entries.iter().map(|entry| entry.payload.len()).sum::<usize>();
-    world.storage.read_entries(ReadToken(1), GROUP, 1, 10, usize::MAX);
-    world.settle();
-    let read = world.events.iter().find_map(|event| match event {
-        StorageEvent::EntriesRead { entries, .. } => Some(entries.clone().unwrap()),
-        _ => None,
-    });
-    let read = read.unwrap();
+    read(&mut world, 1, 10, usize::MAX);
+    let read = answer(&mut world).unwrap();
     assert_eq!((read.len(), held_bytes(&read)), (10, payload_bytes(&read)));
     let world = World::open(world.disk, 2).unwrap();
     let tail = &world.recovered.groups[0].tail;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::rules::{GROUP, append, file, last_of, ready, write};
-use super::world::{Crash, World, is_explained};
+use super::rules::{GROUP, append, file, last_of, ready, submit, write, write_while};
+use super::world::{Crash, World};
 use crate::memory_disk::Disk;
 use crate::storage::StorageEvent;
 use crate::types::{DiskDone, DiskError, DiskStep, DiskWork, Lack, Time};
@@ -44,9 +44,7 @@ fn a_log_continues_after_a_lack_of_descriptors() {
     pass(&mut world, &mut now, 30);
     assert_eq!((count(&world, is_lacking), count(&world, is_over)), (1, 1));
     assert_eq!(world.storage.deadline(), Time::NEVER);
-    let (disk, history, written) = world.crash(Crash::PowerCut, &mut random);
-    let world = World::open(disk, 2).unwrap();
-    assert!(is_explained(&world.recovered, &history, written));
+    let world = world.recover_from(Crash::PowerCut, &mut random);
     assert_eq!(last_of(&world), 150);
 }
 
@@ -70,10 +68,8 @@ fn waiting_work_is_retried_ten_times_a_second() {
 fn a_write_is_not_durable_before_an_earlier_one_that_waits() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 1, 1, 100);
-    append(&mut world, 2, 2, 1, 100);
-    world.storage.write_next().unwrap();
-    append(&mut world, 3, 3, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 2);
+    submit(&mut world, 3);
     world.disk.failing_opens = 1;
     world.settle();
     assert_eq!((world.disk.failing_opens, world.storage.durable_index(GROUP)), (0, 1));
@@ -154,11 +150,7 @@ fn a_failed_sync_of_any_file_of_the_log_is_final() {
 fn dead_segments_end_a_lack_of_capacity() {
     let mut world = ready(Disk::default(), 1);
     let mut now = Time(0);
-    let mut last = 0;
-    while world.disk.content(&file("segment-0000000002")).is_none() {
-        last += 1;
-        write(&mut world, last, last, 1, 1500);
-    }
+    let mut last = write_while(&mut world, 1500, |world| world.disk.content(&file("segment-0000000002")).is_none());
     // Enough for a snapshot or a manifest, but not for a segment.
     world.disk.set_capacity(Some(16 << 10));
     while world.storage.has_capacity() {
@@ -166,29 +158,20 @@ fn dead_segments_end_a_lack_of_capacity() {
         write(&mut world, last, last, 1, 1500);
         assert!(last < 200, "the disk has room for every segment");
     }
-    world.begin_snapshot(GROUP, last, b"small");
-    world.settle();
-    assert_eq!(world.mark_stored(), 1);
-    world.settle_all();
+    world.mark_snapshot(GROUP, last, b"small");
     pass(&mut world, &mut now, 20);
     assert!(!world.storage.has_capacity(), "the log still needs the entries");
-    append(&mut world, last + 1, last + 1, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, last + 1);
     let writes = world.take_writes();
     world.storage.compact(GROUP, last, &[]);
     pass(&mut world, &mut now, 20);
     assert!(!world.storage.has_capacity(), "a write is in flight");
-    for (id, work) in writes {
-        world.carry_out(&work);
-        world.storage.complete(id, Ok(DiskDone::Done));
-    }
+    writes.iter().for_each(|write| world.complete(write));
     pass(&mut world, &mut now, 20);
     assert!(world.storage.has_capacity());
     write(&mut world, last + 2, last + 60, 1, 1500);
     assert_eq!(world.storage.durable_index(GROUP), last + 60);
-    let (disk, history, written) = world.crash(Crash::PowerCut, &mut fastrand::Rng::with_seed(1));
-    let world = World::open(disk, 2).unwrap();
-    assert!(is_explained(&world.recovered, &history, written));
+    let world = world.recover_from(Crash::PowerCut, &mut fastrand::Rng::with_seed(1));
     assert_eq!(last_of(&world), last + 60);
 }
 
@@ -200,10 +183,7 @@ fn dead_segments_of_any_length_make_capacity() {
     for index in 1..=3 {
         write(&mut world, index, index, 1, 200_000);
     }
-    world.begin_snapshot(GROUP, 3, b"small");
-    world.settle();
-    assert_eq!(world.mark_stored(), 1);
-    world.settle_all();
+    world.mark_snapshot(GROUP, 3, b"small");
     world.disk.set_capacity(Some(16 << 10));
     while world.storage.has_capacity() {
         let next = world.storage.last_index(GROUP) + 1;

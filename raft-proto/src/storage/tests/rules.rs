@@ -2,15 +2,19 @@
 
 use std::time::Duration;
 
-use super::world::{Crash, World, entry, is_explained};
+use super::world::{Crash, World, entry, options};
 use crate::memory_disk::Disk;
-use crate::storage::{ReadError, ReadToken, Record, StorageError, StorageEvent};
+use crate::storage::{ReadError, ReadToken, Record, StorageError, StorageEvent, StorageOptions};
 use crate::types::{DiskDone, DiskError, DiskWork, Entry, FileName, GroupId, HardState, Index, Time};
 
 pub(super) const GROUP: GroupId = GroupId(1);
 
 pub(super) fn ready(disk: Disk, seed: u64) -> World {
-    let mut world = World::open(disk, seed).unwrap();
+    ready_with(disk, seed, options())
+}
+
+pub(super) fn ready_with(disk: Disk, seed: u64, options: StorageOptions) -> World {
+    let mut world = World::open_with(disk, seed, options).unwrap();
     world.settle();
     assert!(world.is_ready);
     world
@@ -25,6 +29,39 @@ pub(super) fn append(world: &mut World, from: Index, through: Index, term: u64, 
 pub(super) fn write(world: &mut World, from: Index, through: Index, term: u64, length: usize) {
     append(world, from, through, term, length);
     world.settle_all();
+}
+
+/// Writes one entry of this length after the other, while the condition holds. Returns the last index.
+pub(super) fn write_while(world: &mut World, length: usize, condition: impl Fn(&World) -> bool) -> Index {
+    let mut last = world.storage.last_index(GROUP);
+    while condition(world) {
+        last += 1;
+        write(world, last, last, 1, length);
+    }
+    last
+}
+
+/// Appends one short entry and submits its write, which the disk has not begun.
+pub(super) fn submit(world: &mut World, index: Index) {
+    append(world, index, index, 1, 100);
+    world.storage.write_next().unwrap();
+}
+
+/// Begins to read entries.
+pub(super) fn read(world: &mut World, from: Index, through: Index, max_bytes: usize) {
+    world.storage.read_entries(ReadToken(9), GROUP, from, through, max_bytes);
+}
+
+/// Waits for the result of [`read`]. There must be exactly one.
+pub(super) fn answer(world: &mut World) -> Result<Vec<Entry>, ReadError> {
+    world.settle();
+    let answers = world.events.drain(..).filter_map(|event| match event {
+        StorageEvent::EntriesRead { token: ReadToken(9), entries, .. } => Some(entries),
+        _ => None,
+    });
+    let mut answers: Vec<_> = answers.collect();
+    assert_eq!(answers.len(), 1);
+    answers.remove(0)
 }
 
 pub(super) fn file(name: &str) -> FileName {
@@ -60,8 +97,7 @@ pub(super) const FIRST: &str = "segment-0000000001";
 fn a_write_is_reported_only_after_all_earlier_ones() {
     let mut world = ready(Disk::default(), 1);
     for index in 1..=3 {
-        append(&mut world, index, index, 1, 100);
-        world.storage.write_next().unwrap();
+        submit(&mut world, index);
     }
     let writes = world.take_writes();
     writes.iter().for_each(|(_, work)| world.carry_out(work));
@@ -87,15 +123,12 @@ fn a_late_write_of_truncated_entries_makes_nothing_durable() {
     append(&mut world, 6, 7, 1, 100);
     world.storage.write_next().unwrap();
     let writes = world.take_writes();
-    world.carry_out(&writes[0].1);
-    world.storage.complete(writes[0].0, Ok(DiskDone::Done));
+    world.complete(&writes[0]);
     assert_eq!(world.storage.durable_index(GROUP), 5);
-    world.carry_out(&writes[1].1);
-    world.storage.complete(writes[1].0, Ok(DiskDone::Done));
+    world.complete(&writes[1]);
     assert_eq!(world.storage.durable_index(GROUP), 7);
     world.pump();
-    let (disk, history, written) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(0));
-    assert!(is_explained(&World::open(disk, 2).unwrap().recovered, &history, written));
+    world.recover_from(Crash::Kill, &mut fastrand::Rng::with_seed(0));
 }
 
 #[test]
@@ -124,10 +157,8 @@ fn entries_are_durable_as_soon_as_their_write_is() {
 #[test]
 fn a_failed_write_is_final() {
     let mut world = ready(Disk::default(), 1);
-    append(&mut world, 1, 1, 1, 100);
-    world.storage.write_next().unwrap();
-    append(&mut world, 2, 2, 1, 100);
-    world.storage.write_next().unwrap();
+    submit(&mut world, 1);
+    submit(&mut world, 2);
     let writes = world.take_writes();
     let error = DiskError { action: "sync", file: file(FIRST), message: "EIO".into() };
     world.storage.complete(writes[0].0, Err(error));
@@ -190,8 +221,7 @@ fn a_moved_copy_is_read_only_once_it_is_durable() {
         file.clone()
     };
     assert_eq!(read_from(&mut world), file(FIRST));
-    world.carry_out(&writes[0].1);
-    world.storage.complete(writes[0].0, Ok(DiskDone::Done));
+    world.complete(&writes[0]);
     world.pump();
     assert_ne!(read_from(&mut world), file(FIRST));
     world.settle_all();
@@ -202,7 +232,7 @@ fn a_moved_copy_is_read_only_once_it_is_durable() {
 
 #[test]
 fn short_batches_put_few_copies_before_a_vote() {
-    let options = crate::storage::StorageOptions { batch_bytes: 1, ..super::world::options() };
+    let options = StorageOptions { batch_bytes: 1, ..options() };
     let mut world = World::open_with(long_log(1).disk, 2, options).unwrap();
     world.settle_all();
     world.storage.relocate(GROUP);
@@ -218,9 +248,7 @@ fn a_moved_copy_does_not_restore_a_truncated_entry() {
     world.append(Record::Truncate { group: GROUP, from: 3 });
     append(&mut world, 3, 5, 2, 200);
     world.settle_all();
-    let (disk, history, written) = world.crash(Crash::Kill, &mut fastrand::Rng::with_seed(0));
-    let world = World::open(disk, 2).unwrap();
-    assert!(is_explained(&world.recovered, &history, written));
+    let world = world.recover_from(Crash::Kill, &mut fastrand::Rng::with_seed(0));
     assert_eq!(last_of(&world), 5);
 }
 
@@ -235,23 +263,15 @@ fn a_moved_copy_never_replaces_a_newer_entry() {
     world.storage.write_next().unwrap();
     assert_eq!(world.storage.pending_bytes(), 0, "all records fit one write");
     world.settle();
-    world.storage.read_entries(ReadToken(1), GROUP, 2, 5, usize::MAX);
-    world.settle();
-    let read = world.events.iter().find_map(|event| match event {
-        StorageEvent::EntriesRead { entries, .. } => Some(entries.clone().unwrap()),
-        _ => None,
-    });
+    read(&mut world, 2, 5, usize::MAX);
     let kept = [entry(2, 1, 100)].into_iter();
-    assert_eq!(read.unwrap(), kept.chain((3..=5).map(|index| entry(index, 2, 200))).collect::<Vec<_>>());
+    assert_eq!(answer(&mut world), Ok(kept.chain((3..=5).map(|index| entry(index, 2, 200))).collect()));
 }
 
 #[test]
 fn a_segment_is_recycled_only_after_the_manifest_drops_it() {
     let mut world = long_log(1);
-    world.begin_snapshot(GROUP, 118, b"state");
-    world.settle();
-    assert_eq!(world.mark_stored(), 1);
-    world.settle_all();
+    world.mark_snapshot(GROUP, 118, b"state");
     world.storage.compact(GROUP, u64::MAX, &[]);
     assert_eq!(world.storage.groups_in_oldest_segment(), []);
     let mut random = fastrand::Rng::with_seed(4);
@@ -273,15 +293,10 @@ fn a_segment_is_recycled_only_after_the_manifest_drops_it() {
         let nonce = &content[32..48];
         content.chunks(4096).any(|block| block.starts_with(b"raftbtch") && &block[40..56] != nonce)
     };
-    while !recycled(&world) {
-        write(&mut world, index, index, 1, 1500);
-        index += 1;
-    }
-    let (disk, history, written) = world.crash(Crash::PowerCut, &mut random);
-    let world = World::open(disk, 6).unwrap();
-    assert!(is_explained(&world.recovered, &history, written));
+    let last = write_while(&mut world, 1500, |world| !recycled(world));
+    let world = world.recover_from(Crash::PowerCut, &mut random);
     assert_eq!(world.recovered.groups[0].bootstrap_entry.as_ref(), Some(&entry(1, 0, 1500)));
-    assert_eq!(last_of(&world), index - 1);
+    assert_eq!(last_of(&world), last);
 }
 
 #[test]
@@ -324,29 +339,13 @@ fn an_entry_longer_than_a_segment_gets_a_longer_one() {
     write(&mut world, 1, 2, 1, 100);
     write(&mut world, 3, 3, 1, 300_000);
     write(&mut world, 4, 4, 1, 10);
-    let (disk, history, written) = world.crash(Crash::PowerCut, &mut fastrand::Rng::with_seed(1));
-    let world = World::open(disk, 2).unwrap();
-    assert!(is_explained(&world.recovered, &history, written));
+    let world = world.recover_from(Crash::PowerCut, &mut fastrand::Rng::with_seed(1));
     assert_eq!(last_of(&world), 4);
 }
 
 #[test]
 fn a_read_is_correct_although_the_log_changes() {
     let mut world = long_log(1);
-    let read = |world: &mut World, from, through, bytes| {
-        world.storage.read_entries(ReadToken(9), GROUP, from, through, bytes);
-    };
-    let answer = |world: &mut World| -> Result<Vec<Entry>, ReadError> {
-        world.settle();
-        let events = std::mem::take(&mut world.events);
-        let answers = events.into_iter().filter_map(|event| match event {
-            StorageEvent::EntriesRead { token: ReadToken(9), entries, .. } => Some(entries),
-            _ => None,
-        });
-        let mut answers: Vec<_> = answers.collect();
-        assert_eq!(answers.len(), 1);
-        answers.remove(0)
-    };
     read(&mut world, 2, 119, usize::MAX);
     let entries = answer(&mut world).unwrap();
     assert_eq!(entries, (2..=119).map(|index| entry(index, 1, 1500)).collect::<Vec<_>>());

@@ -1,10 +1,14 @@
 //! Snapshot files: sent from one server to another, interrupted, damaged, outdated, and on a full disk.
 
+use std::ops::Range;
+
+use bytes::Bytes;
+
 use super::rules::{GROUP, ready, refused, write};
-use super::world::{Crash, LINEAGE, World, is_explained, options};
+use super::world::{Crash, LINEAGE, World, options};
 use crate::memory_disk::Disk;
 use crate::storage::{ReadToken, Record, SnapshotError, SnapshotOrigin, SnapshotReader, StorageEvent, StorageOptions};
-use crate::types::{DiskStep, DiskWork, SnapshotSection};
+use crate::types::{DiskStep, DiskWork, SnapshotMeta, SnapshotSection};
 
 /// The bytes of the snapshot file that was marked last.
 fn read_snapshot(world: &mut World) -> Vec<u8> {
@@ -17,6 +21,28 @@ fn read_snapshot(world: &mut World) -> Vec<u8> {
         file.extend_from_slice(&bytes);
     }
     file
+}
+
+/// The snapshot of another server at this index, with `data` as its state: its description and its file.
+fn snapshot_of_leader(index: u64, data: &[u8]) -> (SnapshotMeta, Vec<u8>) {
+    let mut leader = ready(Disk::default(), 1);
+    write(&mut leader, 1, 20, 1, 100);
+    leader.mark_snapshot(GROUP, index, data);
+    (leader.storage.snapshot(GROUP).unwrap().0.clone(), read_snapshot(&mut leader))
+}
+
+/// A server with three entries that has begun to receive this snapshot.
+fn receiver(meta: &SnapshotMeta) -> World {
+    let mut world = ready(Disk::default(), 2);
+    write(&mut world, 1, 3, 1, 100);
+    world.storage.begin_receive(GROUP, meta.clone());
+    world
+}
+
+/// Receives this part of a snapshot file as one chunk.
+fn receive(world: &mut World, file: &[u8], part: Range<usize>) {
+    let (offset, chunk) = (part.start as u64, &file[part]);
+    world.storage.receive_chunk(GROUP, offset, Bytes::copy_from_slice(chunk), crc32c::crc32c(chunk)).unwrap();
 }
 
 #[test]
@@ -33,10 +59,8 @@ fn a_server_receives_a_snapshot_in_checked_chunks() {
     let bytes = read_snapshot(&mut source);
     let meta = source.storage.snapshot(GROUP).unwrap().0.clone();
 
-    let mut target = ready(Disk::default(), 2);
-    write(&mut target, 1, 3, 1, 100);
-    target.storage.begin_receive(GROUP, meta.clone());
-    let chunks: Vec<bytes::Bytes> = bytes.chunks(900).map(bytes::Bytes::copy_from_slice).collect();
+    let mut target = receiver(&meta);
+    let chunks: Vec<Bytes> = bytes.chunks(900).map(Bytes::copy_from_slice).collect();
     let mut offset = 0;
     for chunk in &chunks {
         let crc = crc32c::crc32c(chunk);
@@ -67,47 +91,33 @@ fn a_server_receives_a_snapshot_in_checked_chunks() {
     target.pump();
     assert!(matches!(target.events.last(), Some(StorageEvent::SnapshotFailed { origin: SnapshotOrigin::Peer, .. })));
 
-    let (disk, history, written) = target.crash(Crash::PowerCut, &mut fastrand::Rng::with_seed(1));
-    let target = World::open(disk.clone(), 3).unwrap();
-    assert!(is_explained(&target.recovered, &history, written));
+    let target = target.recover_from(Crash::PowerCut, &mut fastrand::Rng::with_seed(1));
     assert_eq!(target.recovered.groups[0].lineage, Some(LINEAGE));
     // A directory whose marked snapshot is damaged or missing is refused.
     let name = target.recovered.groups[0].snapshot.as_ref().unwrap().1.clone();
     for at in [0, 30, bytes.len() / 2, bytes.len() - 1] {
-        let mut damaged = disk.clone();
+        let mut damaged = target.disk.clone();
         damaged.damage(&name, |bytes| bytes[at] ^= 1);
         assert_eq!(refused(&damaged).0, name);
     }
-    let mut missing = disk;
+    let mut missing = target.disk;
     missing.remove(&name);
     assert_eq!(refused(&missing), (name, 0));
 }
 
 #[test]
 fn a_restarted_server_continues_to_receive_a_snapshot() {
-    let mut source = ready(Disk::default(), 1);
-    write(&mut source, 1, 20, 1, 100);
     let data: Vec<u8> = (0..9000_u32).map(|at| (at * 17) as u8).collect();
-    source.begin_snapshot(GROUP, 15, &data);
-    source.settle();
-    source.mark_stored();
-    source.settle_all();
-    let bytes = read_snapshot(&mut source);
-    let meta = source.storage.snapshot(GROUP).unwrap().0.clone();
+    let (meta, bytes) = snapshot_of_leader(15, &data);
     // The transfer is interrupted before the first byte, in the middle, and after the last one.
     for came in [0, 900, 4000, bytes.len()] {
         for how in [Crash::Kill, Crash::PowerCut] {
-            let mut target = ready(Disk::default(), 2);
-            write(&mut target, 1, 3, 1, 100);
-            target.settle_all();
-            target.storage.begin_receive(GROUP, meta.clone());
-            let first = bytes::Bytes::copy_from_slice(&bytes[..came.min(bytes.len() - 1)]);
-            target.storage.receive_chunk(GROUP, 0, first.clone(), crc32c::crc32c(&first)).unwrap();
+            let mut target = receiver(&meta);
+            let first_bytes = came.min(bytes.len() - 1);
+            receive(&mut target, &bytes, 0..first_bytes);
             target.settle();
             if came == bytes.len() {
-                let last = bytes::Bytes::copy_from_slice(&bytes[came - 1..]);
-                let crc = crc32c::crc32c(&last);
-                target.storage.receive_chunk(GROUP, came as u64 - 1, last, crc).unwrap();
+                receive(&mut target, &bytes, first_bytes..came);
                 // The last write is done, but not the sync that follows it.
                 target.step(&mut fastrand::Rng::with_seed(1));
             }
@@ -115,15 +125,11 @@ fn a_restarted_server_continues_to_receive_a_snapshot() {
             let disk = target.crash(how, &mut fastrand::Rng::with_seed(5)).0;
             let mut target = ready(disk, 3);
             target.storage.begin_receive(GROUP, meta.clone());
-            let mut offset = target.storage.received_bytes(GROUP, &meta).unwrap();
-            assert!(!is_kill || offset >= first.len() as u64, "a killed server loses no byte that it wrote");
+            let received = target.storage.received_bytes(GROUP, &meta).unwrap() as usize;
+            assert!(!is_kill || received >= first_bytes, "a killed server loses no byte that it wrote");
             target.settle();
-            while (offset as usize) < bytes.len() {
-                let end = bytes.len().min(offset as usize + 700);
-                let chunk = bytes::Bytes::copy_from_slice(&bytes[offset as usize..end]);
-                let crc = crc32c::crc32c(&chunk);
-                target.storage.receive_chunk(GROUP, offset, chunk, crc).unwrap();
-                offset = end as u64;
+            for offset in (received..bytes.len()).step_by(700) {
+                receive(&mut target, &bytes, offset..bytes.len().min(offset + 700));
             }
             target.settle();
             let is_failed = |event: &StorageEvent| matches!(event, StorageEvent::SnapshotFailed { .. });
@@ -131,8 +137,7 @@ fn a_restarted_server_continues_to_receive_a_snapshot() {
                 // The power cut lost some of the bytes. The snapshot is dropped, and the next transfer starts from the beginning.
                 target.storage.begin_receive(GROUP, meta.clone());
                 assert_eq!(target.storage.received_bytes(GROUP, &meta), Some(0));
-                let all = bytes::Bytes::copy_from_slice(&bytes);
-                target.storage.receive_chunk(GROUP, 0, all, crc32c::crc32c(&bytes)).unwrap();
+                receive(&mut target, &bytes, 0..bytes.len());
                 target.settle();
             }
             assert_eq!(target.mark_stored(), 1);
@@ -145,25 +150,10 @@ fn a_restarted_server_continues_to_receive_a_snapshot() {
 /// A sync of the received part fails, and the server dies before it can remove the file.
 #[test]
 fn a_resumed_snapshot_does_not_trust_an_earlier_sync() {
-    let mut source = ready(Disk::default(), 1);
-    write(&mut source, 1, 20, 1, 100);
-    source.begin_snapshot(GROUP, 15, &[7; 9000]);
-    source.settle();
-    source.mark_stored();
-    source.settle_all();
-    let bytes = read_snapshot(&mut source);
-    let meta = source.storage.snapshot(GROUP).unwrap().0.clone();
-    let receive = |target: &mut World, from: usize, until: usize| {
-        let chunk = bytes::Bytes::copy_from_slice(&bytes[from..until]);
-        let crc = crc32c::crc32c(&chunk);
-        target.storage.receive_chunk(GROUP, from as u64, chunk, crc).unwrap();
-        target.settle();
-    };
-    let mut target = ready(Disk::default(), 2);
-    write(&mut target, 1, 3, 1, 100);
-    target.settle_all();
-    target.storage.begin_receive(GROUP, meta.clone());
-    receive(&mut target, 0, 5000);
+    let (meta, bytes) = snapshot_of_leader(15, &[7; 9000]);
+    let mut target = receiver(&meta);
+    receive(&mut target, &bytes, 0..5000);
+    target.settle();
     let mut disk = target.crash(Crash::Kill, &mut fastrand::Rng::with_seed(5)).0;
     let incoming = disk.names().into_iter().find(|name| name.0.starts_with("incoming-")).unwrap();
     disk.fail_sync(&incoming);
@@ -171,7 +161,8 @@ fn a_resumed_snapshot_does_not_trust_an_earlier_sync() {
     let mut target = ready(disk, 3);
     target.storage.begin_receive(GROUP, meta.clone());
     assert_eq!(target.storage.received_bytes(GROUP, &meta), Some(5000));
-    receive(&mut target, 5000, bytes.len());
+    receive(&mut target, &bytes, 5000..bytes.len());
+    target.settle();
     assert_eq!(target.mark_stored(), 1);
     target.settle_all();
     let disk = target.crash(Crash::PowerCut, &mut fastrand::Rng::with_seed(5)).0;
@@ -181,30 +172,15 @@ fn a_resumed_snapshot_does_not_trust_an_earlier_sync() {
 
 #[test]
 fn a_new_snapshot_replaces_one_received_in_part() {
-    let mut source = ready(Disk::default(), 1);
-    write(&mut source, 1, 20, 1, 100);
-    let mut metas = Vec::new();
-    for index in [10, 15] {
-        source.begin_snapshot(GROUP, index, &[index as u8; 3000]);
-        source.settle();
-        source.mark_stored();
-        source.settle_all();
-        metas.push((source.storage.snapshot(GROUP).unwrap().0.clone(), read_snapshot(&mut source)));
-    }
-    let mut target = ready(Disk::default(), 2);
-    write(&mut target, 1, 3, 1, 100);
-    target.settle_all();
-    let (earlier, bytes) = &metas[0];
-    target.storage.begin_receive(GROUP, earlier.clone());
-    let part = bytes::Bytes::copy_from_slice(&bytes[..1000]);
-    target.storage.receive_chunk(GROUP, 0, part.clone(), crc32c::crc32c(&part)).unwrap();
+    let (earlier, bytes) = snapshot_of_leader(10, &[10; 3000]);
+    let mut target = receiver(&earlier);
+    receive(&mut target, &bytes, 0..1000);
     target.settle();
     let mut target = ready(target.crash(Crash::Kill, &mut fastrand::Rng::with_seed(5)).0, 3);
-    let (later, bytes) = &metas[1];
+    let (later, bytes) = snapshot_of_leader(15, &[15; 3000]);
     target.storage.begin_receive(GROUP, later.clone());
-    assert_eq!(target.storage.received_bytes(GROUP, later), Some(0));
-    let all = bytes::Bytes::copy_from_slice(bytes);
-    target.storage.receive_chunk(GROUP, 0, all, crc32c::crc32c(bytes)).unwrap();
+    assert_eq!(target.storage.received_bytes(GROUP, &later), Some(0));
+    receive(&mut target, &bytes, 0..bytes.len());
     target.settle();
     assert_eq!(target.mark_stored(), 1);
     target.settle_all();
@@ -215,17 +191,13 @@ fn a_new_snapshot_replaces_one_received_in_part() {
 fn every_flipped_byte_of_a_snapshot_file_is_found() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 5, 1, 20);
-    world.begin_snapshot(GROUP, 4, b"twenty bytes of data");
-    world.settle();
-    world.mark_stored();
-    world.settle_all();
+    world.mark_snapshot(GROUP, 4, b"twenty bytes of data");
     let bytes = read_snapshot(&mut world);
     for at in 0..bytes.len() {
         let mut damaged = bytes.clone();
         damaged[at] ^= 0x10;
         let mut reader = SnapshotReader::new(GROUP);
-        let result =
-            damaged.chunks(7).try_for_each(|piece| reader.push(bytes::Bytes::copy_from_slice(piece)).map(drop));
+        let result = damaged.chunks(7).try_for_each(|piece| reader.push(Bytes::copy_from_slice(piece)).map(drop));
         assert!(result.and_then(|()| reader.finish()).is_err(), "byte {at}");
     }
 }
@@ -237,11 +209,8 @@ fn a_snapshot_that_fails_leaves_the_log_unchanged() {
     world.disk.is_full = true;
     world.begin_snapshot(GROUP, 5, b"data");
     world.settle();
-    let failed = world
-        .events
-        .iter()
-        .any(|event| matches!(event, StorageEvent::SnapshotFailed { error: SnapshotError::Disk(_), .. }));
-    assert!(failed);
+    let is_failed = |event| matches!(event, &StorageEvent::SnapshotFailed { error: SnapshotError::Disk(_), .. });
+    assert!(world.events.iter().any(is_failed));
     assert_eq!(world.storage.failure(), None);
     write(&mut world, 6, 6, 1, 100);
     assert!(world.disk.names().iter().all(|name| !name.0.starts_with("snapshot-")));
@@ -251,10 +220,7 @@ fn a_snapshot_that_fails_leaves_the_log_unchanged() {
 fn the_replacement_of_a_damaged_snapshot_is_kept_until_it_is_marked() {
     let mut world = ready(Disk::default(), 1);
     write(&mut world, 1, 5, 1, 100);
-    world.begin_snapshot(GROUP, 5, b"first");
-    world.settle();
-    world.mark_stored();
-    world.settle_all();
+    world.mark_snapshot(GROUP, 5, b"first");
     let (meta, damaged) = world.storage.snapshot(GROUP).unwrap();
     let key = meta.into();
     world.storage.snapshots.damaged.insert(GROUP, key);
@@ -277,20 +243,11 @@ fn the_replacement_of_a_damaged_snapshot_is_kept_until_it_is_marked() {
 
 #[test]
 fn a_part_of_an_outdated_snapshot_is_removed() {
-    let mut source = ready(Disk::default(), 1);
-    write(&mut source, 1, 20, 1, 100);
-    source.begin_snapshot(GROUP, 15, &[7; 3000]);
-    source.settle();
-    source.mark_stored();
-    source.settle_all();
-    let meta = source.storage.snapshot(GROUP).unwrap().0.clone();
-    let part = bytes::Bytes::copy_from_slice(&read_snapshot(&mut source)[..1000]);
+    let (meta, bytes) = snapshot_of_leader(15, &[7; 3000]);
     let has_part = |world: &World| world.disk.names().iter().any(|name| name.0.starts_with("incoming-"));
 
-    let mut target = ready(Disk::default(), 2);
-    write(&mut target, 1, 3, 1, 100);
-    target.storage.begin_receive(GROUP, meta.clone());
-    target.storage.receive_chunk(GROUP, 0, part.clone(), crc32c::crc32c(&part)).unwrap();
+    let mut target = receiver(&meta);
+    receive(&mut target, &bytes, 0..1000);
     target.settle();
     let mut target = ready(target.crash(Crash::Kill, &mut fastrand::Rng::with_seed(5)).0, 3);
     assert!(has_part(&target), "a leader may send the rest");
@@ -303,10 +260,7 @@ fn a_part_of_an_outdated_snapshot_is_removed() {
         match is_committed {
             true => drop(restarted.append(Record::Commit { group: GROUP, index: 15 })),
             false => {
-                restarted.begin_snapshot(GROUP, 16, b"its own");
-                restarted.settle();
-                restarted.mark_stored();
-                restarted.settle_all();
+                restarted.mark_snapshot(GROUP, 16, b"its own");
                 restarted.storage.compact(GROUP, 0, &[]);
             }
         }
@@ -323,7 +277,7 @@ fn a_long_snapshot_is_synced_on_the_way() {
     world.open_snapshot(GROUP, 2);
     let mut unsynced_bytes = 0;
     for _ in 0..50 {
-        world.storage.snapshot_chunk(GROUP, SnapshotSection::Host, bytes::Bytes::from(vec![7; 1 << 20]));
+        world.storage.snapshot_chunk(GROUP, SnapshotSection::Host, Bytes::from(vec![7; 1 << 20]));
         for (_, work) in world.storage.take_work() {
             let DiskWork::Job(steps) = work else { panic!("{work:?}") };
             for step in steps {
@@ -340,19 +294,10 @@ fn a_long_snapshot_is_synced_on_the_way() {
 
 #[test]
 fn progress_counts_only_the_chunks_that_are_written() {
-    let mut source = ready(Disk::default(), 1);
-    write(&mut source, 1, 20, 1, 100);
-    source.begin_snapshot(GROUP, 15, &[7; 9_000]);
-    source.settle();
-    source.mark_stored();
-    source.settle_all();
-    let bytes = bytes::Bytes::from(read_snapshot(&mut source));
-
-    let mut target = ready(Disk::default(), 2);
-    target.storage.begin_receive(GROUP, source.storage.snapshot(GROUP).unwrap().0.clone());
+    let (meta, bytes) = snapshot_of_leader(15, &[7; 9_000]);
+    let mut target = receiver(&meta);
     for offset in [0, 900, 1_800] {
-        let chunk = bytes.slice(offset..offset + 900);
-        target.storage.receive_chunk(GROUP, offset as u64, chunk.clone(), crc32c::crc32c(&chunk)).unwrap();
+        receive(&mut target, &bytes, offset..offset + 900);
     }
     target.settle();
     // The sender's window moves with these. If they counted what waits in memory, nothing would limit that.
@@ -365,18 +310,9 @@ fn progress_counts_only_the_chunks_that_are_written() {
 
 #[test]
 fn chunks_that_wait_for_the_disk_have_a_limit() {
-    let mut source = ready(Disk::default(), 1);
-    write(&mut source, 1, 20, 1, 100);
-    source.begin_snapshot(GROUP, 15, b"state");
-    source.settle();
-    source.mark_stored();
-    source.settle_all();
-    let mut meta = source.storage.snapshot(GROUP).unwrap().0.clone();
-    meta.file_bytes = 1 << 30;
-
-    let mut target = ready(Disk::default(), 2);
-    target.storage.begin_receive(GROUP, meta);
-    let chunk = bytes::Bytes::from(vec![0; 1 << 20]);
+    let (meta, _) = snapshot_of_leader(15, b"state");
+    let mut target = receiver(&SnapshotMeta { file_bytes: 1 << 30, ..meta });
+    let chunk = Bytes::from(vec![0; 1 << 20]);
     let crc = crc32c::crc32c(&chunk);
     let sent = (0..50).try_for_each(|at| target.storage.receive_chunk(GROUP, at << 20, chunk.clone(), crc));
     assert_eq!(sent, Err(SnapshotError::Behind { group: GROUP }));

@@ -11,8 +11,8 @@ use crate::storage::{
     StorageOptions, WriteNumber,
 };
 use crate::types::{
-    ClusterId, Configuration, DiskDone, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, HardState,
-    Index, Lineage, LogTime, Position, ServerId, SnapshotMeta, SnapshotSection,
+    ClusterId, Configuration, DiskDone, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, HardState, Index, Lineage,
+    LogTime, Position, ServerId, SnapshotMeta, SnapshotSection,
 };
 
 pub(super) fn options() -> StorageOptions {
@@ -27,16 +27,6 @@ pub(super) fn options() -> StorageOptions {
     }
 }
 
-pub(super) fn configuration() -> Configuration {
-    Configuration {
-        members: Vec::new(),
-        outgoing_voters: Vec::new(),
-        removed: Vec::new(),
-        change: None,
-        settings: GroupSettings::default(),
-    }
-}
-
 pub(super) fn entry(index: Index, term: u64, length: usize) -> Entry {
     let payload: Vec<u8> = (0..length).map(|at| (at as u64 * 7 + index * 31 + term) as u8).collect();
     let kind = match index {
@@ -45,7 +35,7 @@ pub(super) fn entry(index: Index, term: u64, length: usize) -> Entry {
         _ => EntryKind::Commands,
     };
     let payload = match kind {
-        EntryKind::Configuration => crate::codec::encode(&configuration()),
+        EntryKind::Configuration => crate::codec::encode(&Configuration::default()),
         _ => payload,
     };
     let entry = Entry::new(Position { term, index }, LogTime(index * 10 + term), kind, payload.into());
@@ -254,6 +244,12 @@ impl World {
         assert_eq!(self.disk.perform(work.clone()), Ok(DiskDone::Done));
     }
 
+    /// Carries out a write that was taken away, and notifies the storage.
+    pub(super) fn complete(&mut self, (id, work): &(DiskWorkId, DiskWork)) {
+        self.carry_out(work);
+        self.storage.complete(*id, Ok(DiskDone::Done));
+    }
+
     /// Ends the process. Returns the disk as the crash leaves it.
     pub(super) fn crash(mut self, crash: Crash, random: &mut fastrand::Rng) -> (Disk, Vec<Model>, RecordNumber) {
         self.pump();
@@ -262,6 +258,22 @@ impl World {
             Crash::PowerCut => self.io_queues.cut_power(&mut self.disk, random),
         };
         (self.disk, self.history, self.written)
+    }
+
+    /// Ends the process, and opens its disk again. Checks that no durable record is lost.
+    pub(super) fn recover_from(self, crash: Crash, random: &mut fastrand::Rng) -> Self {
+        let (disk, history, written) = self.crash(crash, random);
+        let world = Self::open(disk, 2).unwrap();
+        assert!(is_explained(&world.recovered, &history, written));
+        world
+    }
+
+    /// Takes a snapshot as [`World::begin_snapshot`] does, and makes it and its mark durable.
+    pub(super) fn mark_snapshot(&mut self, group: GroupId, index: Index, data: &[u8]) {
+        self.begin_snapshot(group, index, data);
+        self.settle();
+        assert_eq!(self.mark_stored(), 1);
+        self.settle_all();
     }
 
     /// Takes a snapshot of the group at `index`. Its sessions and its state are both `data`.
@@ -286,7 +298,7 @@ impl World {
             position,
             log_time,
             last_revision,
-            configuration: configuration(),
+            configuration: Configuration::default(),
             configuration_index: 1,
             bootstrap_entry: log.bootstrap_entry.unwrap(),
             lineage: LINEAGE,
@@ -386,10 +398,8 @@ impl World {
         for event in &self.events {
             if let StorageEvent::EntriesRead { group, entries: Ok(entries), .. } = event {
                 for entry in entries {
-                    let known = self
-                        .history
-                        .iter()
-                        .any(|model| model.get(group).and_then(|log| log.entries.get(&entry.index)) == Some(entry));
+                    let has_it = |log: &GroupModel| log.entries.get(&entry.index) == Some(entry);
+                    let known = self.history.iter().filter_map(|model| model.get(group)).any(has_it);
                     assert!(known, "an entry was read that was never written: {entry:?}");
                 }
             }
@@ -440,22 +450,10 @@ pub(super) fn is_explained(recovered: &Recovered, history: &[Model], written: Re
     }
     for (group, log) in nearest.into_iter().flatten() {
         let other = found.get(&group).cloned().unwrap_or_default();
-        eprintln!(
-            "group {group}: expected {:?} {:?} {}..{:?} commit {}",
-            log.hard_state,
-            log.snapshot,
-            log.entries.len(),
-            log.last(),
-            log.commit
-        );
-        eprintln!(
-            "group {group}: found    {:?} {:?} {}..{:?} commit {}",
-            other.hard_state,
-            other.snapshot,
-            other.entries.len(),
-            other.last(),
-            other.commit
-        );
+        for (which, log) in [("expected", log), ("found   ", other)] {
+            let (last, GroupModel { hard_state, snapshot, entries, commit, .. }) = (log.last(), log);
+            eprintln!("group {group}: {which} {hard_state:?} {snapshot:?} {}..{last:?} commit {commit}", entries.len());
+        }
     }
     false
 }
