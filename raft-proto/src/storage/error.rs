@@ -131,7 +131,7 @@ pub enum SnapshotError {
         /// The group.
         group: GroupId,
     },
-    /// A disk operation failed, or there was no room or no file descriptor for it.
+    /// A disk operation failed, or there was no space or no file descriptor for it.
     #[error("{0}; the snapshot was dropped")]
     Disk(#[from] DiskError),
     /// The bytes are not those of the announced snapshot.

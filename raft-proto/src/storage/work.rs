@@ -27,7 +27,7 @@ pub(super) enum Purpose {
     Segment,
     /// Replaces the manifest.
     Manifest,
-    /// Fills the next piece of a spare segment with zeros.
+    /// Fills the next piece of a spare segment with blank bytes.
     Fill,
     /// Turns dead segments into spare ones.
     Recycle,
@@ -105,7 +105,7 @@ impl WorkQueue {
         std::mem::take(&mut self.queued)
     }
 
-    /// Whether work was submitted that writes on in the same snapshot.
+    /// Whether work was submitted that continues to write the same snapshot.
     pub(super) fn continues(&self, purpose: &Purpose) -> bool {
         let snapshot = |purpose: &Purpose| match purpose {
             Purpose::Storing { step: StoringStep::Verify | StoringStep::Compare, .. } => None,

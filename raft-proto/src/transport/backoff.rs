@@ -11,7 +11,7 @@ pub struct Backoff {
     shortest: Duration,
     longest: Duration,
     /// Failures since the last success.
-    attempts: u32,
+    failures: u32,
     deadline: Time,
     random: fastrand::Rng,
 }
@@ -25,7 +25,7 @@ impl Backoff {
     /// The first dial can start at once. The waits grow from `shortest` to `longest`. `seed` decides the jitter.
     pub fn new(shortest: Duration, longest: Duration, seed: u64) -> Self {
         assert!(shortest <= longest, "a shortest wait of {shortest:?} is above the longest, {longest:?}");
-        Self { shortest, longest, attempts: 0, deadline: Time(0), random: fastrand::Rng::with_seed(seed) }
+        Self { shortest, longest, failures: 0, deadline: Time(0), random: fastrand::Rng::with_seed(seed) }
     }
 
     /// When the next dial can start.
@@ -34,27 +34,27 @@ impl Backoff {
     }
 
     /// Failures since the last success.
-    pub fn attempts(&self) -> u32 {
-        self.attempts
+    pub fn failures(&self) -> u32 {
+        self.failures
     }
 
     /// A dial failed, or its connection ended before the handshake was done. The next wait is between half and all of a
     /// time that doubles with each failure.
     pub fn failed(&mut self, now: Time) {
-        let doubled = self.shortest.saturating_mul(1 << self.attempts.min(20));
-        self.attempts = self.attempts.saturating_add(1);
+        let doubled = self.shortest.saturating_mul(1 << self.failures.min(20));
+        self.failures = self.failures.saturating_add(1);
         self.wait(doubled.min(self.longest), now);
     }
 
     /// The peer refused us for a reason that a quick retry does not change. The next wait is the longest.
     pub fn refused(&mut self, now: Time) {
-        self.attempts = self.attempts.saturating_add(1);
+        self.failures = self.failures.saturating_add(1);
         self.wait(self.longest, now);
     }
 
     /// A handshake succeeded. When that connection breaks, the next dial can start at once.
     pub fn succeeded(&mut self) {
-        self.attempts = 0;
+        self.failures = 0;
         self.deadline = Time(0);
     }
 

@@ -55,8 +55,8 @@ impl Default for ConnectionLimits {
 }
 
 /// An event of a connection. After [`ConnectionEvent::Established`] and [`ConnectionEvent::Message`], the connection
-/// continues. After [`ConnectionEvent::Operator`], an [`super::OperatorConnection`] does. After any other event it is over: send what [`Connection::next_frame`] still returns, then close the
-/// stream.
+/// continues. After [`ConnectionEvent::Operator`], an [`super::OperatorConnection`] does. After any other event it is over:
+/// send what [`Connection::next_frame`] still returns, then close the stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConnectionEvent {
     /// The handshake is done.
@@ -81,7 +81,7 @@ pub enum ConnectionEvent {
         /// The incarnation that it met.
         incarnation: Incarnation,
     },
-    /// An operator dialled, and may be one. It waits for an answer.
+    /// The dialler is an operator that this server accepts. It waits for an answer.
     Operator,
     /// The peer broke a rule.
     Violation(Violation),
@@ -242,7 +242,7 @@ impl Connection {
         }
     }
 
-    /// Queues a group's lineage, if it was not sent on this connection yet. Returns `false` if there is no room.
+    /// Queues a group's lineage, if it was not sent on this connection yet. Returns `false` if there is no capacity.
     fn queue_lineage(&mut self, group: GroupId, lineage: Lineage) -> bool {
         if self.introduced.contains(&group) {
             return true;
@@ -370,7 +370,7 @@ impl Connection {
                 events.push(ConnectionEvent::Refused { by: RefusedBy::Peer, peer, refusal });
                 Ok(())
             }
-            State::Open if self.is_dialled => Err(Violation::OutOfIteration { kind }),
+            State::Open if self.is_dialled => Err(Violation::NotAllowed { kind }),
             State::Open if kind == FrameKind::Fragment => match self.reassembly.receive(frame)? {
                 Some(whole) => self.deliver(whole, events),
                 None => Ok(()),
@@ -384,7 +384,7 @@ impl Connection {
     fn deliver(&mut self, frame: ReceivedFrame, events: &mut Vec<ConnectionEvent>) -> Result<(), Violation> {
         let ReceivedFrame { kind, group, metadata, payload } = frame;
         if !self.peer.as_ref().is_some_and(|peer| is_allowed(kind, peer.purpose)) {
-            return Err(Violation::OutOfIteration { kind });
+            return Err(Violation::NotAllowed { kind });
         }
         let knows = |group: GroupId| match self.introduced.contains(&group) {
             true => Ok(()),

@@ -109,7 +109,7 @@ pub enum Violation {
     },
     /// A kind of message that is not allowed at this point, on a connection of this purpose, or from this side.
     #[error("a {kind:?} message is not allowed here")]
-    OutOfIteration {
+    NotAllowed {
         /// The kind of the message.
         kind: FrameKind,
     },

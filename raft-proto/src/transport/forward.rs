@@ -40,7 +40,7 @@ pub enum ForwardRefusal {
     Overloaded,
     /// A proposal is longer than the leader allows.
     TooLarge,
-    /// The leader's disk has no room.
+    /// The leader's disk is full.
     DiskFull,
     /// The leader is transferring leadership.
     Transferring,

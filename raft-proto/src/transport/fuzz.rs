@@ -115,7 +115,7 @@ fn receive(is_dialled: bool, stream: &[u8], piece_bytes: usize) -> Vec<Connectio
 }
 
 /// What the server of [`connection`] knows. It remembers the peers whose identity is odd, and knows the
-/// incarnations whose proof is odd.
+/// incarnations whose MAC is odd.
 struct Facts;
 
 impl Registry for Facts {
@@ -164,7 +164,7 @@ pub(crate) mod tests {
     /// Examples for each target, by their names.
     pub(crate) fn examples() -> Vec<(&'static str, String, Vec<u8>)> {
         let frame = |wanted: &str| frames().find(|(name, _)| *name == wanted).unwrap().1;
-        // Frames of one byte each, so that the example is short.
+        // Fragments of 50 bytes each, so that the example is short.
         let cut = |message: Vec<u8>| {
             let (head, body) = message.split_at(HEADER_BYTES);
             let (kind, metadata_length) = (head[4], u32_at(head, METADATA_LENGTH_AT) as u32);

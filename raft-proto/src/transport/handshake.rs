@@ -22,7 +22,7 @@
 //! the endpoint asks the earlier one (`endpoint/peers/newcomers.rs`). If that gives a *disproof*, the newcomer's next handshake says that
 //! the server remembers this incarnation, which no history has.
 //!
-//! The acceptor's number is a challenge. Without encryption, anybody on the way can record what a server sends and send it
+//! The acceptor's number is a challenge. Without encryption, an attacker on the way can record what a server sends and send it
 //! again. The recording answers an old challenge, so the handshake fails before it can replace a living connection.
 
 use bytes::Bytes;
@@ -40,7 +40,7 @@ use crate::types::{ClusterId, Identity, Incarnation, ServerId, ServerName, Subje
 pub const PROTOCOL_VERSION: u16 = 1;
 
 /// In a Hello: any server at this address.
-const ANYBODY: ServerId = ServerId(0);
+const ANY_SERVER: ServerId = ServerId(0);
 
 /// The longest address in a Hello, in bytes.
 const MAX_ADDRESS_BYTES: usize = 512;
@@ -235,7 +235,7 @@ impl Handshake {
             version_max: local.version_max,
             cluster: local.cluster.as_str().to_owned(),
             from: local.id,
-            to: to.unwrap_or(ANYBODY),
+            to: to.unwrap_or(ANY_SERVER),
             identity: local.identity,
             incarnation: local.incarnation,
             purpose: match purpose {
@@ -297,7 +297,7 @@ impl Handshake {
             (State::SentConfirm { peer, confirm }, FrameKind::Ready) => {
                 on_ready(peer.clone(), confirm, &read_metadata(kind, metadata)?)
             }
-            _ => Err(Violation::OutOfIteration { kind }),
+            _ => Err(Violation::NotAllowed { kind }),
         }
     }
 
@@ -369,7 +369,7 @@ impl Handshake {
             return Err(Refusal::new(RefusalKind::Cluster, text));
         }
         // Only the dialler knows whether it wants the former holder of this server's name.
-        if hello.to != *id && hello.to != ANYBODY && self.local.name.is_none() {
+        if hello.to != *id && hello.to != ANY_SERVER && self.local.name.is_none() {
             return Err(wrong_server(hello.to));
         }
         self.check_other(hello.from, hello.identity, hello.incarnation)

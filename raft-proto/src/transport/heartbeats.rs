@@ -4,7 +4,7 @@
 //! concerns only its own group. The receiver passes it to that group, and sends back the replies of the groups that
 //! reply.
 //!
-//! Groups thquiescent have no rows. One [`ServerHeartbeat`] stands for all of them.
+//! Quiescent groups have no rows. One [`ServerHeartbeat`] stands for all of them.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ pub struct ServerHeartbeat {
 }
 
 impl ServerHeartbeat {
-    /// The most groups in one heartbeat. So it fits the room that a full connection keeps for heartbeats.
+    /// The most groups in one heartbeat. So it fits the reserve that a full connection keeps for heartbeats.
     pub const MOST_GROUPS: usize = 1_024;
 }
 
@@ -72,7 +72,7 @@ impl ServerHeartbeat {
 pub struct Load {
     /// The groups that it leads.
     pub leads: u32,
-    /// The running groups in which it is a voter with a priority above 0, and has room for entries.
+    /// The running groups in which it is a voter with a priority above 0, and has capacity for entries.
     pub votes: u32,
 }
 

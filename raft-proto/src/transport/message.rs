@@ -37,7 +37,7 @@ pub enum PeerMessage {
     Heartbeats(Vec<HeartbeatRow>),
     /// The replies of one or more groups to heartbeats.
     HeartbeatReplies(Vec<HeartbeatReplyRow>),
-    /// The heartbeat of the whole server, in place of those of groups thquiescent.
+    /// The heartbeat of the whole server, in place of those of quiescent groups.
     ServerHeartbeat(ServerHeartbeat),
     /// The sender has refused this later incarnation of the receiver's data directory.
     Newcomer(Incarnation),
@@ -54,11 +54,11 @@ pub enum PeerMessage {
     /// The receiver's lineage differs: it belongs to another group with the same id. This is the sender's lineage. The
     /// receiver sends nothing more about this group.
     LineageRefused(Lineage),
-    /// A member tells another one with which arguments it was started, to bootstrap the group (bootstrap).
+    /// A member tells another one with which arguments it was started, to bootstrap the group.
     Introduce {
         /// The digest of cluster id, group id, and the member list with addresses and metadata.
         digest: [u8; 32],
-        /// The lineage, once the sender has a synced the bootstrap entry.
+        /// The lineage, once the sender has synced the bootstrap entry.
         bootstrapped: Option<Lineage>,
     },
     /// Asks a member of the bootstrapped group for the bootstrap entry, byte for byte.
@@ -248,7 +248,7 @@ pub enum SnapshotRefusal {
     OutOfOrder,
     /// The complete file does not match its metadata. The receiver dropped it.
     Damaged,
-    /// The disk has no room or failed.
+    /// The disk is full or has failed.
     NoCapacity,
     /// Another snapshot is being installed.
     Busy,
@@ -548,7 +548,7 @@ impl PeerMessage {
             | FrameKind::OperatorWelcome
             | FrameKind::OperatorRequest
             | FrameKind::OperatorAnswer
-            | FrameKind::Fragment => return Err(Violation::OutOfIteration { kind }),
+            | FrameKind::Fragment => return Err(Violation::NotAllowed { kind }),
         })
     }
 }

@@ -1,9 +1,10 @@
 //! Transport: the wire between servers, as pure state machines. Bytes go in, bytes and events come out.
 //!
 //! A [`Connection`] is one stream to or from a peer: its handshake, its frames, its fragments, and what waits to be
-//! sent. An operator has a connection of another kind ([`OperatorConnection`]). A [`Backoff`] says when to dial again. A [`PeerMessage`] is any message between two servers after their
-//! handshake. This folder touches no socket and no clock, takes no decision of Raft, and does not know what is on the
-//! disk. What a handshake needs to know of the server, it asks of a [`Registry`].
+//! sent. An operator has a connection of another kind ([`OperatorConnection`]). A [`Backoff`] says when to dial again.
+//! A [`PeerMessage`] is any message between two servers after their handshake. This folder touches no socket and no
+//! clock, takes no decision of Raft, and does not know what is on the disk. What a handshake needs to know of the server, it
+//! asks of a [`Registry`].
 //!
 //! Layouts, byte by byte, are in docs/wire-format.md.
 

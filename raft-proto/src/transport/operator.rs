@@ -312,11 +312,11 @@ impl OperatorConnection {
     pub fn receive(&mut self, mut bytes: Bytes) -> Result<Option<(GroupId, OperatorRequest)>, Violation> {
         let kind = FrameKind::OperatorRequest;
         if self.is_asked || self.unsent_bytes > 0 {
-            return Err(Violation::OutOfIteration { kind });
+            return Err(Violation::NotAllowed { kind });
         }
         let Some(frame) = self.cutter.next(&mut bytes, OperatorRequest::MAX_BYTES)? else { return Ok(None) };
         if frame.kind != kind || !bytes.is_empty() {
-            return Err(Violation::OutOfIteration { kind: frame.kind });
+            return Err(Violation::NotAllowed { kind: frame.kind });
         }
         check_length(kind, 0, &frame.payload)?;
         let request: OperatorRequest = read_metadata(kind, &frame.metadata)?;
@@ -436,7 +436,7 @@ impl OperatorClient {
                 answer.make_plain();
                 Ok(OperatorReply::Answer(group, answer))
             }
-            _ => Err(Violation::OutOfIteration { kind }),
+            _ => Err(Violation::NotAllowed { kind }),
         }
     }
 }

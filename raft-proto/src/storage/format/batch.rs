@@ -242,7 +242,7 @@ impl LogContent for BatchDraft {
         self.payloads.iter().for_each(|payload| rest.put_slice(payload));
         rest.fill(0);
         self.tables.put_copy(batch);
-        // This fills the room of the displaced bytes, too.
+        // This writes the displaced bytes, too.
         self.stamp.put(batch);
     }
 }

@@ -1,7 +1,7 @@
 //! The secret key of a data directory. With it, the directory recognizes the incarnations that it began itself.
 //!
 //! A peer remembers an incarnation and names it later. If the directory began it and its history lacks it, the directory is
-//! a copy. Nobody else can name such an incarnation: the key never leaves the directory.
+//! a copy. No other server can make up such an incarnation: the key never leaves the directory.
 
 use hmac::{Hmac, KeyInit, Mac};
 use serde::{Deserialize, Serialize};

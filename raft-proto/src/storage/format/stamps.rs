@@ -19,7 +19,7 @@ pub(crate) const STAMP_BYTES: usize = 8;
 /// Where the displaced bytes begin in a batch, in bytes: behind its header.
 pub(crate) const DISPLACED_AT: usize = 96;
 
-/// The room that the displaced bytes take for each block of a batch, in bytes.
+/// The space that the displaced bytes take for each block of a batch, in bytes.
 pub(crate) const DISPLACED_BYTES: usize = BLOCK_BYTES as usize / SECTOR_BYTES * STAMP_BYTES;
 
 /// The bits of a stamp that tell batches apart. The others are the tag.

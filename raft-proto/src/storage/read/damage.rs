@@ -37,7 +37,7 @@ impl Storage {
 
     /// Appends those of these entries that are intact copies of damaged ones, and returns how many they are.
     /// [`StorageEvent::Damage`] follows when they are durable. Takes none while earlier copies of the group are on their
-    /// way. Takes them on a full disk, too: the snapshot that frees room may need these entries applied.
+    /// way. Takes them on a full disk, too: the snapshot that frees space may need these entries applied.
     pub fn repair(&mut self, group: GroupId, entries: Vec<Entry>) -> usize {
         let log = self.groups.get(&group).filter(|_| !self.reads.is_moving(group));
         let Some(log) = log else { return 0 };

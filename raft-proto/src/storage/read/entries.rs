@@ -333,7 +333,7 @@ impl Storage {
     }
 
     /// Copies live entries of the group from the oldest segment to the end of the log, at most about 1 MiB in a call. Does
-    /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are given up unless
+    /// nothing while copies of an earlier call are not durable yet. On a full disk, the copies are cancelled unless
     /// [`Storage::can_spare`] their length. A damaged entry is copied as it is.
     pub fn relocate(&mut self, group: GroupId) {
         let Some(oldest) = self.oldest_segment_in_use() else { return };
@@ -388,7 +388,7 @@ impl Storage {
     }
 
     /// Forgets the copies of entries that are in no write yet, except those that repair damage.
-    pub(in crate::storage) fn give_up_moves(&mut self) {
+    pub(in crate::storage) fn cancel_moves(&mut self) {
         let (groups, reads, pending_bytes) = (&self.groups, &mut self.reads, &mut self.pending_bytes);
         self.pending.retain(|record| {
             let Pending::Moved { group, entry, .. } = record else { return true };

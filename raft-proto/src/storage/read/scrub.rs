@@ -61,9 +61,9 @@ impl Storage {
         let mut bytes = 0;
         let runs = (from <= through).then(|| log.locations.range(from, through)).into_iter().flatten();
         let runs = runs.take_while(|run| {
-            let has_capacity = bytes < STEP_BYTES;
+            let fits = bytes < STEP_BYTES;
             bytes += run.location.batch_bytes();
-            has_capacity
+            fits
         });
         let runs: Vec<_> = runs.collect();
         let Some(last) = runs.last() else { return false };

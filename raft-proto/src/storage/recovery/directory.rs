@@ -82,8 +82,8 @@ pub(crate) fn recover(files: &mut dyn ReadFiles, options: &StorageOptions) -> Re
         let is_last = at + 1 == manifest.segments.len();
         let mut reader = SegmentReader::open(files, &segment, manifest.identity, &mut log)?;
         end = reader.replay(&mut log, at == 0, is_last)?;
-        let location = (end.offset, log.next_sequence);
-        if is_last && let Some(next) = next_segment(files, &listed, manifest.identity, &segment, location)? {
+        let log_end = (end.offset, log.next_sequence);
+        if is_last && let Some(next) = next_segment(files, &listed, manifest.identity, &segment, log_end)? {
             manifest.segments[at].end = Some(end.offset);
             manifest.segments.push(next);
         }

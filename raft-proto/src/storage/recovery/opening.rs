@@ -164,7 +164,7 @@ impl Storage {
             };
             leftovers.extend(other);
         }
-        // On a full disk, what follows may need their room.
+        // On a full disk, what follows may need their space.
         storage.work.remove(leftovers.extract_if(.., |file| is_scratch(file)));
         let incarnation = storage.begin_incarnation(nonce);
         let torn_bytes = torn_tail.as_ref().map_or(0, |torn| torn.bytes);

@@ -181,8 +181,8 @@ impl<'a> SegmentReader<'a> {
         let header = batch::header(self.bytes(offset, batch::HEADER_BYTES)?, id).ok();
         let header = header.filter(|header| header.head.sequence == sequence);
         let length = header.map_or(batch::LEAST_BYTES, |header| header.total_bytes);
-        let has_capacity = offset + batch::LEAST_BYTES <= self.segment.bytes;
-        if has_capacity && !is_torn(self.bytes(offset, length as usize)?, Stamp::new(id, sequence)) {
+        let may_have_batch = offset + batch::LEAST_BYTES <= self.segment.bytes;
+        if may_have_batch && !is_torn(self.bytes(offset, length as usize)?, Stamp::new(id, sequence)) {
             return Ok(None);
         }
         let rest = self.rest(offset, sequence)?;
@@ -333,7 +333,7 @@ impl ReplayedLog {
         let mut run: Option<(GroupId, Run)> = None;
         for (at, (row, range)) in (0_u32..).zip(batch.entries()) {
             while let Some((_, body)) = frames.next_if(|frame| frame.0 <= at) {
-                self.location(run.take());
+                self.add_run(run.take());
                 self.replay_control(body)?;
             }
             let location = Location { segment, block, blocks, row: at };
@@ -344,7 +344,7 @@ impl ReplayedLog {
             if row.is_moved {
                 let is_live = row.index > state.outline.snapshot().index;
                 let is_present = is_live && state.outline.term_at(row.index) == Some(row.term);
-                self.location(run.take());
+                self.add_run(run.take());
                 let locations = self.locations.entry(row.group).or_default();
                 // A damaged copy replaces no other one.
                 if is_present && (damaged.is_none() || locations.location(row.index).is_none()) {
@@ -367,16 +367,16 @@ impl ReplayedLog {
                 }
                 _ => {
                     let begun = Run { first: row.index, count: 1, location, bytes };
-                    self.location(run.replace((row.group, begun)));
+                    self.add_run(run.replace((row.group, begun)));
                 }
             }
         }
-        self.location(run);
+        self.add_run(run);
         frames.try_for_each(|(_, body)| self.replay_control(body))
     }
 
     /// Notes where consecutive entries of one group lie.
-    fn location(&mut self, run: Option<(GroupId, Run)>) {
+    fn add_run(&mut self, run: Option<(GroupId, Run)>) {
         if let Some((group, run)) = run {
             self.locations.entry(group).or_default().push(run, &mut self.live);
         }

@@ -53,7 +53,7 @@ mod tests {
             Stamp::new(segment, sequence).put(&mut sector);
             sector
         };
-        for (sectors, verdict, why) in TABLE {
+        for (sectors, expected, why) in TABLE {
             let bytes = sectors.chars().flat_map(|sector| match sector {
                 'w' => stamped(9),
                 'o' => stamped(8),
@@ -62,7 +62,7 @@ mod tests {
                 '?' => vec![0x3C; SECTOR_BYTES],
                 _ => Vec::new(),
             });
-            assert_eq!(is_torn(&bytes.collect::<Vec<_>>(), Stamp::new(segment, 9)), verdict, "{sectors}: {why}");
+            assert_eq!(is_torn(&bytes.collect::<Vec<_>>(), Stamp::new(segment, 9)), expected, "{sectors}: {why}");
         }
     }
 }

@@ -1,9 +1,8 @@
 //! Stores snapshots that the host writes or a leader sends.
 //!
 //! A snapshot is written to a temporary file. What is synced is read back and verified, while the next bytes are written. When
-//! all of it is synced and verified, the file is renamed. After that the
-//! endpoint appends its mark ([`super::Record::Snapshot`]) to the log, and when the mark is durable, it compacts the log.
-//! A snapshot that fails never fails the log.
+//! all of it is synced and verified, the file is renamed. After that the endpoint appends its mark ([`super::Record::Snapshot`]) to
+//! the log, and when the mark is durable, it compacts the log. A snapshot that fails never fails the log.
 
 mod delta;
 mod verify;

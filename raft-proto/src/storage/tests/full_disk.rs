@@ -1,4 +1,4 @@
-//! A disk that is full to the last block. What frees room, and what a server needs to take part, must still be possible.
+//! A disk that is full to the last block. What frees space, and what a server needs to take part, must still be possible.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ fn a_directory_that_its_log_has_filled_recovers() {
     let mut world = World::open_with(disk, 2, long_segments()).unwrap();
     pass(&mut world);
     assert_eq!((world.is_ready, last_of(&world)), (true, last));
-    assert!(!world.storage.has_capacity(), "there is room for votes, and not for entries");
+    assert!(!world.storage.has_capacity(), "there is space for votes, and not for entries");
     assert!((0..10).all(|_| votes(&mut world)));
     let segments = world.storage.manifest.segments.iter().map(|segment| segment.bytes);
     assert!(segments.min() < Some(64 << 10), "the last one is short");
@@ -150,9 +150,9 @@ fn the_log_leaves_capacity_for_a_mark_until_a_spare_file_begins() {
     assert_eq!(world.storage.durable_index(GROUP), last);
 }
 
-/// Many records wait when the disk turns out to be full. Together they need a longer segment than there is room for.
+/// Many records wait when the disk turns out to be full. Together they need a longer segment than there is space for.
 #[test]
-fn records_that_wait_need_no_capacity_for_all_of_them() {
+fn records_that_wait_need_not_fit_one_segment() {
     let options = StorageOptions { batch_bytes: 4 << 20, ..long_segments() };
     let mut world = ready_with(Disk::default(), 1, options);
     let last = write_while(&mut world, 1_000, |world| world.storage.active.offset < 400 << 10);
@@ -160,7 +160,7 @@ fn records_that_wait_need_no_capacity_for_all_of_them() {
     append(&mut world, last + 1, last + 800, 1, 1_000);
     assert!(
         votes(&mut world),
-        "the records before the vote take the rest of the segment, and the room of the spare file"
+        "the records before the vote take the rest of the segment, and the space of the spare file"
     );
     assert_eq!(world.storage.durable_index(GROUP), last + 800);
 }
@@ -194,14 +194,14 @@ fn copies_of_entries_give_way_to_a_snapshot() {
         }
         pass(&mut world);
         assert_eq!((world.storage.has_capacity(), world.storage.moving_groups()), (false, 0));
-        assert!(takes_snapshot(&mut world, last, &[7; 2_000]), "room for {capacity_bytes} bytes, seed {seed}");
+        assert!(takes_snapshot(&mut world, last, &[7; 2_000]), "space for {capacity_bytes} bytes, seed {seed}");
         assert!(world.storage.has_capacity());
     }
 }
 
-/// The file is given up during another attempt to fill it. Dead segments become the next spare files, so none is filled later.
+/// The file is abandoned during another attempt to fill it. Dead segments become the next spare files, so none is filled later.
 #[test]
-fn a_spare_file_that_was_given_up_lacks_no_capacity() {
+fn an_abandoned_spare_file_is_no_lack_of_capacity() {
     let mut world = ready(Disk::default(), 1);
     let last = write_into_third_segment(&mut world, 96 << 10, 100);
     world.open_snapshot(GROUP, last);
@@ -209,7 +209,7 @@ fn a_spare_file_that_was_given_up_lacks_no_capacity() {
     world.settle();
     assert_eq!(world.mark_stored(), 1);
     world.settle_all();
-    // Other files take half of the room of the spare file.
+    // Other files take half of the space of the spare file.
     world.disk.set_capacity(Some(0));
     world.disk.capacity_bytes = world.disk.capacity_bytes.map(|bytes| bytes - (64 << 10));
     world.storage.give_way();
@@ -222,7 +222,7 @@ fn a_spare_file_that_was_given_up_lacks_no_capacity() {
     assert!(world.storage.has_capacity());
 }
 
-/// On btrfs, there may be room to create the file, and none to write its header.
+/// On btrfs, there may be space to create the file, and none to write its header.
 #[test]
 fn a_spare_file_without_its_header_gives_way() {
     let mut world = ready(Disk::default(), 1);

@@ -383,8 +383,9 @@ fn a_checkpoint_must_equal_the_replay_of_earlier_segments() {
     forge(&mut disk, &second, checkpoint, |batch| {
         let control = u32_at(batch, 20) as usize;
         let mut terms = MANY_TERMS..MANY_TERMS + 1_000;
-        let location = |term: u64| batch[ROWS..ROWS + control].windows(8).position(|bytes| bytes == term.to_le_bytes());
-        let at = terms.find_map(location).unwrap();
+        let offset_of =
+            |term: u64| batch[ROWS..ROWS + control].windows(8).position(|bytes| bytes == term.to_le_bytes());
+        let at = terms.find_map(offset_of).unwrap();
         batch[ROWS + at] ^= 1;
     });
     assert_eq!(refused(&disk), (second.clone(), checkpoint as u64));

@@ -129,7 +129,7 @@ fn without_its_row_an_entry_is_known_by_index_and_term() {
     assert_eq!(world.storage.repair(GROUP, vec![entry(2, 1, 100)]), 1);
 }
 
-/// Otherwise the entry is never applied, and no snapshot frees room.
+/// Otherwise the entry is never applied, and no snapshot frees space.
 #[test]
 fn an_entry_is_repaired_on_a_full_disk() {
     let (mut world, offsets) = three_entries();

@@ -156,7 +156,7 @@ fn dead_segments_end_a_lack_of_capacity() {
     while world.storage.has_capacity() {
         last += 1;
         write(&mut world, last, last, 1, 1500);
-        assert!(last < 200, "the disk has room for every segment");
+        assert!(last < 200, "the disk has space for every segment");
     }
     world.mark_snapshot(GROUP, last, b"small");
     pass(&mut world, &mut now, 20);
@@ -176,7 +176,7 @@ fn dead_segments_end_a_lack_of_capacity() {
 }
 
 #[test]
-fn dead_segments_of_any_length_make_capacity() {
+fn dead_segments_of_any_length_free_their_space() {
     let mut world = ready(Disk::default(), 1);
     let mut now = Time(0);
     // Each of these entries has a segment of its own, which is longer than a spare file.
@@ -192,7 +192,7 @@ fn dead_segments_of_any_length_make_capacity() {
         pass(&mut world, &mut now, 20);
     }
     let last = world.storage.last_index(GROUP);
-    assert!(world.storage.durable_index(GROUP) < last, "the next segment has no room");
+    assert!(world.storage.durable_index(GROUP) < last, "the next segment has no space");
     world.storage.compact(GROUP, 3, &[]);
     pass(&mut world, &mut now, 20);
     world.settle_all();

@@ -194,17 +194,17 @@ impl World {
     pub(super) fn step(&mut self, random: &mut fastrand::Rng) -> bool {
         self.pump();
         let read = self.io_queues.oldest_read();
-        let io_queues: Vec<usize> = [self.io_queues.is_writing_log(), self.io_queues.has_job(), read.is_some()]
+        let busy: Vec<usize> = [self.io_queues.is_writing_log(), self.io_queues.has_job(), read.is_some()]
             .into_iter()
             .enumerate()
-            .filter_map(|(io_queue, has_work)| has_work.then_some(io_queue))
+            .filter_map(|(queue, has_work)| has_work.then_some(queue))
             .collect();
-        if io_queues.is_empty() {
+        if busy.is_empty() {
             return false;
         }
         self.steps += 1;
         let disk = &mut self.disk;
-        let completed = match io_queues[random.usize(0..io_queues.len())] {
+        let completed = match busy[random.usize(0..busy.len())] {
             0 => self.io_queues.complete_log_write(disk, random),
             1 => self.io_queues.step_job(disk).and_then(|(id, _, ending)| Some((id, ending?))),
             _ => read.and_then(|id| Some((id, self.io_queues.complete_read(disk, id)?))),

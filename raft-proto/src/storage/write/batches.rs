@@ -95,8 +95,8 @@ impl Storage {
         }
     }
 
-    /// Whether the last room of the active segment is for the mark of a snapshot, which frees some. If the mark waits already,
-    /// the records before it come first. If a part of a spare file can give way, there is room for a short segment. Before
+    /// Whether the last space of the active segment is for the mark of a snapshot, which frees some. If the mark waits already,
+    /// the records before it come first. If a part of a spare file can give way, there is space for a short segment. Before
     /// the first part is written, the disk may already be full.
     pub(in crate::storage) fn keeps_capacity_for_mark(&self) -> bool {
         let is_mark = |record: &Pending| match record {

@@ -4,7 +4,7 @@
 //! A write that found the disk full is done again from its start ([`DiskDone::Lacking`](crate::types::DiskDone::Lacking)).
 //! Any other failed write is final, and so is a failed sync.
 //!
-//! Work that frees room needs some itself: a snapshot, its mark, a manifest without the old segments. So on a full disk, the
+//! Work that frees space needs some itself: a snapshot, its mark, a manifest without the old segments. So on a full disk, the
 //! spare files give way to everything else (`rotation.rs`).
 
 use std::collections::BTreeMap;
@@ -78,7 +78,7 @@ impl Retries {
 }
 
 impl Storage {
-    /// Something was lacking for this work. Does it again: at once if the spare files can make room for it, else later.
+    /// Something was lacking for this work. Does it again: at once if the spare files can make space for it, else later.
     ///
     /// # Errors
     /// It cannot be done again, because other work has followed it.
@@ -92,7 +92,7 @@ impl Storage {
             // Jobs run in order, so the spare files are removed before.
             self.work.submit(lacking.rest, purpose.clone());
         } else if *purpose == Purpose::Segment && self.shorten_segment(&lacking) {
-            // It may have room now.
+            // It may have space now.
         } else if purpose.may_wait() {
             self.postpone(lacking, purpose.clone());
         } else {
@@ -106,7 +106,7 @@ impl Storage {
         if let DiskWork::Job(steps) = &rest
             && let Some(DiskStep::CreateBlank { file, .. } | DiskStep::Create { file, .. }) = steps.first()
         {
-            // While the work waits, the part that was created takes no room from others.
+            // While the work waits, the part that was created takes no space from others.
             self.work.remove([file.clone()]);
         }
         self.retries.ended(&purpose);

@@ -27,7 +27,7 @@ const FILL_BYTES: u64 = 256 << 10;
 /// disk alone, also after a restart.
 const FULL_AFTER: (u64, u64) = (4, 5);
 
-/// The length of the next segment in bytes, about, if the disk has no room for a whole one. Records that need little room
+/// The length of the next segment in bytes, about, if the disk has no space for a whole one. Records that need little space
 /// fit it, such as votes and the marks of snapshots.
 const SHORT_BYTES: u64 = 48 << 10;
 
@@ -79,9 +79,9 @@ pub(crate) struct Rotation {
     /// Dead segments that are being renamed to spare files.
     recycling: Vec<(FileName, u64)>,
     next_spare: u64,
-    /// The disk had no room for something, and there were not enough spare files since. So it is not certain that there is a
+    /// The disk had no space for something, and there were not enough spare files since. So it is not certain that there is a
     /// next segment. Until then, the spare files give way to all other work, and entries leave the rest of the active
-    /// segment to votes and to records that free room.
+    /// segment to votes and to records that free space.
     pub(crate) lacks_capacity: bool,
     /// What to do when the next manifest is durable.
     goals: Vec<Goal>,
@@ -117,7 +117,7 @@ struct Filling {
     /// The next piece is being written.
     is_under_way: bool,
     /// The file is removed once that piece is written.
-    is_given_up: bool,
+    is_abandoned: bool,
 }
 
 impl Filling {
@@ -178,7 +178,7 @@ impl Rotation {
         matches!(self.stage, Stage::Idle | Stage::Draining { .. })
     }
 
-    /// Whether spare files take room, which they can give to other work.
+    /// Whether spare files take space, which they can give to other work.
     pub(crate) fn has_spare_bytes(&self) -> bool {
         !self.ready.is_empty() || self.filling.as_ref().is_some_and(|filling| filling.filled > 0)
     }
@@ -193,9 +193,9 @@ impl Rotation {
         !self.recycling.is_empty() || self.open_goals().any(|goal| matches!(goal, Goal::Released { .. }))
     }
 
-    /// Forgets a spare file that was given up while a piece of it was written. Returns whether there was one.
-    pub(crate) fn drop_given_up(&mut self) -> bool {
-        self.filling.take_if(|filling| filling.is_given_up).is_some()
+    /// Forgets a spare file that was abandoned while a piece of it was written. Returns whether there was one.
+    pub(crate) fn drop_abandoned(&mut self) -> bool {
+        self.filling.take_if(|filling| filling.is_abandoned).is_some()
     }
 
     /// Takes over a spare file that recovery found.
@@ -219,7 +219,7 @@ impl Storage {
         self.write_manifest(Goal::Recovered { leftovers });
     }
 
-    /// Starts a rotation, because the active segment has no room for a batch of `need` bytes.
+    /// Starts a rotation, because the active segment has no space for a batch of `need` bytes.
     pub(in crate::storage) fn begin_rotation(&mut self, need: u64) {
         self.rotation.stage = Stage::Draining { need };
         self.ensure_spare();
@@ -250,20 +250,20 @@ impl Storage {
         }
     }
 
-    /// Whether the active segment has room for some of the records that wait, though not for all of a write. Copies of
+    /// Whether the active segment has space for some of the records that wait, though not for all of a write. Copies of
     /// entries that needed the next segment may have given way.
     fn can_continue(&self) -> bool {
         self.plan(self.capacity_for_records()).total_bytes <= self.active.left_bytes()
     }
 
-    /// The disk has no room for something. Copies of entries, which would free the oldest segment, give way: a snapshot frees
+    /// The disk has no space for something. Copies of entries, which would free the oldest segment, give way: a snapshot frees
     /// more, and its mark would wait behind them.
     fn lack_capacity(&mut self) {
         self.rotation.lacks_capacity = true;
-        self.give_up_moves();
+        self.cancel_moves();
     }
 
-    /// Removes the spare files, so that other work has their room. Returns whether there were any.
+    /// Removes the spare files, so that other work has their space. Returns whether there were any.
     pub(in crate::storage) fn give_way(&mut self) -> bool {
         self.lack_capacity();
         let rotation = &mut self.rotation;
@@ -272,8 +272,8 @@ impl Storage {
         if let Some(filling) = rotation.filling.take_if(|filling| is_waiting || !filling.is_under_way) {
             // A first piece that waits may have created the file.
             files.extend(Some(filling.file).filter(|_| filling.filled > 0 || is_waiting));
-        } else if let Some(filling) = rotation.filling.as_mut().filter(|filling| !filling.is_given_up) {
-            filling.is_given_up = true;
+        } else if let Some(filling) = rotation.filling.as_mut().filter(|filling| !filling.is_abandoned) {
+            filling.is_abandoned = true;
             files.push(filling.file.clone());
         }
         let has_any = !files.is_empty();
@@ -315,8 +315,8 @@ impl Storage {
         self.rotation.stage = Stage::Segment { next, offset };
     }
 
-    /// The disk has no room for the next segment. If that is long because many records wait, makes one for the first of them
-    /// only. The others may free some room, such as the mark of a snapshot. Returns whether it does.
+    /// The disk has no space for the next segment. If that is long because many records wait, makes one for the first of them
+    /// only. The others may free some space, such as the mark of a snapshot. Returns whether it does.
     pub(in crate::storage) fn shorten_segment(&mut self, lacking: &Lacking) -> bool {
         let (Stage::Segment { next, offset }, DiskWork::Job(steps)) = (&self.rotation.stage, &lacking.rest) else {
             return false;
@@ -361,8 +361,8 @@ impl Storage {
         self.manifest.segments.drain(..count).collect()
     }
 
-    /// If the disk has no room for a spare file or for the next segment, uses dead segments at once. They would else wait for
-    /// the next rotation, which waits for that room.
+    /// If the disk has no space for a spare file or for the next segment, uses dead segments at once. Otherwise they would wait
+    /// for the next rotation, which waits for that space.
     pub(in crate::storage) fn release_dead_segments(&mut self) {
         let has_no_capacity = match self.rotation.stage {
             Stage::Idle | Stage::Draining { .. } => {
@@ -378,7 +378,7 @@ impl Storage {
         if dead.is_empty() {
             return;
         }
-        // What is filled of the spare file may be the room that the manifest needs.
+        // What is filled of the spare file may be the space that the manifest needs.
         self.give_way();
         self.write_manifest(Goal::Released { dead });
     }
@@ -414,7 +414,7 @@ impl Storage {
                 }
                 Goal::Released { dead } => {
                     self.recycle(dead);
-                    // If none of them has the length of a spare file, there is room for one now. The next segment comes first.
+                    // If none of them has the length of a spare file, there is space for one now. The next segment comes first.
                     if !matches!(self.rotation.stage, Stage::Segment { .. }) {
                         self.ensure_spare();
                     }
@@ -469,13 +469,13 @@ impl Storage {
     }
 
     /// Whether a spare file is ready to become the next segment. A log that is longer than planned needs a second one, which
-    /// stays. Else the next segment could take the last room of the disk, and no file could give way to a snapshot.
+    /// stays. Else the next segment could take the last space of the disk, and no file could give way to a snapshot.
     fn has_enough_spares(&self) -> bool {
         let bytes: u64 = self.manifest.segments.iter().map(|segment| segment.bytes).sum();
         self.rotation.ready.len() > usize::from(bytes > self.options.planned_bytes)
     }
 
-    /// Starts to fill a spare file if there are not enough. If there are, the log has room.
+    /// Starts to fill a spare file if there are not enough. If there are, the log has capacity.
     fn ensure_spare(&mut self) {
         let is_coming = self.rotation.filling.is_some() || self.rotation.is_recycling();
         if self.has_enough_spares() {
@@ -486,7 +486,7 @@ impl Storage {
         self.continue_filling();
     }
 
-    /// After a lack of room: fills a spare file again, unless a snapshot needs the room.
+    /// After a lack of space: fills a spare file again, unless a snapshot needs the space.
     pub(in crate::storage) fn fill_again(&mut self) {
         let may_fill = matches!(self.rotation.stage, Stage::Idle | Stage::Draining { .. });
         if self.rotation.lacks_capacity && may_fill && self.closing == Closing::No {
@@ -508,7 +508,7 @@ impl Storage {
     }
 
     pub(in crate::storage) fn complete_fill(&mut self, result: Result<(), DiskError>) {
-        if self.closing != Closing::No || self.rotation.drop_given_up() {
+        if self.closing != Closing::No || self.rotation.drop_abandoned() {
             return;
         }
         let Some(filling) = &mut self.rotation.filling else { return };
@@ -534,11 +534,11 @@ impl Storage {
 
     /// The next piece of the spare file cannot be written now.
     pub(in crate::storage) fn fill_later(&mut self, lacking: Lacking) {
-        if self.rotation.drop_given_up() {
+        if self.rotation.drop_abandoned() {
             return self.retries.ended(&Purpose::Fill);
         }
-        let has_no_capacity = matches!(lacking.what, Lack::Space | Lack::Length);
-        if has_no_capacity && !self.has_enough_spares() {
+        let has_no_space = matches!(lacking.what, Lack::Space | Lack::Length);
+        if has_no_space && !self.has_enough_spares() {
             self.lack_capacity();
         }
         self.postpone(lacking, Purpose::Fill);
@@ -548,7 +548,7 @@ impl Storage {
     fn new_filling(&mut self) -> Filling {
         let file = self.next_spare_name();
         let (bytes, since) = (self.options.segment_bytes, self.active.offset);
-        Filling { file, filled: 0, bytes, since, is_under_way: false, is_given_up: false }
+        Filling { file, filled: 0, bytes, since, is_under_way: false, is_abandoned: false }
     }
 
     fn next_spare_name(&mut self) -> FileName {
@@ -591,13 +591,13 @@ impl Storage {
         self.manifest.segments.iter().map(|segment| segment.end.unwrap_or(self.active.offset)).sum()
     }
 
-    /// Whether the log has room for entries. `false` while a full disk prevents a write, or the next segment. The rest of the
+    /// Whether the log has capacity for entries. `false` while a full disk prevents a write, or the next segment. The rest of the
     /// active one is then for votes, truncations and the marks of snapshots. Storage tries again by itself
     /// ([`Storage::tick`]).
     pub fn has_capacity(&self) -> bool {
         let is_near_end = self.active.left_bytes() < self.options.segment_bytes / 4;
         let is_needed = |purpose: &Purpose| match purpose {
-            // Writing a spare file failed for another cause than room. The log continues in the active segment until that ends.
+            // Writing a spare file failed for another cause than a full disk. The log continues in the active segment until that ends.
             Purpose::Fill => is_near_end,
             Purpose::Write(_) | Purpose::Recovery | Purpose::Segment | Purpose::Manifest => true,
             _ => false,
@@ -605,9 +605,9 @@ impl Storage {
         !self.rotation.lacks_capacity && !self.retries.lack_capacity(is_needed)
     }
 
-    /// Whether storage is finding out if a full disk has room again: it fills a spare file. A snapshot that begins ends that.
+    /// Whether storage is finding out if a full disk has space again: it fills a spare file. A snapshot that begins ends that.
     pub fn is_probing_capacity(&self) -> bool {
-        let is_written = |filling: &Filling| filling.is_under_way && !filling.is_given_up;
+        let is_written = |filling: &Filling| filling.is_under_way && !filling.is_abandoned;
         self.rotation.lacks_capacity
             && self.rotation.filling.as_ref().is_some_and(is_written)
             && !self.retries.has_undone(|purpose| *purpose == Purpose::Fill)
@@ -634,7 +634,7 @@ mod tests {
         for since in [4096, SEGMENT / 2, SEGMENT - (1 << 20), SEGMENT] {
             let file = spare_name(1);
             let mut filling =
-                Filling { file, filled: 0, bytes: SEGMENT, since, is_under_way: false, is_given_up: false };
+                Filling { file, filled: 0, bytes: SEGMENT, since, is_under_way: false, is_abandoned: false };
             assert_eq!(filling.goal(&at(since)), FILL_BYTES, "an idle log needs one piece");
             let half = since + (SEGMENT - since) / 2;
             assert!((SEGMENT / 2..SEGMENT).contains(&filling.goal(&at(half))) || since == SEGMENT);

@@ -18,7 +18,7 @@ fn flipped(bytes: &Bytes) -> impl Iterator<Item = (usize, Bytes)> + '_ {
 #[test]
 fn every_flipped_bit_of_a_message_is_detected() {
     let entries = || vec![entry(13, 4, EntryKind::Commands, "hello"), entry(14, 4, EntryKind::Commands, "world")];
-    let form = entry(1, 0, EntryKind::BootstrapEntry, "form");
+    let first = entry(1, 0, EntryKind::BootstrapEntry, "form");
     let position = snapshot_meta().position;
     let chunk = Bytes::from("piece of a snapshot");
     let crc = crc32c::crc32c(&chunk);
@@ -28,12 +28,12 @@ fn every_flipped_bit_of_a_message_is_detected() {
         (Purpose::Messages, PeerMessage::Introduce { digest: [1; 32], bootstrapped: None }),
         (
             Purpose::Messages,
-            PeerMessage::BootstrapEntry { lineage: super::LINEAGE, is_chosen: true, entry: form.clone() },
+            PeerMessage::BootstrapEntry { lineage: super::LINEAGE, is_chosen: true, entry: first.clone() },
         ),
         (Purpose::Snapshot, PeerMessage::SnapshotChunk { position, offset: 5, crc, bytes: chunk }),
         (
             Purpose::Snapshot,
-            PeerMessage::SnapshotStart { term: 4, number: 1, meta: snapshot_meta(), bootstrap_entry: form },
+            PeerMessage::SnapshotStart { term: 4, number: 1, meta: snapshot_meta(), bootstrap_entry: first },
         ),
     ];
     for (purpose, message) in samples {

@@ -129,7 +129,7 @@ fn lengths_beyond_the_limits_are_refused() {
     assert_eq!(is_refused(claim(0, 0xee, 50, 100, 0)), Some(Violation::UnknownKind { kind: 0xee }));
     // A fragmented message cannot be a fragment or a message of the handshake.
     for kind in [FrameKind::Fragment, FrameKind::Hello] {
-        assert_eq!(is_refused(claim(0, kind as u8, 1, 1, 0)), Some(Violation::OutOfIteration { kind }));
+        assert_eq!(is_refused(claim(0, kind as u8, 1, 1, 0)), Some(Violation::NotAllowed { kind }));
     }
 }
 

@@ -306,7 +306,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
     let lineage = Lineage(std::array::from_fn(|at| at as u8));
     let digest = [0xdd; 32];
     let clock = WallTime(1 << 60);
-    let form =
+    let first =
         || Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::BootstrapEntry, Bytes::from("form"));
     let no_op = NewEntry::of_engine(EntryKind::NoOp, Bytes::new());
     let entries = vec![
@@ -325,7 +325,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("Introduce, not bootstrapped", PeerMessage::Introduce { digest, bootstrapped: None }),
         ("Introduce, bootstrapped", PeerMessage::Introduce { digest, bootstrapped: Some(lineage) }),
         ("BootstrapEntryRequest", PeerMessage::BootstrapEntryRequest { digest: Some(digest) }),
-        ("BootstrapEntry", PeerMessage::BootstrapEntry { lineage, is_chosen: true, entry: form() }),
+        ("BootstrapEntry", PeerMessage::BootstrapEntry { lineage, is_chosen: true, entry: first() }),
         ("BootstrapRefused", PeerMessage::BootstrapRefused { reason: "other members".to_owned() }),
         (
             "NotMember",
@@ -363,7 +363,7 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("TimeoutNow", raft(Message::TimeoutNow { term: 4 })),
         ("Removed", raft(Message::Removed { index: 15 })),
         ("SnapshotStart", {
-            PeerMessage::SnapshotStart { term: 6, number: 2, meta: snapshot_meta(), bootstrap_entry: form() }
+            PeerMessage::SnapshotStart { term: 6, number: 2, meta: snapshot_meta(), bootstrap_entry: first() }
         }),
         ("SnapshotChunk", {
             let crc = crc32c::crc32c(&chunk);

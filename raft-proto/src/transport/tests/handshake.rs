@@ -313,19 +313,19 @@ fn unexpected_messages_end_a_handshake() {
     // A Hello to a dialler.
     let (mut left, mut right) = (dial(), dial());
     left.receive(right.take_bytes());
-    assert!(matches!(left.violation(), Some(Violation::OutOfIteration { .. })));
+    assert!(matches!(left.violation(), Some(Violation::NotAllowed { .. })));
     // Two Hellos.
     let (mut left, mut right) = (dial(), accept());
     let hello = left.take_bytes();
     right.receive(hello.clone());
     right.receive(hello);
-    assert!(matches!(right.violation(), Some(Violation::OutOfIteration { .. })));
+    assert!(matches!(right.violation(), Some(Violation::NotAllowed { .. })));
     // A message before the handshake is done.
     let (mut left, _) = super::open(Purpose::Messages, limits());
     left.send(&heartbeat(1));
     let mut right = accept();
     right.receive(left.take_bytes());
-    assert!(matches!(right.violation(), Some(Violation::OutOfIteration { .. })));
+    assert!(matches!(right.violation(), Some(Violation::NotAllowed { .. })));
     assert!(right.messages().is_empty());
 }
 

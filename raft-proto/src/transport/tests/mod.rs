@@ -32,7 +32,7 @@ pub(super) const LINEAGE: Lineage = Lineage([0xaa; 32]);
 /// The facts about a server that its handshakes ask for.
 pub(super) struct Book {
     pub(super) local: Local,
-    /// The earlier incarnations. Those with a lower number than the first are too old to decide.
+    /// The earlier incarnations. Those with a lower number than the first are too old to prove anything.
     pub(super) history: Vec<Incarnation>,
     pub(super) remembered: BTreeMap<Identity, Incarnation>,
     pub(super) bound: BTreeMap<ServerId, Identity>,

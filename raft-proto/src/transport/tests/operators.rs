@@ -363,16 +363,16 @@ fn an_operator_finds_only_its_own_cluster_and_server() {
 #[test]
 fn an_operator_sends_one_request_at_a_time() {
     let request = OperatorClient::request(GROUP, &OperatorRequest::Snapshot).unwrap().to_bytes();
-    let out_of_turn = Err(Violation::OutOfIteration { kind: FrameKind::OperatorRequest });
+    let not_allowed = Err(Violation::NotAllowed { kind: FrameKind::OperatorRequest });
     let (_, mut server) = met();
-    assert_eq!(server.receive([&request[..], &request[..]].concat().into()), out_of_turn);
+    assert_eq!(server.receive([&request[..], &request[..]].concat().into()), not_allowed);
     let (_, mut server) = asked();
-    assert_eq!(server.receive(request.clone()), out_of_turn);
+    assert_eq!(server.receive(request.clone()), not_allowed);
     // It must also receive the answer first: a server keeps no second one.
     let (_, mut server) = asked();
     let answer = server.answer(GROUP, OperatorAnswer::Ended(Outcome::Unknown(Unknown::Closed)));
     server.sent(answer[0].len() - 1);
-    assert_eq!(server.receive(request.clone()), out_of_turn);
+    assert_eq!(server.receive(request.clone()), not_allowed);
     server.sent(1);
     assert!(server.receive(request).is_ok_and(|request| request.is_some()));
 }
@@ -385,7 +385,7 @@ fn a_malformed_request_is_a_violation() {
     assert_eq!(met().1.receive(of(GROUP, &status).to_bytes()), Err(Violation::Value { kind, field: "group" }));
     // A hello is no request.
     let again = FrameKind::OperatorHello;
-    assert_eq!(met().1.receive(hello("demo", None)), Err(Violation::OutOfIteration { kind: again }));
+    assert_eq!(met().1.receive(hello("demo", None)), Err(Violation::NotAllowed { kind: again }));
     let good = of(GROUP, &requests()[2].1).to_bytes();
     for bit in 0..good.len() * 8 {
         let mut changed = good.to_vec();

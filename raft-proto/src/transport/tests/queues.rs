@@ -164,9 +164,9 @@ fn dials_wait_longer_after_each_failure_with_jitter() {
         differ += usize::from(left.deadline() != right.deadline());
     }
     assert!(differ > 90);
-    assert_eq!(left.attempts(), 100);
+    assert_eq!(left.failures(), 100);
     left.succeeded();
-    assert_eq!((left.deadline(), left.attempts()), (Time(0), 0));
+    assert_eq!((left.deadline(), left.failures()), (Time(0), 0));
     left.refused(NOW);
     left.failed(NOW);
     assert!(left.deadline().since(NOW) >= longest / 2, "the end of a refused connection does not shorten the wait");

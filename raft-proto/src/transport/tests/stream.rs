@@ -221,7 +221,7 @@ fn each_kind_has_its_purpose_and_only_the_dialler_sends() {
         acceptor.receive(bare(&message));
         assert_eq!(acceptor.violation().is_none(), is_allowed, "{purpose:?} {message:?}");
         dialler.receive(bare(&message));
-        assert!(matches!(dialler.violation(), Some(Violation::OutOfIteration { .. })));
+        assert!(matches!(dialler.violation(), Some(Violation::NotAllowed { .. })));
     }
 }
 
