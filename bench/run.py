@@ -24,7 +24,7 @@ from typing import NamedTuple
 
 from measures import READS, figure, measures, table
 from scale import Scale
-from servers import DATA, Cluster, Node, NodeError, cluster
+from servers import DATA, Node, NodeError, NotInTime, Servers
 
 HERE = Path(__file__).resolve().parent
 OUT = HERE / "out"
@@ -123,7 +123,7 @@ class Bench:
         done = subprocess.run([*command, "--ms", str(RUN_MS)], check=True, capture_output=True, text=True, timeout=60)
         return json.loads(done.stdout)
 
-    def ours(self, servers: Cluster, how: str, commands: int, size: int) -> dict:
+    def ours(self, servers: Servers, how: str, commands: int, size: int) -> dict:
         for _ in range(3):
             leader, _ = servers.settled()
             try:
@@ -133,7 +133,7 @@ class Bench:
                 print(f"  again: {error}", file=sys.stderr)
         raise NodeError("the leader changed during each of three runs")
 
-    def use_log(self, *clusters: Cluster) -> None:
+    def use_log(self, *clusters: Servers) -> None:
         """Writes so much to the logs that their files are used again."""
         print(f"writing {USED_LOG_BYTES >> 20} MiB to the log first", flush=True)
         for servers in clusters:
@@ -146,7 +146,7 @@ class Bench:
         shapes = {shape: names for shape, names in WRITES.items() if self.wanted & names.keys()}
         if not shapes:
             return
-        with cluster(self.node, "shapes", self.config) as servers:
+        with Servers(self.node, self.config) as servers:
             _, status = servers.settled()
             self.disk = status.get("disk")
             # The floor writes to files that were filled before, too.
@@ -170,8 +170,8 @@ class Bench:
         if "first_seconds_p99" not in self.wanted:
             return
         print("the first ten seconds", flush=True)
-        for number in range(self.rounds):
-            with cluster(self.node, f"new-{number}", self.config) as servers:
+        for _ in range(self.rounds):
+            with Servers(self.node, self.config) as servers:
                 leader, _ = servers.settled()
                 self.keep("first_seconds_p99", leader.ask(f"run 256 128 {FIRST_MS}")["p99_us"])
 
@@ -181,7 +181,7 @@ class Bench:
         if not wanted:
             return
         print("reads", flush=True)
-        with cluster(self.node, "reads", self.config, ["--lease", str(LEASE_MS)]) as servers:
+        with Servers(self.node, self.config, ["--lease", str(LEASE_MS)]) as servers:
             for _ in range(self.rounds):
                 for name in sorted(wanted):
                     _, kind, where, outstanding = name.split("_")
@@ -195,27 +195,27 @@ class Bench:
         if "failover" not in self.wanted:
             return
         print("failover", flush=True)
-        with cluster(self.node, "failover", self.config) as servers:
+        with Servers(self.node, self.config) as servers:
             times = []
             for _ in range(self.kills):
                 leader, status = servers.settled()
                 # Kill the leader at a random moment between two heartbeats.
                 time.sleep(random.uniform(0.0, 0.1))
                 killed_ns = time.monotonic_ns()
-                leader.process.kill()
+                leader.send_signal(signal.SIGKILL)
                 survivors = [node for node in servers.nodes.values() if node is not leader]
                 for node in survivors:
                     node.say(f"probe {status['term']}")
                 times.append((first_commit_ns(survivors) - killed_ns) / 1e9)
                 self.keep("failover", times[-1])
-                leader.end(signal.SIGKILL)
+                leader.end()
                 servers.start([leader.number])
             times.sort()
             self.keep("failover_p99", times[len(times) * 99 // 100])
             self.keep("failover_worst", times[-1])
             servers.check_replicas()
 
-    def load(self, servers: Cluster, commands: int, size: int, outstanding: int, timeout_s: float = 120) -> Node:
+    def load(self, servers: Servers, commands: int, size: int, outstanding: int, timeout_s: float = 120) -> Node:
         """Proposes until this many commands are applied. Returns the leader."""
         for _ in range(5):
             leader, status = servers.settled()
@@ -236,8 +236,8 @@ class Bench:
         if not self.wanted & {"leader_rss_1m", *restarts}:
             return
         print(f"{LOADED_COMMANDS} commands of {LOADED_BYTES} B", flush=True)
-        for number in range(self.rounds):
-            with cluster(self.node, f"million-{number}", {**self.config, **KEEP_THE_LOG}) as servers:
+        for _ in range(self.rounds):
+            with Servers(self.node, {**self.config, **KEEP_THE_LOG}) as servers:
                 leader = self.load(servers, LOADED_COMMANDS, LOADED_BYTES, 4096)
                 if "leader_rss_1m" in self.wanted:
                     self.keep("leader_rss_1m", leader.resident_mb())
@@ -261,7 +261,7 @@ class Bench:
         if "rss_after_restart" not in self.wanted:
             return
         print(f"{SINGLES} commands of {SINGLE_BYTES} B, one at a time", flush=True)
-        with cluster(self.node, "singles", {**self.config, **KEEP_THE_LOG}) as servers:
+        with Servers(self.node, {**self.config, **KEEP_THE_LOG}) as servers:
             self.load(servers, SINGLES, SINGLE_BYTES, 1, timeout_s=600)
             for _ in range(self.rounds):
                 servers.end(signal.SIGKILL)
@@ -275,7 +275,7 @@ class Bench:
         if "idle_cpu" not in self.wanted:
             return
         print("idle", flush=True)
-        with cluster(self.node, "idle", self.config) as servers:
+        with Servers(self.node, self.config) as servers:
             servers.settled()
             time.sleep(1.0)
             for _ in range(self.rounds):
@@ -295,8 +295,8 @@ class Bench:
         # A process keeps the places of its memory and of its files, and these are worth a few per cent: so there are several.
         for begin in range(0, self.rounds, ROUNDS_OF_SERVERS):
             with (
-                cluster(ours.node, "ours", {**self.config, **ours.config}) as first,
-                cluster(floor.node, "floor", {**self.config, **floor.config}) as second,
+                Servers(ours.node, {**self.config, **ours.config}) as first,
+                Servers(floor.node, {**self.config, **floor.config}) as second,
             ):
                 self.disk = first.settled()[1].get("disk")
                 self.use_log(first, second)
@@ -335,16 +335,16 @@ class Bench:
             return
         print("Python", flush=True)
         with (
-            cluster(self.node, "c", self.config) as c,
-            cluster(HERE / "python" / "raft_engine_node.py", "python", self.config) as python,
-            cluster(HERE / "python" / "pysyncobj_node.py", "pysyncobj", {}) as pysyncobj,
+            Servers(self.node, self.config) as c,
+            Servers(HERE / "python" / "raft_engine_node.py", self.config) as python,
+            Servers(HERE / "python" / "pysyncobj_node.py", {}) as pysyncobj,
         ):
             for number in range(self.rounds):
                 for (commands, size), (name, short, key) in shapes.items():
                     order = [c, python, pysyncobj] if number % 2 == 0 else [pysyncobj, python, c]
-                    found = {servers.dir.name: self.ours(servers, "run", commands, size)[key] for servers in order}
-                    self.keep(f"python_{name}", found["python"], found["c"])
-                    self.keep(f"python_pysyncobj_{short}", found["pysyncobj"], found["c"])
+                    found = {servers: self.ours(servers, "run", commands, size)[key] for servers in order}
+                    self.keep(f"python_{name}", found[python], found[c])
+                    self.keep(f"python_pysyncobj_{short}", found[pysyncobj], found[c])
             for servers in (c, python, pysyncobj):
                 servers.check_replicas()
 
@@ -467,7 +467,7 @@ def main() -> int:
     began = time.monotonic()
     try:
         bench.run()
-    except NodeError as error:
+    except (NodeError, NotInTime) as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
     finally:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import queue
-import signal
 import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from servers import DATA, Cluster, Node, NodeError, cluster
+from servers import DATA, Node, NodeError, Servers
+from servers import until as until_true
 
 IDLE_GROUPS = 10_000
 BUSY_GROUPS = 1_000
@@ -23,6 +24,8 @@ ROUND_TRIP_S = 0.05
 PIECE_BYTES = 1 << 20
 PATIENCE_S = 600
 
+until = functools.partial(until_true, seconds=PATIENCE_S, interval=0.1)
+
 
 class Scale:
     """Each public method is one round of some measures. `keep` takes the name of a measure, its figure and its floor."""
@@ -31,9 +34,9 @@ class Scale:
         self.program, self.config, self.state_bytes, self.keep = program, config, state_bytes, keep
 
     @contextlib.contextmanager
-    def _led(self, groups: int) -> Iterator[Cluster]:
-        with cluster(self.program, f"groups-{groups}", self.config, ["--groups", str(groups)]) as servers:
-            until(lambda: all(led == groups for led in each(servers, "led")))
+    def _led(self, groups: int) -> Iterator[Servers]:
+        with Servers(self.program, self.config, ["--groups", str(groups)]) as servers:
+            until(lambda: all(led == groups for led in each(servers, "led")), "a leader in every group")
             yield servers
 
     def idle_groups(self) -> None:
@@ -50,14 +53,14 @@ class Scale:
             killed = servers.nodes.pop(1)
             status = killed.ask("status")
             began = time.monotonic()
-            killed.end(signal.SIGKILL)
-            until(lambda: sum(each(servers, "leads")) >= IDLE_GROUPS)
+            killed.kill()
+            until(lambda: sum(each(servers, "leads")) >= IDLE_GROUPS, "new leaders")
             self.keep("groups_idle_failover", time.monotonic() - began)
             self.keep("groups_idle_elections", (max(each(servers, "terms")) - status["terms"]) / status["leads"])
 
             began = time.monotonic()
             servers.start([1])
-            until(lambda: max(each(servers, "leads")) <= 1.11 * IDLE_GROUPS / 3, every_s=1)
+            until(lambda: max(each(servers, "leads")) <= 1.11 * IDLE_GROUPS / 3, "balanced leaders", interval=1)
             self.keep("groups_idle_balance", time.monotonic() - began)
 
     def busy_groups(self) -> None:
@@ -84,7 +87,7 @@ class Scale:
     def near_transfer(self) -> None:
         with self._led(1) as servers:
             leader = self._leave_behind(servers)
-            snapshot = max((servers.dir / "1").iterdir(), key=lambda file: file.stat().st_size)
+            snapshot = max((servers.folder / "1").iterdir(), key=lambda file: file.stat().st_size)
             with plain_file() as file, steady(leader):
                 floor = self.state_bytes / 1e6 / seconds(lambda: copy_over_loopback(snapshot, file))
             self.keep("large_near_transfer", self._catch_up(servers), floor)
@@ -94,7 +97,7 @@ class Scale:
             servers.end()
             servers.config = {**self.config, "peer.3": f"127.0.0.1:{port}"}
             servers.start([1, 2])
-            until(lambda: all(each(servers, "led")))
+            until(lambda: all(each(servers, "led")), "a leader")
             self._leave_behind(servers)
             self.keep("large_far_transfer", self._catch_up(servers))
 
@@ -103,39 +106,31 @@ class Scale:
             found = latencies(lead_at_first(servers), lambda: time.sleep(10), long_bytes=8 << 20)
             self.keep("large_commands_p99", found["p99_us"] / 1000)
 
-    def _leave_behind(self, servers: Cluster) -> Node:
+    def _leave_behind(self, servers: Servers) -> Node:
         """Server 3 misses more than the leader keeps in memory, and the leader takes a snapshot."""
         leader = lead_at_first(servers)
         if 3 in servers.nodes:
-            servers.nodes.pop(3).end(signal.SIGKILL)
+            servers.nodes.pop(3).kill()
         missed_bytes = 0
         while missed_bytes < 64 << 20:
             missed_bytes += 4096 * run(servers, 256, 4096, milliseconds=250) // 4
         leader.ask(f"snapshot {self.state_bytes}", PATIENCE_S)
         return leader
 
-    def _catch_up(self, servers: Cluster) -> float:
+    def _catch_up(self, servers: Servers) -> float:
         """Starts server 3 under load. Returns the MB a second until it begins to restore the snapshot."""
         with steady(servers.nodes[1]):
             began_ns = time.monotonic_ns()
             servers.start([3])
-            until(lambda: any(each(servers, "restored_ns")))
+            until(lambda: any(each(servers, "restored_ns")), "a restore")
         return self.state_bytes * 1e3 / (max(each(servers, "restored_ns")) - began_ns)
 
 
-def each(servers: Cluster, key: str) -> list[int]:
+def each(servers: Servers, key: str) -> list[int]:
     return [node.ask("status", PATIENCE_S)[key] for node in servers.nodes.values()]
 
 
-def until(holds: Callable[[], bool], every_s: float = 0.1) -> None:
-    end = time.monotonic() + PATIENCE_S
-    while not holds():
-        if time.monotonic() > end:
-            raise NodeError(f"the servers did not get there in {PATIENCE_S} s")
-        time.sleep(every_s)
-
-
-def until_steady(servers: Cluster) -> None:
+def until_steady(servers: Servers) -> None:
     """Waits until the leaders are balanced: no term has changed for longer than a server waits before it balances."""
     terms: list[list[int]] = []
 
@@ -143,7 +138,7 @@ def until_steady(servers: Cluster) -> None:
         terms.append(each(servers, "terms"))
         return len(terms) > 4 and terms[-5] == terms[-1]
 
-    until(is_steady, every_s=1)
+    until(is_steady, "steady terms", interval=1)
 
 
 def seconds(act: Callable[[], None]) -> float:
@@ -152,7 +147,7 @@ def seconds(act: Callable[[], None]) -> float:
     return time.monotonic() - began
 
 
-def lead_at_first(servers: Cluster) -> Node:
+def lead_at_first(servers: Servers) -> Node:
     for node in list(servers.nodes.values())[1:]:
         node.ask("transfer 1")
     return servers.nodes[1]
@@ -164,7 +159,7 @@ def without_failures(answer: dict) -> dict:
     return answer
 
 
-def run(servers: Cluster, outstanding: int, size: int, milliseconds: int = RUN_MS) -> int:
+def run(servers: Servers, outstanding: int, size: int, milliseconds: int = RUN_MS) -> int:
     for node in servers.nodes.values():
         node.say(f"run {outstanding} {size} {milliseconds}")
     return sum(without_failures(node.answer("run"))["commands_per_s"] for node in servers.nodes.values())

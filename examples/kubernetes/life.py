@@ -11,12 +11,11 @@ import random
 import statistics
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from pathlib import Path
 
-from pods import MANIFEST, Cluster, Connection, Refused, isolate, until
+from pods import MANIFEST, Connection, Refused, StatefulSet, isolate, until
 
 # The service is back so soon after the names resolve, and a rolling restart delays no write for longer. On a machine that has
 # other work, times say little. So a sample only prints them.
@@ -58,7 +57,7 @@ class Writer(threading.Thread):
         """The seconds until a write is acknowledged that begins from now on."""
         now, count = time.monotonic(), len(self.acknowledged)
         ends = lambda: [ended for began, ended in self.acknowledged[count:] if began >= now]
-        until("a write is acknowledged", ends)
+        until(ends, "a write is acknowledged")
         return ends()[0] - now
 
 
@@ -72,16 +71,16 @@ class Life:
         """The pods come one after the other, and their names later."""
         for pod in self.pods:
             pod.create()
-            until(f"{pod.name} is alive", pod.is_alive)
+            until(pod.is_alive, f"{pod.name} is alive")
             assert not pod.is_ready()
         self.writer.start()
         self.cluster.publish()
         self.settle()
 
     def settle(self):
-        until("all pods are voters", self.cluster.is_whole)
+        until(self.cluster.is_whole, "all pods are voters")
         mark = f"mark-{len(self.marks)}"
-        until("a mark is written", lambda: self.random.choice(self.pods).call("SET", mark, mark))
+        until(lambda: self.random.choice(self.pods).call("SET", mark, mark), "a mark is written")
         self.marks.append(mark)
         assert not self.writer.lost, self.writer.lost
 
@@ -113,7 +112,7 @@ class Life:
             pod.delete()
             pod.create()
             self.cluster.publish()
-            until(f"{pod.name} is ready", pod.is_ready)
+            until(pod.is_ready, f"{pod.name} is ready")
             time.sleep(self.cluster.min_ready_seconds)
         self.writer.wait()
         ends = [ended for _, ended in self.writer.acknowledged[first:]]
@@ -123,9 +122,9 @@ class Life:
 
     def check_data(self):
         for pod in self.pods:
-            until(f"{pod.name} has every mark", lambda: pod.call("MGET", *self.marks) == self.marks)
+            until(lambda: pod.call("MGET", *self.marks) == self.marks, f"{pod.name} has every mark")
         is_agreed = lambda reply: reply and reply[1] == "agreed" and all(it[1] == "given" for it in reply[2:])
-        until("all replicas agree", lambda: any(is_agreed(pod.call("RAFT.DIGEST")) for pod in self.pods))
+        until(lambda: any(is_agreed(pod.call("RAFT.DIGEST")) for pod in self.pods), "all replicas agree")
 
     def lose_the_majority(self):
         """Two empty servers reach each other and the third one. They bootstrap no group, and replace no member."""
@@ -133,12 +132,11 @@ class Life:
             pod.kill()
         for pod in self.pods[:2]:
             pod.lose_volume()
-            (self.cluster.folder / f"{pod.name}.log").write_text("")
+            pod.process.log_file.write_text("")
             pod.start()
         for pod in self.pods[:2]:
-            log = self.cluster.folder / f"{pod.name}.log"
             reasons = ("has the place of", "had the group and no leader")
-            until(f"{pod.name} says why it waits", lambda: any(reason in log.read_text() for reason in reasons))
+            until(lambda: any(reason in pod.process.log() for reason in reasons), f"{pod.name} says why it waits")
             assert pod.status()["role"] == "bootstrapping" and pod.is_alive() and not pod.is_ready()
         assert len(self.pods[2].call("RAFT.MEMBERS")) == 3
 
@@ -184,21 +182,9 @@ def main():
     if obstacle:
         print(f"not run: the life of the example for Kubernetes, because {obstacle}")
         return 0
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        subprocess.run([arguments.built / "raftctl", "secret", folder / "new"], check=True, capture_output=True)
-        life = Life(Cluster(folder, arguments.program.resolve(), (folder / "new").read_text()), arguments.seed)
-        try:
-            play(life, arguments.losses, arguments.restarts)
-        except BaseException:
-            for log in sorted(folder.glob("*.log")):
-                print(f"--- {log.name}", *log.read_text().splitlines()[-30:], sep="\n")
-            raise
-        finally:
-            for pod in life.pods:
-                if pod.process:
-                    pod.process.kill()
-                    pod.process.wait()
+    with StatefulSet(arguments.program.resolve(), arguments.built / "raftctl") as cluster:
+        life = Life(cluster, arguments.seed)
+        play(life, arguments.losses, arguments.restarts)
     # Only a campaign is held to the time limits. The sample of `make test` may run on a busy machine.
     is_in_time = report(life) or arguments.losses is None
     print("2 passed, 0 failed" if is_in_time else "1 passed, 1 failed")

@@ -4,21 +4,27 @@ The arguments, the probes and the hook are those in shop.yaml. Host names come f
 this exists only in the namespaces that `isolate` makes, and ends with the program.
 """
 
+import functools
 import os
 import shutil
 import signal
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import yaml
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests"))
+from cluster import Cluster, Process  # noqa: E402
+from cluster import until as until_true  # noqa: E402
 
 MANIFEST = Path(__file__).with_name("shop.yaml")
 # Short files, frequent snapshots, and a replacement after one second.
 SETTINGS = ["segment_bytes=1048576", "snapshot_log_bytes=262144", "replace_after_ms=1000"]
 PORT = 6379
+
+until = functools.partial(until_true, interval=0.05)
 
 
 def isolate():
@@ -41,13 +47,6 @@ def isolate():
 
 def ip(*commands, within=()):
     subprocess.run([*within, "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
-
-
-def until(what, condition, seconds=60):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
-        time.sleep(0.05)
 
 
 class Refused(Exception):
@@ -110,8 +109,7 @@ class Pod:
         words = self.cluster.container["args"] + [word for setting in SETTINGS for word in ("--config", setting)]
         for old, new in values.items():
             words = [word.replace(old, str(new)) for word in words]
-        with (self.cluster.folder / f"{self.name}.log").open("a") as log:
-            self.process = subprocess.Popen([*self.within(), self.cluster.program, *words], stdout=log, stderr=log)
+        self.process = Process(self.cluster, self.name, *self.within(), self.cluster.program, *words)
 
     def run(self, action):
         """Whether a probe or a hook succeeds."""
@@ -130,13 +128,11 @@ class Pod:
     def kill(self):
         assert self.process.poll() is None, f"{self.name} has ended by itself"
         self.process.kill()
-        self.process.wait()
 
     def delete(self):
         """As `kubectl delete pod`."""
         self.run(self.cluster.container["lifecycle"]["preStop"])
-        self.process.send_signal(signal.SIGTERM)
-        assert self.process.wait(30) == 0, f"{self.name} ended with an error"
+        assert self.process.end(signal.SIGTERM, 30) == 0, f"{self.name} ended with an error"
         ip(f"link delete {self.namespace}", f"netns delete {self.namespace}")
 
     def vanish(self):
@@ -167,17 +163,17 @@ def fields(reply):
     return dict(zip(reply[::2], reply[1::2]))
 
 
-class Cluster:
+class StatefulSet(Cluster):
     """The StatefulSet and its host names."""
 
-    def __init__(self, folder, program, secret):
-        self.folder, self.program, self.pods_made = folder, program, 0
+    def __init__(self, program, raftctl):
+        super().__init__()
+        folder, self.program, self.pods_made = self.folder, program, 0
         stateful = next(it for it in yaml.safe_load_all(MANIFEST.read_text()) if it["kind"] == "StatefulSet")
         self.container = stateful["spec"]["template"]["spec"]["containers"][0]
         self.service, self.min_ready_seconds = stateful["spec"]["serviceName"], stateful["spec"]["minReadySeconds"]
         self.pods = [Pod(self, f"{stateful['metadata']['name']}-{at}") for at in range(stateful["spec"]["replicas"])]
-        (folder / "secret").touch(0o600)
-        (folder / "secret").write_text(secret)
+        subprocess.run([raftctl, "secret", folder / "secret"], check=True, capture_output=True)
         (folder / "hosts").touch()
         # No name server answers there, and that is known at once.
         (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
