@@ -10,6 +10,7 @@ CARGO ?= cargo
 PYTHON ?= python3
 VENV := $(ROOT)/.venv
 VENV_PYTHON := $(VENV)/bin/python
+PYTEST := $(VENV_PYTHON) -m pytest
 # Only once, also if one make calls another: cargo builds the Python package again when PATH changes.
 ifeq ($(findstring $(ROOT)/.tools/bin:,$(PATH)),)
 export PATH := $(ROOT)/.tools/bin:$(PATH)
@@ -33,7 +34,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 .DEFAULT_GOAL := help
 .PHONY: help test test-all check demo build sim exhaustive torture bench bench-languages kills locks losses kubernetes large-state fuzz hostile mutants fmt lint header library install uninstall abi \
     deny kv-c examples python wheel wheels pytests fragments patroni patroni-behaviours patroni-failovers bindings \
-    lab wasm picture browser lab-budgets runtimes tools clean
+    lab wasm picture browser lab-budgets runtimes venv tools clean
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{ printf "  make %-14s %s\n", $$1, $$2 }'
@@ -162,34 +163,34 @@ wheels: wheel ## Installs the wheel into every CPython that is here, and tests i
 
 pytests: python ## Tests the Python package and its example
 	@cd python && $(VENV_PYTHON) -m mypy raft_engine tests/typed.py
-	@cd python && $(VENV_PYTHON) -W error -m unittest discover -s tests
-	@cd examples && $(VENV_PYTHON) -W error -m unittest test_tickets
+	@$(PYTEST) python/tests examples/test_tickets.py
 
 fragments: library $(VENV)/ready ## Compiles or runs the code in the documents; `make bindings` does so for its languages
 	@$(CARGO) build --quiet $(if $(filter checked,$(PROFILE)),$(CHECKED),--profile $(PROFILE) -p libraft-engine)
-	@BUILT="$(BUILT)" $(VENV_PYTHON) -W error tests/fragments/test_fragments.py Pages Shell C Rust Python Sql Maven
+	@BUILT="$(BUILT)" $(PYTEST) tests/fragments -k "not (test_go_ or test_java_ or test_js_)"
 
-PATRONI := PYTHONPATH=$(ROOT)/python:$(ROOT)/python/patroni_libraft/tests $(ROOT)/.tools/patroni/bin/python -B
+PATRONI_TESTS := python/patroni_libraft/tests
+PATRONI := PYTHONPATH=$(ROOT)/python:$(ROOT)/tests $(ROOT)/.tools/patroni/bin/python -B
 
 patroni: patroni-installed ## Tests Patroni's store, and one short story with real PostgreSQLs
-	@$(PATRONI) -m unittest test_dcs test_sample
+	@$(PATRONI) -m pytest $(PATRONI_TESTS)
 
 patroni-behaviours: patroni-installed ## Tests switchover, failover, pause and more with real Patronis (6 minutes)
 	@tests/tools.sh etcd
-	@$(PATRONI) -m unittest -v behaviours
+	@$(PATRONI) -m pytest -vv -s $(PATRONI_TESTS)/behaviours.py
 
 patroni-failovers: patroni-installed ## Kills FAILOVERS=50 primaries on libraft, and as many on etcd (10 minutes)
 	@tests/tools.sh etcd
-	@$(PATRONI) -m failovers --failovers $(FAILOVERS)
+	@$(PATRONI) $(PATRONI_TESTS)/failovers.py --failovers $(FAILOVERS)
 
 .PHONY: patroni-installed
 patroni-installed: python
 	@tests/tools.sh postgresql || echo "The tests that need it will say so."
-	@python/patroni_libraft/tests/install.sh $(ROOT)/.tools/patroni $(VENV_PYTHON)
+	@$(PATRONI_TESTS)/install.sh $(ROOT)/.tools/patroni $(VENV_PYTHON)
 
 bindings: drivers ## Builds and tests the bindings for Go, Java and Node.js, as far as their tools are here
 	@$(MAKE) --no-print-directory -C bindings test BUILT="$(BUILT)"
-	PROFILE=$(notdir $(BUILT)) $(VENV_PYTHON) -W error -m unittest discover -s tests/bindings
+	PROFILE=$(notdir $(BUILT)) $(PYTEST) -s tests/bindings
 
 lab: wasm ## Serves the page in which the engine runs, at http://localhost:8000/ (docs/lab.md)
 	@test -d lab/built && $(PYTHON) -m http.server --bind 127.0.0.1 --directory lab 8000
@@ -217,8 +218,11 @@ drivers: library python
 	@$(CARGO) build --quiet $(BUILD_DRIVER)
 	@$(MAKE) --no-print-directory -C bindings drivers BUILT="$(BUILT)"
 
+# For the other Makefiles.
+venv: $(VENV)/ready
+
 $(VENV)/ready: tests/requirements.txt
-	@echo "--- a virtual environment with maturin, redis-py and cargo-deny, in .venv"
+	@echo "--- a virtual environment with maturin, pytest, redis-py and cargo-deny, in .venv"
 	@$(PYTHON) -m venv $(VENV)
 	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check -r tests/requirements.txt
 	@touch $@

@@ -34,7 +34,7 @@ MISSING := $(filter-out $(PRESENT),$(ALL))
 JNI := java/target/native/native/linux-$(JAVA_SYSTEM)/libraftjni.so
 ADDON := node/prebuilds/linux-$(NODE_SYSTEM)/libraft.node
 DRIVERS := $(ROOT)/tests/bindings
-FRAGMENTS := $(or $(PYTHON),python3) $(ROOT)/tests/fragments/test_fragments.py
+FRAGMENTS := $(ROOT)/.venv/bin/python -m pytest $(ROOT)/tests/fragments
 
 .PHONY: all test drivers missing $(ALL) $(ALL:%=test-%) $(ALL:%=driver-%)
 
@@ -73,7 +73,7 @@ go: $(INSTALLED)/lib/libraft.so
 test-go: go
 	cd go && go test -race ./...
 	cd go && CGO_ENABLED=0 go build . 2>&1 | grep -q "undefined: needs_cgo"
-	$(FRAGMENTS) Go
+	$(FRAGMENTS) -k test_go_
 
 driver-go: go
 	cd $(DRIVERS)/go && go vet . && go build -o $(BUILD)/driver-go .
@@ -89,7 +89,7 @@ java: $(JNI)
 
 test-java: $(JNI)
 	cd java && mvn -B -ntp -q verify
-	$(FRAGMENTS) Java
+	$(FRAGMENTS) -k test_java_
 
 driver-java: java
 	@mkdir -p $(BUILD)/driver-java
@@ -105,6 +105,6 @@ node: $(ADDON)
 
 test-node: $(ADDON)
 	cd node && npm test --silent
-	$(FRAGMENTS) JavaScript
+	$(FRAGMENTS) -k test_js_
 
 driver-node: $(ADDON)

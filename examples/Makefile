@@ -5,7 +5,7 @@ ROOT := $(abspath ..)
 TARGET := $(or $(CARGO_TARGET_DIR),$(ROOT)/target)
 BUILD := $(ROOT)/build/examples
 LIBRARY ?= $(TARGET)/release/libraft.a
-PYTHON ?= python3
+PYTEST := $(ROOT)/.venv/bin/python -m pytest
 
 CFLAGS ?= -O2 -g
 STRICT := -std=c11 -Wall -Wextra -Wno-unused-parameter -Wpedantic -Werror -I$(ROOT)/include
@@ -31,7 +31,9 @@ $(BUILD)/test-%: tests/%.c $(PROGRAMS:%=%.c) $(ROOT)/include/raft/raft.h $(LIBRA
 
 test: all $(TESTS:%=$(BUILD)/test-%)
 	$(BUILD)/test-jobs
-	cd tests && CC="$(CC)" BUILD="$(BUILD)" $(PYTHON) -W error -m unittest
+	@$(MAKE) --silent -C $(ROOT) venv
+	CC="$(CC)" BUILD="$(BUILD)" $(PYTEST) tests
 
 large-state: $(BUILD)/test-sqlite_files
-	cd tests && MEGABYTES=$(or $(MEGABYTES),4096) BUILD="$(BUILD)" $(PYTHON) -W error -m unittest test_files
+	@$(MAKE) --silent -C $(ROOT) venv
+	MEGABYTES=$(or $(MEGABYTES),4096) BUILD="$(BUILD)" $(PYTEST) -s tests/test_files.py

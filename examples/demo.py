@@ -11,20 +11,18 @@ import http.client
 import itertools
 import json
 import random
-import shutil
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "tests" / "bindings"))
-from languages import DRIVERS, ENDED, PROFILE, TARGET, Driver, address  # noqa: E402
+sys.path += [str(ROOT / "tests"), str(ROOT / "tests" / "bindings")]
+from cluster import SECONDS, Cluster, Process, until  # noqa: E402
+from languages import DRIVERS, ENDED, PROFILE, TARGET, Driver  # noqa: E402
 
 KEYS = 50
-SECONDS = 60
 SEATS = [f"{row}{number}" for row in "ABCDEF" for number in range(1, 21)]
 BOLD, GREEN, PLAIN = ("\033[1m", "\033[32m", "\033[0m") if sys.stdout.isatty() else [""] * 3
 
@@ -37,28 +35,18 @@ def step(text):
     say(f"\n{BOLD}{text}{PLAIN}")
 
 
-def wait_for(what, ask):
-    """Call `ask` until it returns something true, and return that."""
-    end = time.monotonic() + SECONDS
-    while time.monotonic() < end:
-        if answer := ask():
-            return answer
-        time.sleep(0.01)
-    raise SystemExit(f"waited {SECONDS} s for {what}")
-
-
 class Group:
     """Servers by id, and a client of each, which writes one word after the other."""
 
-    def __init__(self, folder):
-        self.folder, self.members, self.servers = folder, {}, {}
+    def __init__(self, cluster):
+        self.cluster, self.members, self.servers = cluster, cluster.addresses(3), {}
         self.words = itertools.count(1)
         self.is_writing = threading.Event()
         self.is_writing.set()
         self.written = []  # the words that were acknowledged, with the time
 
     def start(self, id, language, how):
-        self.servers[id] = server = Driver(language, id, self.folder / str(id), how, self.members).wait_ready()
+        self.servers[id] = server = Driver(self.cluster, language, id, str(id), how, self.members).wait_ready()
         threading.Thread(target=self.write, args=(server,), daemon=True).start()
 
     def write(self, server):
@@ -72,13 +60,13 @@ class Group:
 
     def wait_words(self, count):
         goal = len(self.written) + count
-        wait_for("more words", lambda: len(self.written) >= goal)
+        until(lambda: len(self.written) >= goal, "more words")
 
     def leader(self):
         def find():
             return next((it for it in self.servers.values() if it.ask("status") == f"ok leader {it.id}"), None)
 
-        return wait_for("a leader", find)
+        return until(find, "a leader")
 
     def kill_leader(self):
         leader = self.leader()
@@ -106,14 +94,13 @@ class Group:
         say(f"    {GREEN}all {len(words)} words are there once, and {len(servers)} servers have the same state{PLAIN}")
 
 
-def speak_many_languages(folder):
+def speak_many_languages(cluster):
     build = ["make", "-k", "-C", ROOT / "bindings", "drivers", f"BUILT={TARGET / PROFILE}"]
     log = ROOT / "build" / "demo.log"
     with log.open("w") as output:
         builder = subprocess.Popen(build, stdout=output, stderr=output)
     try:
-        group = Group(folder)
-        group.members = {id: address() for id in (1, 2, 3)}
+        group = Group(cluster)
         step("Start one group of three servers, in C, Rust and Python")
         for id, language in enumerate(("C", "Rust", "Python"), 1):
             group.start(id, language, "bootstrap")
@@ -136,9 +123,9 @@ def speak_many_languages(folder):
     for language in DRIVERS:
         if language not in ("C", "Rust", "Python", *missing):
             id = len(group.members) + 1
-            group.members[id] = address()
+            group.members[id] = cluster.address()
             group.start(id, language, "join")
-            wait_for("a new member", lambda: group.leader().ask(f"add {id} {group.members[id]}").startswith("ok"))
+            until(lambda: group.leader().ask(f"add {id} {group.members[id]}").startswith("ok"), "a new member")
             say(f"    {language}")
     group.kill_leader()
 
@@ -158,20 +145,15 @@ def ask(port, method, path, name=None):
     return response.status, answer
 
 
-def sell_tickets(folder):
+def sell_tickets(cluster):
     """Four customers want every seat, while a server is killed. Return what each got, and the seats at each server."""
-    addresses = [address() for _ in range(3)]
+    addresses = cluster.addresses(3).values()
     servers, ports, sold = {}, {}, threading.Semaphore(0)
 
     def start(id):
-        command = [sys.executable, ROOT / "examples" / "tickets.py", str(id), "0", *addresses]
-        servers[id] = subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True)
-        ports[id] = int(servers[id].stdout.readline().split(":")[-1].split("/")[0])
-
-    def kill(id):
-        servers[id].kill()
-        servers[id].wait()
-        servers[id].stdout.close()
+        command = [sys.executable, ROOT / "examples" / "tickets.py", id, 0, *addresses]
+        servers[id] = Process(cluster, f"tickets-{id}", *command, talks=True)
+        ports[id] = int(servers[id].line().split(":")[-1].split("/")[0])
 
     def buy(name):
         mine = set()
@@ -187,36 +169,31 @@ def sell_tickets(folder):
                 sold.release()
         return mine
 
-    try:
+    for id in (1, 2, 3):
+        start(id)
+    names = ["Ada", "Ben", "Cleo", "Dan"]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        customers = {name: pool.submit(buy, name) for name in names}
         for id in (1, 2, 3):
+            for _ in range(len(SEATS) // 4):
+                sold.acquire(timeout=SECONDS)
+            servers[id].kill()
             start(id)
-        names = ["Ada", "Ben", "Cleo", "Dan"]
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            customers = {name: pool.submit(buy, name) for name in names}
-            for id in (1, 2, 3):
-                for _ in range(len(SEATS) // 4):
-                    sold.acquire(timeout=SECONDS)
-                kill(id)
-                start(id)
-            bought = {name: customer.result() for name, customer in customers.items()}
-        return bought, [ask(port, "GET", "/seats")[1] for port in ports.values()]
-    finally:
-        for id in servers:
-            kill(id)
+        bought = {name: customer.result() for name, customer in customers.items()}
+    return bought, [ask(port, "GET", "/seats")[1] for port in ports.values()]
 
 
-def main():
-    folder = Path(tempfile.mkdtemp(prefix="raft-demo-"))
-    say(f"The data directories and logs are in {folder} until the demo succeeds.")
-    speak_many_languages(folder)
+def main(cluster):
+    say(f"The data directories and logs are in {cluster.folder} until the demo succeeds.")
+    speak_many_languages(cluster)
     step("A program to copy, examples/tickets.py: customers want the same seats, and each server is killed once")
-    bought, seats = sell_tickets(folder)
+    bought, seats = sell_tickets(cluster)
     say(f"    {', '.join(f'{name} has {len(mine)}' for name, mine in bought.items())} of {len(SEATS)} seats")
     if any(seats_here != {seat: name for name in bought for seat in bought[name]} for seats_here in seats):
         raise SystemExit("The servers do not agree with the customers.")
     say(f"    {GREEN}no seat is sold twice, and all servers agree{PLAIN}")
-    shutil.rmtree(folder)
 
 
 if __name__ == "__main__":
-    main()
+    with Cluster(keep_after_failure=True) as cluster:
+        main(cluster)

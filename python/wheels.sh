@@ -19,7 +19,7 @@ for python in $(ls ${PYTHONS:-} /usr/bin/python3.* /usr/local/bin/python3.* "${P
     echo "--- CPython $version"
     "$python" -m venv "$environment"
     "$environment/bin/pip" install --quiet --disable-pip-version-check "$wheel" pytest
-    if (cd "$environment" && bin/python -W error -m unittest discover -s "$root/python/tests" 2>"$environment/log"); then
+    if (cd "$environment" && bin/python -m pytest "$root/python/tests" >"$environment/log" 2>&1); then
         passed=$((passed + 1))
     else
         failed=$((failed + 1))

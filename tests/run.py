@@ -125,11 +125,10 @@ QUICK = [
 ]
 
 CARGO_COUNT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed;", re.M)
-UNITTEST_COUNT = re.compile(r"^Ran (\d+) tests? in", re.M)
-UNITTEST_BAD = re.compile(r"\b(?:failures|errors)=(\d+)")
+PYTEST_COUNT = re.compile(r"^(?:=+ )?((?:\d+ \w+, )*\d+ \w+) in [\d.]+s", re.M)
 NOT_RUN = re.compile(r"^not run: .+", re.M)
 NODE_COUNT = re.compile(r"^ℹ pass (\d+)\nℹ fail (\d+)$", re.M)
-FAILED_TEST = re.compile(r"^(?:test (\S+) \.\.\. FAILED|(?:FAIL|ERROR): (\w+ \(.+\))|✖ (.+) \([\d.]+ms\))$", re.M)
+FAILED_TEST = re.compile(r"^(?:test (\S+) \.\.\. FAILED|(?:FAILED|ERROR) (\S+\.py\S*).*|✖ (.+) \([\d.]+ms\))$", re.M)
 PANIC = re.compile(r"^thread '.+' .*panicked at .+\n.*", re.M)
 OWN_COUNT = re.compile(r"\b(\d+) passed, (\d+) failed$", re.M)
 
@@ -139,9 +138,9 @@ def count(text, succeeded):
     passed = failed = 0
     for match in [*CARGO_COUNT.finditer(text), *NODE_COUNT.finditer(text), *OWN_COUNT.finditer(text)]:
         passed, failed = passed + int(match[1]), failed + int(match[2])
-    for match in UNITTEST_COUNT.finditer(text):
-        bad = sum(map(int, UNITTEST_BAD.findall(text)))
-        passed, failed = passed + int(match[1]) - bad, failed + bad
+    for summary in PYTEST_COUNT.findall(text):
+        passed += sum(map(int, re.findall(r"(\d+) passed", summary)))
+        failed += sum(map(int, re.findall(r"(\d+) (?:failed|error)", summary)))
     if not succeeded:
         return passed, max(failed, 1)
     return (passed if NOT_RUN.search(text) else max(passed, 1)), 0

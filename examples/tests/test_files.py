@@ -6,30 +6,28 @@
 
 import contextlib
 import os
-import queue
 import signal
 import socket
-import tempfile
 import threading
 import time
-import unittest
-from pathlib import Path
 
-from test_examples import BOUND_SECONDS, BUILD, Program, free_port
+from cluster import SECONDS, NotInTime, Process
+from test_examples import BUILD, NEEDS_SQLITE
 
 MEGABYTES = int(os.environ.get("MEGABYTES", 16))
 PAGES = MEGABYTES * 256
 BYTES = PAGES * 4096
-SECONDS = BOUND_SECONDS + MEGABYTES / 10
+ANSWER_SECONDS = SECONDS + MEGABYTES / 10
 PROGRAM = BUILD / "test-sqlite_files"
 
 
 class Relay:
     """The address of a server for its peer. It counts the bytes of both directions."""
 
-    def __init__(self):
-        self.target = free_port()
-        self.listener = socket.create_server(("127.0.0.1", free_port()))
+    def __init__(self, cluster):
+        self.target = cluster.port()
+        self.listener = socket.create_server(("127.0.0.1", cluster.port()))
+        cluster.callback(self.listener.shutdown, socket.SHUT_RDWR)
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
         self.bytes = 0
         # After so many bytes, this function is called, and the connection ends.
@@ -71,33 +69,31 @@ class Relay:
 class Server:
     """A server of sqlite_files.c, through all its processes."""
 
-    def __init__(self, folder, number, relay, contact):
-        self.folder, self.directory = folder, Path(folder, f"words-{number}")
+    def __init__(self, cluster, number, relay, contact):
+        self.cluster, self.directory = cluster, cluster.folder / f"words-{number}"
         self.words = [PROGRAM, number, f"127.0.0.1:{relay.target}", contact.address]
         self.program = None
 
     def start(self, die_in=None, die_after=0):
         """Kill the process if there is one, and start another. Return the state that it finds."""
         self.kill()
-        self.lines, self.events = queue.Queue(), []
+        self.events = []
         death = {"DIE_IN": die_in, "DIE_AFTER": str(die_after)} if die_in else {}
-        self.program = Program(self.folder, self.words, self.told, **death)
+        self.program = Process(self.cluster, self.directory.name, *self.words, talks=True, env=os.environ | death)
         return self.answer()
 
-    def told(self, line):
-        (self.events.append if line and line.startswith("#") else self.lines.put)(line)
-
     def answer(self):
+        """Return the next line that is no event."""
         try:
-            return self.lines.get(timeout=SECONDS)
-        except queue.Empty:
-            raise AssertionError(f"no answer after {self.events}") from None
+            while (line := self.program.line(ANSWER_SECONDS)) and line.startswith("#"):
+                self.events.append(line)
+        except NotInTime:
+            raise NotInTime(f"no answer after {self.events}") from None
+        return line
 
     def ask(self, line):
         """Return the answer; None if the process has died."""
-        with contextlib.suppress(BrokenPipeError):
-            self.program.process.stdin.write(f"{line}\n")
-            self.program.process.stdin.flush()
+        self.program.say(line)
         return self.answer()
 
     def kill(self):
@@ -105,16 +101,12 @@ class Server:
             self.program.kill()
 
 
-@unittest.skipUnless(PROGRAM.exists(), "sqlite3.h is missing")
-class FilesTest(unittest.TestCase):
-    def setUp(self):
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.relays = [Relay(), Relay()]
-        self.leader, self.learner = (Server(folder.name, at + 1, self.relays[at], self.relays[0]) for at in (0, 1))
-        for server, relay in zip((self.leader, self.learner), self.relays):
-            self.addCleanup(relay.listener.shutdown, socket.SHUT_RDWR)
-            self.addCleanup(server.kill)
+class Pair:
+    """A leader and a learner, each behind a relay."""
+
+    def __init__(self, cluster):
+        self.relays = [Relay(cluster), Relay(cluster)]
+        self.leader, self.learner = (Server(cluster, at + 1, self.relays[at], self.relays[0]) for at in (0, 1))
         self.words = 0
         self.began = time.monotonic()
 
@@ -123,7 +115,7 @@ class FilesTest(unittest.TestCase):
             print(f"{time.monotonic() - self.began:6.1f} s  {text}", flush=True)
 
     def do(self, line):
-        self.assertEqual(self.leader.ask(line), "ok", self.leader.events)
+        assert self.leader.ask(line) == "ok", self.leader.events
 
     def sent(self):
         return sum(relay.bytes for relay in self.relays)
@@ -133,8 +125,8 @@ class FilesTest(unittest.TestCase):
         self.do(f"INSERT INTO words VALUES ('word {self.words}', 1)")
 
     def assert_dies(self, server, line, stage):
-        self.assertIsNone(server.ask(line), f"{stage}: {server.events}")
-        self.assertEqual(server.program.end(), -signal.SIGKILL, stage)
+        assert server.ask(line) is None, f"{stage}: {server.events}"
+        assert server.program.end() == -signal.SIGKILL, stage
         self.note(f"killed {stage}")
 
     def take_snapshot(self):
@@ -147,7 +139,7 @@ class FilesTest(unittest.TestCase):
         self.add_word()
         self.do("snapshot")
         in_snapshot = self.leader.ask("state")
-        self.assertEqual(self.leader.start(), in_snapshot)
+        assert self.leader.start() == in_snapshot
         self.add_word()
         self.note("took a snapshot")
         return in_snapshot
@@ -159,13 +151,13 @@ class FilesTest(unittest.TestCase):
         servers, and without. Return the bytes that went over the network each time, as parts of the database.
         """
         latest = self.leader.ask("state")
-        self.assertEqual(int(latest.split()[1]), self.words)
+        assert int(latest.split()[1]) == self.words
         sent = [self.sent()]
-        self.relays[1].alarm = (self.relays[1].bytes + leader_dies_after, self.leader.program.process.kill)
-        self.assertEqual(self.learner.start("*/incoming-*", BYTES // 2), before)
-        self.assertIsNone(self.leader.answer())
+        self.relays[1].alarm = (self.relays[1].bytes + leader_dies_after, self.leader.program.kill)
+        assert self.learner.start("*/incoming-*", BYTES // 2) == before
+        assert self.leader.answer() is None
         self.note("killed the leader while it sends")
-        self.assertEqual(self.leader.start(), latest)
+        assert self.leader.start() == latest
         self.assert_dies(self.learner, "state", "the learner while it receives")
         for stage, files, after in (
             ("when the snapshot has its name", "*/snapshot-1-*", 1),
@@ -173,39 +165,38 @@ class FilesTest(unittest.TestCase):
             ("in the middle of its restore", "*/words-2.db-wal", BYTES // 2),
             ("at the end of its restore", "restored", 0),
         ):
-            self.assertEqual(self.learner.start(files, after), before, f"before it is killed {stage}")
+            assert self.learner.start(files, after) == before, f"before it is killed {stage}"
             self.assert_dies(self.learner, "state", f"the learner {stage}")
             sent.append(self.sent())
-        self.assertTrue((self.learner.directory / "restoring-1").exists())
-        self.assertEqual(self.learner.start(), in_snapshot)
-        self.assertEqual(self.learner.ask("state"), latest)
-        self.assertFalse((self.learner.directory / "restoring-1").exists())
+        assert (self.learner.directory / "restoring-1").exists()
+        assert self.learner.start() == in_snapshot
+        assert self.learner.ask("state") == latest
+        assert not (self.learner.directory / "restoring-1").exists()
         parts = (sent[1] - sent[0]) / BYTES, (self.sent() - sent[1]) / BYTES
         self.note(f"sent {parts[0]:.2%} with kills, and {parts[1]:.2%} without")
         return parts
 
-    def test_a_second_transfer_sends_what_changed_despite_kills(self):
-        self.leader.start()
-        self.do("CREATE TABLE pages (id INTEGER PRIMARY KEY, data BLOB)")
-        for first in range(0, PAGES, 16_384):
-            numbers = f"SELECT {first} UNION ALL SELECT id + 1 FROM n WHERE id + 1 < {min(first + 16_384, PAGES)}"
-            self.do(f"WITH n(id) AS ({numbers}) INSERT INTO pages SELECT id, noise(id) FROM n")
-        self.note(f"filled {BYTES:,} bytes")
-        in_snapshot = self.take_snapshot()
-        empty = self.learner.start("*/incoming-*", BYTES // 500)
-        self.do(f"add {self.relays[1].address}")
-        self.assert_dies(self.learner, "state", "the learner while the hashes arrive")
-        self.assertGreater(min(self.transfer(empty, in_snapshot, BYTES // 4)), 0.99)
 
-        before = self.learner.ask("state")
-        self.learner.kill()
-        # One page of each hundred, at any place among them.
-        self.do("UPDATE pages SET data = noise(-1 - id) WHERE id % 100 = hash(id / 100, x'') % 100")
-        in_snapshot = self.take_snapshot()
-        self.assertNotEqual(before.split()[2], in_snapshot.split()[2])
-        self.assertLess(max(self.transfer(before, in_snapshot, BYTES // 500)), 0.05)
-        self.assertEqual([server.program.end() for server in (self.learner, self.leader)], [0, 0])
+@NEEDS_SQLITE
+def test_a_second_transfer_sends_what_changed_despite_kills(cluster):
+    pair = Pair(cluster)
+    pair.leader.start()
+    pair.do("CREATE TABLE pages (id INTEGER PRIMARY KEY, data BLOB)")
+    for first in range(0, PAGES, 16_384):
+        numbers = f"SELECT {first} UNION ALL SELECT id + 1 FROM n WHERE id + 1 < {min(first + 16_384, PAGES)}"
+        pair.do(f"WITH n(id) AS ({numbers}) INSERT INTO pages SELECT id, noise(id) FROM n")
+    pair.note(f"filled {BYTES:,} bytes")
+    in_snapshot = pair.take_snapshot()
+    empty = pair.learner.start("*/incoming-*", BYTES // 500)
+    pair.do(f"add {pair.relays[1].address}")
+    pair.assert_dies(pair.learner, "state", "the learner while the hashes arrive")
+    assert min(pair.transfer(empty, in_snapshot, BYTES // 4)) > 0.99
 
-
-if __name__ == "__main__":
-    unittest.main()
+    before = pair.learner.ask("state")
+    pair.learner.kill()
+    # One page of each hundred, at any place among them.
+    pair.do("UPDATE pages SET data = noise(-1 - id) WHERE id % 100 = hash(id / 100, x'') % 100")
+    in_snapshot = pair.take_snapshot()
+    assert before.split()[2] != in_snapshot.split()[2]
+    assert max(pair.transfer(before, in_snapshot, BYTES // 500)) < 0.05
+    assert [server.program.end() for server in (pair.learner, pair.leader)] == [0, 0]

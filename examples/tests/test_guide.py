@@ -1,7 +1,6 @@
 """The first program and the links in the documentation for C."""
 
 import re
-import unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -17,19 +16,15 @@ def anchors(page):
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-class GuideTest(unittest.TestCase):
-    def test_the_counter_is_the_program_of_the_readme(self):
-        self.assertEqual((ROOT / "examples" / "counter.c").read_text(), blocks("README.md")[0])
-
-    def test_every_link_of_the_guide_leads_somewhere(self):
-        for name in ("c-guide.md", "embedding.md", "existing-programs.md"):
-            page = ROOT / "docs" / name
-            for path, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", page.read_text()):
-                target = (page.parent / path).resolve() if path else page
-                self.assertTrue(target.exists(), f"{name}: {path}")
-                if anchor:
-                    self.assertIn(anchor, anchors(target), f"{name}: {path}#{anchor}")
+def test_the_counter_is_the_program_of_the_readme():
+    assert (ROOT / "examples" / "counter.c").read_text() == blocks("README.md")[0]
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_every_link_of_the_guide_leads_somewhere():
+    for name in ("c-guide.md", "embedding.md", "existing-programs.md"):
+        page = ROOT / "docs" / name
+        for path, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", page.read_text()):
+            target = (page.parent / path).resolve() if path else page
+            assert target.exists(), f"{name}: {path}"
+            if anchor:
+                assert anchor in anchors(target), f"{name}: {path}#{anchor}"

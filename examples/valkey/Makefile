@@ -6,6 +6,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),$(ROOT)/target)
 BUILD := $(ROOT)/build/valkey
 LIBRARY ?= $(TARGET)/release/libraft.a
 PYTHON ?= python3
+PYTEST := $(ROOT)/.venv/bin/python -m pytest
 export PATH := $(PATH):$(ROOT)/.tools/bin
 
 CFLAGS ?= -O2 -g
@@ -28,8 +29,9 @@ $(BUILD)/raft-timed.so: tests/stopwatch.c $(SOURCES)
 	$(LINK) $(TIMED:%=-Wl,--wrap=%)
 
 test: all
-	@if command -v valkey-server >/dev/null; then cd tests && $(PYTHON) -W error -m unittest; \
+	@$(MAKE) --silent -C $(ROOT) venv
+	@if command -v valkey-server >/dev/null; then $(PYTEST) tests; \
 	else echo "not run: the tests of the Valkey module, because valkey-server is missing"; fi
 
 measure: $(BUILD)/raft-timed.so
-	cd tests && $(PYTHON) measure.py
+	PYTHONPATH=$(ROOT)/tests $(PYTHON) tests/measure.py

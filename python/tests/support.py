@@ -1,23 +1,14 @@
-"""What the tests share: a state machine, nodes with small logs, and waits with a limit."""
+"""What the tests share: a state machine, and nodes with small logs."""
 
 from __future__ import annotations
 
-import logging
-import shutil
-import socket
-import tempfile
 import threading
-import time
-import unittest
 from collections.abc import Callable
 from concurrent.futures import Future
-from pathlib import Path
 from typing import Any, Optional
 
 import raft_engine
-
-SECONDS = 60
-"""The limit of every wait. Much more than a slow machine needs."""
+from cluster import SECONDS, Cluster, until
 
 SETTINGS: dict[str, Any] = {
     "election_timeout_ms": 300,
@@ -25,10 +16,6 @@ SETTINGS: dict[str, Any] = {
     "segment_bytes": 1 << 20,
     "log_bytes": 16 << 20,
 }
-
-
-# Tests that expect a line of the log look for it.
-logging.getLogger("raft_engine").addHandler(logging.NullHandler())
 
 
 class Journal(raft_engine.StateMachine):
@@ -69,26 +56,6 @@ class Journal(raft_engine.StateMachine):
         self.events.append(event)
 
 
-def free_ports(count: int) -> list[int]:
-    """Return ports that are free at the moment."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
-
-
-def until(condition: Callable[[], Any], what: str) -> Any:
-    """Wait until a condition is true, and return its value."""
-    end = time.monotonic() + SECONDS
-    pause = threading.Event()
-    while not (value := condition()):
-        if time.monotonic() > end:
-            raise AssertionError(f"waited {SECONDS} s for {what}")
-        pause.wait(0.01)
-    return value
-
-
 def started(call: Callable[[], Any]) -> Future[Any]:
     """Call a function in a thread, and return its future. If the call never ends, the process ends nevertheless."""
     future: Future[Any] = Future()
@@ -119,40 +86,58 @@ def find_leader(nodes: dict[int, raft_engine.Node]) -> int:
     return until(find, "a leader")
 
 
-class NodeTest(unittest.TestCase):
-    """A test with a folder of its own. Closes the nodes that it opened."""
+def members_of(cluster: Cluster, count: int) -> list[raft_engine.Member]:
+    """Return members with the ids from 1 to `count`. The metadata of each is its id."""
+    return [raft_engine.Member(id, address, b"%d" % id) for id, address in cluster.addresses(count).items()]
 
-    def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="raft-engine-"))
-        self.addCleanup(shutil.rmtree, self.folder)
 
-    def node(
-        self,
-        machine: Optional[raft_engine.StateMachine] = None,
-        id: int = 1,
-        members: Optional[list[raft_engine.Member]] = None,
-        restart: bool = False,
-        **settings: Any,
-    ) -> raft_engine.Node:
-        """Open a node. Without `members` it is the only member of its group."""
-        if members is None:
-            listen, members = "127.0.0.1:0", [raft_engine.Member(id, "127.0.0.1:1", b"metadata")]
-        else:
-            listen = next(member.address for member in members if member.id == id)
-        config = raft_engine.Config(
-            cluster="test",
-            id=id,
-            data_dir=self.folder / str(id),
-            members=None if restart else members,
-            listen=listen,
-            settings=SETTINGS | settings,
-        )
-        node = raft_engine.Node(Journal() if machine is None else machine, config)
-        self.addCleanup(node.close)
-        return node
+def open_node(
+    cluster: Cluster,
+    machine: Optional[raft_engine.StateMachine] = None,
+    id: int = 1,
+    members: Optional[list[raft_engine.Member]] = None,
+    restart: bool = False,
+    **settings: Any,
+) -> raft_engine.Node:
+    """Open a node, which the cluster closes. Without `members` it is the only member of its group."""
+    if members is None:
+        listen, members = "127.0.0.1:0", [raft_engine.Member(id, "127.0.0.1:1", b"metadata")]
+    else:
+        listen = next(member.address for member in members if member.id == id)
+    config = raft_engine.Config(
+        cluster="test",
+        id=id,
+        data_dir=cluster.folder / str(id),
+        members=None if restart else members,
+        listen=listen,
+        settings=SETTINGS | settings,
+    )
+    return cluster.enter_context(raft_engine.Node(Journal() if machine is None else machine, config))
 
-    def leader(self, machine: Optional[raft_engine.StateMachine] = None, **arguments: Any) -> raft_engine.Node:
-        """Open a node that is the only member of its group, and wait until it leads."""
-        node = self.node(machine, **arguments)
-        self.assertEqual(node.wait_for_leader(SECONDS), 1)
-        return node
+
+def open_leader(cluster: Cluster, machine: Optional[raft_engine.StateMachine] = None, **arguments: Any) -> raft_engine.Node:
+    """Open a node that is the only member of its group, and wait until it leads."""
+    node = open_node(cluster, machine, **arguments)
+    assert node.wait_for_leader(SECONDS) == 1
+    return node
+
+
+class Replicas:
+    """A group of three nodes, and their state machines, by id."""
+
+    def __init__(self, cluster: Cluster, create: Callable[[], Journal] = Journal, **settings: Any) -> None:
+        self.cluster, self.create, self.settings = cluster, create, settings
+        self.members = members_of(cluster, 3)
+        self.machines: dict[int, Journal] = {}
+        self.nodes: dict[int, raft_engine.Node] = {}
+        for member in self.members:
+            self.start(member.id)
+
+    def start(self, id: int, **settings: Any) -> raft_engine.Node:
+        """Open a node with a new state machine."""
+        self.machines[id] = self.create()
+        self.nodes[id] = open_node(self.cluster, self.machines[id], id, self.members, **self.settings, **settings)
+        return self.nodes[id]
+
+    def leader(self) -> raft_engine.Node:
+        return self.nodes[find_leader(self.nodes)]

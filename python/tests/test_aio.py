@@ -6,14 +6,15 @@ import asyncio
 import gc
 import inspect
 import threading
-import unittest
 import warnings
 from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 import raft_engine
+from cluster import SECONDS, until
 from raft_engine._edge.requests import Waker
-from support import SECONDS, Journal, NodeTest, until
+from support import Journal, members_of, open_leader, open_node
 
 NEVER = raft_engine.at_least(1 << 53)
 """A read with this consistency never ends."""
@@ -39,267 +40,268 @@ def calls(group: raft_engine.AsyncGroup) -> dict:
     }
 
 
-class Forms(unittest.TestCase):
-    def test_every_request_has_three_forms(self):
-        for name in set(calls(None)) - {"wait_for_leader"}:
-            with self.subTest(request=name):
-                waits, submits, awaits = (
-                    dict(inspect.signature(method).parameters)
-                    for method in (
-                        getattr(raft_engine.Group, name),
-                        getattr(raft_engine.Group, f"{name}_submit"),
-                        getattr(raft_engine.AsyncGroup, name),
-                    )
-                )
-                self.assertEqual(waits, awaits)
-                self.assertIn("timeout", waits)
-                self.assertEqual(waits, submits)
+@pytest.mark.parametrize("name", sorted(set(calls(None)) - {"wait_for_leader"}))
+def test_every_request_has_three_forms(name):
+    waits, submits, awaits = (
+        dict(inspect.signature(method).parameters)
+        for method in (
+            getattr(raft_engine.Group, name),
+            getattr(raft_engine.Group, f"{name}_submit"),
+            getattr(raft_engine.AsyncGroup, name),
+        )
+    )
+    assert waits == awaits
+    assert "timeout" in waits
+    assert waits == submits
 
 
-class Aio(NodeTest):
-    def test_every_kind_of_request_can_be_awaited(self):
-        async def run():
-            async with self.node() as node:
-                self.assertEqual(await node.aio.wait_for_leader(SECONDS), 1)
-                first = await node.aio.propose(b"a", timeout=SECONDS)
-                self.assertEqual(first.result, b"1")
-                completions = await node.aio.propose_many([b"b", b"c"])
-                self.assertEqual([completion.result for completion in completions], [b"2", b"3"])
-                self.assertEqual(await node.aio.propose_many([]), [])
-                self.assertEqual(await node.aio.query(b"a"), b"1")
-                self.assertEqual(await node.aio.read_barrier(raft_engine.at_least(first.revision)), completions[-1].revision)
-                self.assertEqual(await node.aio.snapshot(), completions[-1].revision)
+def test_every_kind_of_request_can_be_awaited(cluster):
+    async def run():
+        async with open_node(cluster) as node:
+            assert await node.aio.wait_for_leader(SECONDS) == 1
+            first = await node.aio.propose(b"a", timeout=SECONDS)
+            assert first.result == b"1"
+            completions = await node.aio.propose_many([b"b", b"c"])
+            assert [completion.result for completion in completions] == [b"2", b"3"]
+            assert await node.aio.propose_many([]) == []
+            assert await node.aio.query(b"a") == b"1"
+            assert await node.aio.read_barrier(raft_engine.at_least(first.revision)) == completions[-1].revision
+            assert await node.aio.snapshot() == completions[-1].revision
 
-        asyncio.run(run())
+    asyncio.run(run())
 
-    def test_every_method_is_a_coroutine(self):
-        node = self.leader()
-        public = {name for name in vars(raft_engine.AsyncGroup) if not name.startswith("_")}
-        self.assertEqual(set(calls(node.aio)), public)
 
-        async def run():
-            for name, call in calls(node.aio).items():
-                with self.subTest(method=name):
-                    task = asyncio.create_task(call())
-                    [completion] = await asyncio.gather(task, return_exceptions=True)
-                    # Some of these requests are invalid now, and end with an exception of the package.
-                    self.assertTrue(
-                        not isinstance(completion, Exception) or isinstance(completion, raft_engine.RaftError)
-                    )
+def test_every_method_is_a_coroutine(cluster):
+    node = open_leader(cluster)
+    public = {name for name in vars(raft_engine.AsyncGroup) if not name.startswith("_")}
+    assert set(calls(node.aio)) == public
 
-        asyncio.run(run())
+    async def run():
+        for name, call in calls(node.aio).items():
+            task = asyncio.create_task(call())
+            [completion] = await asyncio.gather(task, return_exceptions=True)
+            # Some of these requests are invalid now, and end with an exception of the package.
+            assert not isinstance(completion, Exception) or isinstance(completion, raft_engine.RaftError), name
 
-    def test_a_coroutine_that_never_runs_makes_no_request(self):
-        machine = Journal()
-        node = self.leader(machine)
-        last = node.propose(b"before", SECONDS).revision
+    asyncio.run(run())
 
-        async def run():
-            for name, call in calls(node.aio).items():
-                with self.subTest(method=name), warnings.catch_warnings(record=True) as caught:
-                    warnings.simplefilter("always")
-                    coroutine = call()
-                    self.assertEqual(inspect.getcoroutinestate(coroutine), inspect.CORO_CREATED)
-                    del coroutine
-                    gc.collect()
-                    self.assertIn("was never awaited", str(caught[0].message))
-                task = asyncio.create_task(call())
-                task.cancel()
-                await asyncio.wait([task])
-                self.assertTrue(task.cancelled())
-            return await node.aio.propose(b"after", SECONDS)
 
-        self.assertEqual(asyncio.run(run()).revision, last + 1, "there is no other command in the log")
-        self.assertEqual(machine.applied, [b"before", b"after"])
+def test_a_coroutine_that_never_runs_makes_no_request(cluster):
+    machine = Journal()
+    node = open_leader(cluster, machine)
+    last = node.propose(b"before", SECONDS).revision
 
-    def test_tasks_make_their_requests_in_order_of_creation(self):
-        machine = Journal()
-        node = self.leader(machine)
+    async def run():
+        for call in calls(node.aio).values():
+            with warnings.catch_warnings(record=True) as caught:
+                warnings.simplefilter("always")
+                coroutine = call()
+                assert inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
+                del coroutine
+                gc.collect()
+                assert "was never awaited" in str(caught[0].message)
+            task = asyncio.create_task(call())
+            task.cancel()
+            await asyncio.wait([task])
+            assert task.cancelled()
+        return await node.aio.propose(b"after", SECONDS)
 
-        async def run():
-            tasks = [asyncio.create_task(node.aio.propose(b"%d" % number)) for number in range(250)]
-            more = [node.aio.propose(b"%d" % number) for number in range(250, 500)]
-            results = await asyncio.gather(*tasks, *more)
-            return [applied.revision for applied in results]
+    assert asyncio.run(run()).revision == last + 1, "there is no other command in the log"
+    assert machine.applied == [b"before", b"after"]
 
-        indices = asyncio.run(run())
-        self.assertEqual(indices, sorted(indices))
-        self.assertEqual(machine.applied, [b"%d" % number for number in range(500)])
 
-    def test_an_await_raises_what_the_request_ended_with(self):
-        node = self.leader(max_entry_bytes=100)
+def test_tasks_make_their_requests_in_order_of_creation(cluster):
+    machine = Journal()
+    node = open_leader(cluster, machine)
 
-        async def run():
-            refused = node.aio.propose(bytes(101), SECONDS)
-            with self.assertRaises(raft_engine.TooLargeError):
-                await refused
-            with self.assertRaises(raft_engine.RequestTimeoutError):
-                await node.aio.query(b"a", NEVER, timeout=0.01)
-            with self.assertRaises(raft_engine.StateMachineError):
-                await node.aio.query(b"fail")
-            completions = await node.aio.propose_many([b"a", b"fail"])
-            self.assertEqual(
-                [type(completion) for completion in completions],
-                [raft_engine.Applied, raft_engine.StoppedWhilePendingError],
-            )
-            with self.assertRaises(TypeError):
-                await node.aio.propose("text", SECONDS)
+    async def run():
+        tasks = [asyncio.create_task(node.aio.propose(b"%d" % number)) for number in range(250)]
+        more = [node.aio.propose(b"%d" % number) for number in range(250, 500)]
+        results = await asyncio.gather(*tasks, *more)
+        return [applied.revision for applied in results]
 
-        asyncio.run(run())
+    indices = asyncio.run(run())
+    assert indices == sorted(indices)
+    assert machine.applied == [b"%d" % number for number in range(500)]
 
-    def test_a_request_continues_after_its_task_is_cancelled(self):
-        machine = Journal()
-        node = self.leader(machine)
 
-        async def run():
-            cancelled = asyncio.create_task(node.aio.propose(b"a"))
-            other = asyncio.create_task(node.aio.propose(b"b"))
-            await asyncio.sleep(0)  # Both tasks run, and make their requests.
-            cancelled.cancel()
-            self.assertEqual((await other).result, b"2")
-            with self.assertRaises(asyncio.CancelledError):
-                await cancelled
+def test_an_await_raises_what_the_request_ended_with(cluster):
+    node = open_leader(cluster, max_entry_bytes=100)
 
-        asyncio.run(run())
-        self.assertEqual(machine.applied, [b"a", b"b"])
+    async def run():
+        refused = node.aio.propose(bytes(101), SECONDS)
+        with pytest.raises(raft_engine.TooLargeError):
+            await refused
+        with pytest.raises(raft_engine.RequestTimeoutError):
+            await node.aio.query(b"a", NEVER, timeout=0.01)
+        with pytest.raises(raft_engine.StateMachineError):
+            await node.aio.query(b"fail")
+        completions = await node.aio.propose_many([b"a", b"fail"])
+        kinds = [type(completion) for completion in completions]
+        assert kinds == [raft_engine.Applied, raft_engine.StoppedWhilePendingError]
+        with pytest.raises(TypeError):
+            await node.aio.propose("text", SECONDS)
 
-    def test_wait_for_ends_the_wait_of_a_read(self):
-        node = self.leader()
+    asyncio.run(run())
 
-        async def run():
-            with self.assertRaises(asyncio.TimeoutError):
-                await asyncio.wait_for(node.aio.read_barrier(NEVER), 0.01)
-            with self.assertRaises(asyncio.TimeoutError):
-                await asyncio.wait_for(node.aio.query(b"a", NEVER), 0.01)
-            return await asyncio.wait_for(node.aio.propose(b"a"), SECONDS)
 
-        self.assertEqual(asyncio.run(run()).result, b"1")
+def test_a_request_continues_after_its_task_is_cancelled(cluster):
+    machine = Journal()
+    node = open_leader(cluster, machine)
 
-    def test_a_wait_for_a_leader_leaves_nothing_behind(self):
-        # The second server is never started.
-        node = self.node(members=[raft_engine.Member(1, "127.99.3.1:7101"), raft_engine.Member(2, "127.99.3.1:7102")])
+    async def run():
+        cancelled = asyncio.create_task(node.aio.propose(b"a"))
+        other = asyncio.create_task(node.aio.propose(b"b"))
+        await asyncio.sleep(0)  # Both tasks run, and make their requests.
+        cancelled.cancel()
+        assert (await other).result == b"2"
+        with pytest.raises(asyncio.CancelledError):
+            await cancelled
 
-        async def run():
-            with self.assertRaises(asyncio.TimeoutError):
-                await asyncio.wait_for(node.aio.wait_for_leader(), 0.01)
-            with self.assertRaises(raft_engine.RequestTimeoutError):
-                await node.aio.wait_for_leader(0.01)
+    asyncio.run(run())
+    assert machine.applied == [b"a", b"b"]
 
-        asyncio.run(run())
-        with self.assertRaises(raft_engine.RequestTimeoutError):
-            node.wait_for_leader(0.01)
-        self.assertEqual(node._requester.bridge._leader_waits, [])
 
-    def test_a_completion_for_a_closed_event_loop_is_ignored(self):
-        node = self.leader()
-        asyncio.run(self.submit_and_leave(node))
-        self.assertEqual(node.propose(b"b", timeout=SECONDS).result, b"2")
-        until(lambda: len(node._requester.bridge.requests) == 0, "the completion of all requests")
+def test_wait_for_ends_the_wait_of_a_read(cluster):
+    node = open_leader(cluster)
 
-    async def submit_and_leave(self, node):
-        task = asyncio.create_task(node.aio.propose(b"a"))
+    async def run():
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(node.aio.read_barrier(NEVER), 0.01)
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(node.aio.query(b"a", NEVER), 0.01)
+        return await asyncio.wait_for(node.aio.propose(b"a"), SECONDS)
+
+    assert asyncio.run(run()).result == b"1"
+
+
+def test_a_wait_for_a_leader_leaves_nothing_behind(cluster):
+    # The second server is never started.
+    node = open_node(cluster, members=members_of(cluster, 2))
+
+    async def run():
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(node.aio.wait_for_leader(), 0.01)
+        with pytest.raises(raft_engine.RequestTimeoutError):
+            await node.aio.wait_for_leader(0.01)
+
+    asyncio.run(run())
+    with pytest.raises(raft_engine.RequestTimeoutError):
+        node.wait_for_leader(0.01)
+    assert node._requester.bridge._leader_waits == []
+
+
+def test_a_completion_for_a_closed_event_loop_is_ignored(cluster):
+    node = open_leader(cluster)
+    asyncio.run(submit_and_leave(node))
+    assert node.propose(b"b", timeout=SECONDS).result == b"2"
+    until(lambda: len(node._requester.bridge.requests) == 0, "the completion of all requests")
+
+
+async def submit_and_leave(node):
+    task = asyncio.create_task(node.aio.propose(b"a"))
+    await asyncio.sleep(0)
+    assert not task.done()
+
+
+def test_close_ends_every_wait(cluster):
+    async def run():
+        node = open_node(cluster)
+        await node.aio.wait_for_leader(SECONDS)
+        never = asyncio.create_task(node.aio.read_barrier(NEVER))
         await asyncio.sleep(0)
-        self.assertFalse(task.done())
+        await node.aio.close()
+        with pytest.raises(raft_engine.ClosedError):
+            await never
+        with pytest.raises(raft_engine.ClosedError):
+            await node.aio.propose(b"a")
+        with pytest.raises(raft_engine.ClosedError):
+            await node.aio.wait_for_leader()
 
-    def test_close_ends_every_wait(self):
-        async def run():
-            node = self.node()
-            await node.aio.wait_for_leader(SECONDS)
-            never = asyncio.create_task(node.aio.read_barrier(NEVER))
-            await asyncio.sleep(0)
-            await node.aio.close()
-            with self.assertRaises(raft_engine.ClosedError):
-                await never
-            with self.assertRaises(raft_engine.ClosedError):
-                await node.aio.propose(b"a")
-            with self.assertRaises(raft_engine.ClosedError):
-                await node.aio.wait_for_leader()
-
-        asyncio.run(run())
-
-    def test_a_cancelled_close_closes_the_server_nevertheless(self):
-        node = self.node()
-
-        async def run():
-            closing = asyncio.create_task(node.aio.close())
-            await asyncio.sleep(0)
-            closing.cancel()
-            with self.assertRaises(asyncio.CancelledError):
-                await closing
-
-        asyncio.run(run())
-        until(lambda: node.server.status().closed, "the end of the server")
-
-    def test_without_asyncio_nothing_stays_open(self):
-        config = raft_engine.Config("test", 1, self.folder / "1", {1: "127.0.0.1:1"}, listen="127.0.0.1:0")
-        with self.assertRaisesRegex(RuntimeError, "trio"):
-            raft_engine.Node.open(Journal(), config).__aenter__().send(None)
-        with raft_engine.Node.open(Journal(), config) as node, self.assertRaisesRegex(RuntimeError, "trio"):
-            node.aio.propose(b"a").send(None)
-
-    def test_after_a_cancelled_open_the_next_one_succeeds(self):
-        config = raft_engine.Config("test", 1, self.folder / "1", {1: "127.0.0.1:1"}, listen="127.0.0.1:0")
-        is_opening, may_continue = threading.Event(), threading.Event()
-
-        class Slow(Journal):
-            def applied_revision(self):
-                is_opening.set()
-                may_continue.wait(SECONDS)
-                return 0
-
-        async def run():
-            opening = asyncio.ensure_future(raft_engine.Node.open(Slow(), config).__aenter__())
-            await asyncio.get_running_loop().run_in_executor(None, is_opening.wait, SECONDS)
-            opening.cancel()
-            asyncio.get_running_loop().call_later(0.1, may_continue.set)
-            with self.assertRaises(asyncio.CancelledError):
-                await opening
-            async with raft_engine.Node.open(Journal(), config) as node:
-                self.assertEqual((await node.aio.propose(b"a", SECONDS)).result, b"1")
-
-        asyncio.run(run())
-
-    def test_a_full_executor_delays_neither_open_nor_close(self):
-        async def run():
-            asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
-            node = self.node()
-            never = asyncio.get_running_loop().run_in_executor(None, node.read_barrier, NEVER)
-            opening = asyncio.create_task(open_and_close())
-            closing = asyncio.create_task(node.aio.close())
-            done, _ = await asyncio.wait([opening, closing], timeout=SECONDS)
-            node.close()  # If the test has failed, this ends the call in the executor.
-            with self.assertRaises(raft_engine.ClosedError):
-                await never
-            self.assertEqual(done, {opening, closing})
-
-        async def open_and_close():
-            config = raft_engine.Config("test", 2, self.folder / "2", {2: "127.0.0.1:1"}, listen="127.0.0.1:0")
-            async with raft_engine.Node.open(Journal(), config):
-                pass
-
-        asyncio.run(run())
+    asyncio.run(run())
 
 
-class WakerTest(unittest.TestCase):
-    def test_a_loop_is_woken_when_two_threads_deliver_at_once(self):
-        async def run():
-            loop = asyncio.get_running_loop()
-            waker, first, second = Waker(loop), loop.create_future(), loop.create_future()
+def test_a_cancelled_close_closes_the_server_nevertheless(cluster):
+    node = open_node(cluster)
 
-            class Interrupted(deque):
-                """Lets the other thread deliver in the middle of the first delivery."""
+    async def run():
+        closing = asyncio.create_task(node.aio.close())
+        await asyncio.sleep(0)
+        closing.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await closing
 
-                def append(self, results):
-                    super().append(results)
-                    if results[0][0] is first:
-                        waker.deliver([(second, 2)])
-
-            waker._gathered = Interrupted()
-            waker.deliver([(first, 1)])
-            return await asyncio.wait_for(asyncio.gather(first, second), 5)
-
-        self.assertEqual(asyncio.run(run()), [1, 2])
+    asyncio.run(run())
+    until(lambda: node.server.status().closed, "the end of the server")
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_without_asyncio_nothing_stays_open(cluster):
+    config = raft_engine.Config("test", 1, cluster.folder / "1", {1: "127.0.0.1:1"}, listen="127.0.0.1:0")
+    with pytest.raises(RuntimeError, match="trio"):
+        raft_engine.Node.open(Journal(), config).__aenter__().send(None)
+    with raft_engine.Node.open(Journal(), config) as node, pytest.raises(RuntimeError, match="trio"):
+        node.aio.propose(b"a").send(None)
+
+
+def test_after_a_cancelled_open_the_next_one_succeeds(cluster):
+    config = raft_engine.Config("test", 1, cluster.folder / "1", {1: "127.0.0.1:1"}, listen="127.0.0.1:0")
+    is_opening, may_continue = threading.Event(), threading.Event()
+
+    class Slow(Journal):
+        def applied_revision(self):
+            is_opening.set()
+            may_continue.wait(SECONDS)
+            return 0
+
+    async def run():
+        opening = asyncio.ensure_future(raft_engine.Node.open(Slow(), config).__aenter__())
+        await asyncio.get_running_loop().run_in_executor(None, is_opening.wait, SECONDS)
+        opening.cancel()
+        asyncio.get_running_loop().call_later(0.1, may_continue.set)
+        with pytest.raises(asyncio.CancelledError):
+            await opening
+        async with raft_engine.Node.open(Journal(), config) as node:
+            assert (await node.aio.propose(b"a", SECONDS)).result == b"1"
+
+    asyncio.run(run())
+
+
+def test_a_full_executor_delays_neither_open_nor_close(cluster):
+    async def run():
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        node = open_node(cluster)
+        never = asyncio.get_running_loop().run_in_executor(None, node.read_barrier, NEVER)
+        opening = asyncio.create_task(open_and_close())
+        closing = asyncio.create_task(node.aio.close())
+        done, _ = await asyncio.wait([opening, closing], timeout=SECONDS)
+        node.close()  # If the test has failed, this ends the call in the executor.
+        with pytest.raises(raft_engine.ClosedError):
+            await never
+        assert done == {opening, closing}
+
+    async def open_and_close():
+        config = raft_engine.Config("test", 2, cluster.folder / "2", {2: "127.0.0.1:1"}, listen="127.0.0.1:0")
+        async with raft_engine.Node.open(Journal(), config):
+            pass
+
+    asyncio.run(run())
+
+
+def test_a_loop_is_woken_when_two_threads_deliver_at_once():
+    async def run():
+        loop = asyncio.get_running_loop()
+        waker, first, second = Waker(loop), loop.create_future(), loop.create_future()
+
+        class Interrupted(deque):
+            """Lets the other thread deliver in the middle of the first delivery."""
+
+            def append(self, results):
+                super().append(results)
+                if results[0][0] is first:
+                    waker.deliver([(second, 2)])
+
+        waker._gathered = Interrupted()
+        waker.deliver([(first, 1)])
+        return await asyncio.wait_for(asyncio.gather(first, second), 5)
+
+    assert asyncio.run(run()) == [1, 2]

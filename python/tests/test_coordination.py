@@ -6,14 +6,14 @@ import gc
 import os
 import pickle
 import signal
-import subprocess
 import sys
 import time
-import unittest
 import warnings
 from unittest import mock
 
+import pytest
 import raft_engine
+from cluster import SECONDS, Process, until
 from raft_engine.coordination import (
     Client,
     Delete,
@@ -27,186 +27,204 @@ from raft_engine.coordination import (
     List,
     Put,
 )
-from support import SECONDS, SETTINGS, NodeTest, free_ports, started, until
+from support import SETTINGS, started
 
 SECRET = {"client_secret": raft_engine.generate_secret()}
 LONG = 5 * SECONDS
 """A `ttl` that no test outlasts."""
 
 
-class CoordinationTest(NodeTest):
-    def member(self, id=1, members=None, **settings) -> Client:
-        config = raft_engine.Config(
-            cluster="test",
-            id=id,
-            data_dir=self.folder / str(id),
-            members=members or {1: "127.0.0.1:1"},
-            listen=None if members else "127.0.0.1:0",
-            settings={**SETTINGS, **SECRET, "client_listen": "127.0.0.1:0", **settings},
-        )
-        client = Client.open(config)
-        self.addCleanup(client.close)
-        return client
-
-    def three(self) -> list[Client]:
-        members = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(3), 1)}
-        return [self.member(id, members) for id in members]
-
-    def connect(self, *members: Client, settings=SECRET) -> Client:
-        client = Client.connect("test", [member.listen_address for member in members], settings)
-        self.addCleanup(client.close)
-        return client
+def open_member(cluster, id=1, members=None, **settings) -> Client:
+    config = raft_engine.Config(
+        cluster="test",
+        id=id,
+        data_dir=cluster.folder / str(id),
+        members=members or {1: "127.0.0.1:1"},
+        listen=None if members else "127.0.0.1:0",
+        settings={**SETTINGS, **SECRET, "client_listen": "127.0.0.1:0", **settings},
+    )
+    return cluster.enter_context(Client.open(config))
 
 
-class Keys(CoordinationTest):
-    def test_a_key_has_its_value_and_its_revisions(self):
-        member = self.member()
-        for client in (member, self.connect(member)):
-            created = client.put("ключ", b"\0\xff", if_revision=0)
-            changed = client.put("ключ", "é", if_revision=created)
-            self.assertEqual(client.get("ключ"), Item("ключ", "é".encode(), changed, created, 0, False, False))
-            with self.assertRaises(raft_engine.ConditionError):
-                client.delete("ключ", if_revision=created)
-            client.delete("ключ", if_revision=changed)
-            self.assertIsNone(client.get("ключ"))
-
-    def test_a_transaction_has_all_effects_or_none(self):
-        client = self.member()
-        lease = client.grant(LONG)
-        revision = client.txn(Put("a/1", "x"), Put("a/2", "y"), Put("b", "z"), Put("c", "")).revision
-        holding = [IfRevision("a/1", revision), IfExists("b"), IfValue("a/2", "y"), IfLease(lease)]
-        for failing in (IfRevision("a/1", 0), IfExists("d"), IfValue("a/2", "x"), IfLease(lease.id + 1000)):
-            with self.assertRaises(raft_engine.ConditionError) as caught:
-                client.txn(*holding, failing, Delete("b"))
-            self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).op, 4)
-        answer = client.txn(*holding, Get("b"), List("a/"), DeletePrefix("a/"), Delete("b"))
-        self.assertEqual([item.value for item in answer.items], [b"z", b"x", b"y"])
-        self.assertEqual([item.key for item in client.list().items], ["c"])
-
-    def test_keys_outlast_a_restart(self):
-        with self.member() as client:
-            revision = client.put("a", "1")
-        self.assertEqual(self.member().get("a").revision, revision)
-
-    def test_a_watch_outlasts_the_loss_of_its_member(self):
-        members = self.three()
-        members[1].put("jobs/old", "", timeout=SECONDS)
-        client = self.connect(*members)
-        changes = client.watch("jobs/")
-        members[1].txn(Put("jobs/1", "a"), Put("other", ""), Put("jobs/2", "b"))
-        self.assertEqual([next(changes).key, next(changes).key], ["jobs/1", "jobs/2"])
-        members[0].close()
-        until(lambda: not started(lambda: members[1].delete("jobs/1")).exception(SECONDS), "the delete")
-        change = next(changes)
-        self.assertEqual((change.key, change.is_deleted), ("jobs/1", True))
-        self.assertEqual(list(client.watch("jobs/", change.revision, timeout=0.05)), [])
-        until(lambda: [member.is_alive for member in client.members()] == [False, True, True], "a dead member")
-
-    def test_a_watch_without_a_member_does_not_end_quietly(self):
-        member = self.member()
-        revision, client = member.put("a", "", timeout=SECONDS), self.connect(member)
-        member.close()
-        with self.assertRaises(raft_engine.UnavailableError):
-            list(client.watch("", revision, timeout=0.05))
-
-    def test_signals_fail_no_request(self):
-        client = self.connect(self.member())
-        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, lambda *_: None))
-        self.addCleanup(signal.setitimer, signal.ITIMER_REAL, 0)
-        signal.setitimer(signal.ITIMER_REAL, 0.001, 0.001)
-        for _ in range(100):
-            client.put("a", "", timeout=SECONDS)
-
-    def test_a_watch_that_is_too_far_behind_is_told(self):
-        client = self.member(state_bytes=1 << 20)
-        first = client.put("a", "")
-        for _ in range(64):
-            client.put("a", bytes(200_000))
-        with self.assertRaises(raft_engine.CompactedError):
-            next(client.watch("a", first))
+def connect(cluster, *members: Client, settings=SECRET) -> Client:
+    return cluster.enter_context(Client.connect("test", [member.listen_address for member in members], settings))
 
 
-class Leases(CoordinationTest):
-    def test_a_lock_passes_on_with_a_higher_token(self):
-        member = self.member()
-        other = self.connect(member)
-        with member.acquire("primary", "a", ttl=LONG) as first:
-            self.assertTrue(0 < first.remaining() <= 0.9 * LONG)
-            self.assertFalse(first.wait_lost(0.01))
-            first.renew()
-            holder = other.get("primary")
-            self.assertEqual((holder.value, holder.lease, holder.is_lock), (b"a", first.token, True))
-            with self.assertRaises(raft_engine.HeldError):
-                other.acquire("primary", timeout=0)
-            waiting = started(lambda: other.acquire("primary", "b", ttl=LONG))
-        self.assertGreater(waiting.result(SECONDS).token, first.token)
-        self.assertFalse(first.is_held())
-        with self.assertRaises(raft_engine.ConditionError):
-            member.txn(IfLease(first), Put("a", ""))
-
-    def test_a_manual_lease_ends_with_its_keys(self):
-        client = self.member()
-        began = time.monotonic()
-        with self.assertRaises(raft_engine.LockLostError), client.grant(3, manual=True) as lease:
-            revision = client.put("alive", "", lease=lease)
-            self.assertTrue(lease.wait_lost(SECONDS))
-            self.assertRaises(raft_engine.LeaseEndedError, lease.renew)
-            self.assertTrue(next(client.watch("alive", revision)).is_deleted)
-        self.assertGreaterEqual(time.monotonic() - began, 3)
-        self.assertRaises(raft_engine.LeaseEndedError, client.put, "alive", "", lease=lease)
-
-    def test_a_lease_keeps_its_client_open(self):
-        lock = Client.connect("test", [self.member().listen_address], SECRET).acquire("a", ttl=LONG)
-        gc.collect()
-        self.assertTrue(lock.is_held())
-        lock.release()
-
-    def test_close_ends_all_waits_and_releases_nothing(self):
-        member = self.member()
-        client = self.connect(member)
-        lock = client.acquire("primary", ttl=LONG)
-        changes = client.watch("other")
-        waits = [started(lambda: next(changes)), started(lambda: client.acquire("primary"))]
-        lost = started(lock.wait_lost)
-        client.close()
-        for wait in waits:
-            self.assertIsInstance(wait.exception(SECONDS), raft_engine.ClosedError)
-        self.assertTrue(lost.result(SECONDS))
-        self.assertEqual(member.get("primary").lease, lock.token)
+# ---- Keys ----
 
 
-class Mistakes(CoordinationTest):
-    def test_wrong_arguments_have_clear_errors(self):
-        client = self.member(state_bytes=1 << 20)
-        for call, error in (
-            (lambda: client.put("", "a"), raft_engine.InvalidRequestError),
-            (lambda: client.put("a\0", "a"), raft_engine.InvalidRequestError),
-            (lambda: client.put("a", 7), TypeError),
-            (lambda: client.put("a", bytes(2 << 20)), raft_engine.TooLargeError),
-            (lambda: [client.put(f"{n}", bytes(200_000)) for n in range(6)], raft_engine.QuotaError),
-            (lambda: client.txn("a"), TypeError),
-            (lambda: client.grant(0), raft_engine.InvalidRequestError),
-            (lambda: client.acquire("a", timeout=-1), ValueError),
-            (lambda: Client.connect("test", "127.0.0.1:1"), TypeError),
-            (lambda: Client.connect("test", []), (raft_engine.ConfigError, raft_engine.InvalidRequestError)),
-            (lambda: pickle.dumps(client), TypeError),
-        ):
-            self.assertRaises(error, call)
-        self.assertIn("raft_", client.metrics())
+def test_a_key_has_its_value_and_its_revisions(cluster):
+    member = open_member(cluster)
+    for client in (member, connect(cluster, member)):
+        created = client.put("ключ", b"\0\xff", if_revision=0)
+        changed = client.put("ключ", "é", if_revision=created)
+        assert client.get("ключ") == Item("ключ", "é".encode(), changed, created, 0, False, False)
+        with pytest.raises(raft_engine.ConditionError):
+            client.delete("ключ", if_revision=created)
+        client.delete("ключ", if_revision=changed)
+        assert client.get("ключ") is None
 
-    def test_a_wrong_setting_leaves_the_directory_free(self):
-        with self.assertRaisesRegex(raft_engine.ConfigError, "client_listen"):
-            self.member(client_lisen="127.0.0.1:0")
-        self.member().put("a", "")
 
-    def test_a_client_with_another_secret_is_refused(self):
-        stranger = self.connect(self.member(), settings={"client_secret": raft_engine.generate_secret()})
-        self.assertRaises(raft_engine.AuthError, stranger.get, "a")
+def test_a_transaction_has_all_effects_or_none(cluster):
+    client = open_member(cluster)
+    lease = client.grant(LONG)
+    revision = client.txn(Put("a/1", "x"), Put("a/2", "y"), Put("b", "z"), Put("c", "")).revision
+    holding = [IfRevision("a/1", revision), IfExists("b"), IfValue("a/2", "y"), IfLease(lease)]
+    for failing in (IfRevision("a/1", 0), IfExists("d"), IfValue("a/2", "x"), IfLease(lease.id + 1000)):
+        with pytest.raises(raft_engine.ConditionError) as caught:
+            client.txn(*holding, failing, Delete("b"))
+        assert pickle.loads(pickle.dumps(caught.value)).op == 4
+    answer = client.txn(*holding, Get("b"), List("a/"), DeletePrefix("a/"), Delete("b"))
+    assert [item.value for item in answer.items] == [b"z", b"x", b"y"]
+    assert [item.key for item in client.list().items] == ["c"]
 
-    def test_without_a_majority_nothing_is_applied(self):
-        alone = self.member(1, {1: f"127.0.0.1:{free_ports(1)[0]}", 2: "127.0.0.1:9"})
-        self.assertRaises(raft_engine.UnavailableError, alone.put, "a", "", timeout=0.2)
 
+def test_keys_outlast_a_restart(cluster):
+    with open_member(cluster) as client:
+        revision = client.put("a", "1")
+    assert open_member(cluster).get("a").revision == revision
+
+
+def test_a_watch_outlasts_the_loss_of_its_member(cluster):
+    addresses = cluster.addresses(3)
+    members = [open_member(cluster, id, addresses) for id in addresses]
+    members[1].put("jobs/old", "", timeout=SECONDS)
+    client = connect(cluster, *members)
+    changes = client.watch("jobs/")
+    members[1].txn(Put("jobs/1", "a"), Put("other", ""), Put("jobs/2", "b"))
+    assert [next(changes).key, next(changes).key] == ["jobs/1", "jobs/2"]
+    members[0].close()
+    until(lambda: not started(lambda: members[1].delete("jobs/1")).exception(SECONDS), "the delete")
+    change = next(changes)
+    assert (change.key, change.is_deleted) == ("jobs/1", True)
+    assert list(client.watch("jobs/", change.revision, timeout=0.05)) == []
+    until(lambda: [member.is_alive for member in client.members()] == [False, True, True], "a dead member")
+
+
+def test_a_watch_without_a_member_does_not_end_quietly(cluster):
+    member = open_member(cluster)
+    revision, client = member.put("a", "", timeout=SECONDS), connect(cluster, member)
+    member.close()
+    with pytest.raises(raft_engine.UnavailableError):
+        list(client.watch("", revision, timeout=0.05))
+
+
+def test_signals_fail_no_request(cluster):
+    client = connect(cluster, open_member(cluster))
+    cluster.callback(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, lambda *_: None))
+    cluster.callback(signal.setitimer, signal.ITIMER_REAL, 0)
+    signal.setitimer(signal.ITIMER_REAL, 0.001, 0.001)
+    for _ in range(100):
+        client.put("a", "", timeout=SECONDS)
+
+
+def test_a_watch_that_is_too_far_behind_is_told(cluster):
+    client = open_member(cluster, state_bytes=1 << 20)
+    first = client.put("a", "")
+    for _ in range(64):
+        client.put("a", bytes(200_000))
+    with pytest.raises(raft_engine.CompactedError):
+        next(client.watch("a", first))
+
+
+# ---- Leases ----
+
+
+def test_a_lock_passes_on_with_a_higher_token(cluster):
+    member = open_member(cluster)
+    other = connect(cluster, member)
+    with member.acquire("primary", "a", ttl=LONG) as first:
+        assert 0 < first.remaining() <= 0.9 * LONG
+        assert not first.wait_lost(0.01)
+        first.renew()
+        holder = other.get("primary")
+        assert (holder.value, holder.lease, holder.is_lock) == (b"a", first.token, True)
+        with pytest.raises(raft_engine.HeldError):
+            other.acquire("primary", timeout=0)
+        waiting = started(lambda: other.acquire("primary", "b", ttl=LONG))
+    assert waiting.result(SECONDS).token > first.token
+    assert not first.is_held()
+    with pytest.raises(raft_engine.ConditionError):
+        member.txn(IfLease(first), Put("a", ""))
+
+
+def test_a_manual_lease_ends_with_its_keys(cluster):
+    client = open_member(cluster)
+    began = time.monotonic()
+    with pytest.raises(raft_engine.LockLostError), client.grant(3, manual=True) as lease:
+        revision = client.put("alive", "", lease=lease)
+        assert lease.wait_lost(SECONDS)
+        with pytest.raises(raft_engine.LeaseEndedError):
+            lease.renew()
+        assert next(client.watch("alive", revision)).is_deleted
+    assert time.monotonic() - began >= 3
+    with pytest.raises(raft_engine.LeaseEndedError):
+        client.put("alive", "", lease=lease)
+
+
+def test_a_lease_keeps_its_client_open(cluster):
+    lock = Client.connect("test", [open_member(cluster).listen_address], SECRET).acquire("a", ttl=LONG)
+    gc.collect()
+    assert lock.is_held()
+    lock.release()
+
+
+def test_close_ends_all_waits_and_releases_nothing(cluster):
+    member = open_member(cluster)
+    client = connect(cluster, member)
+    lock = client.acquire("primary", ttl=LONG)
+    changes = client.watch("other")
+    waits = [started(lambda: next(changes)), started(lambda: client.acquire("primary"))]
+    lost = started(lock.wait_lost)
+    client.close()
+    for wait in waits:
+        assert isinstance(wait.exception(SECONDS), raft_engine.ClosedError)
+    assert lost.result(SECONDS)
+    assert member.get("primary").lease == lock.token
+
+
+# ---- Mistakes ----
+
+
+def test_wrong_arguments_have_clear_errors(cluster):
+    client = open_member(cluster, state_bytes=1 << 20)
+    for call, error in (
+        (lambda: client.put("", "a"), raft_engine.InvalidRequestError),
+        (lambda: client.put("a\0", "a"), raft_engine.InvalidRequestError),
+        (lambda: client.put("a", 7), TypeError),
+        (lambda: client.put("a", bytes(2 << 20)), raft_engine.TooLargeError),
+        (lambda: [client.put(f"{n}", bytes(200_000)) for n in range(6)], raft_engine.QuotaError),
+        (lambda: client.txn("a"), TypeError),
+        (lambda: client.grant(0), raft_engine.InvalidRequestError),
+        (lambda: client.acquire("a", timeout=-1), ValueError),
+        (lambda: Client.connect("test", "127.0.0.1:1"), TypeError),
+        (lambda: Client.connect("test", []), (raft_engine.ConfigError, raft_engine.InvalidRequestError)),
+        (lambda: pickle.dumps(client), TypeError),
+    ):
+        with pytest.raises(error):
+            call()
+    assert "raft_" in client.metrics()
+
+
+def test_a_wrong_setting_leaves_the_directory_free(cluster):
+    with pytest.raises(raft_engine.ConfigError, match="client_listen"):
+        open_member(cluster, client_lisen="127.0.0.1:0")
+    open_member(cluster).put("a", "")
+
+
+def test_a_client_with_another_secret_is_refused(cluster):
+    stranger = connect(cluster, open_member(cluster), settings={"client_secret": raft_engine.generate_secret()})
+    with pytest.raises(raft_engine.AuthError):
+        stranger.get("a")
+
+
+def test_without_a_majority_nothing_is_applied(cluster):
+    alone = open_member(cluster, 1, cluster.addresses(2))
+    with pytest.raises(raft_engine.UnavailableError):
+        alone.put("a", "", timeout=0.2)
+
+
+# ---- Processes ----
 
 INTERRUPTED = """
 import signal, sys, threading
@@ -223,39 +241,36 @@ sys.stdin.read()
 """
 
 
-class Processes(CoordinationTest):
-    def test_an_interrupted_candidate_keeps_no_lock(self):
-        member = self.member()
-        lock = member.acquire("primary", ttl=LONG)
-        command = [sys.executable, "-c", INTERRUPTED, member.listen_address, SECRET["client_secret"]]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
-            self.assertEqual(program.stdout.readline(), b"interrupted\n")
-            lock.release()
-            list(member.watch("primary", timeout=0.3))  # The abandoned attempt has time to win.
-            member.acquire("primary", timeout=SECONDS)
-        self.assertEqual(program.returncode, 0)
-
-    def test_a_wait_with_an_unknown_attempt_ends_as_unknown(self):
-        native = mock.Mock()
-        native.acquire.side_effect = [raft_engine.UnknownOutcomeError("silent"), raft_engine.UnavailableError("down")]
-        with mock.patch("raft_engine.coordination._waits.Deadline.is_over", side_effect=[False, True]):
-            with self.assertRaises(raft_engine.UnknownOutcomeError):
-                Client(native).acquire("primary", timeout=SECONDS)
-
-    def test_a_forked_child_holds_nothing(self):
-        lock = self.member().acquire("primary", ttl=LONG)
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore", DeprecationWarning)  # From Python 3.12, for a fork with threads.
-            child = os.fork()
-        if child == 0:
-            signal.alarm(SECONDS)
-            try:
-                lock.is_held()
-            finally:
-                os._exit(0 if sys.exc_info()[0] is raft_engine.ForkedError else 1)
-        self.assertEqual(os.waitpid(child, 0)[1], 0)
-        self.assertTrue(lock.is_held())
+def test_an_interrupted_candidate_keeps_no_lock(cluster):
+    member = open_member(cluster)
+    lock = member.acquire("primary", ttl=LONG)
+    command = [sys.executable, "-c", INTERRUPTED, member.listen_address, SECRET["client_secret"]]
+    program = Process(cluster, "candidate", *command, talks=True)
+    assert program.line() == "interrupted"
+    lock.release()
+    list(member.watch("primary", timeout=0.3))  # The abandoned attempt has time to win.
+    member.acquire("primary", timeout=SECONDS)
+    assert program.end() == 0
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_a_wait_with_an_unknown_attempt_ends_as_unknown():
+    native = mock.Mock()
+    native.acquire.side_effect = [raft_engine.UnknownOutcomeError("silent"), raft_engine.UnavailableError("down")]
+    with mock.patch("raft_engine.coordination._waits.Deadline.is_over", side_effect=[False, True]):
+        with pytest.raises(raft_engine.UnknownOutcomeError):
+            Client(native).acquire("primary", timeout=SECONDS)
+
+
+def test_a_forked_child_holds_nothing(cluster):
+    lock = open_member(cluster).acquire("primary", ttl=LONG)
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)  # From Python 3.12, for a fork with threads.
+        child = os.fork()
+    if child == 0:
+        signal.alarm(SECONDS)
+        try:
+            lock.is_held()
+        finally:
+            os._exit(0 if sys.exc_info()[0] is raft_engine.ForkedError else 1)
+    assert os.waitpid(child, 0)[1] == 0
+    assert lock.is_held()

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import unittest
 
+import pytest
 import raft_engine
+from cluster import SECONDS, until
 from raft_engine import AddMember, MemberRole, RemoveMember, SetSettings
-from support import SECONDS, SETTINGS, Journal, NodeTest, find_leader, free_ports, until
+from support import SETTINGS, Journal, find_leader
 
 
-class Members(NodeTest):
-    def setUp(self):
-        super().setUp()
-        self.addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(4), 1)}
+class Members:
+    """A group of two servers, and addresses for two more."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.addresses = cluster.addresses(4)
         self.machines = {}
         self.nodes = {}
         for id in (1, 2):
@@ -27,15 +30,14 @@ class Members(NodeTest):
         config = raft_engine.Config(
             cluster="test",
             id=id,
-            data_dir=self.folder / str(id),
+            data_dir=self.cluster.folder / str(id),
             listen=self.addresses[id],
             members=initial_members if is_initial_member else None,
             group_settings=raft_engine.GroupSettings(lease=0.2) if is_initial_member else None,
             join=None if is_initial_member else ["127.0.0.1:1", self.addresses[1], self.addresses[2]],
             settings=SETTINGS | {"election_timeout_ms": 1000},
         )
-        self.nodes[id] = raft_engine.Node(self.machines[id], config)
-        self.addCleanup(self.nodes[id].close)
+        self.nodes[id] = self.cluster.enter_context(raft_engine.Node(self.machines[id], config))
 
     def lead(self):
         return self.nodes[find_leader(self.nodes)]
@@ -65,125 +67,132 @@ class Members(NodeTest):
 
         until(attempt, "the refusal")
 
-    def test_a_server_joins_and_another_one_leaves(self):
-        self.lead().propose_many([b"a", b"b"], timeout=SECONDS)
-        self.start(3)
-        self.assertIs(self.nodes[3].status().role, raft_engine.Role.BOOTSTRAPPING)
-        self.change(AddMember(3, self.addresses[3], b"third", priority=7))
-        number = self.lead().propose(b"c", timeout=SECONDS).revision
-        self.nodes[3].read_barrier(raft_engine.at_least(number), SECONDS)
-        self.assertEqual(self.machines[3].applied, [b"a", b"b", b"c"])
-        status = self.nodes[3].status()
-        self.assertEqual([member.id for member in status.members], [1, 2, 3])
-        self.assertEqual(status.members[2], raft_engine.Member(3, self.addresses[3], b"third", priority=7))
-        self.assertEqual(
-            (status.highest_id, status.change, status.outgoing_voters, status.removed), (3, None, (), None)
-        )
-        self.assertEqual(status.members[0].priority, 2)
 
-        leader = self.lead()
-        gone = next(id for id, node in self.nodes.items() if node is leader)
-        self.change(RemoveMember(gone))
-        until(lambda: self.nodes[gone].status().removed, "the removed server to notice it")
-        until(
-            lambda: any(each.kind is raft_engine.EventKind.REMOVED for each in self.machines[gone].events), "an event"
-        )
-        self.nodes.pop(gone).close()
-        number = self.lead().propose(b"d", timeout=SECONDS).revision
-        for id, node in self.nodes.items():
-            node.read_barrier(raft_engine.at_least(number), SECONDS)
-            self.assertEqual(self.machines[id].applied, [b"a", b"b", b"c", b"d"])
-
-        # A restart with the same arguments continues.
-        self.nodes.pop(3).close()
-        self.start(3)
-        self.nodes[3].read_barrier(raft_engine.at_least(number), SECONDS)
-        self.assertEqual(self.machines[3].applied, [b"a", b"b", b"c", b"d"])
-        self.refuse(AddMember(gone, self.addresses[4]))  # An id is never used again.
-
-    def test_a_leadership_transfer_loses_no_commands(self):
-        leader = self.lead()
-        first = next(id for id, node in self.nodes.items() if node is leader)
-        leader.propose(b"a", timeout=SECONDS)
-        leader.transfer_leadership(3 - first, timeout=SECONDS)
-        self.assertEqual(leader.status().leader, 3 - first)
-        self.assertIsNone(leader.status().transferring_to)
-        self.lead().propose(b"b", timeout=SECONDS)
-        self.lead().transfer_leadership(timeout=SECONDS)
-        self.assertIs(self.lead(), leader)
-        self.assertEqual(leader.propose(b"c", timeout=SECONDS).result, b"3")
-        with self.assertRaises(raft_engine.InvalidRequestError):
-            leader.transfer_leadership(77, timeout=SECONDS)
-        with self.assertRaises(raft_engine.NotLeaderError):
-            self.nodes[3 - first].transfer_leadership(timeout=SECONDS)
-        with self.assertRaises(raft_engine.InvalidRequestError):
-            leader.cancel_transfer(timeout=SECONDS)
-        with self.assertRaises(raft_engine.NotLeaderError):
-            self.nodes[3 - first].cancel_transfer(timeout=SECONDS)
-
-    def test_invalid_changes_are_refused(self):
-        self.lead()
-        self.refuse(RemoveMember(9))
-        self.refuse(SetSettings(raft_engine.GroupSettings(lease=9.0)))
-        with self.assertRaises(TypeError):
-            self.lead().change_members(["add"])
-        with self.assertRaises(ValueError):
-            self.lead().change_members([RemoveMember(1)], timeout=-1.0)
-        with self.assertRaises(raft_engine.InvalidRequestError):
-            self.lead().cancel_change(timeout=SECONDS)
-
-    def test_a_change_is_given_up_if_the_new_server_is_down(self):
-        with self.assertRaises(raft_engine.DeadlineExceededError) as caught:
-            self.lead().change_members([AddMember(4, self.addresses[4])], timeout=2.0)
-        self.assertTrue(caught.exception.retriable)
-
-    def test_leases_work_and_settings_can_be_changed(self):
-        leader = self.lead()
-        settings = leader.status().settings
-        self.assertEqual(settings, raft_engine.GroupSettings(lease=0.2))
-        number = leader.propose(b"a", timeout=SECONDS).revision
-        self.assertGreaterEqual(self.lead().read_barrier(raft_engine.LEASE, SECONDS), number)
-        self.assertEqual(self.lead().query(b"a", raft_engine.LEASE, SECONDS), b"1")
-        self.change(SetSettings(raft_engine.GroupSettings(max_sessions=5)))
-        self.assertEqual(self.lead().status().settings, raft_engine.GroupSettings(max_sessions=5))
-        self.assertEqual(self.lead().query(b"a", raft_engine.LEASE, SECONDS), b"1")
-
-    def test_the_wall_time_can_be_reset(self):
-        self.change(raft_engine.ResetWallTime())
-        self.lead().propose(b"a", timeout=SECONDS)
-        self.assertIsNone(self.lead().status().wall_time_fault)
-
-    def test_a_change_can_be_cancelled(self):
-        self.lead().propose(b"a", timeout=SECONDS)
-        self.start(3)
-        leader = self.lead()
-
-        async def run():
-            learner = AddMember(3, self.addresses[3], role=MemberRole.LEARNER)
-            self.assertGreater(await leader.aio.change_members([learner], timeout=SECONDS), 0)
-            waits = asyncio.create_task(leader.aio.change_members([AddMember(4, self.addresses[4])]))
-            await asyncio.sleep(0)  # The task runs, and makes its request.
-            self.assertGreater(await leader.aio.cancel_change(SECONDS), 0)
-            with self.assertRaises(raft_engine.RequestCancelledError):
-                await waits
-            self.assertIsNone(await leader.aio.transfer_leadership(timeout=SECONDS))
-
-        asyncio.run(run())
-        status = until(
-            lambda: (status := self.lead().status()).followers.get(3) and status, "the leader to hear from the learner"
-        )
-        self.assertIs(status.members[2].role, MemberRole.LEARNER)
-
-    def test_contradicting_start_arguments_are_refused(self):
-        server = self.nodes[1].server
-        initial_members = [raft_engine.Member(1, self.addresses[1])]
-        with self.assertRaises(ValueError):
-            server.start_group(Journal(), initial_members, 2, join=["127.0.0.1:1"])
-        with self.assertRaises(ValueError):
-            server.start_group(Journal(), group=2, group_settings=raft_engine.GroupSettings(), join=["127.0.0.1:1"])
-        with self.assertRaises(ValueError):
-            server.start_group(Journal(), [raft_engine.Member(1, "a:1", role=MemberRole.LEARNER)], 2)
+@pytest.fixture
+def group(cluster):
+    return Members(cluster)
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_a_server_joins_and_another_one_leaves(group):
+    group.lead().propose_many([b"a", b"b"], timeout=SECONDS)
+    group.start(3)
+    assert group.nodes[3].status().role is raft_engine.Role.BOOTSTRAPPING
+    group.change(AddMember(3, group.addresses[3], b"third", priority=7))
+    number = group.lead().propose(b"c", timeout=SECONDS).revision
+    group.nodes[3].read_barrier(raft_engine.at_least(number), SECONDS)
+    assert group.machines[3].applied == [b"a", b"b", b"c"]
+    status = group.nodes[3].status()
+    assert [member.id for member in status.members] == [1, 2, 3]
+    assert status.members[2] == raft_engine.Member(3, group.addresses[3], b"third", priority=7)
+    assert (status.highest_id, status.change, status.outgoing_voters, status.removed) == (3, None, (), None)
+    assert status.members[0].priority == 2
+
+    leader = group.lead()
+    gone = next(id for id, node in group.nodes.items() if node is leader)
+    group.change(RemoveMember(gone))
+    until(lambda: group.nodes[gone].status().removed, "the removed server to notice it")
+    until(
+        lambda: any(each.kind is raft_engine.EventKind.REMOVED for each in group.machines[gone].events), "an event"
+    )
+    group.nodes.pop(gone).close()
+    number = group.lead().propose(b"d", timeout=SECONDS).revision
+    for id, node in group.nodes.items():
+        node.read_barrier(raft_engine.at_least(number), SECONDS)
+        assert group.machines[id].applied == [b"a", b"b", b"c", b"d"]
+
+    # A restart with the same arguments continues.
+    group.nodes.pop(3).close()
+    group.start(3)
+    group.nodes[3].read_barrier(raft_engine.at_least(number), SECONDS)
+    assert group.machines[3].applied == [b"a", b"b", b"c", b"d"]
+    group.refuse(AddMember(gone, group.addresses[4]))  # An id is never used again.
+
+
+def test_a_leadership_transfer_loses_no_commands(group):
+    leader = group.lead()
+    first = next(id for id, node in group.nodes.items() if node is leader)
+    leader.propose(b"a", timeout=SECONDS)
+    leader.transfer_leadership(3 - first, timeout=SECONDS)
+    assert leader.status().leader == 3 - first
+    assert leader.status().transferring_to is None
+    group.lead().propose(b"b", timeout=SECONDS)
+    group.lead().transfer_leadership(timeout=SECONDS)
+    assert group.lead() is leader
+    assert leader.propose(b"c", timeout=SECONDS).result == b"3"
+    with pytest.raises(raft_engine.InvalidRequestError):
+        leader.transfer_leadership(77, timeout=SECONDS)
+    with pytest.raises(raft_engine.NotLeaderError):
+        group.nodes[3 - first].transfer_leadership(timeout=SECONDS)
+    with pytest.raises(raft_engine.InvalidRequestError):
+        leader.cancel_transfer(timeout=SECONDS)
+    with pytest.raises(raft_engine.NotLeaderError):
+        group.nodes[3 - first].cancel_transfer(timeout=SECONDS)
+
+
+def test_invalid_changes_are_refused(group):
+    group.lead()
+    group.refuse(RemoveMember(9))
+    group.refuse(SetSettings(raft_engine.GroupSettings(lease=9.0)))
+    with pytest.raises(TypeError):
+        group.lead().change_members(["add"])
+    with pytest.raises(ValueError):
+        group.lead().change_members([RemoveMember(1)], timeout=-1.0)
+    with pytest.raises(raft_engine.InvalidRequestError):
+        group.lead().cancel_change(timeout=SECONDS)
+
+
+def test_a_change_is_given_up_if_the_new_server_is_down(group):
+    with pytest.raises(raft_engine.DeadlineExceededError) as caught:
+        group.lead().change_members([AddMember(4, group.addresses[4])], timeout=2.0)
+    assert caught.value.retriable
+
+
+def test_leases_work_and_settings_can_be_changed(group):
+    leader = group.lead()
+    settings = leader.status().settings
+    assert settings == raft_engine.GroupSettings(lease=0.2)
+    number = leader.propose(b"a", timeout=SECONDS).revision
+    assert group.lead().read_barrier(raft_engine.LEASE, SECONDS) >= number
+    assert group.lead().query(b"a", raft_engine.LEASE, SECONDS) == b"1"
+    group.change(SetSettings(raft_engine.GroupSettings(max_sessions=5)))
+    assert group.lead().status().settings == raft_engine.GroupSettings(max_sessions=5)
+    assert group.lead().query(b"a", raft_engine.LEASE, SECONDS) == b"1"
+
+
+def test_the_wall_time_can_be_reset(group):
+    group.change(raft_engine.ResetWallTime())
+    group.lead().propose(b"a", timeout=SECONDS)
+    assert group.lead().status().wall_time_fault is None
+
+
+def test_a_change_can_be_cancelled(group):
+    group.lead().propose(b"a", timeout=SECONDS)
+    group.start(3)
+    leader = group.lead()
+
+    async def run():
+        learner = AddMember(3, group.addresses[3], role=MemberRole.LEARNER)
+        assert await leader.aio.change_members([learner], timeout=SECONDS) > 0
+        waits = asyncio.create_task(leader.aio.change_members([AddMember(4, group.addresses[4])]))
+        await asyncio.sleep(0)  # The task runs, and makes its request.
+        assert await leader.aio.cancel_change(SECONDS) > 0
+        with pytest.raises(raft_engine.RequestCancelledError):
+            await waits
+        assert await leader.aio.transfer_leadership(timeout=SECONDS) is None
+
+    asyncio.run(run())
+    status = until(
+        lambda: (status := group.lead().status()).followers.get(3) and status, "the leader to hear from the learner"
+    )
+    assert status.members[2].role is MemberRole.LEARNER
+
+
+def test_contradicting_start_arguments_are_refused(group):
+    server = group.nodes[1].server
+    initial_members = [raft_engine.Member(1, group.addresses[1])]
+    with pytest.raises(ValueError):
+        server.start_group(Journal(), initial_members, 2, join=["127.0.0.1:1"])
+    with pytest.raises(ValueError):
+        server.start_group(Journal(), group=2, group_settings=raft_engine.GroupSettings(), join=["127.0.0.1:1"])
+    with pytest.raises(ValueError):
+        server.start_group(Journal(), [raft_engine.Member(1, "a:1", role=MemberRole.LEARNER)], 2)

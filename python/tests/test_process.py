@@ -8,12 +8,13 @@ import re
 import signal
 import subprocess
 import sys
-import unittest
 from multiprocessing.reduction import ForkingPickler
 from pathlib import Path
 
+import pytest
 import raft_engine
-from support import SECONDS, NodeTest, free_ports
+from cluster import SECONDS
+from support import open_node
 
 README = Path(__file__).resolve().parent.parent / "README.md"
 OPEN = """
@@ -27,48 +28,57 @@ config = raft_engine.Config(cluster="test", id=1, data_dir="data", listen="127.0
 node = raft_engine.Node(Machine(), config)
 assert node.propose(b"a", 60).result == b"a"
 """
+GREENLETS = {
+    "gevent": "from gevent import monkey; monkey.patch_all({})",
+    "eventlet": "import eventlet; eventlet.monkey_patch({})",
+}
 
 
-class Processes(NodeTest):
-    def run_program(self, text: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            [sys.executable, "-W", "error", "-c", text],
-            cwd=self.folder,
-            capture_output=True,
-            text=True,
-            timeout=SECONDS,
-        )
+def run_program(cluster, text: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [sys.executable, "-W", "error", "-c", text],
+        cwd=cluster.folder,
+        capture_output=True,
+        text=True,
+        timeout=SECONDS,
+    )
 
-    def check(self, text: str, expected: str = "", code: int = 0) -> None:
-        done = self.run_program(text)
-        self.assertEqual((done.returncode, done.stdout, done.stderr), (code, expected, ""))
 
-    def test_the_programs_in_the_readme_work(self):
-        shop, counter, coordination = re.findall(r"```python\n(import .*?)```", README.read_text(), re.S)
-        self.assertLessEqual(len([line for line in counter.splitlines() if line.strip()]), 15)
-        ports = free_ports(3)
-        for program, outputs in (
-            (shop.replace("7101", str(ports[0])), ("3 apples left\n", "6 apples left\n")),
-            (counter.replace("7110", str(ports[1])), ("5\n", "10\n")),
-            (coordination.replace("7111", str(ports[2])), ("active: True\n", "active: True\n")),
-        ):
-            for expected in outputs:
-                self.check(program, expected)
+def check(cluster, text: str, expected: str = "", code: int = 0) -> None:
+    done = run_program(cluster, text)
+    assert (done.returncode, done.stdout, done.stderr) == (code, expected, "")
 
-    def test_an_exit_closes_the_server(self):
-        self.check(OPEN + "futures = node.propose_many_submit([b'x'] * 1000); print('end')", "end\n")
-        self.check(OPEN + "sys.exit(3)", code=3)
 
-    def test_an_exit_does_not_wait_for_a_daemon_thread(self):
-        done = self.run_program(
-            OPEN + "threading.Thread(target=lambda: node.read_barrier(raft_engine.at_least(1 << 53)), daemon=True).start()"
-        )
-        self.assertEqual(done.returncode, 0)
+def test_the_programs_in_the_readme_work(cluster):
+    shop, counter, coordination = re.findall(r"```python\n(import .*?)```", README.read_text(), re.S)
+    assert len([line for line in counter.splitlines() if line.strip()]) <= 15
+    for program, outputs in (
+        (shop.replace("7101", str(cluster.port())), ("3 apples left\n", "6 apples left\n")),
+        (counter.replace("7110", str(cluster.port())), ("5\n", "10\n")),
+        (coordination.replace("7111", str(cluster.port())), ("active: True\n", "active: True\n")),
+    ):
+        for expected in outputs:
+            check(cluster, program, expected)
 
-    def test_an_interrupt_ends_a_wait(self):
-        self.check(
-            OPEN
-            + """
+
+def test_an_exit_closes_the_server(cluster):
+    check(cluster, OPEN + "futures = node.propose_many_submit([b'x'] * 1000); print('end')", "end\n")
+    check(cluster, OPEN + "sys.exit(3)", code=3)
+
+
+def test_an_exit_does_not_wait_for_a_daemon_thread(cluster):
+    done = run_program(
+        cluster,
+        OPEN + "threading.Thread(target=lambda: node.read_barrier(raft_engine.at_least(1 << 53)), daemon=True).start()",
+    )
+    assert done.returncode == 0
+
+
+def test_an_interrupt_ends_a_wait(cluster):
+    check(
+        cluster,
+        OPEN
+        + """
 # A process in the background of a shell starts with this signal ignored.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT)).start()
@@ -78,13 +88,15 @@ except KeyboardInterrupt:
     print("interrupted")
 node.close()
 """,
-            "interrupted\n",
-        )
+        "interrupted\n",
+    )
 
-    def test_an_interrupt_of_close_ends_only_the_wait(self):
-        self.check(
-            OPEN
-            + """
+
+def test_an_interrupt_of_close_ends_only_the_wait(cluster):
+    check(
+        cluster,
+        OPEN
+        + """
 signal.signal(signal.SIGINT, signal.default_int_handler)
 is_busy, may_continue = threading.Event(), threading.Event()
 
@@ -113,42 +125,41 @@ may_continue.set()
 node.close()
 print(node.server.status().closed, type(never.exception(0)).__name__)
 """,
-            "interrupted\nTrue ClosedError\n",
-        )
+        "interrupted\nTrue ClosedError\n",
+    )
 
-    def test_greenlets_instead_of_threads_are_refused(self):
-        tools = {
-            "gevent": "from gevent import monkey; monkey.patch_all({})",
-            "eventlet": "import eventlet; eventlet.monkey_patch({})",
-        }
-        for tool, patch in tools.items():
-            if importlib.util.find_spec(tool) is None:
-                print(f"not run: a server beside {tool}, because {tool} is missing")
-                continue
-            with self.subTest(tool=tool):
-                ignore = "import warnings; warnings.simplefilter('ignore'); "
-                refused = self.run_program(ignore + patch.format("") + OPEN)
-                self.assertRegex(refused.stderr, f"OpenError: {tool} .*thread=False")
-                self.check(ignore + patch.format("thread=False") + OPEN + "node.close()")
 
-    def test_an_object_says_why_it_cannot_be_sent_to_a_process(self):
-        class Shop(raft_engine.Replicated):
-            stock: raft_engine.Dict[str, int]
+@pytest.mark.parametrize("tool", GREENLETS)
+def test_greenlets_instead_of_threads_are_refused(cluster, tool):
+    if importlib.util.find_spec(tool) is None:
+        pytest.skip(f"a server beside {tool}, because {tool} is missing")
+    patch = GREENLETS[tool]
+    ignore = "import warnings; warnings.simplefilter('ignore'); "
+    refused = run_program(cluster, ignore + patch.format("") + OPEN)
+    assert re.search(f"OpenError: {tool} .*thread=False", refused.stderr)
+    check(cluster, ignore + patch.format("thread=False") + OPEN + "node.close()")
 
-            @raft_engine.command
-            def clear(self) -> None:
-                self.stock.clear()
 
-        shop, node = Shop(), self.node()
-        for thing in (shop, shop.stock, shop.clear, shop.clear.aio, node, node.server, node.aio, node.session().propose):
-            with self.assertRaisesRegex(TypeError, "another process.*Config"):
-                ForkingPickler.dumps(thing)
+def test_an_object_says_why_it_cannot_be_sent_to_a_process(cluster):
+    class Shop(raft_engine.Replicated):
+        stock: raft_engine.Dict[str, int]
 
-    def test_a_forked_worker_does_not_keep_the_server_open(self):
-        text = OPEN.replace("127.0.0.1:0", f"127.0.0.1:{free_ports(1)[0]}")
-        done = self.run_program(
-            text
-            + """
+        @raft_engine.command
+        def clear(self) -> None:
+            self.stock.clear()
+
+    shop, node = Shop(), open_node(cluster)
+    for thing in (shop, shop.stock, shop.clear, shop.clear.aio, node, node.server, node.aio, node.session().propose):
+        with pytest.raises(TypeError, match="another process.*Config"):
+            ForkingPickler.dumps(thing)
+
+
+def test_a_forked_worker_does_not_keep_the_server_open(cluster):
+    text = OPEN.replace("127.0.0.1:0", cluster.address())
+    done = run_program(
+        cluster,
+        text
+        + """
 import multiprocessing, warnings
 warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns if a process with threads forks.
 
@@ -163,20 +174,22 @@ worker = multiprocessing.get_context("fork").Process(target=work)
 worker.start()
 print(worker.pid, flush=True)
 os.kill(os.getpid(), signal.SIGKILL)
-"""
-        )
-        self.assertEqual((done.returncode, done.stderr), (-signal.SIGKILL, ""))
-        worker = int(done.stdout)
-        try:
-            os.kill(worker, 0)
-            self.check(text + "node.close()")
-        finally:
-            os.kill(worker, signal.SIGKILL)
+""",
+    )
+    assert (done.returncode, done.stderr) == (-signal.SIGKILL, "")
+    worker = int(done.stdout)
+    try:
+        os.kill(worker, 0)
+        check(cluster, text + "node.close()")
+    finally:
+        os.kill(worker, signal.SIGKILL)
 
-    def test_after_a_fork_the_server_works_in_the_parent(self):
-        done = self.run_program(
-            OPEN
-            + """
+
+def test_after_a_fork_the_server_works_in_the_parent(cluster):
+    check(
+        cluster,
+        OPEN
+        + """
 import warnings
 warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns if a process with threads forks.
 child = os.fork()
@@ -193,13 +206,14 @@ if child == 0:
 assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
 assert node.propose(b"b", 60).result == b"b"
 node.close()
-"""
-        )
-        self.assertEqual((done.returncode, done.stderr), (0, ""))
+""",
+    )
 
-    def test_after_a_fork_an_object_works_in_the_parent(self):
-        done = self.run_program(
-            """
+
+def test_after_a_fork_an_object_works_in_the_parent(cluster):
+    check(
+        cluster,
+        """
 import os, signal, threading, warnings
 import raft_engine
 warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns if a process with threads forks.
@@ -236,10 +250,5 @@ with raft_engine.open(Shop, config) as shop:
     may_continue.set()
     putting.join()
     assert (code, shop.stock["a"]) == (7, 1)
-"""
-        )
-        self.assertEqual((done.returncode, done.stderr), (0, ""))
-
-
-if __name__ == "__main__":
-    unittest.main()
+""",
+    )

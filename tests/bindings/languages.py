@@ -6,14 +6,15 @@ the requests. A language without a driver in build/bindings is left out.
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import os
-import subprocess
 import sys
 import threading
 from concurrent.futures import Future
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from cluster import Cluster, Process  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -40,22 +41,16 @@ SETTINGS = {"segment_bytes": 16 << 20, "log_bytes": 256 << 20}
 WAIT = 120
 ENDED = "the process has ended"
 
-_addresses = itertools.count(1)
 
-
-def address() -> str:
-    """Return an address that no other test uses: loopback has sixteen million."""
-    count, process = next(_addresses), os.getpid()
-    return f"127.{100 + process // 250 % 100}.{1 + process % 250}.{count}:7110"
-
-
-class Driver:
+class Driver(Process):
     """A server in some language."""
 
-    def __init__(self, language: str, id: int, directory: Path, mode: str, members: dict[int, str], **settings) -> None:
+    def __init__(
+        self, cluster: Cluster, language: str, id: int, directory: str, mode: str, members: dict[int, str], **settings
+    ) -> None:
         """Start a server. `mode` says whether it bootstraps a group of `members`, joins it, or was in it before.
 
-        With "named", `members` are the initial_members, `id` makes only the name, and the directory draws the real id.
+        With "named", `members` are the initial members, `id` makes only the name, and the directory draws the real id.
         """
         self.language, self.id = language, id
         self.tags = itertools.count()
@@ -65,20 +60,16 @@ class Driver:
         if mode == "named":
             settings |= {"name": f"s{id}", "initial_members": "s" + listed.replace(",", ",s")}
             id, mode, listed = 0, "bootstrap", ""
-        words = [*DRIVERS[language][0], str(id), directory, listen, mode, listed]
-        words += [str(word) for setting in (SETTINGS | settings).items() for word in setting]
-        self.log = open(f"{directory}.{language}.log", "a")
-        self.process = subprocess.Popen(
-            words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log, text=True, env=ENVIRONMENT
-        )
-        self.reader = threading.Thread(target=self._read, daemon=True)
-        self.reader.start()
+        words = [*DRIVERS[language][0], id, cluster.folder / directory, listen, mode, listed]
+        words += itertools.chain(*(SETTINGS | settings).items())
+        super().__init__(cluster, f"{directory}.{language}", *words, talks=True, env=ENVIRONMENT)
 
-    def _read(self) -> None:
-        for line in self.process.stdout:
-            tag, _, answer = line.rstrip("\n").partition(" ")
+    def heard(self, line: str | None) -> None:
+        if line is not None:
+            tag, _, answer = line.partition(" ")
             with self.lock:
                 self.pending.pop(tag).set_result(answer.rstrip())
+            return
         with self.lock:
             pending, self.pending = self.pending, {}
         for future in pending.values():
@@ -89,7 +80,7 @@ class Driver:
         with self.lock:
             ready = self.pending.get("ready")
         if ready and ready.result(WAIT) == ENDED:
-            raise AssertionError(f"the server in {self.language} ended: see {self.log.name}")
+            raise AssertionError(f"the server in {self.language} ended")
         return self
 
     def submit(self, request: str) -> Future[str]:
@@ -97,10 +88,7 @@ class Driver:
         tag, answer = str(next(self.tags)), Future()
         with self.lock:
             self.pending[tag] = answer
-        try:
-            self.process.stdin.write(f"{tag} {request}\n")
-            self.process.stdin.flush()
-        except (BrokenPipeError, ValueError):
+        if not self.say(f"{tag} {request}"):
             with self.lock:
                 if self.pending.pop(tag, None):
                     answer.set_result(ENDED)
@@ -110,21 +98,20 @@ class Driver:
         """Send a request, and return the answer."""
         return self.submit(request).result(WAIT)
 
-    def kill(self) -> None:
-        """Kill the process as a power failure would."""
-        self.process.kill()
-        self._ended()
-
     def stop(self) -> None:
         """Close the server, and check that its program ends well."""
-        self.process.stdin.close()
-        code = self.process.wait(WAIT)
-        self._ended()
-        assert code == 0, f"the server in {self.language} ended with {code}: see {self.log.name}"
+        code = self.end(seconds=WAIT)
+        assert code == 0, f"the server in {self.language} ended with {code}"
 
-    def _ended(self) -> None:
-        self.process.wait(WAIT)
-        self.reader.join(WAIT)
-        for file in (self.process.stdin, self.process.stdout, self.log):
-            with contextlib.suppress(BrokenPipeError):
-                file.close()
+
+def start_group(cluster: Cluster, language: str) -> list[Driver]:
+    """Start three servers in one language, and wait until they serve."""
+    members = cluster.addresses(3)
+    drivers = [Driver(cluster, language, id, f"{language}-{id}", "bootstrap", members) for id in members]
+    return [driver.wait_ready() for driver in drivers]
+
+
+def leader_of(drivers: list[Driver]) -> Driver:
+    """Wait until a group of `start_group` has a leader, and return it."""
+    drivers[0].ask("read")
+    return drivers[int(drivers[0].ask("status").split()[2]) - 1]

@@ -9,42 +9,31 @@ largest of the five before.
 
 from __future__ import annotations
 
-import shutil
 import sys
-import tempfile
 from pathlib import Path
 
-from languages import LANGUAGES, Driver, address
+from languages import LANGUAGES, Cluster, Driver, leader_of, start_group
 
 PROPOSALS, STEP, MILLISECONDS = 10_000_000, 1_000_000, 1000
 
 
 def resident_mib(driver: Driver) -> int:
-    status = Path(f"/proc/{driver.process.pid}/status").read_text()
+    status = Path(f"/proc/{driver.pid}/status").read_text()
     return int(status.split("VmRSS:")[1].split()[0]) >> 10
 
 
 def measure(language: str) -> bool:
     """Propose, and return whether the memory was flat."""
-    folder = Path(tempfile.mkdtemp(prefix="raft-memory-"))
-    members = {id: address() for id in (1, 2, 3)}
-    drivers = [Driver(language, id, folder / str(id), "bootstrap", members) for id in members]
     found: list[int] = []
-    try:
-        for driver in drivers:
-            driver.wait_ready()
+    with Cluster() as cluster:
+        drivers = start_group(cluster, language)
         done = 0
         while done < PROPOSALS:
-            drivers[0].ask("read")
-            leader = drivers[int(drivers[0].ask("status").split()[2]) - 1]
+            leader = leader_of(drivers)
             done += int(leader.ask(f"load 256 128 {MILLISECONDS}").removeprefix("ok ")) * MILLISECONDS // 1000
             if done >= (len(found) + 1) * STEP:
                 found.append(sum(map(resident_mib, drivers)))
                 print(f"{language}: {done / 1e6:.1f} million, {found[-1]} MiB", flush=True)
-    finally:
-        for driver in drivers:
-            driver.kill()
-        shutil.rmtree(folder)
     return max(found[-5:]) <= 1.1 * max(found[:-5])
 
 

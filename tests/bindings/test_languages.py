@@ -1,6 +1,6 @@
 """Compares the languages that libraft can be used from: requests, snapshots, and groups with a server in each.
 
-    python3 -m unittest discover -s tests/bindings
+    .venv/bin/python -m pytest tests/bindings
 
 `make bindings` builds what this needs. BINDINGS_KILLS=100 sets how many servers the last test kills.
 """
@@ -12,15 +12,13 @@ import itertools
 import os
 import random
 import re
-import shutil
-import tempfile
 import time
-import unittest
 from concurrent.futures import Future
-from pathlib import Path
 
+import pytest
 import raft_engine
-from languages import LANGUAGES, WAIT, Driver, address
+from cluster import Cluster, until
+from languages import LANGUAGES, WAIT, Driver
 
 KILLS = int(os.environ.get("BINDINGS_KILLS", "12"))
 KEYS = 8
@@ -56,68 +54,50 @@ REQUESTS = {
 }
 
 
-class Test(unittest.TestCase):
-    def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="raft-languages-"))
-        self.drivers: dict[int, Driver] = {}
-        self.passed = False  # The last line of each test changes that.
-
-    def tearDown(self) -> None:
-        for driver in self.drivers.values():
-            driver.kill()
-        if self.passed:
-            shutil.rmtree(self.folder)
-        else:
-            print(f"the logs and data directories are in {self.folder}")
-
-    def start(self, language: str, id: int, mode: str, members: dict[int, str]) -> Driver:
-        self.drivers[id] = driver = Driver(language, id, self.folder / str(id), mode, members)
-        return driver
-
-    def stop(self, id: int) -> None:
-        self.drivers.pop(id).stop()
+@pytest.mark.parametrize("mode", ["bootstrap", "named"])
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_every_language_gives_the_same_answers(cluster: Cluster, language: str, mode: str) -> None:
+    driver = Driver(cluster, language, 1, "1", mode, cluster.addresses(1))
+    assert driver.wait_ready().ask("read") == "ok"
+    id = driver.ask("members").removeprefix("ok ")
+    assert (id == "1") == (mode == "bootstrap"), id
+    expected = {request.replace("ID", id): re.sub(r"\bID\b", id, answer) for request, answer in REQUESTS.items()}
+    assert {request: driver.ask(request) for request in expected} == expected
+    driver.stop()
 
 
-class Alone(Test):
-    def test_every_language_gives_the_same_answers(self) -> None:
-        for language, mode in itertools.product(LANGUAGES, ("bootstrap", "named")):
-            self.drivers[1] = driver = Driver(language, 1, self.folder / f"{language}-{mode}", mode, {1: address()})
-            self.assertEqual(driver.wait_ready().ask("read"), "ok")
-            id = driver.ask("members").removeprefix("ok ")
-            self.assertEqual(id == "1", mode == "bootstrap", id)
-            expected = {request.replace("ID", id): re.sub(r"\bID\b", id, answer) for request, answer in REQUESTS.items()}
-            self.assertEqual({request: driver.ask(request) for request in expected}, expected, (language, mode))
-            self.stop(1)
-        self.passed = True
-
-    def test_every_language_restores_the_snapshots_of_the_others(self) -> None:
-        """One data directory goes through all languages. Each takes a snapshot, so the next one restores it."""
-        members, mode, state = {1: address()}, "bootstrap", None
-        for count, language in enumerate([*LANGUAGES, LANGUAGES[0]]):
-            driver = self.start(language, 1, mode, members).wait_ready()
-            self.assertEqual(driver.ask("read"), "ok")
-            if state:
-                self.assertEqual(driver.ask("state"), state, language)
-            self.assertEqual(driver.ask("session append all ü"), f"ok {3 * count + 3}", language)
-            self.assertRegex(driver.ask(f"session append {language} 1"), "^ok")
-            self.assertEqual(driver.ask("snapshot"), "ok")
-            state = driver.ask("state")
-            self.stop(1)
-            mode = "restart"
-        self.passed = True
+def test_every_language_restores_the_snapshots_of_the_others(cluster: Cluster) -> None:
+    """One data directory goes through all languages. Each takes a snapshot, so the next one restores it."""
+    members, mode, state = cluster.addresses(1), "bootstrap", None
+    for count, language in enumerate([*LANGUAGES, LANGUAGES[0]]):
+        driver = Driver(cluster, language, 1, "1", mode, members).wait_ready()
+        assert driver.ask("read") == "ok"
+        if state:
+            assert driver.ask("state") == state, language
+        assert driver.ask("session append all ü") == f"ok {3 * count + 3}", language
+        assert re.search("^ok", driver.ask(f"session append {language} 1"))
+        assert driver.ask("snapshot") == "ok"
+        state = driver.ask("state")
+        driver.stop()
+        mode = "restart"
 
 
-class Mixed(Test):
-    """Groups whose servers are in different languages, which change at every restart.
+class Mixed:
+    """A group whose servers are in different languages, which change at every restart.
 
     Commands only append to texts. So what a request has seen of a text is a length, and the requests are linearizable
     if none sees less than another one that had ended before it began.
     """
 
-    def setUp(self) -> None:
-        super().setUp()
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.drivers: dict[int, Driver] = {}
         self.seen: dict[str, int] = collections.defaultdict(int)
         self.stale: list[str] = []
+
+    def start(self, language: str, id: int, mode: str, members: dict[int, str]) -> Driver:
+        self.drivers[id] = driver = Driver(self.cluster, language, id, str(id), mode, members)
+        return driver
 
     def submit(self, driver: Driver, verb: str, key: str, text: str = "") -> Future[str]:
         """Send a request about a text, and check what it has seen."""
@@ -142,7 +122,7 @@ class Mixed(Test):
             answer = random.choice(list(self.drivers.values())).ask(request)
             if answer.startswith("ok"):
                 return answer
-            self.assertRegex(answer, "^RAFT_ERR_(NOT_LEADER|OUTCOME_UNKNOWN|DEADLINE_EXCEEDED|BUSY) ")
+            assert re.search("^RAFT_ERR_(NOT_LEADER|OUTCOME_UNKNOWN|DEADLINE_EXCEEDED|BUSY) ", answer)
 
     def member_ids(self) -> list[set[str]]:
         """Return the ids of the members, as each living server knows them."""
@@ -151,9 +131,8 @@ class Mixed(Test):
     def replace(self, dead: int, new: int, language: str, members: dict[int, str]) -> None:
         """Add a new server to the group, and remove a dead one."""
         del self.drivers[dead], members[dead]
-        members[new] = address()
-        joiner = Driver(language, new, self.folder / str(new), "join", members)
-        self.addCleanup(joiner.kill)
+        members[new] = self.cluster.address()
+        joiner = Driver(self.cluster, language, new, str(new), "join", members)
         for request, is_done in (
             (f"remove {dead}", lambda ids: str(dead) not in ids),
             (f"add {new} {members[new]}", lambda ids: str(new) in ids),
@@ -165,64 +144,62 @@ class Mixed(Test):
                     break
         self.drivers[new] = joiner.wait_ready()
 
-    def test_kills_and_new_members_lose_nothing(self) -> None:
-        languages = (LANGUAGES[place % len(LANGUAGES)] for place in itertools.count())
-        members = {id: address() for id in (1, 2, 3)}
-        for id in members:
-            self.start(next(languages), id, "bootstrap", members)
-        for driver in self.drivers.values():
-            driver.wait_ready()
-        sent, acknowledged, newest, began = 0, set(), 3, time.monotonic()
-        for kill in range(KILLS):
-            in_flight = []
-            random.choice(list(self.drivers.values())).submit("snapshot")
-            for driver in list(self.drivers.values()) * 20:
-                sent += 1
-                in_flight.append((str(sent), self.submit(driver, "session append", f"k{sent % KEYS}", str(sent))))
-                self.submit(driver, "query get", f"k{random.randrange(KEYS)}")
-            # The server that dies has commands in flight.
-            random.choice(in_flight)[1].result(WAIT)
-            id = random.choice(list(members))
-            self.drivers[id].kill()
-            if kill % 4 == 3:
-                newest += 1
-                self.replace(id, newest, next(languages), members)
-            else:
-                self.start(next(languages), id, "restart", members).wait_ready()
-            acknowledged |= {text for text, answer in in_flight if answer.result(WAIT).startswith("ok")}
-        self.assertEqual(self.ask("digest"), "ok agreed")
-        states = {driver.language: (driver.ask("read"), driver.ask("state"))[1] for driver in self.drivers.values()}
-        self.assertEqual(len(set(states.values())), 1, states)
-        values = [self.ask(f"query get k{key}").removeprefix("ok ") for key in range(KEYS)]
-        applied = [text for value in values for text in value.split(",") if text]
-        self.assertEqual(len(applied), len(set(applied)), "a command was applied twice")
-        self.assertLessEqual(acknowledged, set(applied), "an acknowledged command is lost")
-        self.assertGreater(len(acknowledged), sent // 4)
-        self.assertEqual(self.stale, [])
-        self.passed = True
-        print(f"{KILLS} kills in {time.monotonic() - began:.0f} s; {len(acknowledged)} of {sent} commands acknowledged")
 
-    def test_named_servers_that_lose_their_directories_come_back(self) -> None:
-        """Each language takes the place of a lost server, and then does its part in the next replacement."""
-        members = {place: address() for place in (1, 2, 3)}
-        settings = {"secret": raft_engine.generate_secret(), "replace_after_ms": 300}
-
-        def start(place: int, language: str, directory: str) -> None:
-            self.drivers[place] = Driver(language, place, self.folder / directory, "named", members, **settings)
-
-        for place in members:
-            start(place, LANGUAGES[-place], str(place))
-        for count, language in enumerate(LANGUAGES):
-            self.assertEqual(self.ask("session append k x"), f"ok {2 * count + 2}")
-            before, place = set(self.ask("members").removeprefix("ok ").split(",")), count % 3 + 1
-            self.drivers[place].kill()
-            start(place, language, language)
-            end = time.monotonic() + WAIT
-            while any(len(ids) != 3 or len(ids & before) != 2 for ids in self.member_ids()):
-                self.assertLess(time.monotonic(), end, f"the server in {language} did not get its place")
-            self.assertEqual(self.drivers[place].ask("query get k"), "ok " + "x," * (count + 1), language)
-        self.passed = True
+def test_kills_and_new_members_lose_nothing(cluster: Cluster) -> None:
+    languages = (LANGUAGES[place % len(LANGUAGES)] for place in itertools.count())
+    group, members = Mixed(cluster), cluster.addresses(3)
+    for id in members:
+        group.start(next(languages), id, "bootstrap", members)
+    for driver in group.drivers.values():
+        driver.wait_ready()
+    sent, acknowledged, newest, began = 0, set(), 3, time.monotonic()
+    for kill in range(KILLS):
+        in_flight = []
+        random.choice(list(group.drivers.values())).submit("snapshot")
+        for driver in list(group.drivers.values()) * 20:
+            sent += 1
+            in_flight.append((str(sent), group.submit(driver, "session append", f"k{sent % KEYS}", str(sent))))
+            group.submit(driver, "query get", f"k{random.randrange(KEYS)}")
+        # The server that dies has commands in flight.
+        random.choice(in_flight)[1].result(WAIT)
+        id = random.choice(list(members))
+        group.drivers[id].kill()
+        if kill % 4 == 3:
+            newest += 1
+            group.replace(id, newest, next(languages), members)
+        else:
+            group.start(next(languages), id, "restart", members).wait_ready()
+        acknowledged |= {text for text, answer in in_flight if answer.result(WAIT).startswith("ok")}
+    assert group.ask("digest") == "ok agreed"
+    states = {driver.language: (driver.ask("read"), driver.ask("state"))[1] for driver in group.drivers.values()}
+    assert len(set(states.values())) == 1, states
+    values = [group.ask(f"query get k{key}").removeprefix("ok ") for key in range(KEYS)]
+    applied = [text for value in values for text in value.split(",") if text]
+    assert len(applied) == len(set(applied)), "a command was applied twice"
+    assert acknowledged <= set(applied), "an acknowledged command is lost"
+    assert len(acknowledged) > sent // 4
+    assert group.stale == []
+    print(f"{KILLS} kills in {time.monotonic() - began:.0f} s; {len(acknowledged)} of {sent} commands acknowledged")
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_named_servers_that_lose_their_directories_come_back(cluster: Cluster) -> None:
+    """Each language takes the place of a lost server, and then does its part in the next replacement."""
+    group, members = Mixed(cluster), cluster.addresses(3)
+    settings = {"secret": raft_engine.generate_secret(), "replace_after_ms": 300}
+
+    def start(place: int, language: str, directory: str) -> None:
+        group.drivers[place] = Driver(cluster, language, place, directory, "named", members, **settings)
+
+    for place in members:
+        start(place, LANGUAGES[-place], str(place))
+    for count, language in enumerate(LANGUAGES):
+        assert group.ask("session append k x") == f"ok {2 * count + 2}"
+        before, place = set(group.ask("members").removeprefix("ok ").split(",")), count % 3 + 1
+        group.drivers[place].kill()
+        start(place, language, language)
+        until(
+            lambda: all(len(ids) == 3 and len(ids & before) == 2 for ids in group.member_ids()),
+            f"the server in {language} to get its place",
+            WAIT,
+        )
+        assert group.drivers[place].ask("query get k") == "ok " + "x," * (count + 1), language

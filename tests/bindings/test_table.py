@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -23,22 +22,16 @@ def sources(language: str) -> str:
     return "\n".join(path.read_text() for pattern in SOURCES[language] for path in ROOT.glob(pattern))
 
 
-class Table(unittest.TestCase):
-    def test_it_is_true(self) -> None:
-        text = (ROOT / "bindings" / "README.md").read_text().split("## What exists where")[1]
-        head, _, *rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines() if "|" in line]
-        self.assertGreater(len(rows), 10)
-        texts = {language: sources(language) for language in SOURCES}
-        for what, *cells in rows:
-            in_c = cells[0].strip("`")
-            for language, cell in zip(head[1:], cells):
-                with self.subTest(what, language=language):
-                    if cell != "–":
-                        word = rf"\b{re.escape(cell.strip('`'))}\b"
-                        self.assertTrue(re.search(word, texts[language]), f"{cell} does not exist")
-                    elif language in ("Go", "Java", "JavaScript"):
-                        self.assertFalse(re.search(rf"\b{in_c}(_submit)?\b", texts[language]), f"{in_c} is used")
-
-
-if __name__ == "__main__":
-    unittest.main()
+def test_the_table_is_true() -> None:
+    text = (ROOT / "bindings" / "README.md").read_text().split("## What exists where")[1]
+    head, _, *rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines() if "|" in line]
+    assert len(rows) > 10
+    texts = {language: sources(language) for language in SOURCES}
+    for what, *cells in rows:
+        in_c = cells[0].strip("`")
+        for language, cell in zip(head[1:], cells):
+            if cell != "–":
+                word = rf"\b{re.escape(cell.strip('`'))}\b"
+                assert re.search(word, texts[language]), f"{what}: {cell} does not exist in {language}"
+            elif language in ("Go", "Java", "JavaScript"):
+                assert not re.search(rf"\b{in_c}(_submit)?\b", texts[language]), f"{what}: {in_c} is used in {language}"

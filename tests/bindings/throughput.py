@@ -12,35 +12,24 @@ propose single commands, which their packages gather.
 
 from __future__ import annotations
 
-import shutil
 import statistics
 import sys
-import tempfile
-from pathlib import Path
 
-from languages import LANGUAGES, Driver, address
+from languages import LANGUAGES, Cluster, leader_of, start_group
 
 OUTSTANDING, BYTES, MILLISECONDS, ROUNDS = 256, 128, 2000, 7
 LOADS = {"Go": ["load", "load-each"]}
 
 
 def main(languages: list[str]) -> None:
-    folder = Path(tempfile.mkdtemp(prefix="raft-languages-"))
-    groups: dict[str, list[Driver]] = {}
     loads = [(language, load) for language in languages for load in LOADS.get(language, ["load"])]
     speeds: dict[tuple[str, str], list[int]] = {load: [] for load in loads}
-    try:
-        for language in languages:
-            members = {id: address() for id in (1, 2, 3)}
-            groups[language] = [Driver(language, id, folder / f"{language}-{id}", "bootstrap", members) for id in members]
-            for driver in groups[language]:
-                driver.wait_ready()
+    with Cluster() as cluster:
+        groups = {language: start_group(cluster, language) for language in languages}
         for round in range(ROUNDS + 1):
             for language, load in loads:
-                drivers = groups[language]
-                drivers[0].ask("read")
-                leader = int(drivers[0].ask("status").split()[2])
-                speed = int(drivers[leader - 1].ask(f"{load} {OUTSTANDING} {BYTES} {MILLISECONDS}").removeprefix("ok "))
+                leader = leader_of(groups[language])
+                speed = int(leader.ask(f"{load} {OUTSTANDING} {BYTES} {MILLISECONDS}").removeprefix("ok "))
                 # The first round warms up the compilers of Java and JavaScript.
                 if round > 0:
                     speeds[language, load].append(speed)
@@ -48,19 +37,8 @@ def main(languages: list[str]) -> None:
         for (language, load), found in speeds.items():
             share = statistics.median(speed / other for speed, other in zip(found, in_c))
             print(f"{language:10} {load:10} {statistics.median(found):8.0f} a second, {share:.2f} of {languages[0]}")
-    finally:
-        for driver in (driver for drivers in groups.values() for driver in drivers):
-            driver.kill()
-        shutil.rmtree(folder)
 
 
 if __name__ == "__main__":
-    main(
-        [
-            "C",
-            *(
-                sys.argv[1:]
-                or [language for language in ("Python", "Go", "Java", "JavaScript") if language in LANGUAGES]
-            ),
-        ]
-    )
+    others = [language for language in ("Python", "Go", "Java", "JavaScript") if language in LANGUAGES]
+    main(["C", *(sys.argv[1:] or others)])

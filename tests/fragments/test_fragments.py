@@ -1,26 +1,26 @@
 """Every fragment of code in the documents is compiled or run.
 
-    python3 tests/fragments/test_fragments.py [CLASS ...]
-
-A class of this file checks all fenced blocks of one language, on all pages. So a new block needs no new test. If it uses a name
-that it does not define, add that name to the context of its language. `make fragments` runs the classes that need only Rust, C and
-Python, and `make bindings` runs Go, Java and JavaScript. BUILT is the folder with raftctl and the engine's rlib.
+The test whose name begins with `test_c_` checks all fenced blocks in C, on all pages, and so on for each language. So a new block
+needs no new test. If it uses a name that it does not define, add that name to the context of its language. `make fragments` runs the
+tests that need only Rust, C and Python, and `make bindings` runs Go, Java and JavaScript. BUILT is the folder with raftctl and the
+engine's rlib.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import shlex
 import sqlite3
 import subprocess
 import sys
-import tempfile
 import textwrap
-import unittest
 from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree
+
+import pytest
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -65,13 +65,11 @@ def indented() -> list[tuple[str, str]]:
     return [(page, found) for page, text in pages().items() for found in block.findall(FENCE.sub("", text))]
 
 
-class Test(unittest.TestCase):
-    language = "text"  # It is no code.
+class Scratch:
+    """A folder in which a test writes files and runs compilers."""
 
-    def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory(prefix="raft-fragments-")
-        self.addCleanup(folder.cleanup)
-        self.folder = Path(folder.name)
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
 
     def write(self, name: str, text: str) -> Path:
         (self.folder / name).write_text(text)
@@ -84,165 +82,143 @@ class Test(unittest.TestCase):
     def check(self, *command: object, **environment: str) -> str:
         words = [str(word) for word in command]
         done = subprocess.run(words, cwd=self.folder, env=os.environ | environment, text=True, capture_output=True, timeout=300)
-        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
 
-class Pages(Test):
-    def test_every_block_has_a_test(self) -> None:
-        languages = {Test.language} | {test.language for test in Test.__subclasses__()}
-        self.assertEqual([block[:3] for block in blocks() if block.language not in languages], [])
-        for (page, _), test in ELSEWHERE.items():
-            self.assertIn(Path(page).name, (ROOT / test).read_text())
-
-    def test_no_code_lacks_its_fence(self) -> None:
-        code = re.compile(r"(\);|[({]|\):)$|^ *(import|let|const|await|#include) ", re.M)
-        self.assertEqual([block for block in indented() if code.search(block[1])], [])
+@pytest.fixture
+def scratch(cluster) -> Scratch:
+    return Scratch(cluster.folder)
 
 
-class Shell(Test):
-    language = "sh"
-
-    def test_commands_have_their_targets_and_options(self) -> None:
-        for block in blocks("sh"):
-            self.check("bash", "-n", self.write_block(block, ".sh", block.text))
-        targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.M)
-        for page, text in [(block.page, block.text) for block in blocks("sh")] + indented():
-            text = text.replace("\\\n", " ")
-            for target in re.findall(r"(?:^ *|sudo |&& )make ([a-z][a-z-]*)", text, re.M):
-                self.assertIn(target, targets, page)
-            for verb, rest in re.findall(r"^[ $]*raftctl ([a-z-]+)([^&|#\n]*)", text, re.M):
-                known = re.findall(r"--[a-z-]+", self.check(BUILT / "raftctl", verb, "--help"))
-                self.assertLessEqual(set(re.findall(r" (--[a-z-]+)", rest)), set(known), f"{page}: raftctl {verb}")
+def test_every_block_has_a_test() -> None:
+    languages = {name.split("_")[1] for name in globals() if name.startswith("test_")} | {"text"}  # Text is no code.
+    assert [block[:3] for block in blocks() if block.language not in languages] == []
+    for (page, _), test in ELSEWHERE.items():
+        assert Path(page).name in (ROOT / test).read_text()
 
 
-class C(Test):
-    language = "c"
-
-    def test_every_block_compiles(self) -> None:
-        header = re.sub(r"^ \* ?", "", (ROOT / "include/raft/raft.h").read_text(), flags=re.M)
-        files = []
-        for block in blocks("c") + blocks_of("raft.h", header):
-            # A block is a whole file, or some functions and then some statements.
-            functions, statements = re.fullmatch(r"(.*^static .*?^\};?\n|)(.*)", block.text, re.M | re.S).groups()
-            source = f'#include "{HERE}/context.h"\n{functions}void fragment(void) {{\n{statements}}}\n'
-            files.append(self.write_block(block, ".c", block.text if "#include" in block.text else source))
-        flags = ["-std=c11", "-Wall", "-Wextra", "-Wno-unused", "-Wno-unused-parameter", "-Werror", "-fsyntax-only"]
-        self.check(*shlex.split(os.environ.get("CC", "cc")), *flags, f"-I{ROOT}/include", *files)
+def test_no_code_lacks_its_fence() -> None:
+    code = re.compile(r"(\);|[({]|\):)$|^ *(import|let|const|await|#include) ", re.M)
+    assert [block for block in indented() if code.search(block[1])] == []
 
 
-class Rust(Test):
-    language = "rust"
-    CONTEXT = """
-        #![allow(unused)]
-        use raft_engine::{*, operator::*};
-        #[derive(Default)]
-        struct Shelf;
-        impl StateMachine for Shelf {
-            fn apply(&mut self, _: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> { todo!() }
-            fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> { todo!() }
-            fn restore(&mut self, _: &mut SnapshotReader) -> Result<(), String> { todo!() }
-        }
-    """
-
-    def test_every_block_compiles(self) -> None:
-        for block in blocks("rust"):
-            body = block.text.replace("#[test]", "")  # The compiler would skip a test inside a function.
-            source = f"fn fragment(timeout: std::time::Duration) -> Result<(), Box<dyn std::error::Error>> {{\n{body}Ok(()) }}"
-            file = self.write_block(block, ".rs", self.CONTEXT + source)
-            engine = ["--extern", f"raft_engine={BUILT}/libraft_engine.rlib", "-L", BUILT / "deps"]
-            self.check("rustc", "--edition=2024", "--crate-type=lib", "--emit=metadata", *engine, file)
+def test_sh_commands_have_their_targets_and_options(scratch: Scratch) -> None:
+    for block in blocks("sh"):
+        scratch.check("bash", "-n", scratch.write_block(block, ".sh", block.text))
+    targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.M)
+    for page, text in [(block.page, block.text) for block in blocks("sh")] + indented():
+        text = text.replace("\\\n", " ")
+        for target in re.findall(r"(?:^ *|sudo |&& )make ([a-z][a-z-]*)", text, re.M):
+            assert target in targets, page
+        for verb, rest in re.findall(r"^[ $]*raftctl ([a-z-]+)([^&|#\n]*)", text, re.M):
+            known = re.findall(r"--[a-z-]+", scratch.check(BUILT / "raftctl", verb, "--help"))
+            assert set(re.findall(r" (--[a-z-]+)", rest)) <= set(known), f"{page}: raftctl {verb}"
 
 
-class Python(Test):
-    language = "python"
-
-    def test_every_block_and_name_has_the_right_types(self) -> None:
-        context = self.write("context.py", (HERE / "context.py").read_text())
-        files = [self.write_block(block, ".py", self.source(block.text)) for block in blocks("python")]
-        for page, text in pages().items():
-            # Names in the running text, such as `self.now`. On pages without Python, most belong to other languages.
-            roots = "raft_engine|self|shop|node|client" if "```python" in text else "raft_engine"
-            spans = "\n".join(re.findall(r"`([^`]+)`", FENCE.sub("", text)))
-            names = re.findall(rf"(?<![\w./])(?<!-m )(?:{roots})(?:\.\w+)+", spans)
-            files.append(self.write_block(Block(page, 0, "", ""), ".py", "\n".join(["from context import *", *names])))
-        options = ["--check-untyped-defs", "--disable-error-code=empty-body", f"--cache-dir={ROOT}/build/fragments"]
-        self.check(sys.executable, "-m", "mypy", *options, context, *files, MYPYPATH=str(ROOT / "python"))
-
-    def source(self, text: str) -> str:
-        if text.startswith("# PySyncObj"):  # Two columns.
-            column = text.index("# raft_engine")
-            compile("\n".join(line[:column] for line in text.splitlines()), "the left column", "exec")
-            text = "\n".join(line[column:] for line in text.splitlines())
-        text = text.replace("(raft_sim):", "():")  # The context has this fixture, with its type.
-        is_method = re.search(r"^def \w+\(self", text, re.M)
-        head = "class Fragment(Replicated):\n    jobs: Queue[str]" if is_method else "async def fragment() -> None:"
-        return f"from context import *\n{head}\n{textwrap.indent(text, '    ')}"
+def test_c_blocks_compile(scratch: Scratch) -> None:
+    header = re.sub(r"^ \* ?", "", (ROOT / "include/raft/raft.h").read_text(), flags=re.M)
+    files = []
+    for block in blocks("c") + blocks_of("raft.h", header):
+        # A block is a whole file, or some functions and then some statements.
+        functions, statements = re.fullmatch(r"(.*^static .*?^\};?\n|)(.*)", block.text, re.M | re.S).groups()
+        source = f'#include "{HERE}/context.h"\n{functions}void fragment(void) {{\n{statements}}}\n'
+        files.append(scratch.write_block(block, ".c", block.text if "#include" in block.text else source))
+    flags = ["-std=c11", "-Wall", "-Wextra", "-Wno-unused", "-Wno-unused-parameter", "-Werror", "-fsyntax-only"]
+    scratch.check(*shlex.split(os.environ.get("CC", "cc")), *flags, f"-I{ROOT}/include", *files)
 
 
-class Sql(Test):
-    language = "sql"
+RUST_CONTEXT = """
+    #![allow(unused)]
+    use raft_engine::{*, operator::*};
+    #[derive(Default)]
+    struct Shelf;
+    impl StateMachine for Shelf {
+        fn apply(&mut self, _: &mut ApplyBatch<'_>) -> Result<(), ApplyFailure> { todo!() }
+        fn snapshot(&mut self) -> Result<Box<dyn SnapshotSource>, String> { todo!() }
+        fn restore(&mut self, _: &mut SnapshotReader) -> Result<(), String> { todo!() }
+    }
+"""
 
-    def test_every_block_runs(self) -> None:
-        database = sqlite3.connect(":memory:")
-        self.addCleanup(database.close)
+
+def test_rust_blocks_compile(scratch: Scratch) -> None:
+    for block in blocks("rust"):
+        body = block.text.replace("#[test]", "")  # The compiler would skip a test inside a function.
+        source = f"fn fragment(timeout: std::time::Duration) -> Result<(), Box<dyn std::error::Error>> {{\n{body}Ok(()) }}"
+        file = scratch.write_block(block, ".rs", RUST_CONTEXT + source)
+        engine = ["--extern", f"raft_engine={BUILT}/libraft_engine.rlib", "-L", BUILT / "deps"]
+        scratch.check("rustc", "--edition=2024", "--crate-type=lib", "--emit=metadata", *engine, file)
+
+
+def test_python_blocks_and_names_have_the_right_types(scratch: Scratch) -> None:
+    context = scratch.write("context.py", (HERE / "context.py").read_text())
+    files = [scratch.write_block(block, ".py", python_source(block.text)) for block in blocks("python")]
+    for page, text in pages().items():
+        # Names in the running text, such as `self.now`. On pages without Python, most belong to other languages.
+        roots = "raft_engine|self|shop|node|client" if "```python" in text else "raft_engine"
+        spans = "\n".join(re.findall(r"`([^`]+)`", FENCE.sub("", text)))
+        names = re.findall(rf"(?<![\w./])(?<!-m )(?:{roots})(?:\.\w+)+", spans)
+        files.append(scratch.write_block(Block(page, 0, "", ""), ".py", "\n".join(["from context import *", *names])))
+    options = ["--check-untyped-defs", "--disable-error-code=empty-body", f"--cache-dir={ROOT}/build/fragments"]
+    scratch.check(sys.executable, "-m", "mypy", *options, context, *files, MYPYPATH=str(ROOT / "python"))
+
+
+def python_source(text: str) -> str:
+    if text.startswith("# PySyncObj"):  # Two columns.
+        column = text.index("# raft_engine")
+        compile("\n".join(line[:column] for line in text.splitlines()), "the left column", "exec")
+        text = "\n".join(line[column:] for line in text.splitlines())
+    text = text.replace("(raft_sim):", "():")  # The context has this fixture, with its type.
+    is_method = re.search(r"^def \w+\(self", text, re.M)
+    head = "class Fragment(Replicated):\n    jobs: Queue[str]" if is_method else "async def fragment() -> None:"
+    return f"from context import *\n{head}\n{textwrap.indent(text, '    ')}"
+
+
+def test_sql_blocks_run() -> None:
+    with contextlib.closing(sqlite3.connect(":memory:")) as database:
         database.execute("CREATE TABLE jobs (id, state, token)")
         for block in blocks("sql"):
             database.execute(block.text, {"1": 1, "2": 2})
 
 
-class Maven(Test):
-    language = "xml"
-
-    def test_every_dependency_names_our_package(self) -> None:
-        project = ElementTree.parse(ROOT / "bindings/java/pom.xml")
-        for block in blocks("xml"):
-            for field in ElementTree.fromstring(block.text):
-                self.assertEqual(field.text, project.findtext("{*}" + field.tag))
+def test_xml_dependencies_name_our_package() -> None:
+    project = ElementTree.parse(ROOT / "bindings/java/pom.xml")
+    for block in blocks("xml"):
+        for field in ElementTree.fromstring(block.text):
+            assert field.text == project.findtext("{*}" + field.tag)
 
 
 # In the languages of the bindings, the first block is a program, and the others are statements that may use its types.
 
 
-class Go(Test):
-    language = "go"
-
-    def test_every_block_compiles(self) -> None:
-        program, *others = blocks("go")
-        self.write("go.mod", f"module fragments\ngo 1.21\nrequire libraft v0.0.0\nreplace libraft => {ROOT}/bindings/go\n")
-        head = "\nfunc _(ctx context.Context, config raft.Config, leader *raft.Node) {\n"
-        self.write_block(program, ".go", program.text + "".join(f"{head}{block.text}}}\n" for block in others))
-        self.check("go", "vet", ".")
+def test_go_blocks_compile(scratch: Scratch) -> None:
+    program, *others = blocks("go")
+    scratch.write("go.mod", f"module fragments\ngo 1.21\nrequire libraft v0.0.0\nreplace libraft => {ROOT}/bindings/go\n")
+    head = "\nfunc _(ctx context.Context, config raft.Config, leader *raft.Node) {\n"
+    scratch.write_block(program, ".go", program.text + "".join(f"{head}{block.text}}}\n" for block in others))
+    scratch.check("go", "vet", ".")
 
 
-class Java(Test):
-    language = "java"
-
-    def test_every_block_compiles(self) -> None:
-        program, *others = blocks("java")
-        methods = "".join(f"void line{block.line}() throws Exception {{\n{block.text}}}\n" for block in others)
-        source = f"import java.time.Duration;\n{program.text}class Fragments {{\nConfig config; Node leader;\n{methods}}}\n"
-        self.check("javac", "-cp", ROOT / "bindings/java/target/classes", self.write("Counter.java", source))
+def test_java_blocks_compile(scratch: Scratch) -> None:
+    program, *others = blocks("java")
+    methods = "".join(f"void line{block.line}() throws Exception {{\n{block.text}}}\n" for block in others)
+    source = f"import java.time.Duration;\n{program.text}class Fragments {{\nConfig config; Node leader;\n{methods}}}\n"
+    scratch.check("javac", "-cp", ROOT / "bindings/java/target/classes", scratch.write("Counter.java", source))
 
 
-class JavaScript(Test):
-    language = "js"
-    CONTEXT = """
-        const { Client } = require('libraft');
-        const config = { cluster: 'demo', id: 1, dataDir: 'coordination', members: { 1: '10.0.0.2:7110' } };
-        const leader = await Node.open({ ...config, dataDir: 'leader', members: { 1: '10.0.0.1:7110' } }, new Counter());
-        const serve = async ({ signal }) => signal.throwIfAborted();
-    """
-
-    def test_every_block_runs(self) -> None:
-        program, *others = blocks("js")
-        (self.folder / "libraft").symlink_to(ROOT / "bindings/node")
-        statements = "".join(f"{{\n{block.text}}}\n" for block in others)
-        rest = f"main().then(async () => {{{self.CONTEXT}{statements}process.exit(0);\n}});\n"
-        # Each process has loopback addresses of its own.
-        source = re.sub(r"\b(10|127)\.0\.0\.", f"127.98.{os.getpid() % 256}.", program.text.replace("main();\n", rest))
-        self.assertEqual(self.check("node", self.write_block(program, ".js", source), NODE_PATH="."), "the total is 5\n")
+JS_CONTEXT = """
+    const { Client } = require('libraft');
+    const config = { cluster: 'demo', id: 1, dataDir: 'coordination', members: { 1: '10.0.0.2:7110' } };
+    const leader = await Node.open({ ...config, dataDir: 'leader', members: { 1: '10.0.0.1:7110' } }, new Counter());
+    const serve = async ({ signal }) => signal.throwIfAborted();
+"""
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_js_blocks_run(scratch: Scratch) -> None:
+    program, *others = blocks("js")
+    (scratch.folder / "libraft").symlink_to(ROOT / "bindings/node")
+    statements = "".join(f"{{\n{block.text}}}\n" for block in others)
+    rest = f"main().then(async () => {{{JS_CONTEXT}{statements}process.exit(0);\n}});\n"
+    # Each process has loopback addresses of its own.
+    source = re.sub(r"\b(10|127)\.0\.0\.", f"127.98.{os.getpid() % 256}.", program.text.replace("main();\n", rest))
+    assert scratch.check("node", scratch.write_block(program, ".js", source), NODE_PATH=".") == "the total is 5\n"

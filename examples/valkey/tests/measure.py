@@ -1,10 +1,10 @@
 """How much of its time does Valkey's main thread spend in libraft, at 30,000 commands a second? See stopwatch.c."""
 
-import contextlib
 import sys
 import time
 from pathlib import Path
 
+from cluster import Cluster
 from servers import leader_of, start_group
 
 RATE, SECONDS, CLIENTS = 30_000, 5, 200
@@ -18,8 +18,8 @@ def clocks(server):
     return time.monotonic(), run / 1e9, in_library / 1e9
 
 
-with contextlib.ExitStack() as stack:
-    servers = start_group(stack.callback, module="raft-timed.so")
+with Cluster() as cluster:
+    servers = start_group(cluster, module="raft-timed.so")
     leader = leader_of(servers)
     follower = next(server for server in servers if server is not leader)
     print("command  clients at  per second  main thread busy  in libraft  of the busy time")

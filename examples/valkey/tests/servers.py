@@ -1,39 +1,18 @@
 """Valkey servers with the module, and a client."""
 
 import contextlib
-import random
+import functools
 import socket
 import subprocess
-import tempfile
-import time
 from pathlib import Path
 
+from cluster import SECONDS, Process
+from cluster import until as until_true
+
 BUILD = Path(__file__).resolve().parents[3] / "build" / "valkey"
-BOUND_SECONDS = 60
-# Keep ports for this process while no server listens on them. The other tests reserve theirs by the same names.
-RESERVATIONS = []
 
-
-def free_port():
-    """Return a port that no other test uses, below those that the system gives to outgoing connections."""
-    while True:
-        port = random.randrange(10_000, 32_000)
-        with socket.socket() as probe, socket.socket(socket.AF_UNIX) as reservation, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            reservation.bind(f"\0raft-test-port-{port}")
-            RESERVATIONS.append(reservation.detach())
-            return port
-
-
-def wait_for(what, condition):
-    """Ask until `condition` returns something true, and return that. A server that does not answer is asked again."""
-    deadline = time.monotonic() + BOUND_SECONDS
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError):
-            if found := condition():
-                return found
-        time.sleep(0.01)
-    raise AssertionError(f"not in time: {what}")
+# A server that does not answer is asked again.
+until = functools.partial(until_true, despite=OSError)
 
 
 class Error(str):
@@ -42,7 +21,7 @@ class Error(str):
 
 class Client:
     def __init__(self, port):
-        with socket.create_connection(("127.0.0.1", port), BOUND_SECONDS) as connection:
+        with socket.create_connection(("127.0.0.1", port), SECONDS) as connection:
             self.file = connection.makefile("rwb")
 
     def __enter__(self):
@@ -80,25 +59,18 @@ class Client:
 class Server:
     """One Valkey, with its directory. `arguments` are those of valkey-server."""
 
-    def __init__(self, *arguments):
-        self.folder = tempfile.TemporaryDirectory(prefix="raft-valkey-")
-        self.directory, self.port, self.arguments, self.process = Path(self.folder.name), free_port(), arguments, None
+    def __init__(self, cluster, *arguments):
+        self.cluster, self.port, self.arguments = cluster, cluster.port(), arguments
+        self.directory = cluster.folder / f"valkey-{self.port}"
+        self.directory.mkdir()
+        self.start()
 
     def start(self):
-        words = ["valkey-server", "--port", self.port, "--save", "", "--logfile", "log", *self.arguments]
-        self.process = subprocess.Popen([str(word) for word in words], cwd=self.directory)
-        return self
+        words = ["valkey-server", "--port", self.port, "--save", "", *self.arguments]
+        self.process = Process(self.cluster, self.directory.name, *words, cwd=self.directory)
 
     def kill(self):
         self.process.kill()
-        self.process.wait()
-
-    def close(self):
-        self.kill()
-        self.folder.cleanup()
-
-    def log(self):
-        return (self.directory / "log").read_text(errors="replace")
 
     def __call__(self, *words):
         with Client(self.port) as client:
@@ -112,19 +84,16 @@ class Server:
         return {row[0]: float(row[1]) for row in rows}
 
 
-def start_group(cleanup, *settings, module="raft.so"):
-    """Start three servers, and return them when each answers. `cleanup` takes what must be called at the end."""
-    addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
-    servers = []
-    for number, address in enumerate(addresses, 1):
-        server = Server("--loadmodule", BUILD / module, number, address, "bootstrap", ",".join(addresses), *settings)
-        servers.append(server.start())
-        cleanup(server.close)
+def start_group(cluster, *settings, module="raft.so"):
+    """Start three servers, and return them when each answers."""
+    addresses = cluster.addresses(3)
+    bootstrap = "bootstrap", ",".join(addresses.values())
+    servers = [Server(cluster, "--loadmodule", BUILD / module, id, addresses[id], *bootstrap, *settings) for id in addresses]
     for server in servers:
-        wait_for("an answer", lambda: server("DBSIZE") == 0)
+        until(lambda: server("DBSIZE") == 0, "an answer")
     return servers
 
 
 def leader_of(servers):
     running = [server for server in servers if server.process.poll() is None]
-    return wait_for("a leader", lambda: next((server for server in running if server("RAFT", "ROLE") == "leader"), None))
+    return until(lambda: next((server for server in running if server("RAFT", "ROLE") == "leader"), None), "a leader")

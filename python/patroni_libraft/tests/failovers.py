@@ -13,8 +13,8 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import LOOP_WAIT, TTL, Cluster
 from machines import python
+from patronis import LOOP_WAIT, TTL, Patronis
 from writers import Writers
 
 STORES = ("libraft", "etcd3")
@@ -27,7 +27,7 @@ def fail_over(store: str, phases: list[float]) -> tuple[list[float], int]:
     both stores get the same ones.
     """
     outages = []
-    with Cluster(store, synchronous_mode=True, synchronous_mode_strict=True) as cluster:
+    with Patronis(store, synchronous_mode=True, synchronous_mode_strict=True) as cluster:
         cluster.start()
         with Writers(cluster) as writers:
             primaries = [writers.next_acknowledged().machine]

@@ -1,4 +1,4 @@
-"""Machines on loopback: each has an address of its own, a Patroni, a PostgreSQL, and a member of libraft or of etcd."""
+"""Machines on loopback: each has ports of its own, a Patroni, a PostgreSQL, and a member of libraft or of etcd."""
 
 from __future__ import annotations
 
@@ -9,24 +9,21 @@ import importlib.util
 import json
 import os
 import pwd
-import secrets
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import sysconfig
 import tempfile
-import threading
-import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Optional
 
 import psutil
 import psycopg2
+from cluster import Cluster, Process
+from cluster import until as until_true
 
 SECONDS = 180
 """The limit of every wait. Much more than a slow machine needs."""
@@ -35,16 +32,7 @@ NOBODY = pwd.getpwnam("nobody")
 USER: dict[str, Any] = {"user": NOBODY.pw_uid, "group": NOBODY.pw_gid, "extra_groups": []} if os.geteuid() == 0 else {}
 """How programs are started. PostgreSQL refuses root."""
 
-
-def until(condition: Callable[[], Any], what: str, interval: float = 0.2) -> Any:
-    """Wait until a condition is true, and return its value."""
-    end = time.monotonic() + SECONDS
-    pause = threading.Event()
-    while not (value := condition()):
-        if time.monotonic() > end:
-            raise AssertionError(f"waited {SECONDS} s for {what}")
-        pause.wait(interval)
-    return value
+until = functools.partial(until_true, seconds=SECONDS, interval=0.2)
 
 
 def postgresql_programs() -> Optional[Path]:
@@ -73,26 +61,20 @@ def python() -> Path:
     return copy / "bin" / "python"
 
 
-def free_addresses(*purposes: str) -> dict[str, str]:
-    """Return free ports on a new address of loopback. Outgoing connections use 127.0.0.1, and cannot take them."""
-    host = "127." + ".".join(str(1 + secrets.randbelow(254)) for _ in range(3))
-    with contextlib.ExitStack() as sockets:
-        ports = [sockets.enter_context(socket.create_server((host, 0))).getsockname()[1] for _ in purposes]
-    return {purpose: f"{host}:{port}" for purpose, port in zip(purposes, ports)}
-
-
 class Machine:
     """The programs of one machine, with their files in one folder."""
 
-    def __init__(self, folder: Path, id: int) -> None:
-        self.id = id
+    def __init__(self, cluster: Cluster, id: int) -> None:
+        self.cluster, self.id = cluster, id
         self.name = f"db{id}"
-        self.folder = folder / self.name
+        self.folder = cluster.folder / self.name
         self.folder.mkdir()
         give_away(self.folder)
-        self.address = free_addresses("postgresql", "api", "peers", "clients")
+        self.address = {purpose: cluster.address() for purpose in ("postgresql", "api", "peers", "clients")}
         self.config_file = self.folder / "patroni.yml"
-        self.programs: dict[str, subprocess.Popen[bytes]] = {}
+        self.programs: dict[str, Process] = {}
+        cluster.callback(self.free_shared_memory)
+        cluster.callback(self.kill)
 
     def __repr__(self) -> str:
         return self.name
@@ -102,10 +84,8 @@ class Machine:
     def start(self, program: str, *command: Any, user: dict[str, Any] = USER) -> None:
         """Start a program. What it prints is in `log`."""
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder), "LANG": "C.UTF-8"}
-        with (self.folder / f"{program}.log").open("ab") as log:
-            self.programs[program] = subprocess.Popen(
-                command, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **user
-            )
+        name = f"{self.name}/{program}"
+        self.programs[program] = Process(self.cluster, name, *command, cwd=self.folder, env=environment, **user)
 
     def log(self, program: str = "patroni") -> str:
         """Return all that a program has printed."""
@@ -113,11 +93,7 @@ class Machine:
 
     def end(self, program: str, how: signal.Signals) -> int:
         """End one program by a signal, and return its exit code."""
-        process = self.programs[program]
-        process.send_signal(how)
-        code = process.wait(SECONDS)
-        del self.programs[program]
-        return code
+        return self.programs.pop(program).end(how, SECONDS)
 
     def _postgresql(self) -> list[psutil.Process]:
         """Return the postmaster and its children. They outlive Patroni."""
@@ -131,7 +107,7 @@ class Machine:
         """Kill everything on this machine at once."""
         servers = self._postgresql()
         for process in self.programs.values():
-            process.kill()
+            process.send_signal(signal.SIGKILL)
         for server in servers:
             with contextlib.suppress(psutil.NoSuchProcess):
                 server.kill()

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Optional
 
 import psycopg2
-from cluster import Cluster
 from machines import SECONDS, Machine, until
+from patronis import Patronis
 
 INTERVAL = 0.1
 """Seconds between two inserts of a client. Times of a failover are this exact."""
@@ -30,7 +30,7 @@ class Insert:
 class Writers:
     """One client for each PostgreSQL, during a `with` block. They do not ask Patroni which one is the primary."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Patronis) -> None:
         cluster.settled().sql("CREATE TABLE rows (id bigint PRIMARY KEY)")
         self.inserts: list[Insert] = []
         self._rows = itertools.count()

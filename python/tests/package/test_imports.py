@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ast
 import builtins
-import unittest
 from collections import defaultdict
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -35,16 +34,12 @@ def circles(package: Path) -> list[list[str]]:
     return found
 
 
-class Imports(unittest.TestCase):
-    def test_no_modules_import_each_other_in_a_circle(self):
-        self.assertEqual(circles(PACKAGE), [])
-
-    def test_importing_everything_replaces_nothing_of_python(self):
-        names: dict[str, object] = {}
-        exec("from raft_engine import *", names)
-        self.assertIn("Replicated", names)
-        self.assertEqual(set(names) & set(dir(builtins)), set())
+def test_no_modules_import_each_other_in_a_circle():
+    assert circles(PACKAGE) == []
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_importing_everything_replaces_nothing_of_python():
+    names: dict[str, object] = {}
+    exec("from raft_engine import *", names)
+    assert "Replicated" in names
+    assert set(names) & set(dir(builtins)) == set()

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
-import unittest
 
 PROGRAM = """
 import raft_engine
@@ -25,13 +25,8 @@ interpreters.destroy(other)
 """
 
 
-class Interpreters(unittest.TestCase):
-    def test_a_subinterpreter_gets_an_import_error(self):
-        done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=False)
-        self.assertEqual(done.returncode, 0, done.stderr)
-        # From Python 3.13 on, Python itself refuses the module.
-        self.assertRegex(done.stdout, "main interpreter only|not support loading in subinterpreters")
-
-
-if __name__ == "__main__":
-    unittest.main()
+def test_a_subinterpreter_gets_an_import_error():
+    done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    # From Python 3.13 on, Python itself refuses the module.
+    assert re.search("main interpreter only|not support loading in subinterpreters", done.stdout)

@@ -5,14 +5,15 @@ from __future__ import annotations
 import os
 import sys
 import traceback
-import unittest
 from collections.abc import Callable
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Optional
 
+import pytest
+from cluster import SECONDS, until
 from raft_engine import List, Rejected, Replicated, Set, command
-from support import SECONDS, started, until
+from support import started
 from .test_replicated import Bag, copy_of
 
 
@@ -83,67 +84,68 @@ def is_interrupted_at(line: int, call: Callable[[], object]) -> bool:
     return False
 
 
-class Commands(unittest.TestCase):
-    def test_an_interrupted_dry_run_changes_nothing(self):
-        bag = Bag()
-        for seed in range(20):
-            bag.run(seed, False)
-        before, digest = repr(bag), bag._core.machine.digest()
-        for seed in range(12):
-            data = bag._core.commands["run", 1].encode((seed, seed % 3 == 0), {})
-            line = 1
-            while is_interrupted_at(line, lambda data=data: bag._core.machine.run(data, 99, 1.0, is_dry_run=True)):
-                self.assertEqual((bag._core.machine.digest(), repr(bag)), (digest, before), (seed, line))
-                line += 1
-            self.assertGreater(line, 20)
+def test_an_interrupted_dry_run_changes_nothing():
+    bag = Bag()
+    for seed in range(20):
+        bag.run(seed, False)
+    before, digest = repr(bag), bag._core.machine.digest()
+    for seed in range(12):
+        data = bag._core.commands["run", 1].encode((seed, seed % 3 == 0), {})
+        line = 1
+        while is_interrupted_at(line, lambda data=data: bag._core.machine.run(data, 99, 1.0, is_dry_run=True)):
+            assert (bag._core.machine.digest(), repr(bag)) == (digest, before), (seed, line)
+            line += 1
+        assert line > 20
 
-    def test_what_is_gone_rejects_the_command(self):
-        race = Race()
-        race.fill(frozenset({"a"}), ("b",))
-        self.assertEqual(race.take(), "a")
-        race.leave("b")
-        for late in (race.take, lambda: race.leave("b")):
-            with self.assertRaises(Rejected):
-                late()
 
-    def test_a_long_result_rejects_the_command(self):
-        race = Race()
-        for _ in range(5):
-            race.write(bytes(250_000))
-        with self.assertRaisesRegex(Rejected, "export.*bytes"):
-            race.export()
+def test_what_is_gone_rejects_the_command():
+    race = Race()
+    race.fill(frozenset({"a"}), ("b",))
+    assert race.take() == "a"
+    race.leave("b")
+    for late in (race.take, lambda: race.leave("b")):
+        with pytest.raises(Rejected):
+            late()
 
-    def test_a_snapshot_keeps_a_value_that_equals_its_default(self):
-        race = Race()
-        race.pay(Decimal("5.00"))
-        race.pay(Decimal("-5.00"))
-        self.assertEqual(str(copy_of(race).balance), "0.00")
 
-    def test_a_plain_set_is_added_in_the_same_order_everywhere(self):
-        race = Race()
-        race.fill(frozenset(map(str, range(1000, 1100))), ())
-        self.assertEqual(list(race.free), [str(number) for number in range(1000, 1100)])
+def test_a_long_result_rejects_the_command():
+    race = Race()
+    for _ in range(5):
+        race.write(bytes(250_000))
+    with pytest.raises(Rejected, match="export.*bytes"):
+        race.export()
 
-    def test_a_watch_waits_through_any_number_of_commands_that_change_nothing(self):
-        race = Race()
+
+def test_a_snapshot_keeps_a_value_that_equals_its_default():
+    race = Race()
+    race.pay(Decimal("5.00"))
+    race.pay(Decimal("-5.00"))
+    assert str(copy_of(race).balance) == "0.00"
+
+
+def test_a_plain_set_is_added_in_the_same_order_everywhere():
+    race = Race()
+    race.fill(frozenset(map(str, range(1000, 1100))), ())
+    assert list(race.free) == [str(number) for number in range(1000, 1100)]
+
+
+def test_a_watch_waits_through_any_number_of_commands_that_change_nothing():
+    race = Race()
+    race.fill(frozenset({"a"}), ())
+    watch = race.free.watch()
+    waiting = started(lambda: next(watch))
+    for _ in range(100):
+        until(lambda: watch._wake, "the thread to wait again")
         race.fill(frozenset({"a"}), ())
-        watch = race.free.watch()
-        waiting = started(lambda: next(watch))
-        for _ in range(100):
-            until(lambda: watch._wake, "the thread to wait again")
-            race.fill(frozenset({"a"}), ())
-        depths = [len(traceback.extract_stack(frame)) for frame in sys._current_frames().values()]
-        self.assertLess(max(depths), 100, "no call for each command")
-        race.fill(frozenset({"b"}), ())
-        self.assertEqual(waiting.result(SECONDS).key, "b")
-
-    def test_a_frozenset_may_have_anything_with_an_order(self):
-        kind = List[frozenset[tuple[int, Optional[str]]]]
-        with self.assertRaisesRegex(TypeError, "with an order"):
-            type("Wrong", (Replicated,), {"__annotations__": {"a": kind}, "__module__": __name__})()
-        for element in (int, tuple[int, str], Place):
-            type("Right", (Replicated,), {"__annotations__": {"a": List[frozenset[element]]}, "__module__": __name__})()
+    depths = [len(traceback.extract_stack(frame)) for frame in sys._current_frames().values()]
+    assert max(depths) < 100, "no call for each command"
+    race.fill(frozenset({"b"}), ())
+    assert waiting.result(SECONDS).key == "b"
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_a_frozenset_may_have_anything_with_an_order():
+    kind = List[frozenset[tuple[int, Optional[str]]]]
+    with pytest.raises(TypeError, match="with an order"):
+        type("Wrong", (Replicated,), {"__annotations__": {"a": kind}, "__module__": __name__})()
+    for element in (int, tuple[int, str], Place):
+        type("Right", (Replicated,), {"__annotations__": {"a": List[frozenset[element]]}, "__module__": __name__})()

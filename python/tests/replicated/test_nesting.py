@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import unittest
 from dataclasses import dataclass
 from typing import Any, Optional
 
 import msgspec
-
+import pytest
 from raft_engine import Rejected, Replicated, command
 from raft_engine.replicated._command import command_bytes
 from raft_engine.replicated._values import MAX_NESTING, _is_shallow, encode
@@ -43,52 +42,50 @@ def nested(depth: int) -> Any:
     return value
 
 
-class NestingTest(unittest.TestCase):
-    def test_arguments_are_rejected_at_one_depth_on_every_stack(self):
-        notes = Notes()
+def test_arguments_are_rejected_at_one_depth_on_every_stack():
+    notes = Notes()
 
-        def deeper(calls: int, value: Any) -> Any:
-            return deeper(calls - 1, value) if calls else notes.note(value)
+    def deeper(calls: int, value: Any) -> Any:
+        return deeper(calls - 1, value) if calls else notes.note(value)
 
-        for calls in (0, 400):
-            self.assertEqual(deeper(calls, nested(MAX_NESTING - 1)), nested(MAX_NESTING - 1))
-            for depth in (MAX_NESTING, 500, 950, 20_000):
-                with self.subTest(calls=calls, depth=depth), self.assertRaisesRegex(Rejected, "nested more than"):
-                    deeper(calls, nested(depth))
-        self.assertEqual(notes.count, 2)
-
-    def test_bytes_in_the_log_are_rejected_at_the_same_depth(self):
-        notes = Notes()
+    for calls in (0, 400):
+        assert deeper(calls, nested(MAX_NESTING - 1)) == nested(MAX_NESTING - 1)
         for depth in (MAX_NESTING, 500, 950, 20_000):
-            arguments = b"\x91" * (depth + 1) + b"\x00"
-            with self.subTest(depth=depth), self.assertRaises(Rejected):
-                notes._core.run_here(command_bytes("note", 1, arguments))
-        notes._core.run_here(command_bytes("note", 1, b"\x91" * MAX_NESTING + b"\x00"))
+            with pytest.raises(Rejected, match="nested more than"):
+                deeper(calls, nested(depth))
+    assert notes.count == 2
 
-    def test_results_and_state_are_rejected_at_a_depth(self):
-        notes = Notes()
-        notes.wrap(MAX_NESTING)
-        with self.assertRaisesRegex(Rejected, "the result of wrap"):
-            notes.wrap(MAX_NESTING + 1)
-        with self.assertRaisesRegex(Rejected, "latest: values are nested"):
-            for _ in range(MAX_NESTING + 1):
-                notes.push()
-        state = notes.latest
-        with self.assertRaises(Rejected):
+
+def test_bytes_in_the_log_are_rejected_at_the_same_depth():
+    notes = Notes()
+    for depth in (MAX_NESTING, 500, 950, 20_000):
+        arguments = b"\x91" * (depth + 1) + b"\x00"
+        with pytest.raises(Rejected):
+            notes._core.run_here(command_bytes("note", 1, arguments))
+    notes._core.run_here(command_bytes("note", 1, b"\x91" * MAX_NESTING + b"\x00"))
+
+
+def test_results_and_state_are_rejected_at_a_depth():
+    notes = Notes()
+    notes.wrap(MAX_NESTING)
+    with pytest.raises(Rejected, match="the result of wrap"):
+        notes.wrap(MAX_NESTING + 1)
+    with pytest.raises(Rejected, match="latest: values are nested"):
+        for _ in range(MAX_NESTING + 1):
             notes.push()
-        self.assertEqual(notes.latest, state)
-
-    def test_the_depth_of_every_kind_of_value_is_known(self):
-        leaves = [None, True, 0, -1, 200, -200, 70_000, -70_000, 1 << 40, -(1 << 40), 0.5, "a", "b" * 40, "c" * 300]
-        leaves += ["d" * 70_000, b"", b"e" * 300, b"f" * 70_000, msgspec.msgpack.Ext(5, b"1234"), {}, {"key": 1}]
-        for depth in (MAX_NESTING, MAX_NESTING + 1):
-            value: Any = [0]
-            for at in range(depth - 2):
-                leaf = leaves[at % len(leaves)]
-                value = {"leaf": leaf, "value": value} if at % 3 == 0 else [leaf, value]
-            for several in (0, 20, 70_000):
-                self.assertEqual(_is_shallow(memoryview(encode([0] * several + [value]))), depth == MAX_NESTING)
+    state = notes.latest
+    with pytest.raises(Rejected):
+        notes.push()
+    assert notes.latest == state
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_the_depth_of_every_kind_of_value_is_known():
+    leaves = [None, True, 0, -1, 200, -200, 70_000, -70_000, 1 << 40, -(1 << 40), 0.5, "a", "b" * 40, "c" * 300]
+    leaves += ["d" * 70_000, b"", b"e" * 300, b"f" * 70_000, msgspec.msgpack.Ext(5, b"1234"), {}, {"key": 1}]
+    for depth in (MAX_NESTING, MAX_NESTING + 1):
+        value: Any = [0]
+        for at in range(depth - 2):
+            leaf = leaves[at % len(leaves)]
+            value = {"leaf": leaf, "value": value} if at % 3 == 0 else [leaf, value]
+        for several in (0, 20, 70_000):
+            assert _is_shallow(memoryview(encode([0] * several + [value]))) == (depth == MAX_NESTING)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import socket
-import unittest
 from typing import Any
 
+import pytest
 import raft_engine
+from cluster import SECONDS, until
 from raft_engine import Config, Dict, List, MemberRole, Replicated, Role, command
-from support import SECONDS, SETTINGS, NodeTest, free_ports, until
+from support import SETTINGS
 
 
 class Sums(Replicated):
@@ -28,114 +29,122 @@ class Sums(Replicated):
         return len(data)
 
 
-class Scenarios(NodeTest):
-    def setUp(self):
-        super().setUp()
-        self.addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(4), 1)}
+@pytest.fixture
+def addresses(cluster):
+    return cluster.addresses(4)
 
-    def open(self, id: int, initial_members: int = 3, join: bool = False, **settings: Any) -> Sums:
-        members = {each: self.addresses[each] for each in range(1, initial_members + 1)}
+
+@pytest.fixture
+def open_sums(cluster, addresses):
+    def open_sums(id: int, initial_members: int = 3, join: bool = False, **settings: Any) -> Sums:
+        members = {each: addresses[each] for each in range(1, initial_members + 1)}
         config = Config(
             "sums",
             id,
-            self.folder / str(id),
+            cluster.folder / str(id),
             None if join else members,
-            listen=self.addresses[id],
-            join=[self.addresses[1]] if join else None,
+            listen=addresses[id],
+            join=[addresses[1]] if join else None,
             settings=SETTINGS | settings,
         )
-        opened = raft_engine.open(Sums, config).__enter__()
-        self.addCleanup(opened.close)
-        return opened
+        return cluster.enter_context(raft_engine.open(Sums, config))
 
-    def leader_of(self, *all: Sums) -> Sums:
-        return until(
-            lambda: next((each for each in all if each.node.status().role is Role.LEADER), None), "one of them to lead"
-        )
-
-    def test_two_objects_have_the_same_state(self):
-        one, two = self.open(1, 2), self.open(2, 2)
-        one.add(150, timeout=SECONDS)
-        two.add(200, timeout=SECONDS)
-        one.read_barrier(SECONDS)
-        self.assertEqual((one.total, two.total, list(one.values)), (350, 350, [150, 200]))
-
-    def test_a_lost_leader_is_replaced_and_returns(self):
-        all = {id: self.open(id) for id in (1, 2, 3)}
-        all[1].add(1, timeout=SECONDS)
-        lost = all[1].node.wait_for_leader(SECONDS)
-        all.pop(lost).close()
-        [one, two] = all.values()
-        self.assertEqual(one.add(2, timeout=SECONDS), 3)
-        self.assertNotEqual(two.node.wait_for_leader(SECONDS), lost)
-        back = self.open(lost)
-        back.read_barrier(SECONDS)
-        self.assertEqual(back.total, 3)
-
-    def test_a_long_log_is_compacted_and_restored(self):
-        all = [self.open(id, snapshot_log_bytes=1 << 20) for id in (1, 2, 3)]
-        for number in range(12):
-            all[number % 3].store(str(number), bytes(200_000), timeout=SECONDS)
-        until(lambda: all[0].node.status().snapshot, "a snapshot")
-        all[0].close()
-        again = self.open(1, snapshot_log_bytes=1 << 20)
-        again.read_barrier(SECONDS)
-        self.assertEqual(sorted(again.blobs), sorted(map(str, range(12))))
-
-    def test_the_journal_is_applied_after_all_servers_restart(self):
-        for round in (1, 2):
-            all = [self.open(id) for id in (1, 2, 3)]
-            self.assertEqual(all[2].add(10, timeout=SECONDS), 10 * round)
-            for each in all:
-                each.close()
-
-    def test_large_commands_are_replicated(self):
-        one, two = self.open(1, 2), self.open(2, 2)
-        self.assertEqual(one.store("big", bytes(5 << 20), timeout=SECONDS), 5 << 20)
-        two.read_barrier(SECONDS)
-        self.assertEqual(len(two.blobs["big"]), 5 << 20)
-
-    def test_members_are_added_and_removed_while_commands_run(self):
-        all = {id: self.open(id, 2) for id in (1, 2)}
-        all[1].add(5, timeout=SECONDS)
-        all[4] = self.open(4, join=True)
-        change = raft_engine.AddMember(4, self.addresses[4], role=MemberRole.LEARNER)
-        self.leader_of(all[1], all[2]).node.change_members([change], timeout=SECONDS)
-        self.assertEqual(all[4].add(5, timeout=SECONDS), 10)
-        self.leader_of(all[1], all[2]).node.change_members([raft_engine.RemoveMember(4)], timeout=SECONDS)
-        with self.assertRaises(raft_engine.RequestError) as caught:
-            all[4].add(1, timeout=1)
-        # The leader may take a last command before the removed server has heard of its removal.
-        is_known = isinstance(caught.exception, raft_engine.NotAppliedError)
-        self.assertIn(all[1].add(1, timeout=SECONDS), [11] if is_known else [11, 12])
-
-    def test_a_leader_without_a_majority_gives_up(self):
-        all = {id: self.open(id) for id in (1, 2, 3)}
-        all[1].add(1, timeout=SECONDS)
-        leader = all.pop(all[1].node.wait_for_leader(SECONDS))
-        for other in all.values():
-            other.close()
-        until(lambda: leader.node.status().role is not Role.LEADER, "the leader to give up")
-        with self.assertRaisesRegex(raft_engine.RequestError, "no connection to server"):
-            leader.add(1, timeout=0.3)
-
-    def test_servers_with_different_secrets_refuse_each_other(self):
-        secrets = [raft_engine.generate_secret() for _ in range(2)]
-        one, two = (self.open(id, 2, secret=secret) for id, secret in zip((1, 2), secrets))
-        with self.assertRaises(raft_engine.NotAppliedError):
-            one.add(1, timeout=1)
-        self.assertEqual(two.node.status().members, ())
-
-    def test_servers_can_use_ipv6(self):
-        with socket.socket(socket.AF_INET6) as free:
-            try:
-                free.bind(("::1", 0))
-            except OSError:
-                return print("not run: servers on IPv6, because this machine has no ::1")
-            port = free.getsockname()[1]
-        self.addresses = {1: f"[::1]:{port}"}
-        self.assertEqual(self.open(1, 1).add(1, timeout=SECONDS), 1)
+    return open_sums
 
 
-if __name__ == "__main__":
-    unittest.main()
+def leader_of(*all: Sums) -> Sums:
+    return until(
+        lambda: next((each for each in all if each.node.status().role is Role.LEADER), None), "one of them to lead"
+    )
+
+
+def test_two_objects_have_the_same_state(open_sums):
+    one, two = open_sums(1, 2), open_sums(2, 2)
+    one.add(150, timeout=SECONDS)
+    two.add(200, timeout=SECONDS)
+    one.read_barrier(SECONDS)
+    assert (one.total, two.total, list(one.values)) == (350, 350, [150, 200])
+
+
+def test_a_lost_leader_is_replaced_and_returns(open_sums):
+    all = {id: open_sums(id) for id in (1, 2, 3)}
+    all[1].add(1, timeout=SECONDS)
+    lost = all[1].node.wait_for_leader(SECONDS)
+    all.pop(lost).close()
+    [one, two] = all.values()
+    assert one.add(2, timeout=SECONDS) == 3
+    assert two.node.wait_for_leader(SECONDS) != lost
+    back = open_sums(lost)
+    back.read_barrier(SECONDS)
+    assert back.total == 3
+
+
+def test_a_long_log_is_compacted_and_restored(open_sums):
+    all = [open_sums(id, snapshot_log_bytes=1 << 20) for id in (1, 2, 3)]
+    for number in range(12):
+        all[number % 3].store(str(number), bytes(200_000), timeout=SECONDS)
+    until(lambda: all[0].node.status().snapshot, "a snapshot")
+    all[0].close()
+    again = open_sums(1, snapshot_log_bytes=1 << 20)
+    again.read_barrier(SECONDS)
+    assert sorted(again.blobs) == sorted(map(str, range(12)))
+
+
+def test_the_journal_is_applied_after_all_servers_restart(open_sums):
+    for round in (1, 2):
+        all = [open_sums(id) for id in (1, 2, 3)]
+        assert all[2].add(10, timeout=SECONDS) == 10 * round
+        for each in all:
+            each.close()
+
+
+def test_large_commands_are_replicated(open_sums):
+    one, two = open_sums(1, 2), open_sums(2, 2)
+    assert one.store("big", bytes(5 << 20), timeout=SECONDS) == 5 << 20
+    two.read_barrier(SECONDS)
+    assert len(two.blobs["big"]) == 5 << 20
+
+
+def test_members_are_added_and_removed_while_commands_run(open_sums, addresses):
+    all = {id: open_sums(id, 2) for id in (1, 2)}
+    all[1].add(5, timeout=SECONDS)
+    all[4] = open_sums(4, join=True)
+    change = raft_engine.AddMember(4, addresses[4], role=MemberRole.LEARNER)
+    leader_of(all[1], all[2]).node.change_members([change], timeout=SECONDS)
+    assert all[4].add(5, timeout=SECONDS) == 10
+    leader_of(all[1], all[2]).node.change_members([raft_engine.RemoveMember(4)], timeout=SECONDS)
+    with pytest.raises(raft_engine.RequestError) as caught:
+        all[4].add(1, timeout=1)
+    # The leader may take a last command before the removed server has heard of its removal.
+    is_known = isinstance(caught.value, raft_engine.NotAppliedError)
+    assert all[1].add(1, timeout=SECONDS) in ([11] if is_known else [11, 12])
+
+
+def test_a_leader_without_a_majority_gives_up(open_sums):
+    all = {id: open_sums(id) for id in (1, 2, 3)}
+    all[1].add(1, timeout=SECONDS)
+    leader = all.pop(all[1].node.wait_for_leader(SECONDS))
+    for other in all.values():
+        other.close()
+    until(lambda: leader.node.status().role is not Role.LEADER, "the leader to give up")
+    with pytest.raises(raft_engine.RequestError, match="no connection to server"):
+        leader.add(1, timeout=0.3)
+
+
+def test_servers_with_different_secrets_refuse_each_other(open_sums):
+    secrets = [raft_engine.generate_secret() for _ in range(2)]
+    one, two = (open_sums(id, 2, secret=secret) for id, secret in zip((1, 2), secrets))
+    with pytest.raises(raft_engine.NotAppliedError):
+        one.add(1, timeout=1)
+    assert two.node.status().members == ()
+
+
+def test_servers_can_use_ipv6(open_sums, addresses):
+    with socket.socket(socket.AF_INET6) as free:
+        try:
+            free.bind(("::1", 0))
+        except OSError:
+            pytest.skip("servers on IPv6, because this machine has no ::1")
+        port = free.getsockname()[1]
+    addresses[1] = f"[::1]:{port}"
+    assert open_sums(1, 1).add(1, timeout=SECONDS) == 1

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import secrets
-import shutil
 import subprocess
-import sys
-import tempfile
-from pathlib import Path
 from typing import Any, Optional
 
 import yaml
+from cluster import Cluster
 from machines import SECONDS, USER, Machine, give_away, postgresql_programs, python, until
 
 import raft_engine
@@ -33,7 +30,7 @@ SMALL_POSTGRESQL = {
 }
 
 
-class Cluster:
+class Patronis(Cluster):
     """Three machines. Use it in a `with` statement, which prints the ends of the logs after a failure.
 
     Args:
@@ -43,26 +40,15 @@ class Cluster:
     """
 
     def __init__(self, store: str = "libraft", databases: int = 3, **dynamic: Any) -> None:
+        super().__init__()
         self.store = store
         self.dynamic = {"ttl": TTL, "loop_wait": LOOP_WAIT, "retry_timeout": RETRY_TIMEOUT, **dynamic}
-        self.folder = give_away(Path(tempfile.mkdtemp(prefix="patroni-")))
-        self.machines = [Machine(self.folder, id) for id in (1, 2, 3)]
+        give_away(self.folder)
+        self.machines = [Machine(self, id) for id in (1, 2, 3)]
         self.databases = self.machines[:databases]
         for name in ("members.secret", "clients.secret"):
             (self.folder / name).touch(0o600)
             give_away(self.folder / name).write_text(raft_engine.generate_secret())
-
-    def __enter__(self) -> Cluster:
-        return self
-
-    def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> None:
-        for machine in self.machines:
-            machine.kill()
-            machine.free_shared_memory()
-        if error is not None:
-            for log in sorted(self.folder.glob("*/*.log")):
-                print(f"--- {log}", *log.read_text(errors="replace").splitlines()[-40:], sep="\n", file=sys.stderr)
-        shutil.rmtree(self.folder, ignore_errors=True)
 
     # ---- Configuration ----
 
