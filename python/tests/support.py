@@ -56,6 +56,18 @@ class Journal(raft_engine.StateMachine):
         self.events.append(event)
 
 
+class Gated(Journal):
+    """Applies nothing until a test sets `gate`."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.gate = threading.Event()
+
+    def apply(self, commands):
+        self.gate.wait(SECONDS)
+        return super().apply(commands)
+
+
 def started(call: Callable[[], Any]) -> Future[Any]:
     """Call a function in a thread, and return its future. If the call never ends, the process ends nevertheless."""
     future: Future[Any] = Future()

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import pickle
 import re
-import threading
 import time
 
 import pytest
 import raft_engine
 from cluster import SECONDS
 from raft_engine import errors
-from support import Journal, members_of, open_leader, open_node
+from support import Gated, members_of, open_leader, open_node
 
 
 # ---- Arguments ----
@@ -98,21 +97,15 @@ def test_a_second_snapshot_of_the_same_state_is_refused(cluster):
 
 
 def test_a_call_returns_at_its_deadline_although_the_state_machine_is_busy(cluster):
-    released = threading.Event()
-
-    class Slow(Journal):
-        def apply(self, commands):
-            released.wait(SECONDS)
-            return super().apply(commands)
-
     def lateness():
         began = time.monotonic()
         with pytest.raises(raft_engine.RequestError):
             node.propose(b"a", timeout=0.02)
         return time.monotonic() - began - 0.02
 
-    node = open_leader(cluster, Slow())
-    cluster.callback(released.set)
+    machine = Gated()
+    node = open_leader(cluster, machine)
+    cluster.callback(machine.gate.set)
     # A busy machine makes some calls late. A wait that is too long makes all of them late.
     assert any(lateness() < 0.01 for _ in range(100))
 

@@ -87,8 +87,7 @@ def test_a_server_joins_and_another_one_leaves(group):
     assert (status.highest_id, status.change, status.outgoing_voters, status.removed) == (3, None, (), None)
     assert status.members[0].priority == 2
 
-    leader = group.lead()
-    gone = next(id for id, node in group.nodes.items() if node is leader)
+    gone = find_leader(group.nodes)
     group.change(RemoveMember(gone))
     until(lambda: group.nodes[gone].status().removed, "the removed server to notice it")
     until(

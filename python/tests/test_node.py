@@ -13,7 +13,7 @@ import pytest
 import raft_engine
 from cluster import SECONDS, until
 from raft_engine import LINEARIZABLE, STALE, Role, at_least
-from support import Journal, open_leader, open_node
+from support import Gated, Journal, open_leader, open_node, started
 
 
 # ---- Requests ----
@@ -74,19 +74,13 @@ def test_many_threads_can_propose_at_once(cluster):
 
 
 def test_an_exit_in_the_callback_of_a_future_is_reported(cluster):
-    gate = threading.Event()
-
-    class Gated(Journal):
-        def apply(self, commands):
-            gate.wait(SECONDS)
-            return super().apply(commands)
-
-    node = open_leader(cluster, Gated())
+    machine = Gated()
+    node = open_leader(cluster, machine)
     default = mock.patch("sys.unraisablehook", wraps=sys.__unraisablehook__)
     with default as hook, contextlib.redirect_stderr(io.StringIO()):
         futures = node.propose_many_submit([b"a", b"b"])
         futures[0].add_done_callback(lambda _: sys.exit(3))
-        gate.set()
+        machine.gate.set()
         assert futures[1].result(SECONDS).result == b"2"
     assert hook.call_args[0][0].exc_type is SystemExit
     assert node.propose(b"c", timeout=SECONDS).result == b"3"
@@ -218,32 +212,16 @@ def test_a_snapshot_can_be_plain_bytes(cluster):
 
 
 def test_close_completes_every_pending_request(cluster):
-    release = threading.Event()
-
-    class Stuck(Journal):
-        def apply(self, commands):
-            release.wait(SECONDS)
-            return super().apply(commands)
-
-    node = open_leader(cluster, Stuck())
+    machine = Gated()
+    node = open_leader(cluster, machine)
     futures = node.propose_many_submit([b"a"] * 10)
-    ends = []
-
-    def wait_for_ever():
-        try:
-            ends.append(node.query(b"a", at_least(1 << 53)))
-        except raft_engine.RaftError as error:
-            ends.append(error)
-
-    waiter = threading.Thread(target=wait_for_ever)
-    waiter.start()
+    waiting = started(lambda: node.query(b"a", at_least(1 << 53)))
     until(lambda: len(node._requester.bridge.requests) == 2, "both requests")
     closer = threading.Thread(target=node.close)
     closer.start()
-    release.set()
+    machine.gate.set()
     closer.join()
-    waiter.join()
-    assert isinstance(ends[0], raft_engine.ClosedError)
+    assert isinstance(waiting.exception(SECONDS), raft_engine.ClosedError)
     for future in futures:
         # If the server closed before it took the proposal, the proposal is not applied.
         ends = (type(None), raft_engine.ClosedWhilePendingError, raft_engine.ClosedError)
