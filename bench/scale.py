@@ -22,9 +22,9 @@ RUN_MS = 2000
 RATE = 5000
 ROUND_TRIP_S = 0.05
 PIECE_BYTES = 1 << 20
-PATIENCE_S = 600
+TIMEOUT_S = 600
 
-until = functools.partial(until_true, seconds=PATIENCE_S, interval=0.1)
+until = functools.partial(until_true, seconds=TIMEOUT_S, interval=0.1)
 
 
 class Scale:
@@ -73,7 +73,7 @@ class Scale:
             leader = lead_at_first(servers)
 
             def take() -> None:
-                leader.ask(f"snapshot {self.state_bytes}", PATIENCE_S)
+                leader.ask(f"snapshot {self.state_bytes}", TIMEOUT_S)
 
             with plain_file() as file:
                 floor = seconds(lambda: write(file, self.state_bytes))
@@ -114,7 +114,7 @@ class Scale:
         missed_bytes = 0
         while missed_bytes < 64 << 20:
             missed_bytes += 4096 * run(servers, 256, 4096, milliseconds=250) // 4
-        leader.ask(f"snapshot {self.state_bytes}", PATIENCE_S)
+        leader.ask(f"snapshot {self.state_bytes}", TIMEOUT_S)
         return leader
 
     def _catch_up(self, servers: Servers) -> float:
@@ -127,7 +127,7 @@ class Scale:
 
 
 def each(servers: Servers, key: str) -> list[int]:
-    return [node.ask("status", PATIENCE_S)[key] for node in servers.nodes.values()]
+    return [node.ask("status", TIMEOUT_S)[key] for node in servers.nodes.values()]
 
 
 def until_steady(servers: Servers) -> None:

@@ -45,8 +45,8 @@ class Group:
         self.is_writing.set()
         self.written = []  # the words that were acknowledged, with the time
 
-    def start(self, id, language, how):
-        self.servers[id] = server = Driver(self.cluster, language, id, str(id), how, self.members).wait_ready()
+    def start(self, id, language, mode):
+        self.servers[id] = server = Driver(self.cluster, language, id, str(id), mode, self.members).wait_ready()
         threading.Thread(target=self.write, args=(server,), daemon=True).start()
 
     def write(self, server):
@@ -85,12 +85,12 @@ class Group:
     def check(self):
         """Every acknowledged word is there, none is there twice, and all servers have the same state."""
         servers, written = list(self.servers.values()), {word for _, word in self.written}
-        verdict = self.leader().ask("digest")
+        result = self.leader().ask("digest")
         texts = [servers[0].ask(f"query get k{key}").removeprefix("ok").strip() for key in range(KEYS)]
         words = [int(word) for text in texts for word in text.split(",") if word]
         lost = written - set(words)
-        if lost or len(words) != len(set(words)) or verdict != "ok agreed":
-            raise SystemExit(f"{len(lost)} words are lost, {len(words) - len(set(words))} are there twice: {verdict}")
+        if lost or len(words) != len(set(words)) or result != "ok agreed":
+            raise SystemExit(f"{len(lost)} words are lost, {len(words) - len(set(words))} are there twice: {result}")
         say(f"    {GREEN}all {len(words)} words are there once, and {len(servers)} servers have the same state{PLAIN}")
 
 

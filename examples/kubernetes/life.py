@@ -1,6 +1,6 @@
 """Checks shop.yaml, and plays its life with real servers: deleted pods, lost machines and volumes, new addresses, rolling restarts.
 
-    life.py FOLDER_WITH_RAFTCTL KV_C                 each kind of loss once, as `make test` does
+    life.py FOLDER_WITH_RAFTCTL KV_C                 each kind of loss once, as `make test-all` does
     life.py FOLDER_WITH_RAFTCTL KV_C --losses 1000   so many random losses; this also demands the times below
 
 A client writes all the time. No step needs a person, and no acknowledged write may be lost.
@@ -67,7 +67,7 @@ class Life:
         self.writer = Writer(cluster)
         self.marks, self.back, self.pauses = [], [], []
 
-    def found(self):
+    def bootstrap(self):
         """The pods come one after the other, and their names later."""
         for pod in self.pods:
             pod.create()
@@ -142,7 +142,7 @@ class Life:
 
 
 def play(life, losses, restarts):
-    life.found()
+    life.bootstrap()
     kinds = [(how, count, volume) for how in ("process", "machine") for count in (1, 2, 3) for volume in (False, True)]
     sample = [("process", 1, True), ("machine", 1, False), ("machine", 3, True)]
     for at, kind in enumerate(life.random.choices(kinds, k=losses) if losses is not None else sample, 1):
@@ -185,7 +185,7 @@ def main():
     with StatefulSet(arguments.program.resolve(), arguments.built / "raftctl") as cluster:
         life = Life(cluster, arguments.seed)
         play(life, arguments.losses, arguments.restarts)
-    # Only a campaign is held to the time limits. The sample of `make test` may run on a busy machine.
+    # Only a campaign is held to the time limits. The sample of `make test-all` may run on a busy machine.
     is_in_time = report(life) or arguments.losses is None
     print("2 passed, 0 failed" if is_in_time else "1 passed, 1 failed")
     return 0 if is_in_time else 1

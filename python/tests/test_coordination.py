@@ -213,9 +213,9 @@ def test_a_wrong_setting_leaves_the_directory_free(cluster):
 
 
 def test_a_client_with_another_secret_is_refused(cluster):
-    stranger = connect(cluster, open_member(cluster), settings={"client_secret": raft_engine.generate_secret()})
+    client = connect(cluster, open_member(cluster), settings={"client_secret": raft_engine.generate_secret()})
     with pytest.raises(raft_engine.AuthError):
-        stranger.get("a")
+        client.get("a")
 
 
 def test_without_a_majority_nothing_is_applied(cluster):

@@ -1,4 +1,4 @@
-"""Comparing the replicas of a group of three servers in one process."""
+"""Consistency checks in a group of three servers in one process."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def group(cluster):
     return Replicas(cluster, Hashed)
 
 
-def compare(group, timeout=60.0):
-    """Compare the replicas. Try again if the leader changed."""
+def check_consistency(group, timeout=60.0):
+    """Ask the leader for a check. Try again if the leader changed."""
 
     def attempt():
         try:
@@ -44,7 +44,7 @@ def compare(group, timeout=60.0):
 
 def test_replicas_with_equal_states_agree(group):
     group.leader().propose(b"a", SECONDS)
-    check = compare(group)
+    check = check_consistency(group)
     assert check.result is CheckResult.AGREED
     assert check.index > 0
     digest = hashlib.sha256(b"a").digest()
@@ -56,7 +56,7 @@ def test_replicas_with_equal_states_agree(group):
 def test_a_replica_that_differs_stops_and_the_others_continue(group):
     wrong = find_leader(group.nodes) % 3 + 1
     group.machines[wrong].skew = b"!"
-    check = compare(group)
+    check = check_consistency(group)
     assert check.result is CheckResult.DIVERGED
     assert [each.server for each in check.replicas if each.differs] == [wrong]
     until(lambda: group.nodes[wrong].status().diverged, "the stop of the replica that differs")
@@ -71,7 +71,7 @@ def test_a_replica_that_differs_stops_and_the_others_continue(group):
 
     group.leader().propose(b"b", SECONDS)
     assert group.leader().status().diverged is None
-    check = compare(group, 0.1)
+    check = check_consistency(group, 0.1)
     assert check.result is CheckResult.AGREED
     assert check.replicas[wrong - 1].answer is DigestAnswer.MISSING
 
@@ -80,7 +80,7 @@ def test_a_replica_without_a_digest_is_not_compared(group):
     find_leader(group.nodes)
     group.machines[1].skew = None
     group.machines[2].skew = b"x".hex  # Not bytes. The engine warns of it.
-    check = compare(group)
+    check = check_consistency(group)
     assert check.result is CheckResult.UNDECIDED
     assert [each.answer for each in check.replicas[:2]] == [DigestAnswer.UNABLE] * 2
     assert check.replicas[0].digest is None
@@ -92,7 +92,7 @@ def test_a_negative_time_is_refused(group):
         group.nodes[1].check_consistency(-1.0)
 
 
-def test_only_the_leader_compares(group):
+def test_only_the_leader_checks_consistency(group):
     leader = find_leader(group.nodes)
     follower = group.nodes[leader % 3 + 1]
 

@@ -37,7 +37,7 @@ def test_an_exception_stops_the_group_at_its_command(cluster):
     assert str(first.revision + 2) in reason
     assert node.status().applied_revision == first.revision + 1
     assert isinstance(node.failure, ValueError)
-    until(lambda: [n for n in machine.events if n.kind is EventKind.GROUP_STOPPED], "an event")
+    until(lambda: [each for each in machine.events if each.kind is EventKind.GROUP_STOPPED], "an event")
     for call in (lambda: node.propose(b"d", timeout=SECONDS), lambda: node.query(b"a", timeout=SECONDS)):
         with pytest.raises(raft_engine.StoppedError):
             call()

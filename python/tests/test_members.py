@@ -140,7 +140,7 @@ def test_invalid_changes_are_refused(group):
         group.lead().cancel_change(timeout=SECONDS)
 
 
-def test_a_change_is_given_up_if_the_new_server_is_down(group):
+def test_a_change_is_aborted_if_the_new_server_is_down(group):
     with pytest.raises(raft_engine.DeadlineExceededError) as caught:
         group.lead().change_members([AddMember(4, group.addresses[4])], timeout=2.0)
     assert caught.value.retriable

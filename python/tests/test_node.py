@@ -116,7 +116,7 @@ def test_the_status_describes_server_and_group(cluster):
     assert server.listen != "127.0.0.1:0"
 
 
-def test_notices_report_the_formation_and_the_role(cluster):
+def test_events_report_the_bootstrap_and_the_role(cluster):
     machine = Journal()
     open_leader(cluster, machine)
     kinds = {event.kind for event in machine.events}

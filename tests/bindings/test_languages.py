@@ -2,7 +2,7 @@
 
     .venv/bin/python -m pytest tests/bindings
 
-`make bindings` builds what this needs. BINDINGS_KILLS=100 sets how many servers the last test kills.
+`make bindings` builds what this needs. BINDINGS_KILLS=100 sets how many servers are killed.
 """
 
 from __future__ import annotations

@@ -32,8 +32,8 @@ def draw(rng, commands, times):
 def assert_equal_replicas(servers):
     for server in servers:
         until(lambda: isinstance(server("DBSIZE"), int), "a server that has caught up")
-    check_result = until(lambda: (it := leader_of(servers)("RAFT", "DIGESTS")) and not isinstance(it, Error) and it, "a check result")
-    assert check_result == "agreed"
+    result = until(lambda: (it := leader_of(servers)("RAFT", "DIGESTS")) and not isinstance(it, Error) and it, "a consistency check")
+    assert result == "agreed"
     for server in servers:
         assert "BUG REPORT" not in server.process.log()
 

@@ -1,4 +1,4 @@
-"""The short story that `make test` runs with real Patronis and PostgreSQLs. behaviours.py has the long ones."""
+"""The short story that `make test-all` runs with real Patronis and PostgreSQLs. behaviours.py has the long ones."""
 
 from __future__ import annotations
 

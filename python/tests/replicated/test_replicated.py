@@ -435,7 +435,7 @@ def test_commands_run_on_all_servers_and_survive_the_leader(cluster):
     assert other._core.machine.digest() == follower._core.machine.digest()
 
 
-def test_tasks_keep_their_order_while_one_refreshes(shop):
+def test_tasks_keep_their_order_during_a_read_barrier(shop):
     shop.deliver("a", 1, timeout=SECONDS)
     # As if the first command raised an exception, because the state here is old.
     shop._core.fails = lambda version, data: data == version.encode(("a", 10), {})
@@ -484,7 +484,7 @@ def test_a_lock_has_one_holder_and_survives_its_death(cluster):
         with pytest.raises(raft_engine.LockTimeoutError), shops[2].nightly.hold(timeout=0):
             pytest.fail("two holders")
         shops[2].guarded(first, timeout=SECONDS)
-    # A holder that dies: nobody renews its lock.
+    # A holder that dies: its lock is not renewed.
     attempt = shops[1].nightly.take(99, 0.3, "dead", timeout=SECONDS)
 
     async def take():

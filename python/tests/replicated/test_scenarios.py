@@ -120,13 +120,13 @@ def test_members_are_added_and_removed_while_commands_run(open_sums, addresses):
     assert all[1].add(1, timeout=SECONDS) in ([11] if is_known else [11, 12])
 
 
-def test_a_leader_without_a_majority_gives_up(open_sums):
+def test_a_leader_without_a_majority_steps_down(open_sums):
     all = {id: open_sums(id) for id in (1, 2, 3)}
     all[1].add(1, timeout=SECONDS)
     leader = all.pop(all[1].node.wait_for_leader(SECONDS))
     for other in all.values():
         other.close()
-    until(lambda: leader.node.status().role is not Role.LEADER, "the leader to give up")
+    until(lambda: leader.node.status().role is not Role.LEADER, "the leader to step down")
     with pytest.raises(raft_engine.RequestError, match="no connection to server"):
         leader.add(1, timeout=0.3)
 
