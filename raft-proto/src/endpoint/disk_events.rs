@@ -3,7 +3,7 @@
 use super::Endpoint;
 use super::context::Shared;
 use super::log::ReadPurpose;
-use crate::storage::{RecordNumber, StorageEvent};
+use crate::storage::{RecordNumber, SnapshotOrigin, StorageEvent};
 use crate::types::{GroupId, Lack, Time};
 
 impl Endpoint {
@@ -16,10 +16,8 @@ impl Endpoint {
                 }
                 StorageEvent::Written { through, .. } => self.on_written(now, through),
                 StorageEvent::EntriesRead { token, entries, .. } => {
-                    if let Some((id, purpose)) = self.shared.log.take_read(token)
-                        && let Some((group, mut cx)) = self.enter(now, id)
-                    {
-                        group.entries_read(&mut cx, purpose, entries);
+                    if let Some((id, purpose)) = self.shared.log.take_read(token) {
+                        self.with_group(now, id, |group, cx| group.entries_read(cx, purpose, entries));
                     }
                 }
                 StorageEvent::SnapshotRead { token, offset, bytes, .. } => {
@@ -30,19 +28,16 @@ impl Endpoint {
                     }
                 }
                 StorageEvent::SnapshotProgress { group, origin, file_bytes } => {
-                    if let Some((group, mut cx)) = self.enter(now, group) {
-                        group.snapshots.on_progress(&mut cx, origin, file_bytes);
-                    }
+                    self.with_group(now, group, |group, cx| group.snapshots.on_progress(cx, origin, file_bytes));
                 }
                 StorageEvent::SnapshotStored { group, origin, meta, bootstrap_entry, lineage, file } => {
-                    if let Some((group, mut cx)) = self.enter(now, group) {
-                        group.snapshot_stored(&mut cx, origin, (meta, bootstrap_entry, lineage), file);
-                    }
+                    self.with_group(now, group, |group, cx| match origin {
+                        SnapshotOrigin::Host => group.snapshots.on_taken(cx, meta, bootstrap_entry, lineage),
+                        SnapshotOrigin::Peer => group.snapshots.on_received(cx, meta, &bootstrap_entry, file),
+                    });
                 }
                 StorageEvent::SnapshotFailed { group, origin, error } => {
-                    if let Some((group, mut cx)) = self.enter(now, group) {
-                        group.snapshots.on_not_stored(&mut cx, origin, &error);
-                    }
+                    self.with_group(now, group, |group, cx| group.snapshots.on_not_stored(cx, origin, &error));
                 }
                 StorageEvent::Damage { group } => self.report_damage(now, group),
                 StorageEvent::SnapshotDamaged { group, file } => {
@@ -126,21 +121,11 @@ impl Endpoint {
     fn on_written(&mut self, now: Time, through: RecordNumber) {
         let durable = self.shared.log.written(now, through);
         self.slowness.check(&mut self.shared);
-        for id in durable.bootstrapped {
-            if let Some((group, mut cx)) = self.enter(now, id) {
-                group.bootstrap.bootstrapped(&mut cx);
-            }
-        }
+        self.for_each(now, &durable.bootstrapped, |group, cx| group.bootstrap.bootstrapped(cx));
         for (id, write_id) in durable.write_ids {
-            if let Some((_, cx)) = self.enter(now, id) {
-                cx.common.run(|raft| raft.persisted(now, write_id));
-            }
+            self.with_group(now, id, |_, cx| _ = cx.common.run(|raft| raft.persisted(now, write_id)));
         }
-        for id in durable.snapshots {
-            if let Some((group, mut cx)) = self.enter(now, id) {
-                group.snapshots.on_recorded(&mut cx);
-            }
-        }
+        self.for_each(now, &durable.snapshots, |group, cx| group.snapshots.on_recorded(cx));
     }
 }
 

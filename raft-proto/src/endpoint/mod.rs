@@ -276,19 +276,13 @@ impl Endpoint {
                 None => self.propose(now, group, entries, None),
             },
             Event::ReleaseSession { group, session } => {
-                if let Some((_, cx)) = self.enter(now, group) {
-                    cx.common.requests.release_session(session);
-                }
+                self.with_group(now, group, |_, cx| cx.common.requests.release_session(session));
             }
             Event::Request { group, request_id, request, deadline } => match self.enter(now, group) {
                 Some((group, mut cx)) => group.request(&mut cx, request_id, request, deadline),
                 None => self.refuse(group, vec![request_id]),
             },
-            Event::Report { group, report } => {
-                if let Some((group, mut cx)) = self.enter(now, group) {
-                    group.report(&mut cx, report);
-                }
-            }
+            Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
             Event::Answered { connection, group, answer } => {
                 self.operators.answer(now, connection, group, *answer, &mut self.shared.effects);
             }
@@ -329,9 +323,7 @@ impl Endpoint {
         }
         self.groups.touch_due(now);
         while let Some(id) = self.shared.campaigns.next(now) {
-            if let Some((group, cx)) = self.enter(now, id) {
-                cx.campaigns.grant(now, id, &mut group.campaign);
-            }
+            self.with_group(now, id, |group, cx| cx.campaigns.grant(now, id, &mut group.campaign));
         }
         self.balance.advance(now, &mut self.groups, &mut self.shared);
         self.scrub.advance(now, &mut self.shared);
@@ -382,8 +374,7 @@ impl Endpoint {
         for to in self.shared.peers.count_capacity_anew() {
             while let Some((id, capacity)) = self.shared.peers.next_in_queue(to) {
                 // Looking at a group calls for another iteration. Do not do so if nothing can come of it.
-                let raft = self.groups.get(id).and_then(|slot| slot.common.raft());
-                if raft.is_some_and(|raft| raft.is_fetching(to)) {
+                if self.groups.raft(id).is_some_and(|raft| raft.is_fetching(to)) {
                     break;
                 }
                 let entered = self.groups.enter(&mut self.shared, now, id);
@@ -430,11 +421,16 @@ impl Endpoint {
         self.groups.enter(&mut self.shared, now, id)
     }
 
+    /// Takes a step in a group, if it is started.
+    fn with_group(&mut self, now: Time, id: GroupId, step: impl FnOnce(&mut Group, &mut Context<'_>)) {
+        if let Some((group, mut cx)) = self.enter(now, id) {
+            step(group, &mut cx);
+        }
+    }
+
     fn for_each(&mut self, now: Time, ids: &[GroupId], mut step: impl FnMut(&mut Group, &mut Context<'_>)) {
         for &id in ids {
-            if let Some((group, mut cx)) = self.enter(now, id) {
-                step(group, &mut cx);
-            }
+            self.with_group(now, id, &mut step);
         }
     }
 

@@ -89,13 +89,12 @@ impl Endpoint {
 
     /// Whether this server does not vote now, because of a promise to a leader.
     pub fn observe_promise(&self, id: GroupId, now: Time) -> bool {
-        let raft = self.groups.get(id).and_then(|slot| slot.common.raft());
-        raft.is_some_and(|raft| raft.has_promised(now))
+        self.groups.raft(id).is_some_and(|raft| raft.has_promised(now))
     }
 
     /// When this server campaigns unless it hears from a leader; `None` if it leads, or may not campaign.
     pub fn observe_election_timer(&self, id: GroupId) -> Option<Time> {
-        let raft = self.groups.get(id)?.common.raft()?;
+        let raft = self.groups.raft(id)?;
         (!raft.is_leader() && raft.may_campaign()).then(|| raft.deadline())
     }
 

@@ -164,16 +164,6 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
     })
 }
 
-/// What an operator may ask, and only the I/O layer knows.
-fn question_of(request: &OperatorRequest) -> Option<Question> {
-    match *request {
-        OperatorRequest::Events { least } => Some(Question::Events { least }),
-        OperatorRequest::Metrics => Some(Question::Metrics),
-        OperatorRequest::Settings => Some(Question::Settings),
-        _ => None,
-    }
-}
-
 impl Endpoint {
     /// A connection was accepted while this server takes no part in its groups. If that will last, the first frame decides
     /// whether the dialler is an operator. Every other connection is closed.
@@ -234,30 +224,28 @@ impl Endpoint {
     }
 
     fn on_operator_request(&mut self, now: Time, id: ConnectionId, group: GroupId, request: OperatorRequest) {
-        if let Some(question) = question_of(&request) {
-            return self.shared.effects.push(Effect::Ask { connection: id, group, question });
-        }
+        let me = self.shared.server.me.id;
+        let mut ask = |question| self.shared.effects.push(Effect::Ask { connection: id, group, question });
         let refused = |reason| OperatorAnswer::Ended(Outcome::NotApplied(reason));
-        let answer = if let OperatorRequest::ServerStatus { from } = request {
-            self.status_for_operator(from)
-        } else if request == OperatorRequest::Health {
-            OperatorAnswer::Health(self.health())
-        } else if let Some(status) = self.group_status(group) {
-            match request_to_group(request) {
-                None => OperatorAnswer::GroupStatus(Box::new(status)),
-                Some((request, timeout)) => match self.operators.begin(id) {
+        let answer = match request {
+            // Only the I/O layer knows these.
+            OperatorRequest::Events { least } => return ask(Question::Events { least }),
+            OperatorRequest::Metrics => return ask(Question::Metrics),
+            OperatorRequest::Settings => return ask(Question::Settings),
+            OperatorRequest::ServerStatus { from } => self.status_for_operator(from),
+            OperatorRequest::Health => OperatorAnswer::Health(self.health()),
+            _ => match (self.group_status(group), request_to_group(request)) {
+                (None, _) => refused(NotApplied::Invalid(format!("group {group} is not started on server {me}"))),
+                (Some(status), None) => OperatorAnswer::GroupStatus(Box::new(status)),
+                (Some(_), Some((request, timeout))) => match self.operators.begin(id) {
                     Some(request_id) => {
-                        if let Some((group, mut cx)) = self.enter(now, group) {
-                            group.request(&mut cx, request_id, request, timeout.map(|timeout| now + timeout));
-                        }
-                        return;
+                        let deadline = timeout.map(|timeout| now + timeout);
+                        return self
+                            .with_group(now, group, |group, cx| group.request(cx, request_id, request, deadline));
                     }
                     None => refused(NotApplied::Overloaded),
                 },
-            }
-        } else {
-            let me = self.shared.server.me.id;
-            refused(NotApplied::Invalid(format!("group {group} is not started on server {me}")))
+            },
         };
         self.operators.answer(now, id, group, answer, &mut self.shared.effects);
     }

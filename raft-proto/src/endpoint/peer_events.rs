@@ -131,11 +131,8 @@ impl Endpoint {
         if let Some((peer, incarnation)) = silent {
             self.check_leader(now, peer, incarnation);
         }
-        for group in self.groups.ids_where(|slot| slot.group.snapshots.uses(id)) {
-            if let Some((group, mut cx)) = self.enter(now, group) {
-                group.snapshots.on_closed(&mut cx, id);
-            }
-        }
+        let users = self.groups.ids_where(|slot| slot.group.snapshots.uses(id));
+        self.for_each(now, &users, |group, cx| group.snapshots.on_closed(cx, id));
     }
 
     /// Returns whether all events were messages after which the end of the iteration has nothing to do.
@@ -201,19 +198,12 @@ impl Endpoint {
                 self.for_each_group(now, |group, cx| group.peer_connected(cx, peer.id));
             }
             Established::ForSnapshot => match self.groups.ids_where(|slot| slot.group.snapshots.uses(id)).first() {
-                Some(&group) => {
-                    if let Some((group, mut cx)) = self.enter(now, group) {
-                        group.snapshots.on_connected(&mut cx, id);
-                    }
-                }
+                Some(&group) => self.with_group(now, group, |group, cx| group.snapshots.on_connected(cx, id)),
                 None => shared.peers.close(id, &mut shared.effects),
             },
             Established::Accepted if peer.purpose == Purpose::Messages => {
-                for group in self.groups.ids_where(|slot| slot.group.snapshots.is_sent_to(peer.id)) {
-                    if let Some((group, mut cx)) = self.enter(now, group) {
-                        group.snapshots.on_receiver_redialled(&mut cx, peer.id);
-                    }
-                }
+                let senders = self.groups.ids_where(|slot| slot.group.snapshots.is_sent_to(peer.id));
+                self.for_each(now, &senders, |group, cx| group.snapshots.on_receiver_redialled(cx, peer.id));
             }
             Established::Accepted | Established::Redundant => {}
         }
@@ -230,21 +220,15 @@ impl Endpoint {
 
     /// A peer refused the handshake, or was refused: membership changes that wait for it fail.
     fn on_peer_refused(&mut self, now: Time, peer: ServerId, reason: &str) {
-        for id in self.groups.ids_where(|slot| slot.group.membership.awaited().any(|id| id == peer)) {
-            if let Some((group, mut cx)) = self.enter(now, id) {
-                group.membership.peer_refused(&mut cx, peer, reason);
-            }
-        }
+        let waiting = self.groups.ids_where(|slot| slot.group.membership.awaited().any(|id| id == peer));
+        self.for_each(now, &waiting, |group, cx| group.membership.peer_refused(cx, peer, reason));
     }
 
     /// A part of a long message has arrived from a peer. What the peer says to other groups waits behind it, too.
     fn hear_part(&mut self, now: Time, peer: &Peer) {
         let waits = |slot: &Slot| !slot.is_quiescent() && slot.common.identity_of(peer.id) == Some(peer.identity);
-        for id in self.groups.ids_where(waits) {
-            if let Some((_, cx)) = self.enter(now, id) {
-                cx.common.run(|raft| raft.hear_part(now, peer.id));
-            }
-        }
+        let waiting = self.groups.ids_where(waits);
+        self.for_each(now, &waiting, |_, cx| _ = cx.common.run(|raft| raft.hear_part(now, peer.id)));
     }
 
     // ---- the process of a leader ----
@@ -261,12 +245,10 @@ impl Endpoint {
     fn suspect(&mut self, now: Time, peer: ServerId) {
         let led = self.groups.ids_where(|slot| slot.common.leader() == Some(peer));
         let spread = self.shared.peers.campaign_spread(self.shared.log.sync_time(), led.len());
-        for id in led {
-            if let Some((_, cx)) = self.enter(now, id) {
-                let is_suspected = cx.common.run(|raft| raft.leader_died(now, peer, spread));
-                cx.counts.suspicions += u64::from(is_suspected == Some(true));
-            }
-        }
+        self.for_each(now, &led, |_, cx| {
+            let is_suspected = cx.common.run(|raft| raft.leader_died(now, peer, spread));
+            cx.counts.suspicions += u64::from(is_suspected == Some(true));
+        });
     }
 
     // ---- messages ----
@@ -280,7 +262,7 @@ impl Endpoint {
         id: GroupId,
         message: PeerMessage,
     ) -> bool {
-        let own = self.groups.get(id).and_then(|slot| slot.common.active()).map(|bootstrapped| bootstrapped.lineage);
+        let own = self.groups.active(id).map(|bootstrapped| bootstrapped.lineage);
         let named = match message {
             PeerMessage::Lineage(lineage) => Some(lineage),
             PeerMessage::Introduce { bootstrapped: lineage, .. } | PeerMessage::PlaceRequest { lineage } => {
@@ -297,9 +279,8 @@ impl Endpoint {
                 return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
             }
             PeerMessage::HeartbeatReplies(rows) => {
-                let sent_at = rows
-                    .first()
-                    .and_then(|row| self.groups.get(row.group)?.common.raft()?.round_sent_at(row.term, row.round));
+                let sent_at =
+                    rows.first().and_then(|row| self.groups.raft(row.group)?.round_sent_at(row.term, row.round));
                 if let Some(sent_at) = sent_at {
                     self.shared.peers.note_round_trip(peer.id, now.since(sent_at));
                 }
@@ -322,7 +303,7 @@ impl Endpoint {
                 self.check_lineage(now, connection, id, peer, is_news)
             }
             PeerMessage::Lineage(_) => {
-                self.on_bootstrap_message(now, connection, id, peer.id, message);
+                self.with_group(now, id, |group, cx| group.bootstrap_message(cx, connection, message));
                 self.check_lineage(now, connection, id, peer, is_news);
             }
             PeerMessage::LineageRefused(lineage) => {
@@ -337,35 +318,20 @@ impl Endpoint {
             | PeerMessage::PlaceRequest { .. }
             | PeerMessage::NotMember { .. }
             | PeerMessage::BootstrapRefused { .. } => {
-                self.on_bootstrap_message(now, connection, id, peer.id, message);
+                self.with_group(now, id, |group, cx| group.bootstrap_message(cx, connection, message));
             }
             message => {
-                if self.admits(now, connection, id, peer, &message)
-                    && let Some((group, mut cx)) = self.enter(now, id)
-                {
-                    group.member_message(&mut cx, connection, peer.id, message);
+                if self.admits(now, connection, id, peer, &message) {
+                    self.with_group(now, id, |group, cx| group.member_message(cx, connection, peer.id, message));
                 }
             }
         }
         false
     }
 
-    fn on_bootstrap_message(
-        &mut self,
-        now: Time,
-        connection: ConnectionId,
-        id: GroupId,
-        from: ServerId,
-        message: PeerMessage,
-    ) {
-        if let Some((group, mut cx)) = self.enter(now, id) {
-            group.bootstrap_message(&mut cx, connection, from, message);
-        }
-    }
-
     /// Whether a message of a peer reaches a group. A message that no correct server sends closes the connection.
     fn admits(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, message: &PeerMessage) -> bool {
-        let Some(bootstrapped) = self.groups.get(id).and_then(|slot| slot.common.active()) else { return false };
+        let Some(bootstrapped) = self.groups.active(id) else { return false };
         let is_own_lineage = self.shared.peers.lineage(connection, id) == Some(bootstrapped.lineage);
         if !is_own_lineage || !validation::may_say(&bootstrapped.raft, peer, message) {
             return false;
@@ -436,13 +402,12 @@ impl Endpoint {
         }
         let PeerMessage::Raft(message) = message else { return false };
         let from = peer.id;
-        let is_routine = self.groups.get(id).and_then(|slot| slot.common.raft());
-        let is_routine = is_routine.is_some_and(|raft| raft.is_routine(from, &message));
+        let is_routine = self.groups.raft(id).is_some_and(|raft| raft.is_routine(from, &message));
         let quiet = if is_routine { self.groups.enter_quietly(&mut self.shared, now, id) } else { None };
         let Some(mut cx) = quiet else {
-            if let Some((group, mut cx)) = self.enter(now, id) {
-                group.member_message(&mut cx, connection, from, PeerMessage::Raft(message));
-            }
+            self.with_group(now, id, |group, cx| {
+                group.member_message(cx, connection, from, PeerMessage::Raft(message))
+            });
             return false;
         };
         let is_acknowledgement = matches!(message, Message::AppendReply { .. });
@@ -476,22 +441,19 @@ impl Endpoint {
     /// A peer named the lineage of its group. If it is not this server's, says so, and notifies the host once for each
     /// connection.
     fn check_lineage(&mut self, now: Time, connection: ConnectionId, id: GroupId, peer: &Peer, is_news: bool) {
-        let own = self.groups.get(id).and_then(|slot| slot.common.active()).map(|bootstrapped| bootstrapped.lineage);
+        let own = self.groups.active(id).map(|bootstrapped| bootstrapped.lineage);
         let (Some(own), Some(theirs)) = (own, self.shared.peers.lineage(connection, id)) else { return };
         if own == theirs {
             return;
         }
-        if let Some((_, mut cx)) = self.enter(now, id) {
-            cx.send(peer.id, &PeerMessage::LineageRefused(own));
-        }
+        self.with_group(now, id, |_, cx| _ = cx.send(peer.id, &PeerMessage::LineageRefused(own)));
         if is_news {
             self.report_other_lineage(now, id, peer, theirs, own);
         }
     }
 
     fn report_other_lineage(&mut self, now: Time, id: GroupId, peer: &Peer, theirs: Lineage, own: Lineage) {
-        let bootstrapped = self.groups.get(id).and_then(|slot| slot.common.active());
-        let founded = bootstrapped.map(|bootstrapped| lineage_of(&bootstrapped.bootstrap_entry));
+        let founded = self.groups.active(id).map(|bootstrapped| lineage_of(&bootstrapped.bootstrap_entry));
         let from = peer.id;
         let reason = if founded == Some(theirs) {
             format!(
@@ -508,8 +470,6 @@ impl Endpoint {
             )
         };
         self.shared.report_refusal(now, peer, Topic::OtherGroup(id), reason);
-        if let Some((_, mut cx)) = self.enter(now, id) {
-            replacement::on_other_lineage(&mut cx, from);
-        }
+        self.with_group(now, id, |_, cx| replacement::on_other_lineage(cx, from));
     }
 }

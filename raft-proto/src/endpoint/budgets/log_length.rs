@@ -235,7 +235,7 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
 
 /// Steps that free the oldest segment of a full disk, if only a few entries keep it that are not applied.
 fn move_unapplied(groups: &Groups, storage: &Storage) -> VecDeque<Step> {
-    let delivered = |id: GroupId| groups.get(id).and_then(|slot| slot.common.raft()).map(|raft| raft.delivered_index());
+    let delivered = |id: GroupId| groups.raft(id).map(|raft| raft.delivered_index());
     let mut pinned = storage.groups_in_oldest_segment();
     let are_unapplied = pinned.iter().all(|it| delivered(it.group).is_some_and(|index| index < it.last));
     if !are_unapplied || !storage.can_spare(pinned.iter().map(|it| it.bytes).sum(), pinned.len()) {

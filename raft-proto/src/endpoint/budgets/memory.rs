@@ -30,7 +30,7 @@ struct Cached {
 impl Memory {
     /// Counts what a group keeps.
     pub(crate) fn count(&mut self, groups: &Groups, id: GroupId) {
-        let Some(raft) = groups.get(id).and_then(|slot| slot.common.raft()) else { return };
+        let Some(raft) = groups.raft(id) else { return };
         let bytes = raft.cache_bytes();
         let cached = self.groups.get_or_default(id);
         self.total_bytes = self.total_bytes - cached.bytes + bytes;

@@ -26,14 +26,9 @@ impl Group {
     }
 
     /// A message about the bootstrapping of the group.
-    pub(crate) fn bootstrap_message(
-        &mut self,
-        cx: &mut Context<'_>,
-        connection: ConnectionId,
-        from: ServerId,
-        message: PeerMessage,
-    ) {
+    pub(crate) fn bootstrap_message(&mut self, cx: &mut Context<'_>, connection: ConnectionId, message: PeerMessage) {
         let Some(peer) = cx.peers.peer_at(connection).cloned() else { return };
+        let from = peer.id;
         match message {
             PeerMessage::Introduce { digest, bootstrapped } => {
                 let said =

@@ -64,11 +64,9 @@ use super::requests::outcome::{NotApplied, Outcome, Unknown};
 use super::requests::table::Prospect;
 use crate::apply::Work;
 use crate::raft::{self, Capacity, Persist, Raft};
-use crate::storage::{ReadError, Record, SnapshotOrigin, StorageError};
+use crate::storage::{ReadError, Record, StorageError};
 use crate::transport::PeerMessage;
-use crate::types::{
-    Configuration, Entry, FileName, Index, Lineage, Revision, Role, ServerId, SnapshotMeta, Term, Time,
-};
+use crate::types::{Configuration, Entry, Index, Revision, Role, ServerId, Term, Time};
 
 /// Entries read from the log for one peer at a time, in bytes.
 const FETCH_BYTES: usize = 512 << 10;
@@ -488,20 +486,6 @@ impl Group {
                 }
             }
             (ReadPurpose::SendSnapshot(..), _) => {}
-        }
-    }
-
-    /// A snapshot file is complete and durable.
-    pub(super) fn snapshot_stored(
-        &mut self,
-        cx: &mut Context<'_>,
-        origin: SnapshotOrigin,
-        (meta, bootstrap_entry, lineage): (SnapshotMeta, Entry, Lineage),
-        file: FileName,
-    ) {
-        match origin {
-            SnapshotOrigin::Host => self.snapshots.on_taken(cx, snapshots::Stored { meta, bootstrap_entry, lineage }),
-            SnapshotOrigin::Peer => self.snapshots.on_received(cx, meta, &bootstrap_entry, file),
         }
     }
 

@@ -37,7 +37,7 @@ impl Balance {
             return;
         }
         let (timeout, settling) = (settings.election_timeout, settings.election_timeout * TIMEOUTS_TO_SETTLE);
-        match self.transferring.and_then(|id| groups.get(id)?.common.raft()) {
+        match self.transferring.and_then(|id| groups.raft(id)) {
             Some(raft) if raft.transferring_to().is_some() => return,
             Some(raft) if raft.is_leader() => self.pause_until = now + settling,
             _ => {}

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::endpoint::bootstrap::stages::Bootstrap;
-use crate::endpoint::context::{Common, Context, Shared};
+use crate::endpoint::context::{Bootstrapped, Common, Context, Shared};
 use crate::endpoint::group::Group;
+use crate::raft::Raft;
 use crate::transport::Load;
 use crate::types::{Configuration, GroupId, GroupMap, ServerId, Time};
 
@@ -115,6 +116,16 @@ impl Groups {
 
     pub(crate) fn get(&self, id: GroupId) -> Option<&Slot> {
         self.slots.get(&id).map(Box::as_ref)
+    }
+
+    /// The bootstrapped group, unless it stopped.
+    pub(crate) fn active(&self, id: GroupId) -> Option<&Bootstrapped> {
+        self.get(id)?.common.active()
+    }
+
+    /// The Raft instance of a group, unless the group stopped.
+    pub(crate) fn raft(&self, id: GroupId) -> Option<&Raft> {
+        self.get(id)?.common.raft()
     }
 
     pub(crate) fn len(&self) -> usize {

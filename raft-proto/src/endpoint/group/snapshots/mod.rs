@@ -21,7 +21,6 @@ use crate::storage::{SnapshotError, SnapshotOrigin};
 use crate::types::{Index, ServerId, Time};
 
 pub(crate) use self::receive::Start;
-pub(crate) use self::take::Stored;
 
 /// The snapshots of a group.
 #[derive(Debug, Default)]

@@ -27,14 +27,6 @@ const SLICE: Duration = Duration::from_millis(2);
 /// soon, and a long wait costs next to nothing.
 const NOT_YET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
 
-/// A complete snapshot file, with what its record in the log says.
-#[derive(Debug)]
-pub(crate) struct Stored {
-    pub(crate) meta: SnapshotMeta,
-    pub(crate) bootstrap_entry: Entry,
-    pub(crate) lineage: Lineage,
-}
-
 /// How far this server's own snapshot is.
 #[derive(Debug, Default)]
 pub(super) struct Taking {
@@ -150,9 +142,14 @@ impl Snapshots {
     }
 
     /// The file of this server's own snapshot is complete.
-    pub(crate) fn on_taken(&mut self, cx: &mut Context<'_>, stored: Stored) {
+    pub(crate) fn on_taken(
+        &mut self,
+        cx: &mut Context<'_>,
+        meta: SnapshotMeta,
+        bootstrap_entry: Entry,
+        lineage: Lineage,
+    ) {
         let Some(writing) = self.taking.writing.take() else { return };
-        let Stored { meta, bootstrap_entry, lineage } = stored;
         assert_eq!(writing.index, meta.position.index, "the snapshot stored is the one that was taken");
         // If a newer snapshot from the leader was installed in the meantime, the log has nothing left that this one
         // covers.
