@@ -27,13 +27,14 @@ use crate::transport::{Peer, PeerMessage};
 use crate::types::{Ballot, Entry, HardState, Lineage, Position, Role, ServerId};
 
 /// How this server gets the bootstrap entry of a group, until it has it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) enum Bootstrap {
     /// The group is new: its initial members bootstrap it.
     Bootstrapping(Bootstrapping),
     /// The group runs elsewhere: this server asks its members for the bootstrap entry.
     Joining(Joining),
     /// The bootstrap entry is durable.
+    #[default]
     Done,
 }
 

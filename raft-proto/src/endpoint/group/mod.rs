@@ -76,7 +76,7 @@ const FETCH_BYTES: usize = 512 << 10;
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// What the host was last notified of.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Notified {
     role: Role,
     term: Term,
@@ -88,7 +88,7 @@ struct Notified {
 }
 
 /// The parts of one group.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) bootstrap: Bootstrap,
     /// When to warn the host that the group is still not bootstrapped, or still has no leader.
@@ -123,38 +123,8 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) fn new(now: Time, bootstrap: Bootstrap) -> Self {
-        let is_bootstrapped = matches!(bootstrap, Bootstrap::Done);
-        Self {
-            bootstrap,
-            warn_at: now + WARN_AFTER,
-            ask_at: if is_bootstrapped { Time::NEVER } else { now + ASK_AGAIN_AFTER },
-            asks_for_place: false,
-            proposals: Proposals::default(),
-            reads: Reads::default(),
-            forwarding: Forwarding::default(),
-            apply: Apply::default(),
-            membership: Membership::default(),
-            digests: Digests::default(),
-            snapshots: Snapshots::default(),
-            repair: Repair::default(),
-            quiescence: Quiescence::default(),
-            wall_time: WallTimeWarnings::default(),
-            campaign: Campaign::default(),
-            elections: Elections::default(),
-            notified: Notified {
-                role: Role::Bootstrapping,
-                term: 0,
-                leader: None,
-                configuration_index: 0,
-                removed: None,
-                snapshot: 0,
-            },
-            configuration: None,
-            told_configuration: None,
-            is_stop_notified: false,
-            bound_index: 0,
-            claims: Claims::default(),
-        }
+        let ask_at = if matches!(bootstrap, Bootstrap::Done) { Time::NEVER } else { now + ASK_AGAIN_AFTER };
+        Self { bootstrap, warn_at: now + WARN_AFTER, ask_at, ..Self::default() }
     }
 
     /// When Raft or a part must be looked at next.

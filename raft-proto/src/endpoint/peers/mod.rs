@@ -85,6 +85,7 @@ struct Contact {
 }
 
 /// One connection to or from a peer.
+#[derive(Default)]
 struct Stream {
     /// `None` until the connection that was dialled is open.
     connection: Option<Connection>,
@@ -441,8 +442,8 @@ impl Peers {
     ) -> ConnectionId {
         self.dials += 1;
         let connection = ConnectionId(2 * self.dials);
-        let deadline = now + self.limits.handshake_timeout;
-        self.streams.insert(connection, Stream::new(None, Some((to, purpose)), deadline));
+        let dial_deadline = now + self.limits.handshake_timeout;
+        self.streams.insert(connection, Stream { dialled: Some((to, purpose)), dial_deadline, ..Stream::default() });
         let is_of_unknown_peer = to.is_some_and(|id| !self.may_be_member(id));
         effects.push(Effect::Dial { connection, address, is_of_unknown_peer });
         connection
@@ -464,7 +465,7 @@ impl Peers {
     pub(super) fn accepted(&mut self, now: Time, id: ConnectionId, local: Local, authenticated: Option<Subject>) {
         let challenge = challenge(local.incarnation, id);
         let connection = Connection::accept(local, authenticated, challenge, self.limits.clone(), now);
-        self.streams.insert(id, Stream::new(Some(connection), None, Time::NEVER));
+        self.streams.insert(id, Stream { connection: Some(connection), ..Stream::default() });
     }
 
     /// Takes bytes of a connection.
@@ -634,26 +635,6 @@ pub(crate) fn challenge(own: Incarnation, connection: ConnectionId) -> u64 {
 }
 
 impl Stream {
-    fn new(connection: Option<Connection>, dialled: Option<(Option<ServerId>, Purpose)>, dial_deadline: Time) -> Self {
-        Self {
-            connection,
-            dialled,
-            dial_deadline,
-            dialled_at: None,
-            said_address: String::new(),
-            lineages: BTreeMap::new(),
-            queue: Queue::default(),
-            forwarded_bytes: 0,
-            forwards: VecDeque::new(),
-            useful_at: Time(0),
-            is_heard: false,
-            part_at: Time(0),
-            statements: Statements::default(),
-            round_trip: None,
-            question: None,
-        }
-    }
-
     /// The peer that this server dialled, and why. The handshake tells which peer a contact is.
     fn dialled_peer(&self) -> Option<(ServerId, Purpose)> {
         let (to, purpose) = self.dialled?;
