@@ -24,9 +24,8 @@ use crate::storage::{
 };
 use crate::types::{
     ClusterId, Configuration, DiskDone, DiskError, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, HardState,
-    Identity, Incarnation, Index, Lack, Lineage, LogTime, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, NewEntry,
-    Position, QuorumRecovery, ReadFiles, RecoveryOptions, Revision, ServerId, TERMS_PER_AGE, Term, WallTime,
-    first_revision,
+    Identity, Index, Lack, Lineage, MAX_REVISION_FLOOR, MAX_TERM, Member, MemberRole, NewEntry, Position,
+    QuorumRecovery, ReadFiles, RecoveryOptions, Revision, ServerId, TERMS_PER_AGE, Term, WallTime, first_revision,
 };
 
 /// What a data directory holds.
@@ -374,19 +373,23 @@ impl Recovery {
         if report.last != last && !is_repeated {
             return Err(RecoveryRefusal::OtherPosition { group, given: last, found: report.last });
         }
-        let kept_revision = report.last_revision;
         let Some(term) = next_age(&report) else { return Err(RecoveryRefusal::NoTerm { group, last }) };
-        let configuration = alone(&report.configuration, member);
-        let incarnation = recovered.incarnation;
-        let (entry, result) = recover(
-            request,
-            &report,
-            term,
-            configuration,
-            recovered.identity,
-            incarnation,
-            (found.last_log_time, found.last_revision, kept_revision),
-        );
+        let recovery = QuorumRecovery {
+            configuration: alone(&report.configuration, member),
+            cluster: request.cluster.clone(),
+            group,
+            identity: recovered.identity,
+            incarnation: recovered.incarnation,
+            former_lineage: report.lineage,
+            former_configuration: report.configuration.clone(),
+            former_term: report.term.max(report.last.term),
+            kept: report.last,
+            kept_revision: report.last_revision,
+            dropped: report.behind_damage,
+            committed: report.commit,
+            options: request.options,
+        };
+        let (entry, result) = recover(request, found, term, recovery);
         Ok(Self { storage, group, entry, result, stage: Stage::Opening, submitted: 0, outcome: None, lacking: None })
     }
 
@@ -489,32 +492,15 @@ fn next_age(found: &GroupReport) -> Option<Term> {
 /// The entry of a recovery, and the result to report.
 fn recover(
     request: &RecoveryRequest,
-    found: &GroupReport,
+    found: &RecoveredGroup,
     term: Term,
-    configuration: Configuration,
-    identity: Identity,
-    incarnation: Incarnation,
-    (log_time, last_revision, kept_revision): (LogTime, Revision, Revision),
+    recovery: QuorumRecovery,
 ) -> (Entry, Recovered) {
-    let recovery = QuorumRecovery {
-        configuration,
-        cluster: request.cluster.clone(),
-        group: request.group,
-        identity,
-        incarnation,
-        former_lineage: found.lineage,
-        former_configuration: found.configuration.clone(),
-        former_term: found.term.max(found.last.term),
-        kept: found.last,
-        kept_revision,
-        dropped: found.behind_damage,
-        committed: found.commit,
-        options: request.options,
-    };
-    let position = Position { term, index: found.last.index + 1 };
+    let position = Position { term, index: recovery.kept.index + 1 };
+    let &RecoveredGroup { last_log_time, last_revision, .. } = found;
     let revision = first_revision(request.clock, request.options.revision_floor, Some(last_revision));
     let new = NewEntry::of_engine(EntryKind::Recovery, Bytes::from(codec::encode(&recovery)));
-    let entry = Entry::numbered(position, log_time, revision, new);
+    let entry = Entry::numbered(position, last_log_time, revision, new);
     let lineage = lineage_of(&entry);
     (entry, Recovered { position, recovery, revision, lineage })
 }

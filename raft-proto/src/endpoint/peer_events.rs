@@ -43,14 +43,9 @@ impl Endpoint {
             _ => None,
         };
         let settings = &self.shared.settings;
-        let as_initial_member =
-            || Some(settings.initial_members.iter().find(|it| Some(it.name) == settings.name)?.address.clone());
-        settings
-            .peer_addresses
-            .get(&own)
-            .cloned()
-            .or_else(|| self.groups.iter().find_map(named))
-            .or_else(as_initial_member)
+        let as_initial_member = || Some(settings.initial_member(settings.name?)?.address.clone());
+        let of_operator = settings.peer_addresses.get(&own).cloned();
+        of_operator.or_else(|| self.groups.iter().find_map(named)).or_else(as_initial_member)
     }
 
     /// Dials the peers whose time has come, gives up connections that make no progress, and wakes the groups of peers that

@@ -125,6 +125,11 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The initial member with this name.
+    pub(super) fn initial_member(&self, name: ServerName) -> Option<&InitialMember> {
+        self.initial_members.iter().find(|member| member.name == name)
+    }
+
     /// The most records in one log write, in bytes. A write that does not fit leaves the rest of its segment unused, so only long
     /// segments get writes above 512 KiB.
     pub(super) fn write_bytes(&self) -> usize {

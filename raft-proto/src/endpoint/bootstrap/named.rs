@@ -154,12 +154,8 @@ impl NamedBootstrap {
     /// Why the group is not bootstrapped yet.
     pub(crate) fn obstacle(&self, peers: &Peers) -> String {
         let connected: Vec<_> = peers.connected().filter_map(|id| peers.peer(id)?.name).collect();
-        let missing = self
-            .initial_members
-            .iter()
-            .filter(|initial_member| initial_member.name != self.me && !connected.contains(&initial_member.name));
-        let missing: Vec<_> =
-            missing.map(|initial_member| format!("{} ({})", initial_member.name, initial_member.address)).collect();
+        let missing = self.initial_members.iter().filter(|it| it.name != self.me && !connected.contains(&it.name));
+        let missing: Vec<_> = missing.map(|it| format!("{} ({})", it.name, it.address)).collect();
         match missing.is_empty() {
             true => "not all initial members have started the group, or they do not reach this server at the address in their `initial_members`".into(),
             false => format!("there is no connection to {}, which may have the group", missing.join(" and ")),
@@ -197,8 +193,7 @@ pub(crate) fn check_voters(
     settings: &Settings,
     mut voters: impl Iterator<Item = (ServerId, Option<ServerName>)>,
 ) -> Result<(), String> {
-    let is_initial_member =
-        |name| settings.initial_members.iter().any(|initial_member| Some(initial_member.name) == name);
+    let is_initial_member = |name: Option<_>| name.is_some_and(|name| settings.initial_member(name).is_some());
     let Some((id, name)) = voters.find(|(_, name)| !settings.initial_members.is_empty() && !is_initial_member(*name))
     else {
         return Ok(());

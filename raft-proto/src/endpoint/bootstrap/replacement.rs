@@ -80,11 +80,9 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
 /// in `initial_members` if the machine is another one now. Until the successor answers at one of the two, they are dialled in
 /// turns.
 fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, Vec<u8>)> {
-    let initial_member =
-        cx.settings.initial_members.iter().find(|initial_member| Some(initial_member.name) == holder.name);
+    let initial_member = holder.name.and_then(|name| cx.settings.initial_member(name));
     let mut places = vec![(holder.address.clone(), holder.metadata.clone())];
-    places
-        .extend(initial_member.map(|initial_member| (initial_member.address.clone(), initial_member.metadata.clone())));
+    places.extend(initial_member.map(|member| (member.address.clone(), member.metadata.clone())));
     let is_reached = cx.peers.peer(peer.id).is_some_and(|dialled| dialled.identity == peer.identity);
     if is_reached {
         let dialled = cx.peers.address_of(peer.id)?;

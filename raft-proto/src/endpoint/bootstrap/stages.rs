@@ -18,8 +18,7 @@ use super::fixed::{Bootstrapping, Introduction};
 use super::named::{NamedBootstrap, check_ballot, is_chosen};
 use super::replacement;
 use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
-use crate::endpoint::context::WARN_AFTER;
-use crate::endpoint::context::{Bootstrapped, Common, Context};
+use crate::endpoint::context::{Bootstrapped, Common, Context, WARN_AFTER};
 use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::peers::Peers;
 use crate::raft::{Raft, Restored};
@@ -221,14 +220,9 @@ impl Bootstrap {
         let is_open = |connection| cx.peers.is_open(connection);
         let Some(mut identities) = bootstrapping.all_others(cx.me(), connected, is_open) else { return };
         identities.insert(cx.me(), cx.server.identity);
-        let payload = BootstrapEntry::new(
-            &cx.server.me.cluster,
-            cx.id(),
-            &bootstrapping.members,
-            &bootstrapping.settings,
-            &identities,
-            cx.first_revision(),
-        );
+        let Bootstrapping { members, settings, .. } = &*bootstrapping;
+        let payload =
+            BootstrapEntry::new(&cx.server.me.cluster, cx.id(), members, settings, &identities, cx.first_revision());
         bootstrapping.take_entry(cx, payload.to_entry(), &payload);
     }
 
@@ -331,13 +325,9 @@ impl Bootstrap {
         };
         let raft = Raft::new(cx.me(), cx.settings.raft_options(), restored, seed, cx.now);
         let may_have_old_holders = lineage != lineage_of(&bootstrap_entry);
-        cx.common.bootstrapped = Some(Box::new(Bootstrapped {
-            raft,
-            bootstrap_entry,
-            lineage,
-            digest: payload.digest(),
-            may_have_old_holders,
-        }));
+        let bootstrapped =
+            Bootstrapped { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders };
+        cx.common.bootstrapped = Some(Box::new(bootstrapped));
         (*self, cx.common.left_out) = (Self::Done, None);
         cx.log.set_recorded_commit(cx.id(), 1);
         cx.host_event(HostEvent::Bootstrapped { group: cx.id() });

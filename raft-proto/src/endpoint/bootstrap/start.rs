@@ -193,10 +193,9 @@ impl Endpoint {
         let recovery = recovery.and_then(|entry| codec::decode::<QuorumRecovery>(&entry.payload).ok());
         let are_holders_gone = recovery.is_some_and(|recovery| recovery.options.are_holders_gone);
         let may_have_old_holders = lineage != lineage_of(&bootstrap_entry) && !are_holders_gone;
-        let mut common = Common::new(
-            id,
-            Some(Bootstrapped { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders }),
-        );
+        let bootstrapped =
+            Bootstrapped { raft, bootstrap_entry, lineage, digest: payload.digest(), may_have_old_holders };
+        let mut common = Common::new(id, Some(bootstrapped));
         common.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..Machine::default() };
         let mut group = Group::new(now, Bootstrap::Done);
@@ -226,10 +225,7 @@ impl Endpoint {
 /// a second group beside it.
 fn check_recovered_initial_member(recovered: &RecoveredGroup, settings: &Settings) -> Result<(), String> {
     let is_alone = recovered.configurations.last().is_some_and(|entry| entry.kind == EntryKind::Recovery);
-    match settings
-        .name
-        .filter(|&name| settings.initial_members.iter().all(|initial_member| initial_member.name != name))
-    {
+    match settings.name.filter(|&name| settings.initial_member(name).is_none()) {
         Some(name) if is_alone && !settings.initial_members.is_empty() => Err(format!(
             "a recovery has made {name} the only voter of group {}, and the setting `initial_members` does not name it. Empty initial members \
              would bootstrap a second group: add it to `initial_members` on every server, before you start any",

@@ -271,8 +271,7 @@ impl Digests {
             let given = divergence.check.answer_of(id).and_then(|answer| answer.given());
             given.is_some() && given == divergence.check.majority
         };
-        let now = cx.now;
-        cx.common.run(|raft| raft.resign(now, agrees));
+        cx.common.run(|raft| raft.resign(cx.now, agrees));
         self.divergence = Some(Arc::new(divergence));
     }
 

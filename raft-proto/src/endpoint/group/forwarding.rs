@@ -116,8 +116,7 @@ impl Forwarding {
         if route(cx).is_some() {
             return self.fresh_reads.push(request_id);
         }
-        let leader = cx.common.leader();
-        cx.refuse([request_id], NotApplied::NotLeader { leader });
+        cx.refuse([request_id], NotApplied::NotLeader { leader: cx.common.leader() });
     }
 
     /// The length of all proposals that the leader has not answered.
@@ -283,10 +282,8 @@ impl Forwarding {
         let Some(index) = index else {
             let is_placed = cx.common.raft().is_some_and(|raft| raft.is_placed(cx.me()) || raft.removed().is_some());
             let leader = cx.common.leader();
-            return cx.refuse(
-                request_ids,
-                if is_placed { NotApplied::NotLeader { leader } } else { NotApplied::Bootstrapping },
-            );
+            let reason = if is_placed { NotApplied::NotLeader { leader } } else { NotApplied::Bootstrapping };
+            return cx.refuse(request_ids, reason);
         };
         cx.counts.forwards.reads += request_ids.len() as u64;
         request_ids.into_iter().for_each(|request_id| cx.read_ready(request_id, ReadPoint::Index(index)));
@@ -320,22 +317,14 @@ impl Forwarding {
         cx.refuse(rest, not_applied.clone());
     }
 
-    /// Of all proposals that are not answered, in bytes.
-    #[cfg(test)]
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// The last number given to a request.
     #[cfg(test)]
     pub(crate) fn last_number(&self) -> u64 {
         self.last_number
     }
-}
 
-// ---- at a leader ----
+    // ---- at a leader ----
 
-impl Forwarding {
     /// A follower forwards proposals, behind its `previous` ones. It is answered before the entries are sent.
     pub(crate) fn on_forward(
         &mut self,

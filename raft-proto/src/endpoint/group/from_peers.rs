@@ -21,8 +21,7 @@ impl Group {
         // The other members may have introduced themselves before this connection was open.
         self.bootstrap.form_if_complete(cx);
         self.snapshots.on_peer_connected(cx.now, peer);
-        let now = cx.now;
-        cx.common.run(|raft| raft.peer_reconnected(now, peer));
+        cx.common.run(|raft| raft.peer_reconnected(cx.now, peer));
     }
 
     /// A message about the bootstrapping of the group.
@@ -78,8 +77,7 @@ impl Group {
             cx.warn_about(from, Topic::FarTerm(cx.id()), text);
         }
         if let Follows::Toward(earlier) = follows {
-            let now = cx.now;
-            cx.common.run(|raft| raft.skip_terms(now, earlier));
+            cx.common.run(|raft| raft.skip_terms(cx.now, earlier));
         }
         follows == Follows::Yes
     }

@@ -411,8 +411,7 @@ impl Group {
     /// The log of this server has stalled, or continues. While it is stalled, this server applies nothing, although the group
     /// may commit. So requests that wait for that end here.
     pub(super) fn note_stall(&mut self, cx: &mut Context<'_>, is_stalled: bool) {
-        let now = cx.now;
-        cx.common.run(|raft| raft.note_stuck_disk(now, is_stalled));
+        cx.common.run(|raft| raft.note_stuck_disk(cx.now, is_stalled));
         let Some(reason) = cx.stall_reason() else { return };
         self.proposals.end(cx, Unknown::DiskStalled);
         self.forwarding.end(cx, Unknown::DiskStalled, &reason);

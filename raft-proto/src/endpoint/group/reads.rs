@@ -35,7 +35,6 @@ pub(crate) struct Reads {
 impl Reads {
     /// Answers a read of the host at this server.
     pub(crate) fn read(&mut self, cx: &mut Context<'_>, request_id: RequestId, consistency: Consistency) {
-        let now = cx.now;
         let after = match (cx.check_open(), consistency) {
             (Err(refusal), _) => return cx.refuse([request_id], refusal),
             (Ok(()), Consistency::Stale) => Some(ReadPoint::Index(0)),
@@ -44,7 +43,7 @@ impl Reads {
             }
             (Ok(()), Consistency::AtLeast(revision)) => Some(ReadPoint::Revision(revision)),
             (Ok(()), Consistency::Lease) => {
-                cx.common.run(|raft| raft.read_by_lease(now)).flatten().map(ReadPoint::Index)
+                cx.common.run(|raft| raft.read_by_lease(cx.now)).flatten().map(ReadPoint::Index)
             }
             (Ok(()), Consistency::Linearizable) => None,
         };
@@ -84,12 +83,9 @@ impl Reads {
             (Reader::Peer(read), index) => {
                 return Some((read, index.filter(|_| cx.common.raft().is_some_and(|raft| raft.is_placed(read.from)))));
             }
-            (Reader::Host(request_id), Some(index)) => {
-                cx.read_ready(request_id, ReadPoint::Index(index));
-            }
+            (Reader::Host(request_id), Some(index)) => cx.read_ready(request_id, ReadPoint::Index(index)),
             (Reader::Host(request_id), None) => {
-                let leader = cx.common.leader();
-                cx.refuse([request_id], NotApplied::NotLeader { leader });
+                cx.refuse([request_id], NotApplied::NotLeader { leader: cx.common.leader() })
             }
         }
         None

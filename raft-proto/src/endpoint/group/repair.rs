@@ -9,8 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::endpoint::context::Context;
-use crate::endpoint::context::WARN_AFTER;
+use crate::endpoint::context::{Context, WARN_AFTER};
 use crate::endpoint::log::ReadPurpose;
 use crate::raft::Raft;
 use crate::storage::ReadError;

@@ -372,7 +372,7 @@ fn forwards_without_an_answer_stay_in_their_budget() {
     let tag = cluster.propose_one(follower, &[0; 20_000]);
     cluster.pass(200);
     assert!(matches!(cluster.end_of(follower, tag), Some(End::Applied(..))));
-    assert_eq!(cluster.endpoint(follower).groups.get(GROUP).expect("a group").group.forwarding.bytes(), 0);
+    assert_eq!(cluster.endpoint(follower).groups.get(GROUP).expect("a group").group.forwarding.unanswered_bytes(), 0);
 }
 
 #[test]

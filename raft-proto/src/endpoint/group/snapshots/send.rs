@@ -154,10 +154,9 @@ impl Snapshots {
         stream.limit = window.advance(cx.now, stream.stored).min(sent + cx.settings.connection_bytes as u64 / 2);
         stream.look_at = cx.now + patience(cx);
         self.retained.note_stored(cx.now, from, stored);
-        let now = cx.now;
-        cx.common.run(|raft| raft.snapshot_progressed(now, from));
+        cx.common.run(|raft| raft.snapshot_progressed(cx.now, from));
         if is_installed {
-            cx.common.run(|raft| raft.snapshot_ended(now, from));
+            cx.common.run(|raft| raft.snapshot_ended(cx.now, from));
             self.sending.close(cx, from);
         } else {
             self.sending.read_next(cx, from);
@@ -261,8 +260,7 @@ impl Sending {
         }
         unneeded.into_iter().for_each(|to| self.close(cx, to));
         let is_due = |stream: &Stream| stream.is_ready() && cx.now >= stream.next_at;
-        let due = self.streams.iter().filter(|(_, stream)| is_due(stream)).map(|(&to, _)| to);
-        let due: Vec<_> = due.collect();
+        let due: Vec<_> = self.streams.iter().filter(|(_, stream)| is_due(stream)).map(|(&to, _)| to).collect();
         due.into_iter().for_each(|to| self.read_next(cx, to));
     }
 
@@ -295,8 +293,7 @@ impl Sending {
     /// Ends the snapshot of a peer. Raft tries again.
     fn failed(&mut self, cx: &mut Context<'_>, to: ServerId) {
         self.close(cx, to);
-        let now = cx.now;
-        cx.common.run(|raft| raft.snapshot_ended(now, to));
+        cx.common.run(|raft| raft.snapshot_ended(cx.now, to));
     }
 
     fn close(&mut self, cx: &mut Context<'_>, to: ServerId) {
