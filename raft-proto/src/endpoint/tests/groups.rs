@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Cluster, GROUP};
+use super::{Cluster, GROUP, bootstrap};
 use crate::apply::Stop;
-use crate::endpoint::{Event, MemberSpec, Report, Request, RequestId, Role, StartMode};
-use crate::types::{GroupId, GroupSettings, Message, NewEntry, ServerId, Time};
+use crate::endpoint::{Event, Report, Request, RequestId, Role};
+use crate::types::{GroupId, Message, NewEntry, ServerId, Time};
 
 /// Three servers with this many idle groups, too few to quiesce. Only their heartbeats are due.
 fn idle_groups(groups: u64) -> Cluster {
@@ -294,12 +294,8 @@ fn a_group_forms_although_messages_were_lost() {
     let mut cluster = Cluster::new(3);
     // A connection without room drops what server 1 says about the new group.
     cluster.held.extend([(1, 2), (1, 3)]);
-    let members: Vec<_> = (1..=3).map(|id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
     cluster.groups = 2;
-    for id in 1..=3 {
-        let mode = StartMode::Bootstrap { members: members.clone(), settings: GroupSettings::default() };
-        cluster.handle(id, Event::StartGroup { group: GroupId(GROUP.0 + 1), mode, applied: 0 });
-    }
+    (1..=3).for_each(|id| cluster.start_group(id, GroupId(GROUP.0 + 1), bootstrap(1..=3)));
     cluster.pass(50);
     cluster.wire.clear();
     cluster.held.clear();

@@ -20,8 +20,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    ConnectionId, Consistency, Effect, Endpoint, Event, Frame, HostEvent, Me, MemberSpec, Outcome, Report, Request,
-    RequestId, Role, Settings, StartMode, raft_messages,
+    ConnectionId, Consistency, Effect, Endpoint, Event, Frame, HostEvent, Me, MemberSpec, OpenError, Outcome, Report,
+    Request, RequestId, Role, Settings, StartMode, raft_messages,
 };
 use crate::apply::{self, Completion, Ends, Executor, Recipient, Stop, Task, TaskResult, Work};
 use crate::memory_disk::Disk;
@@ -31,6 +31,20 @@ use crate::types::{
 };
 
 const GROUP: GroupId = GroupId(7);
+
+fn cluster_id() -> ClusterId {
+    ClusterId::new("test").expect("a name")
+}
+
+fn usual_settings() -> Settings {
+    Settings { segment_bytes: 1 << 20, ..Settings::default() }
+}
+
+/// Bootstraps a group of these servers.
+fn bootstrap(ids: impl IntoIterator<Item = u64>) -> StartMode {
+    let members = ids.into_iter().map(|id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
+    StartMode::Bootstrap { members, settings: GroupSettings::default() }
+}
 
 /// How a request ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -77,6 +91,7 @@ struct Said {
 }
 
 /// Servers with the same groups, and the network between them.
+#[derive(Default)]
 struct Cluster {
     servers: BTreeMap<u64, Server>,
     files: BTreeMap<u64, Disk>,
@@ -144,51 +159,42 @@ impl Cluster {
     /// The same servers with empty disks, before they start.
     fn unstarted(count: u64, groups: u64, change: impl Fn(u64, &mut Settings)) -> Self {
         let settings_of = |id| {
-            let mut settings = Settings { segment_bytes: 1 << 20, ..Settings::default() };
+            let mut settings = usual_settings();
             change(id, &mut settings);
             (id, settings)
         };
         Self {
-            servers: BTreeMap::new(),
             files: (1..=count).map(|id| (id, Disk::default())).collect(),
             settings: (1..=count).map(settings_of).collect(),
-            streams: BTreeSet::new(),
-            names: BTreeMap::new(),
             groups,
-            said: Vec::new(),
-            snapshots: BTreeMap::new(),
-            wire: VecDeque::new(),
-            held: BTreeSet::new(),
-            digests: BTreeMap::new(),
-            now: Time(0),
-            last_tag: 0,
             state_bytes: 5,
-            not_yet: None,
-            state_file: None,
-            sent_bytes: 0,
-            slow_sync: None,
-            slow_log: None,
-            still_machine: None,
-            slow_reads: None,
-            link_bytes: None,
-            untaken: VecDeque::new(),
-            to_tests: Vec::new(),
+            ..Self::default()
         }
+    }
+
+    /// Opens the disk that the test keeps under `key`, as the directory of server `id`.
+    fn open(&mut self, key: u64, id: u64, settings: Settings, seed: [u8; 32]) -> Result<Endpoint, OpenError> {
+        Endpoint::open(settings, Me { cluster: cluster_id(), id: ServerId(id) }, self.disk(key), seed)
+    }
+
+    /// The same, and runs the server under `key`, without any group.
+    fn run(&mut self, key: u64, id: u64, settings: Settings, seed: [u8; 32]) {
+        let endpoint = self.open(key, id, settings, seed).expect("a directory");
+        self.servers.insert(key, Server::new(endpoint));
     }
 
     /// Starts a server, for the first time or again.
     fn start(&mut self, id: u64) {
-        let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
         let seed = [id as u8 + (16 * self.last_tag % 240) as u8; 32];
-        let files = self.files.get_mut(&id).expect("a directory");
-        let endpoint = Endpoint::open(self.settings[&id].clone(), me, files, seed).expect("a directory");
-        self.servers.insert(id, Server::new(endpoint));
-        let members = self.files.keys().map(|&id| MemberSpec::new(ServerId(id), format!("host:{id}")));
-        let mode = StartMode::Bootstrap { members: members.collect(), settings: GroupSettings::default() };
+        self.run(id, id, self.settings[&id].clone(), seed);
         for group in self.group_ids() {
-            self.handle(id, Event::StartGroup { group, mode: mode.clone(), applied: 0 });
+            self.start_group(id, group, bootstrap(self.files.keys().copied()));
         }
         self.settle();
+    }
+
+    fn start_group(&mut self, id: u64, group: GroupId, mode: StartMode) {
+        self.handle(id, Event::StartGroup { group, mode, applied: 0 });
     }
 
     fn group_ids(&self) -> Vec<GroupId> {
@@ -210,9 +216,20 @@ impl Cluster {
         &mut self.server(id).endpoint
     }
 
+    fn disk(&mut self, id: u64) -> &mut Disk {
+        self.files.get_mut(&id).expect("a directory")
+    }
+
     fn handle(&mut self, id: u64, event: Event) {
         let now = self.now;
         self.endpoint(id).handle(now, event);
+    }
+
+    /// Flushes a server once, and returns its effects. They are not carried out.
+    fn flush(&mut self, id: u64) -> Vec<Effect> {
+        let now = self.now;
+        self.endpoint(id).flush(now);
+        self.endpoint(id).take_effects()
     }
 
     /// Ends the iteration of a server, and carries out its effects. A server that has nothing to do must not ask for another
@@ -254,7 +271,7 @@ impl Cluster {
                 {
                     return waiting.push((work_id, work));
                 }
-                let result = self.files.get_mut(&id).expect("a directory").perform(work);
+                let result = self.disk(id).perform(work);
                 self.handle(id, Event::Disk { id: work_id, result });
             }
             Effect::Dial { connection, address, .. } => {
@@ -330,7 +347,7 @@ impl Cluster {
     fn end_reads(&mut self) {
         for (server, id, work) in self.slow_reads.as_mut().map(std::mem::take).unwrap_or_default() {
             if self.servers.contains_key(&server) {
-                let result = self.files.get_mut(&server).expect("a directory").perform(work);
+                let result = self.disk(server).perform(work);
                 self.handle(server, Event::Disk { id, result });
             }
         }

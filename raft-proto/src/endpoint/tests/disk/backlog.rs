@@ -109,7 +109,7 @@ fn uncommitted_entries_do_not_keep_a_disk_full() {
     let mut cluster = Cluster::new(3);
     let (leader, one, other) = cluster.roles();
     [one, other].into_iter().for_each(|id| cluster.kill(id));
-    cluster.files.get_mut(&leader).expect("a directory").set_capacity(Some(1 << 20));
+    cluster.disk(leader).set_capacity(Some(1 << 20));
     // Each write takes 8 KiB of the log, so these are more than the disk holds.
     for _ in 0..500 {
         cluster.propose_one(leader, b"short");

@@ -133,7 +133,7 @@ fn a_damaged_base_is_noticed_and_the_whole_file_is_sent() {
         behind.cluster.state_file = None;
         behind.cluster.held.insert((behind.leader, behind.follower));
         behind.cluster.start(behind.follower);
-        behind.cluster.files.get_mut(&behind.follower).unwrap().flip_bits(&base, offset, &[1]);
+        behind.cluster.disk(behind.follower).flip_bits(&base, offset, &[1]);
         behind.cluster.held.clear();
         let sent = behind.catch_up();
         assert!((106..125).contains(&sent), "{sent}");
@@ -146,7 +146,7 @@ fn a_damaged_base_is_noticed_and_the_whole_file_is_sent() {
 fn a_damaged_block_of_the_sender_is_not_sent_for_ever() {
     let mut behind = Behind::new(0, change_blocks(1));
     let file = behind.snapshots(behind.leader).remove(0);
-    behind.cluster.files.get_mut(&behind.leader).unwrap().flip_bits(&file, FILE_BYTES as u64, &[1]);
+    behind.cluster.disk(behind.leader).flip_bits(&file, FILE_BYTES as u64, &[1]);
     behind.cluster.start(behind.follower);
     behind.catch_up();
     assert!(behind.cluster.was_warned(behind.leader, &format!("the disk has damaged {}", file.0)));

@@ -5,32 +5,25 @@ use crate::endpoint::tests::*;
 
 #[test]
 fn a_start_on_a_full_disk_wakes_up_to_try_again() {
-    let me = Me { cluster: ClusterId::new("test").unwrap(), id: ServerId(1) };
-    let settings = Settings { segment_bytes: 1 << 20, ..Settings::default() };
-    let mut disk = Disk::default();
-    let mut endpoint = Endpoint::open(settings, me, &mut disk, [1; 32]).unwrap();
-    let mut now = Time(0);
-    let mut host_events = 0;
+    let mut cluster = Cluster::unstarted(1, 1, |_, _| {});
+    cluster.run(1, 1, usual_settings(), [1; 32]);
     let mut iterations = 0;
-    while !endpoint.server_status().ready {
+    while !cluster.endpoint(1).server_status().ready {
         iterations += 1;
+        let now = cluster.now;
         assert!(iterations < 100 && now < Time(0) + Duration::from_secs(10), "the server becomes ready by itself");
-        disk.is_full = now < Time(0) + Duration::from_secs(3);
-        endpoint.flush(now);
-        let effects = endpoint.take_effects();
-        let is_idle = effects.is_empty();
-        for effect in effects {
-            match effect {
-                Effect::Disk { id, work } => endpoint.handle(now, Event::Disk { id, result: disk.perform(work) }),
-                Effect::HostEvent(_) => host_events += 1,
-                other => panic!("{other:?}"),
-            }
+        cluster.disk(1).is_full = now < Time(0) + Duration::from_secs(3);
+        let effects = cluster.flush(1);
+        if effects.is_empty() {
+            cluster.now = cluster.endpoint(1).deadline().max(now);
         }
-        if is_idle {
-            now = endpoint.deadline().max(now);
+        for effect in effects {
+            assert!(matches!(effect, Effect::Disk { .. } | Effect::HostEvent(_)), "{effect:?}");
+            cluster.carry_out(1, effect);
         }
     }
-    assert_eq!(endpoint.server_status().stopped, None);
+    assert_eq!(cluster.endpoint(1).server_status().stopped, None);
+    let host_events = cluster.servers[&1].host_events.len();
     assert!((1..=3).contains(&host_events), "the host is not warned at every attempt: {host_events} events");
 }
 
@@ -39,7 +32,7 @@ fn a_start_on_a_full_disk_wakes_up_to_try_again() {
 fn a_group_that_has_no_leader_names_the_full_disk() {
     let mut cluster = Cluster::new(3);
     let (leader, ..) = cluster.roles();
-    cluster.files.get_mut(&leader).expect("a directory").set_capacity(Some(0));
+    cluster.disk(leader).set_capacity(Some(0));
     while cluster.endpoint(leader).shared.log.storage.has_capacity() {
         cluster.propose_one(leader, &vec![7; 100_000]);
         cluster.pass(10);
@@ -59,7 +52,7 @@ fn a_group_that_has_no_leader_names_the_full_disk() {
 #[test]
 fn capacity_is_noticed_between_the_snapshots_of_many_groups() {
     let mut cluster = Cluster::of_groups(1, 100, |_, _| {});
-    cluster.files.get_mut(&1).expect("a directory").set_capacity(Some(1 << 20));
+    cluster.disk(1).set_capacity(Some(1 << 20));
     cluster.not_yet = Some(0);
     for group in cluster.group_ids().into_iter().cycle() {
         if !cluster.endpoint(1).shared.log.storage.has_capacity() {
@@ -70,7 +63,7 @@ fn capacity_is_noticed_between_the_snapshots_of_many_groups() {
     }
     let begun = cluster.snapshots.len();
     assert!(begun > 0, "a full disk calls for snapshots");
-    cluster.files.get_mut(&1).expect("a directory").set_capacity(None);
+    cluster.disk(1).set_capacity(None);
     cluster.not_yet = None;
     cluster.pass(1_000);
     assert!(cluster.endpoint(1).shared.log.storage.has_capacity());
@@ -87,7 +80,7 @@ fn a_full_disk_first_snapshots_the_oldest_segment() {
     cluster.take_snapshot(1);
     cluster.snapshots.clear();
     cluster.not_yet = Some(0);
-    cluster.files.get_mut(&1).expect("a directory").set_capacity(Some(2 << 20));
+    cluster.disk(1).set_capacity(Some(2 << 20));
     while cluster.endpoint(1).has_capacity_on_disk() {
         cluster.propose_one(1, &[7; 100_000]);
         cluster.pass(10);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::endpoint::bootstrap::bootstrap_entry::{BootstrapEntry, lineage_of};
+use crate::endpoint::tests::cluster_id;
 use crate::endpoint::{GroupReport, MemberSpec, Recovered, Recovery, RecoveryRefusal, RecoveryRequest, inspect};
 use crate::memory_disk::{self, Disk, Ending};
 use crate::storage::{Record, Storage, StorageError, StorageOptions};
@@ -19,19 +20,38 @@ pub(in crate::endpoint::tests) const ME: ServerId = ServerId(2);
 /// Where the log of the lost group ends.
 const LAST: Position = Position { term: 5, index: 9 };
 
-pub(in crate::endpoint::tests) fn cluster() -> ClusterId {
-    ClusterId::new("test").unwrap()
-}
-
 pub(in crate::endpoint::tests) fn request() -> RecoveryRequest {
     RecoveryRequest {
-        cluster: cluster(),
+        cluster: cluster_id(),
         server: ME,
         group: LOST,
         last: LAST,
         options: RecoveryOptions::default(),
         clock: WallTime(1000 << 50),
     }
+}
+
+pub(in crate::endpoint::tests) fn options() -> StorageOptions {
+    StorageOptions {
+        cluster: cluster_id(),
+        server: ME,
+        segment_bytes: 64 << 10,
+        planned_bytes: u64::MAX,
+        batch_bytes: 16 << 10,
+        ignores_refusal: false,
+        tail_bytes: 1 << 20,
+    }
+}
+
+/// Recovers a group on a disk that does all its work at once.
+pub(in crate::endpoint::tests) fn recover_on(disk: &mut Disk, request: &RecoveryRequest, seed: [u8; 32]) -> Recovered {
+    let mut recovery = Recovery::open(disk, request, seed).expect("a group that can be recovered");
+    while recovery.outcome().is_none() {
+        for (id, work) in recovery.take_work() {
+            recovery.complete(id, disk.perform(work));
+        }
+    }
+    recovery.outcome().cloned().expect("it has ended").expect("it is done")
 }
 
 /// A disk, and the work that it has not done yet.
@@ -102,17 +122,8 @@ fn directory_with(
     [known, higher]: [Term; 2],
     configuration: impl Fn(Identity) -> Configuration,
 ) -> Disk {
-    let options = StorageOptions {
-        cluster: cluster(),
-        server: ME,
-        segment_bytes: 64 << 10,
-        planned_bytes: u64::MAX,
-        batch_bytes: 16 << 10,
-        ignores_refusal: false,
-        tail_bytes: 1 << 20,
-    };
     let mut io_queues = IoQueues::default();
-    let (mut storage, recovered) = Storage::open(options, &mut io_queues.disk, [3; 32]).unwrap();
+    let (mut storage, recovered) = Storage::open(options(), &mut io_queues.disk, [3; 32]).unwrap();
     settle(&mut storage, &mut io_queues);
     for group in [LOST, OTHER] {
         let members: Vec<_> = (1..=3).map(|id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
@@ -121,7 +132,7 @@ fn directory_with(
             ServerId(other) => (id, Identity([other as u8; 16])),
         });
         let settings = GroupSettings::default();
-        let first = BootstrapEntry::new(&cluster(), group, &members, &settings, &identities.collect(), 0).to_entry();
+        let first = BootstrapEntry::new(&cluster_id(), group, &members, &settings, &identities.collect(), 0).to_entry();
         let lineage = lineage_of(&first);
         storage.append(Record::Entries { group, entries: vec![first] });
         storage.append(Record::Lineage { group, lineage });
@@ -218,7 +229,7 @@ fn a_recovery_records_in_the_log_what_it_did() {
             change: None,
             settings: former.settings.clone(),
         },
-        cluster: cluster(),
+        cluster: cluster_id(),
         group: LOST,
         identity: report.identity,
         incarnation: result.recovery.incarnation,
@@ -234,16 +245,7 @@ fn a_recovery_records_in_the_log_what_it_did() {
     assert_eq!(result.recovery, expected);
     assert_eq!((result.position, result.lineage), (after.last, after.lineage));
 
-    let options = StorageOptions {
-        cluster: cluster(),
-        server: ME,
-        segment_bytes: 64 << 10,
-        planned_bytes: u64::MAX,
-        batch_bytes: 16 << 10,
-        ignores_refusal: false,
-        tail_bytes: 1 << 20,
-    };
-    let (_, recovered) = Storage::open(options, &mut io_queues.disk, [9; 32]).unwrap();
+    let (_, recovered) = Storage::open(options(), &mut io_queues.disk, [9; 32]).unwrap();
     let recovered = &recovered.groups[0];
     assert_eq!(recovered.hard_state, HardState { term: result.position.term, vote: Some(ME) });
     let entry = recovered.tail.last().unwrap();

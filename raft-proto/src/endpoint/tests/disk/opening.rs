@@ -1,7 +1,8 @@
 //! Which events a host gets about the data directory of its server.
 
-use super::offline::{LOST, ME, cluster, directory};
+use super::offline::{LOST, ME, directory, options};
 use crate::endpoint::log::Log;
+use crate::endpoint::tests::cluster_id;
 use crate::endpoint::{Effect, Endpoint, Event, HostEvent, Me, Settings, StartMode};
 use crate::memory_disk::Disk;
 use crate::storage::{Record, Storage, StorageOptions};
@@ -15,7 +16,7 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
     let last = (0..content.len()).step_by(4096).rfind(|&at| content[at..].starts_with(b"raftbtch")).unwrap();
     // The first sector of the last write never reached the disk.
     disk.damage(&file, |bytes| bytes[last..last + 512].fill(BLANK));
-    let me = Me { cluster: cluster(), id: ME };
+    let me = Me { cluster: cluster_id(), id: ME };
     let mut endpoint = Endpoint::open(Settings::default(), me, &mut disk, [5; 32]).unwrap();
     assert_eq!(endpoint.take_effects(), []);
     let mut start = |group| {
@@ -40,15 +41,7 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
 fn a_crash_never_keeps_bootstrap_entry_without_the_lineage() {
     let (group, lineage) = (GroupId(3), Lineage([9; 32]));
     let entry = Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::BootstrapEntry, vec![1; 300].into());
-    let options = StorageOptions {
-        cluster: cluster(),
-        server: ME,
-        segment_bytes: 64 << 10,
-        planned_bytes: u64::MAX,
-        batch_bytes: 4096,
-        ignores_refusal: false,
-        tail_bytes: 1 << 20,
-    };
+    let options = StorageOptions { batch_bytes: 4096, ..options() };
     let carry_out = |log: &mut Log, disk: &mut Disk| {
         while let work = log.storage.take_work()
             && !work.is_empty()

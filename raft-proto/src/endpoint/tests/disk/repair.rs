@@ -1,7 +1,8 @@
 //! Damaged logs, and their repair from the other members.
 
+use super::offline::{recover_on, request};
 use crate::endpoint::tests::*;
-use crate::endpoint::{GroupReport, Recovery, RecoveryRequest, inspect};
+use crate::endpoint::{GroupReport, RecoveryRequest, inspect};
 use crate::transport::PeerMessage;
 use crate::types::{DiskError, FileName, Position, QuorumRecovery};
 
@@ -36,7 +37,7 @@ impl Cluster {
 
     /// Flips a bit of a command on the disk of a server.
     fn damage(&mut self, id: u64, command: &[u8]) {
-        let disk = self.files.get_mut(&id).expect("a directory");
+        let disk = self.disk(id);
         let (file, offset) = place_of(disk, command).expect("the command is in the log");
         disk.flip_bits(&file, offset as u64, &[4]);
     }
@@ -62,17 +63,10 @@ impl Cluster {
             self.kill(id);
             self.damage(id, command);
         }
-        let disk = self.files.get_mut(&1).expect("a directory");
+        let disk = self.disk(1);
         let report = |disk: &mut Disk| inspect(disk).expect("it can be read").groups.remove(0);
-        let request =
-            RecoveryRequest { group: GROUP, server: ServerId(1), last: report(disk).last, ..super::offline::request() };
-        let mut recovery = Recovery::open(disk, &request, [1; 32]).expect("it can be recovered");
-        while recovery.outcome().is_none() {
-            for (id, work) in recovery.take_work() {
-                recovery.complete(id, disk.perform(work));
-            }
-        }
-        (recovery.outcome().cloned().expect("it has ended").expect("it is done").recovery, report(disk))
+        let request = RecoveryRequest { group: GROUP, server: ServerId(1), last: report(disk).last, ..request() };
+        (recover_on(disk, &request, [1; 32]).recovery, report(disk))
     }
 
     fn snapshot_of(&self, id: u64) -> FileName {
@@ -85,7 +79,7 @@ impl Cluster {
 
     /// Whether the next start of a server would find no damage.
     fn is_intact(&mut self, id: u64) -> bool {
-        inspect(self.files.get_mut(&id).expect("a directory")).is_ok_and(|report| report.repairable.is_empty())
+        inspect(self.disk(id)).is_ok_and(|report| report.repairable.is_empty())
     }
 
     pub(in crate::endpoint::tests) fn was_warned(&self, id: u64, part: &str) -> bool {
@@ -175,9 +169,7 @@ fn a_state_with_dropped_commands_is_refused() {
     let revisions = Vec::from_iter(cluster.servers[&1].applied.iter().map(|entry| entry.last_revision));
     cluster.lose_and_recover(COMMANDS[1]);
     let starts = revisions.into_iter().map(|applied| {
-        let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(1) };
-        let files = cluster.files.get_mut(&1).expect("a directory");
-        let mut endpoint = Endpoint::open(cluster.settings[&1].clone(), me, files, [2; 32]).expect("it opens");
+        let mut endpoint = cluster.open(1, 1, cluster.settings[&1].clone(), [2; 32]).expect("it opens");
         endpoint.start_group(Time(0), GROUP, StartMode::Restart, applied).is_ok()
     });
     assert_eq!(Vec::from_iter(starts), [true, false, false]);
@@ -270,7 +262,7 @@ fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
         endpoint.groups.get(GROUP).and_then(|slot| slot.common.active()).unwrap().bootstrap_entry.payload.clone();
     let piece = payload.windows(8).rfind(|piece| !piece.contains(&0)).expect("an identity");
     cluster.kill(1);
-    let disk = cluster.files.get_mut(&1).expect("a directory");
+    let disk = cluster.disk(1);
     for file in disk.names().into_iter().filter(|name| name.0.starts_with("segment-")) {
         // Every copy that lies beside the commands, and so in no checkpoint.
         let find = |block: &[u8], text: &[u8]| block.windows(text.len()).position(|window| window == text);
@@ -294,7 +286,7 @@ fn entries_that_cannot_be_moved_are_not_tried_in_each_iteration() {
     let mut cluster = Cluster::of_groups(1, 2, |_, settings| settings.log_bytes = 2 << 20);
     cluster.commit(&COMMANDS);
     cluster.handle(1, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
-    let disk = cluster.files.get_mut(&1).expect("a directory");
+    let disk = cluster.disk(1);
     let (file, offset) = place_of(disk, COMMANDS[1]).expect("the command is in the log");
     disk.damage(&file, |bytes| bytes[offset / 4096 * 4096..][..8192].fill(0));
     let write = |cluster: &mut Cluster, bytes| {
@@ -319,7 +311,7 @@ fn a_damaged_snapshot_is_replaced_by_a_new_one() {
     // No entry is new. The state machine writes the same bytes again, and then others.
     for state_bytes in [cluster.state_bytes, 50] {
         let file = cluster.snapshot_of(1);
-        cluster.files.get_mut(&1).expect("a directory").flip_bits(&file, 100, &[1]);
+        cluster.disk(1).flip_bits(&file, 100, &[1]);
         (cluster.state_bytes, cluster.not_yet) = (state_bytes, Some(0));
         cluster.pass(10_000);
         assert!(cluster.was_warned(1, &file.0) && cluster.damage_at(1).is_some_and(|text| text.contains(&file.0)));
@@ -348,7 +340,7 @@ fn a_leader_replaces_the_damaged_snapshot_that_it_sends() {
         cluster.commit(&COMMANDS[1..]);
         cluster.take_snapshot(leader);
         let file = cluster.snapshot_of(leader);
-        injure(cluster.files.get_mut(&leader).expect("a directory"), &file);
+        injure(cluster.disk(leader), &file);
         cluster.start(behind);
         // The next scrub is far away.
         cluster.pass(2_000);
@@ -372,7 +364,7 @@ fn a_snapshot_replaces_entries_that_cannot_be_read() {
                 DiskWork::Read { file, .. } if server == leader && file.0.starts_with("segment-") => {
                     Err(DiskError { action: "read", file, message: "input/output error".into() })
                 }
-                work => cluster.files.get_mut(&server).expect("a directory").perform(work),
+                work => cluster.disk(server).perform(work),
             };
             cluster.handle(server, Event::Disk { id, result });
         }
@@ -387,7 +379,7 @@ fn a_snapshot_replaces_entries_that_cannot_be_read() {
 fn damaged_tables_are_repaired_without_another_server() {
     let mut cluster = Cluster::with_commands(1, &COMMANDS);
     cluster.kill(1);
-    let disk = cluster.files.get_mut(&1).expect("a directory");
+    let disk = cluster.disk(1);
     let (file, offset) = place_of(disk, COMMANDS[2]).expect("the command is in the log");
     disk.flip_bits(&file, offset as u64 / 4096 * 4096 + 230, &[1]);
     cluster.start(1);

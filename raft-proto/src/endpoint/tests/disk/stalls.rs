@@ -90,7 +90,7 @@ fn a_long_write_is_no_stall() {
 fn a_follower_with_a_full_disk_says_so() {
     let mut cluster = Cluster::new(3);
     let (_, full, _) = cluster.roles();
-    cluster.files.get_mut(&full).expect("a directory").is_full = true;
+    cluster.disk(full).is_full = true;
     // It fills the present segment, and gets no other one.
     for _ in 0..12 {
         cluster.propose_one(full, &vec![7; 100_000]);

@@ -105,9 +105,7 @@ impl Directories {
         let second = if first == self.behind { first % 3 + 1 } else { self.behind };
         let mut refusals = 0;
         for id in [first, second, 6 - first - second] {
-            let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
-            let disk = cluster.files.get_mut(&id).expect("a directory");
-            match Endpoint::open(cluster.settings[&id].clone(), me, disk, [0; 32]).map(drop) {
+            match cluster.open(id, id, cluster.settings[&id].clone(), [0; 32]).map(drop) {
                 Ok(()) => cluster.start(id),
                 Err(OpenError::Storage(StorageError::Damaged { what, .. })) => {
                     assert!(

@@ -8,9 +8,7 @@ const NEW: GroupId = GroupId(GROUP.0 + 1);
 impl Cluster {
     /// Starts a new group at a server, with this member list.
     fn found(&mut self, id: u64, members: &[u64]) {
-        let members = members.iter().map(|&id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
-        let mode = StartMode::Bootstrap { members, settings: GroupSettings::default() };
-        self.handle(id, Event::StartGroup { group: NEW, mode, applied: 0 });
+        self.start_group(id, NEW, bootstrap(members.iter().copied()));
         self.pass(100);
     }
 

@@ -2,7 +2,7 @@
 //! makes a server believe that its directory is a copy.
 
 use crate::endpoint::tests::*;
-use crate::endpoint::{HostEvent, OpenError, Recovery, RecoveryRequest, admit_group, inspect};
+use crate::endpoint::{HostEvent, OpenError, RecoveryRequest, admit_group, inspect};
 use crate::transport::{Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Purpose, Refusal, Registry};
 use crate::types::{Identity, Incarnation, MemberChange, MemberRole};
 
@@ -15,15 +15,11 @@ impl Cluster {
 
     /// As [`Cluster::start_joiner`], with these contacts.
     pub(in crate::endpoint::tests) fn start_joiner_with(&mut self, key: u64, id: u64, contacts: &[&str]) {
-        let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(id) };
-        let settings = Settings { segment_bytes: 1 << 20, ..Settings::default() };
-        let mut files = Disk::default();
-        let endpoint = Endpoint::open(settings.clone(), me, &mut files, [key as u8; 32]).expect("a directory");
-        self.settings.insert(key, settings);
-        self.files.insert(key, files);
-        self.servers.insert(key, Server::new(endpoint));
+        self.settings.insert(key, usual_settings());
+        self.files.insert(key, Disk::default());
+        self.run(key, id, usual_settings(), [key as u8; 32]);
         let mode = StartMode::Join { contacts: contacts.iter().map(|&contact| contact.into()).collect() };
-        self.handle(key, Event::StartGroup { group: GROUP, mode, applied: 0 });
+        self.start_group(key, GROUP, mode);
         self.settle();
     }
 
@@ -142,7 +138,7 @@ impl Cluster {
         let (now, connection) = (self.now, ConnectionId(1_000_001 + 2 * id));
         let incarnation = Incarnation { number: 5, nonce: 5, mac: [5; 16] };
         let identity = Identity([id as u8; 16]);
-        let mut local = Local::new(ClusterId::new("test").expect("a name"), ServerId(id), identity, incarnation);
+        let mut local = Local::new(cluster_id(), ServerId(id), identity, incarnation);
         local.address = format!("host:{id}");
         let mut unknown_peer = Connection::dial(local, None, None, Purpose::Messages, ConnectionLimits::default(), now);
         let mut events = Vec::new();
@@ -151,8 +147,7 @@ impl Cluster {
             while let Some(frame) = unknown_peer.next_frame(now) {
                 self.handle(to, Event::Received { connection, bytes: frame.to_bytes() });
             }
-            self.endpoint(to).flush(now);
-            for effect in self.endpoint(to).take_effects() {
+            for effect in self.flush(to) {
                 match effect {
                     Effect::Send { connection: at, frame } if at == connection => {
                         unknown_peer.receive(frame.to_bytes(), now, &UnknownPeer(remembered), &mut events);
@@ -257,20 +252,16 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     assert!(reason.contains("the directory is a copy"), "{reason}");
     cluster.kill(3);
 
-    let me = Me { cluster: ClusterId::new("test").expect("a name"), id: ServerId(3) };
-    let files = cluster.files.get_mut(&3).expect("a directory");
-    let refused = Endpoint::open(Settings::default(), me.clone(), files, [0; 32]).err();
+    let refused = cluster.open(3, 3, Settings::default(), [0; 32]).err();
     assert!(matches!(refused, Some(OpenError::Storage(_))), "{refused:?}");
+    let files = cluster.disk(3);
     assert_eq!(inspect(files).expect("a directory can always be inspected").refused, Some(reason));
     let old = inspect(files).expect("a directory").groups.remove(0);
-    let request = RecoveryRequest { server: me.id, group: GROUP, last: old.last, ..disk::offline::request() };
+    let request = RecoveryRequest { server: ServerId(3), group: GROUP, last: old.last, ..disk::offline::request() };
     // The first time, the manifest is not written.
     for _ in 0..2 {
         assert!(inspect(files).expect("a directory").groups[0].needs_recovery);
-        let mut recovery = Recovery::open(files, &request, [7; 32]).expect("a member");
-        while recovery.outcome().is_none() {
-            recovery.take_work().into_iter().for_each(|(id, work)| recovery.complete(id, files.perform(work)));
-        }
+        disk::offline::recover_on(files, &request, [7; 32]);
     }
     let work = admit_group(files, GROUP, [8; 32]).expect("a directory").expect("a copy");
     files.perform(work).expect("the manifest is written");
@@ -303,11 +294,8 @@ fn a_server_that_waits_for_long_says_for_whom() {
     cluster.start_joiner(4, 4);
     for (pause, count) in [(4, 0), (2, 1), (100, 0)] {
         cluster.now = cluster.now + Duration::from_secs(pause);
-        let now = cluster.now;
-        cluster.endpoint(4).flush(now);
-        let host_events = cluster.endpoint(4).take_effects();
-        let waits =
-            host_events.iter().filter(|effect| format!("{effect:?}").contains("until the group's leader adds it"));
+        let effects = cluster.flush(4);
+        let waits = effects.iter().filter(|effect| format!("{effect:?}").contains("until the group's leader adds it"));
         assert_eq!(waits.count(), count, "after {pause} more seconds");
     }
 }
@@ -322,9 +310,7 @@ fn a_group_without_a_leader_says_who_is_missing() {
     let mut warnings = Vec::new();
     for tenths in 0..200 {
         cluster.now = cluster.now + Duration::from_millis(100);
-        let now = cluster.now;
-        cluster.endpoint(1).flush(now);
-        for effect in cluster.endpoint(1).take_effects() {
+        for effect in cluster.flush(1) {
             if let Effect::HostEvent(HostEvent::Warning { message, .. }) = &effect {
                 warnings.push((tenths, message.clone()));
             }

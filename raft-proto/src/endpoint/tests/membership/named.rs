@@ -1,5 +1,6 @@
 //! Named servers: how they bootstrap a group, and how one that the group does not count takes the place of its name.
 
+use crate::endpoint::bootstrap::bootstrap_entry::digest_of_initial_members;
 use crate::endpoint::tests::*;
 use crate::endpoint::{InitialMember, NotApplied};
 use crate::transport::PeerMessage;
@@ -58,13 +59,12 @@ impl Cluster {
     pub(in crate::endpoint::tests) fn start_at(&mut self, place: u64, server: u64) {
         let seed = std::array::from_fn(|at| [server, self.now.0 / 1_000_000][at % 2] as u8);
         let files = self.files.entry(server).or_default();
-        let id = Endpoint::id_in(files).unwrap().unwrap_or(ServerId(server));
+        let id = Endpoint::id_in(files).unwrap().map_or(server, |id| id.0);
         let settings = Settings { name: Some(name(place)), ..self.settings[&1].clone() };
-        let me = Me { cluster: ClusterId::new("test").unwrap(), id };
-        self.servers.insert(server, Server::new(Endpoint::open(settings, me, files, seed).unwrap()));
+        self.run(server, id, settings, seed);
         self.names.insert(format!("shop-{place}:1"), server);
         for group in self.group_ids() {
-            self.handle(server, Event::StartGroup { group, mode: StartMode::Restart, applied: 0 });
+            self.start_group(server, group, StartMode::Restart);
         }
     }
 
@@ -538,13 +538,8 @@ fn the_greatest_ballot_keeps_no_group_from_bootstrapping() {
     let mut cluster = Cluster::of_places(3);
     [(1, 11), (2, 2)].into_iter().for_each(|(place, id)| cluster.start_at(place, id));
     cluster.pass(SOON_MS);
-    let (settings, cluster_id) = (&cluster.settings[&1], ClusterId::new("test").unwrap());
-    let digest = crate::endpoint::bootstrap::bootstrap_entry::digest_of_initial_members(
-        &cluster_id,
-        GROUP,
-        &settings.initial_members,
-        &GroupSettings::default(),
-    );
+    let initial_members = &cluster.settings[&1].initial_members;
+    let digest = digest_of_initial_members(&cluster_id(), GROUP, initial_members, &GroupSettings::default());
     let greatest =
         PeerMessage::NamedBootstrap { digest, ballot: Ballot { number: u64::MAX, coordinator: ServerId(11) } };
     cluster.say(11, 2, &greatest);
@@ -587,12 +582,12 @@ fn a_passing_coordinator_does_not_keep_a_new_group_from_bootstrapping() {
     let mut cluster = Cluster::founded(3);
     let group = GroupId(GROUP.0 + 1);
     cluster.groups = 2;
-    cluster.handle(2, Event::StartGroup { group, mode: StartMode::Restart, applied: 0 });
+    cluster.start_group(2, group, StartMode::Restart);
     // The volume of the bootstrap coordinator is away, and comes back before it is replaced.
     cluster.lose_volume(1, 11);
     cluster.pass(SOON_MS);
     cluster.lose_volume(1, 1);
-    cluster.handle(3, Event::StartGroup { group, mode: StartMode::Restart, applied: 0 });
+    cluster.start_group(3, group, StartMode::Restart);
     cluster.pass(2 * SOON_MS);
     assert!(cluster.leader_of(group).is_some());
 }

@@ -2,8 +2,9 @@
 //! only grows: then the group could not go on, whatever happens to the sender.
 
 use crate::endpoint::peers::validation::{GroupViolation, check};
+use crate::endpoint::tests::disk::offline::{options, recover_on, request};
 use crate::endpoint::tests::*;
-use crate::endpoint::{Observed, Recovery, RecoveryRequest, inspect};
+use crate::endpoint::{Observed, RecoveryRequest, inspect};
 use crate::raft::Raft;
 use crate::storage::{Record, Storage, StorageOptions};
 use crate::transport::{ForwardId, PeerMessage};
@@ -26,16 +27,9 @@ impl Cluster {
 
     /// Writes records to the disk of a server that does not run.
     fn write(&mut self, id: u64, records: impl IntoIterator<Item = Record>) {
-        let options = StorageOptions {
-            cluster: ClusterId::new("test").expect("a name"),
-            server: ServerId(id),
-            segment_bytes: 1 << 20,
-            planned_bytes: u64::MAX,
-            batch_bytes: 1 << 16,
-            ignores_refusal: false,
-            tail_bytes: 1 << 20,
-        };
-        let files = self.files.get_mut(&id).expect("a directory");
+        let options =
+            StorageOptions { server: ServerId(id), segment_bytes: 1 << 20, batch_bytes: 1 << 16, ..options() };
+        let files = self.disk(id);
         let (mut storage, _) = Storage::open(options, files, [id as u8; 32]).expect("a directory");
         let mut records = records.into_iter();
         loop {
@@ -81,7 +75,7 @@ fn greatest(configuration: &Configuration, to: &Observed) -> Vec<(&'static str, 
     let recovery = QuorumRecovery {
         options: Default::default(),
         configuration: configuration.clone(),
-        cluster: ClusterId::new("test").expect("a name"),
+        cluster: cluster_id(),
         group: GROUP,
         identity: configuration.members[0].identity,
         incarnation: Incarnation { number: 1, nonce: 1, mac: [0; 16] },
@@ -252,21 +246,9 @@ fn a_group_without_terms_recovers() {
 impl Cluster {
     /// Makes a server that does not run the only member.
     pub(in crate::endpoint::tests) fn recover(&mut self, server: u64) {
-        let files = self.files.get_mut(&server).expect("a directory");
-        let report = inspect(files).expect("a directory");
-        let request = RecoveryRequest {
-            cluster: report.cluster,
-            server: ServerId(server),
-            group: GROUP,
-            last: report.groups[0].last,
-            options: Default::default(),
-            clock: Default::default(),
-        };
-        let mut recovery = Recovery::open(files, &request, [9; 32]).expect("a group that can be recovered");
-        while recovery.outcome().is_none() {
-            for (id, work) in recovery.take_work() {
-                recovery.complete(id, files.perform(work));
-            }
-        }
+        let files = self.disk(server);
+        let last = inspect(files).expect("a directory").groups[0].last;
+        let request = RecoveryRequest { server: ServerId(server), group: GROUP, last, clock: WallTime(0), ..request() };
+        recover_on(files, &request, [9; 32]);
     }
 }

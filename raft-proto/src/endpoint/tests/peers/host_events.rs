@@ -67,9 +67,7 @@ fn unknown_peers_use_up_no_event_about_members() {
     let refusal = OperatorConnection::refuse(&Refusal::new(RefusalKind::Cluster, "the wrong cluster")).to_bytes();
     for _ in 0..20 {
         cluster.now = cluster.now + Duration::from_millis(100);
-        let now = cluster.now;
-        cluster.endpoint(1).flush(now);
-        for effect in cluster.endpoint(1).take_effects() {
+        for effect in cluster.flush(1) {
             match effect {
                 Effect::Dial { connection, address, .. } if address == "host:2" => {
                     cluster.handle(1, Event::Dialled { connection, authenticated: None });

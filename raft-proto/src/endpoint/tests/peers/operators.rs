@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::endpoint::NotApplied;
-use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, Outcome};
+use crate::endpoint::tests::{Cluster, ConnectionId, Event, GROUP, Outcome, cluster_id};
 use crate::transport::{OperatorAnswer, OperatorClient, OperatorReply, OperatorRequest, RefusalKind};
 use crate::types::{ClusterId, GroupId, MemberChange, MemberRole, ServerId, Subject, Unknown};
 
@@ -18,7 +18,7 @@ impl Cluster {
     /// An operator dials a server, and says hello. `number` tells the connections of a test apart.
     fn operator(&mut self, server: u64, number: u64) -> Operator {
         let connection = ConnectionId(2_000_001 + 2 * number);
-        let (client, hello) = OperatorClient::dial(&ClusterId::new("test").unwrap(), Some(ServerId(server)), None);
+        let (client, hello) = OperatorClient::dial(&cluster_id(), Some(ServerId(server)), None);
         self.handle(server, Event::Accepted { connection, authenticated: Some(Subject::Operator) });
         self.handle(server, Event::Received { connection, bytes: hello.to_bytes() });
         self.settle();
@@ -191,9 +191,7 @@ fn a_server_that_closes_answers_its_operators() {
     let bytes = OperatorClient::request(GROUP, &request).unwrap().to_bytes();
     cluster.handle(1, Event::Received { connection: operator.connection, bytes });
     cluster.handle(1, Event::Close);
-    let now = cluster.now;
-    cluster.endpoint(1).flush(now);
-    for effect in cluster.endpoint(1).take_effects() {
+    for effect in cluster.flush(1) {
         cluster.carry_out(1, effect);
     }
     let unknown = OperatorAnswer::Ended(Outcome::Unknown(Unknown::Closed));

@@ -117,11 +117,9 @@ fn unknown_peers_are_dialled_one_after_the_other() {
     }
     for _ in 0..200 {
         cluster.now = cluster.now + Duration::from_millis(5);
-        let now = cluster.now;
-        cluster.endpoint(1).flush(now);
-        for effect in cluster.endpoint(1).take_effects() {
+        for effect in cluster.flush(1) {
             if matches!(effect, Effect::Dial { is_of_unknown_peer: true, .. }) {
-                dials.push(now);
+                dials.push(cluster.now);
             }
             cluster.carry_out(1, effect);
         }
