@@ -1,6 +1,6 @@
 //! Elections while connections come and go, and their reasons.
 
-use super::{Cluster, Event, GROUP, HostEvent, Request, RequestId, Role};
+use super::{Cluster, GROUP, HostEvent, Request, Role};
 use crate::types::{ElectionReason, ServerId};
 
 #[test]
@@ -47,8 +47,7 @@ fn a_leader_says_why_it_was_elected() {
     let (first, reason) = next_leader(&mut cluster);
     assert_eq!(reason, Some(ElectionReason::Start));
 
-    let request = Request::TransferLeadership { to: None };
-    cluster.handle(first, Event::Request { group: GROUP, request_id: RequestId(901), request, deadline: None });
+    cluster.ask_as(first, 901, Request::TransferLeadership { to: None });
     let (second, reason) = next_leader(&mut cluster);
     assert_eq!(reason, Some(ElectionReason::Transfer));
 

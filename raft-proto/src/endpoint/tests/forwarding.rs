@@ -5,21 +5,11 @@ use super::*;
 use crate::transport::{ForwardAnswer, ForwardId, ForwardRefusal, PeerMessage};
 use crate::types::{AppendOutcome, Lineage, LogTime, NewEntry, Position};
 
-const LOST: End = End::Ended(Outcome::Unknown(Unknown::LeadershipLost));
-
-fn refused(reason: NotApplied) -> End {
-    End::Ended(Outcome::NotApplied(reason))
-}
-
 fn not_leader(leader: u64) -> End {
     refused(NotApplied::NotLeader { leader: Some(ServerId(leader)) })
 }
 
 impl Cluster {
-    fn term(&self, id: u64) -> u64 {
-        self.servers[&id].endpoint.observe(GROUP).expect("a group").term
-    }
-
     /// The connection on which `from` sends to `to`, by the id that `to` has for it.
     pub(super) fn heard_on(&self, from: u64, to: u64) -> ConnectionId {
         let stream = self.streams.iter().find(|stream| stream.ends.map(|(id, _)| id) == [from, to]);
@@ -44,11 +34,6 @@ impl Cluster {
     fn open_reads(&mut self, id: u64) -> usize {
         self.endpoint(id).groups.get(GROUP).expect("a group").group.open_reads()
     }
-
-    /// The last entry of the log of a server.
-    fn last(&self, id: u64) -> Position {
-        self.servers[&id].endpoint.observe(GROUP).expect("a group").last
-    }
 }
 
 #[test]
@@ -59,7 +44,7 @@ fn a_followers_proposal_completes_at_the_follower() {
     let later = cluster.propose_one(follower, b"c");
     cluster.end_iteration(follower);
     cluster.pass(20);
-    let first = cluster.last(leader).index - 2;
+    let first = cluster.observed(leader).last.index - 2;
     for (tag, (index, command)) in tags.into_iter().chain([later]).zip((first..).zip([b"a", b"b", b"c"])) {
         assert_eq!(cluster.end_of(follower, tag), Some(&End::Applied(index, Bytes::from_static(command))));
     }
@@ -76,13 +61,10 @@ fn a_forward_completes_after_the_followers_own_apply() {
     let tag = cluster.propose_one(follower, b"x");
     cluster.end_iteration(follower);
     // The leader appends the proposal and answers. Then its entry reaches only the other server, and is committed.
-    let (_, to, connection, bytes) = cluster.wire.pop_front().expect("a forward");
-    cluster.handle(to, Event::Received { connection, bytes });
+    assert!(cluster.deliver(follower, leader), "a forward");
     cluster.end_iteration(leader);
-    let of_follower = cluster.wire.iter().position(|(_, to, ..)| *to == follower).expect("an answer");
-    let (_, _, connection, bytes) = cluster.wire.remove(of_follower).expect("just seen");
+    assert!(cluster.deliver(leader, follower), "an answer");
     cluster.held.insert((leader, follower));
-    cluster.handle(follower, Event::Received { connection, bytes });
     cluster.settle();
     assert_eq!(cluster.applied(leader), [b"x"], "{other} and the leader are a majority");
     assert_eq!(cluster.end_of(follower, tag), None, "the follower has not applied the entry");
@@ -116,9 +98,7 @@ fn a_forward_without_an_answer_is_unknown_and_never_repeated() {
             let is_there = is_taken || !breaks_own;
             assert_eq!(times, usize::from(is_there), "own {breaks_own}, taken {is_taken}");
             assert_eq!(cluster.servers[&follower].endpoint.observe_forwards().broken, 1);
-            let next = cluster.propose_one(follower, b"y");
-            cluster.pass(200);
-            assert!(matches!(cluster.end_of(follower, next), Some(End::Applied(..))));
+            cluster.assert_applies(follower, b"y", 200);
         }
     }
 }
@@ -137,10 +117,8 @@ fn a_forward_ends_when_its_leader_falls_silent() {
     assert_eq!(cluster.end_of(follower, tag), None);
     cluster.pass(3_000);
     assert_eq!(cluster.end_of(follower, tag), Some(&LOST));
-    assert!(matches!(
-        cluster.end_of(follower, read),
-        Some(End::Ended(Outcome::NotApplied(NotApplied::NotLeader { .. })))
-    ));
+    let end = cluster.end_of(follower, read);
+    assert!(matches!(end, Some(End::Ended(Outcome::NotApplied(NotApplied::NotLeader { .. })))), "{end:?}");
 }
 
 #[test]
@@ -150,12 +128,9 @@ fn a_forward_that_was_taken_and_never_committed_is_unknown() {
     // The leader's answer reaches the follower. Its entries reach no server.
     let tag = cluster.propose_one(follower, b"x");
     cluster.end_iteration(follower);
-    let (_, to, connection, bytes) = cluster.wire.pop_front().expect("a forward");
-    cluster.handle(to, Event::Received { connection, bytes });
+    assert!(cluster.deliver(follower, leader), "a forward");
     cluster.end_iteration(leader);
-    let answer = cluster.wire.iter().position(|(_, to, ..)| *to == follower).expect("an answer");
-    let (_, _, connection, bytes) = cluster.wire.remove(answer).expect("just seen");
-    cluster.handle(follower, Event::Received { connection, bytes });
+    assert!(cluster.deliver(leader, follower), "an answer");
     for id in [follower, other] {
         cluster.held.extend([(leader, id), (id, leader)]);
     }
@@ -188,7 +163,7 @@ fn a_proposal_whose_entry_was_replaced_is_not_applied() {
 fn a_leader_of_another_term_refuses_forwards_and_reads() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
-    let (term, before) = (cluster.term(leader), cluster.last(leader));
+    let (term, before) = (cluster.observed(leader).term, cluster.observed(leader).last);
     let request = ForwardId { incarnation: 1, number: 99 };
     for other in [term - 1, term + 1] {
         let proposals = vec![NewEntry::command(None, b"x")];
@@ -199,7 +174,7 @@ fn a_leader_of_another_term_refuses_forwards_and_reads() {
         cluster.take(leader, follower, connection, PeerMessage::ReadIndex { request, term: other });
         assert_eq!(cluster.open_reads(leader), 0);
     }
-    assert_eq!(cluster.last(leader), before);
+    assert_eq!(cluster.observed(leader).last, before);
 }
 
 #[test]
@@ -241,7 +216,7 @@ fn an_answer_counts_once_and_only_on_its_route() {
 fn an_answer_for_an_applied_entry_or_other_term_is_unknown() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, _) = cluster.roles();
-    let (term, last) = (cluster.term(leader), cluster.last(leader).index);
+    let (term, last) = (cluster.observed(leader).term, cluster.observed(leader).last.index);
     for position in [
         Position { term, index: last },
         Position { term, index: 0 },
@@ -258,12 +233,8 @@ fn an_answer_for_an_applied_entry_or_other_term_is_unknown() {
             number: endpoint.groups.get(GROUP).expect("a group").group.forwarding.last_number(),
         };
         let route = cluster.heard_on(leader, follower);
-        cluster.take(
-            follower,
-            leader,
-            route,
-            PeerMessage::ForwardReply { request, answer: ForwardAnswer::Taken(position) },
-        );
+        let answer = ForwardAnswer::Taken(position);
+        cluster.take(follower, leader, route, PeerMessage::ForwardReply { request, answer });
         cluster.end_iteration(follower);
         for tag in tags {
             assert_eq!(cluster.end_of(follower, tag), Some(&LOST), "{position:?}");
@@ -296,7 +267,7 @@ fn an_answer_from_before_a_restart_is_ignored() {
     assert_eq!(cluster.end_of(follower, read), None);
     cluster.held.clear();
     cluster.pass(100);
-    let index = cluster.last(leader).index;
+    let index = cluster.observed(leader).last.index;
     assert_eq!(cluster.end_of(follower, read), Some(&End::Read(ReadPoint::Index(index))));
 }
 
@@ -329,10 +300,7 @@ fn a_refusal_comes_back_with_its_reason() {
     cluster.end_iteration(leader);
     let tag = cluster.propose_one(follower, &[2; 4_000]);
     cluster.end_iteration(follower);
-    while let Some(at) = cluster.wire.iter().position(|(_, to, ..)| *to == leader) {
-        let (_, _, connection, bytes) = cluster.wire.remove(at).expect("just seen");
-        cluster.handle(leader, Event::Received { connection, bytes });
-    }
+    while cluster.deliver(follower, leader) {}
     cluster.end_iteration(leader);
     cluster.held.clear();
     cluster.settle();
@@ -342,16 +310,9 @@ fn a_refusal_comes_back_with_its_reason() {
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.max_entry_bytes = 1_000);
     let (leader, follower, _) = cluster.roles();
     cluster.endpoint(follower).shared.settings.max_entry_bytes = 1_001;
-    let tag = cluster.propose_one(follower, &[0; 1_001]);
-    cluster.settle();
-    assert_eq!(cluster.end_of(follower, tag), Some(&refused(NotApplied::TooLarge)));
-    let tag = cluster.propose_one(follower, &[0; 1_002]);
-    cluster.settle();
-    assert_eq!(
-        cluster.end_of(follower, tag),
-        Some(&refused(NotApplied::TooLarge)),
-        "the follower refuses it by itself"
-    );
+    assert_eq!(cluster.end_of_proposal(follower, &[0; 1_001]), Some(&refused(NotApplied::TooLarge)));
+    let end = cluster.end_of_proposal(follower, &[0; 1_002]);
+    assert_eq!(end, Some(&refused(NotApplied::TooLarge)), "the follower refuses it by itself");
     assert!(cluster.applied(leader).is_empty());
 }
 
@@ -369,9 +330,7 @@ fn forwards_without_an_answer_stay_in_their_budget() {
     cluster.pass(200);
     assert_eq!(cluster.applied(follower).len(), 2);
     // A proposal that is longer than the budget is forwarded if no other one waits.
-    let tag = cluster.propose_one(follower, &[0; 20_000]);
-    cluster.pass(200);
-    assert!(matches!(cluster.end_of(follower, tag), Some(End::Applied(..))));
+    cluster.assert_applies(follower, &[0; 20_000], 200);
     assert_eq!(cluster.endpoint(follower).groups.get(GROUP).expect("a group").group.forwarding.unanswered_bytes(), 0);
 }
 
@@ -385,7 +344,7 @@ fn a_forward_fits_the_leaders_budget_of_uncommitted_bytes() {
     let commands = [[0; 4_000]; 8];
     cluster.propose(follower, &commands.each_ref().map(|command| &command[..]));
     cluster.settle();
-    let waiting = cluster.servers[&leader].endpoint.observe(GROUP).expect("a group").uncommitted_bytes;
+    let waiting = cluster.observed(leader).uncommitted_bytes;
     assert!((8_000..=10_000).contains(&waiting), "{waiting} bytes wait");
 }
 
@@ -432,10 +391,7 @@ fn a_stopped_group_ends_its_forwards() {
     let sent = cluster.propose_one(follower, b"x");
     let asked = cluster.read(follower);
     cluster.settle();
-    cluster.handle(
-        follower,
-        Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) },
-    );
+    cluster.stop_group(follower, GROUP);
     cluster.settle();
     assert_eq!(cluster.end_of(follower, sent), Some(&End::Ended(Outcome::Unknown(Unknown::Stopped))));
     assert!(matches!(cluster.end_of(follower, asked), Some(End::Ended(Outcome::NotApplied(NotApplied::Stopped)))));
@@ -475,8 +431,8 @@ fn a_follower_of_a_replaced_leader_reads_nothing_stale() {
         }
     }
     // The others elect a new leader. The old one and its follower do not learn of it.
-    let before = cluster.term(leader);
-    while !others.iter().any(|&id| cluster.term(id) > before && cluster.leader() == Some(id)) {
+    let before = cluster.observed(leader).term;
+    while !others.iter().any(|&id| cluster.observed(id).term > before && cluster.leader() == Some(id)) {
         cluster.now = cluster.now + Duration::from_millis(5);
         for &id in &others {
             cluster.end_iteration(id);
@@ -528,8 +484,7 @@ fn an_answer_that_finds_no_capacity_closes_the_connection() {
     cluster.say(leader, follower, &PeerMessage::BootstrapEntry { lineage: Lineage([0; 32]), is_chosen: true, entry });
     let question = PeerMessage::ReadIndex { request: ForwardId { incarnation: 9, number: 9 }, term: 1 };
     while cluster.say(leader, follower, &question) {}
-    let (_, to, connection, bytes) = cluster.wire.pop_front().expect("a forward");
-    cluster.handle(to, Event::Received { connection, bytes });
+    assert!(cluster.deliver(follower, leader), "a forward");
     cluster.end_iteration(leader);
     cluster.end_iteration(follower);
     assert_eq!(cluster.end_of(follower, tag), Some(&LOST));
@@ -543,7 +498,7 @@ fn a_follower_that_lost_data_cannot_forward() {
     let (leader, follower, _) = cluster.roles();
     cluster.propose_one(leader, b"a");
     cluster.pass(20);
-    let (term, last) = (cluster.term(leader), cluster.last(leader));
+    let (term, last) = (cluster.observed(leader).term, cluster.observed(leader).last);
     cluster.held.insert((leader, follower));
     cluster.propose_one(leader, b"later");
     cluster.pass(5);

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Cluster, GROUP, bootstrap};
-use crate::apply::Stop;
-use crate::endpoint::{Event, Report, Request, RequestId, Role};
-use crate::types::{GroupId, Message, NewEntry, ServerId, Time};
+use super::{Cluster, GROUP, bootstrap, transfer_to};
+use crate::endpoint::Role;
+use crate::types::{GroupId, Message, NewEntry, Time};
 
 /// Three servers with this many idle groups, too few to quiesce. Only their heartbeats are due.
 fn idle_groups(groups: u64) -> Cluster {
@@ -105,9 +104,7 @@ fn a_group_campaigns_in_time_when_its_leader_falls_silent() {
     let mut cluster = idle_groups(20);
     let (leader, follower, other) = cluster.roles();
     let led = led_by(&cluster, leader);
-    for to in [follower, other] {
-        cluster.held.insert((leader, to));
-    }
+    cluster.held.extend([(leader, follower), (leader, other)]);
     // The longest election timeout twice, and the time of an election.
     cluster.pass(1_300);
     for group in led {
@@ -120,10 +117,7 @@ fn a_group_campaigns_in_time_when_its_leader_falls_silent() {
 fn a_stopped_group_answers_no_heartbeat_and_others_do() {
     let mut cluster = idle_groups(20);
     let (leader, follower, _) = cluster.roles();
-    cluster.handle(
-        follower,
-        Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "on purpose".into() }) },
-    );
+    cluster.stop_group(follower, GROUP);
     cluster.settle();
     cluster.said.clear();
     cluster.pass(300);
@@ -307,8 +301,7 @@ fn no_heartbeat_is_answered_before_its_term_is_durable() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, next) = cluster.roles();
     cluster.slow_log = Some((follower, Vec::new()));
-    let request = Request::TransferLeadership { to: Some(ServerId(next)) };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(1_000), request, deadline: None });
+    cluster.ask(leader, transfer_to(next));
     cluster.pass(100);
     assert_eq!(cluster.leader(), Some(next));
     let answers = |cluster: &mut Cluster| {

@@ -29,9 +29,7 @@ fn lowered_limits_keep_no_older_entry_from_a_server() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, behind) = cluster.roles();
     cluster.kill(behind);
-    let tag = cluster.propose_one(leader, &[7; LONG]);
-    cluster.pass(200);
-    assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))));
+    cluster.assert_applies(leader, &[7; LONG], 200);
     [leader, follower].into_iter().for_each(|id| cluster.kill(id));
     for id in [leader, follower, behind] {
         cluster.settings.insert(id, lowest());
@@ -40,9 +38,7 @@ fn lowered_limits_keep_no_older_entry_from_a_server() {
     cluster.pass(5_000);
     assert_eq!(cluster.applied(behind), [vec![7; LONG]]);
     let now = cluster.leader().expect("a leader");
-    let tag = cluster.propose_one(now, &[8]);
-    cluster.pass(200);
-    assert!(matches!(cluster.end_of(now, tag), Some(End::Applied(..))));
+    cluster.assert_applies(now, &[8], 200);
 }
 
 #[test]
@@ -51,9 +47,7 @@ fn a_server_takes_longer_entries_than_it_accepts() {
     let (leader, follower, other) = cluster.roles();
     // The leader is the first server that was restarted with a higher limit.
     cluster.endpoint(leader).shared.settings.max_entry_bytes = LONG;
-    let tag = cluster.propose_one(leader, &[7; LONG]);
-    cluster.pass(200);
-    assert!(matches!(cluster.end_of(leader, tag), Some(End::Applied(..))));
+    cluster.assert_applies(leader, &[7; LONG], 200);
     assert_eq!([follower, other].map(|id| cluster.applied(id).len()), [1, 1]);
 }
 
@@ -65,7 +59,6 @@ fn a_forward_beyond_the_leaders_limit_closes_nothing() {
     let connections = cluster.streams.clone();
     let tag = cluster.propose_one(follower, &[7; LONG]);
     cluster.pass(200);
-    let refused = End::Ended(Outcome::NotApplied(NotApplied::TooLarge));
-    assert_eq!(cluster.end_of(follower, tag), Some(&refused));
+    assert_eq!(cluster.end_of(follower, tag), Some(&refused(NotApplied::TooLarge)));
     assert_eq!((&cluster.streams, cluster.applied(leader).len()), (&connections, 0));
 }

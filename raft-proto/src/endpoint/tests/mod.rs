@@ -19,15 +19,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::context::Bootstrapped;
 use super::{
-    ConnectionId, Consistency, Effect, Endpoint, Event, Frame, HostEvent, Me, MemberSpec, OpenError, Outcome, Report,
-    Request, RequestId, Role, Settings, StartMode, raft_messages,
+    ConnectionId, Consistency, Effect, Endpoint, Event, Frame, GroupStatus, HostEvent, Me, MemberSpec, NotApplied,
+    Observed, OpenError, Outcome, Report, Request, RequestId, Role, Settings, StartMode, Unknown, raft_messages,
 };
 use crate::apply::{self, Completion, Ends, Executor, Recipient, Stop, Task, TaskResult, Work};
 use crate::memory_disk::Disk;
 use crate::types::{
-    ClusterId, Commands, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, Index, Message,
-    NewEntry, ReadPoint, ServerId, SnapshotSection, Time,
+    ClusterId, Commands, DiskStep, DiskWork, DiskWorkId, Entry, EntryKind, GroupId, GroupSettings, Index, MemberChange,
+    Message, NewEntry, ReadPoint, ServerId, SnapshotSection, Time,
 };
 
 const GROUP: GroupId = GroupId(7);
@@ -55,6 +56,20 @@ enum End {
     Read(ReadPoint),
     /// In another way.
     Ended(Outcome),
+}
+
+const LOST: End = End::Ended(Outcome::Unknown(Unknown::LeadershipLost));
+
+fn refused(reason: NotApplied) -> End {
+    End::Ended(Outcome::NotApplied(reason))
+}
+
+fn transfer_to(id: u64) -> Request {
+    Request::TransferLeadership { to: Some(ServerId(id)) }
+}
+
+fn removal_of(id: u64) -> Request {
+    Request::ChangeMembers { changes: vec![MemberChange::Remove { id: ServerId(id) }] }
 }
 
 /// One server, and what its host has seen.
@@ -353,6 +368,12 @@ impl Cluster {
         }
     }
 
+    /// The state machine that stood still reports what it has done.
+    fn resume_machine(&mut self) {
+        let (id, reports) = self.still_machine.take().expect("a state machine that stands still");
+        reports.into_iter().for_each(|report| self.handle(id, report));
+    }
+
     /// The slow disk finishes what waits for it.
     fn end_slow_work(&mut self) {
         let Some((server, waiting)) = self.slow_sync.take().or(self.slow_log.take()) else { return };
@@ -447,6 +468,14 @@ impl Cluster {
         while self.deliver_one() {}
     }
 
+    /// Delivers the next frame from one server to another, even if it is held. False if there is none.
+    fn deliver(&mut self, from: u64, to: u64) -> bool {
+        let next = self.wire.iter().position(|(sender, receiver, ..)| (*sender, *receiver) == (from, to));
+        let Some((.., connection, bytes)) = next.and_then(|at| self.wire.remove(at)) else { return false };
+        self.handle(to, Event::Received { connection, bytes });
+        true
+    }
+
     /// Ends the iterations of all servers, and delivers the next frame. False if only held ones are left.
     fn deliver_one(&mut self) -> bool {
         self.servers.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.end_iteration(id));
@@ -502,14 +531,20 @@ impl Cluster {
         (leader, others.next().expect("a follower"), others.next().expect("another"))
     }
 
+    // ---- what hosts do ----
+
+    fn next_tag(&mut self) -> u64 {
+        self.last_tag += 1;
+        self.last_tag
+    }
+
     /// A host proposes these commands within one iteration. Returns their request ids.
     fn propose(&mut self, id: u64, commands: &[&[u8]]) -> Vec<u64> {
         self.propose_in(GROUP, id, commands)
     }
 
     fn propose_in(&mut self, group: GroupId, id: u64, commands: &[&[u8]]) -> Vec<u64> {
-        let tags: Vec<u64> = commands.iter().zip(self.last_tag + 1..).map(|(_, tag)| tag).collect();
-        self.last_tag += commands.len() as u64;
+        let tags: Vec<u64> = commands.iter().map(|_| self.next_tag()).collect();
         let entries =
             tags.iter().zip(commands).map(|(&tag, command)| (RequestId(tag), NewEntry::command(None, command)));
         self.handle(id, Event::Propose { group, entries: entries.collect(), deadline: None });
@@ -520,19 +555,62 @@ impl Cluster {
         self.propose(id, &[command])[0]
     }
 
+    /// Proposes a command, which must be applied within so many milliseconds.
+    #[track_caller]
+    fn assert_applies(&mut self, id: u64, command: &[u8], milliseconds: u64) {
+        let tag = self.propose_one(id, command);
+        self.pass(milliseconds);
+        assert!(matches!(self.end_of(id, tag), Some(End::Applied(..))), "{:?}", self.end_of(id, tag));
+    }
+
+    /// Proposes a command. Returns how it has ended when no frame is left to deliver.
+    fn end_of_proposal(&mut self, id: u64, command: &[u8]) -> Option<&End> {
+        let tag = self.propose_one(id, command);
+        self.settle();
+        self.end_of(id, tag)
+    }
+
+    /// A host asks for something, without a deadline. Returns the request id.
+    fn ask(&mut self, id: u64, request: Request) -> u64 {
+        let tag = self.next_tag();
+        self.ask_as(id, tag, request);
+        tag
+    }
+
+    /// The same under this request id. The seeds of servers that start later stay as they are.
+    fn ask_as(&mut self, id: u64, tag: u64, request: Request) {
+        self.handle(id, Event::Request { group: GROUP, request_id: RequestId(tag), request, deadline: None });
+    }
+
+    /// Asks for something that ends within so many milliseconds.
+    fn ask_for(&mut self, id: u64, request: Request, milliseconds: u64) -> u64 {
+        let (tag, deadline) = (self.next_tag(), Some(self.now + Duration::from_millis(milliseconds)));
+        self.handle(id, Event::Request { group: GROUP, request_id: RequestId(tag), request, deadline });
+        tag
+    }
+
     fn read(&mut self, id: u64) -> u64 {
-        self.last_tag += 1;
-        let request_id = RequestId(self.last_tag);
-        self.handle(
-            id,
-            Event::Request {
-                group: GROUP,
-                request_id,
-                request: Request::Read { consistency: Consistency::Linearizable },
-                deadline: None,
-            },
-        );
-        self.last_tag
+        self.ask(id, Request::Read { consistency: Consistency::Linearizable })
+    }
+
+    /// The state machine of a group fails.
+    fn stop_group(&mut self, id: u64, group: GroupId) {
+        let report = Report::Stopped(Stop::Failed { reason: "on purpose".into() });
+        self.handle(id, Event::Report { group, report });
+    }
+
+    // ---- what servers know ----
+
+    fn observed(&self, id: u64) -> Observed {
+        self.servers[&id].endpoint.observe(GROUP).expect("a bootstrapped group")
+    }
+
+    fn status(&self, id: u64) -> GroupStatus {
+        self.servers[&id].endpoint.group_status(GROUP).expect("the group is started")
+    }
+
+    fn bootstrapped(&self, id: u64) -> &Bootstrapped {
+        self.servers[&id].endpoint.groups.active(GROUP).expect("a bootstrapped group")
     }
 
     fn end_of(&self, id: u64, tag: u64) -> Option<&End> {

@@ -2,7 +2,6 @@
 
 use super::groups::led_by;
 use super::*;
-use crate::apply::Stop;
 
 /// Three servers with twenty groups thquiescent.
 fn quiescent() -> Cluster {
@@ -19,20 +18,11 @@ fn awake(cluster: &Cluster) -> Vec<GroupId> {
     cluster.group_ids().into_iter().filter(is_awake).collect()
 }
 
-fn status(cluster: &Cluster, id: u64) -> crate::endpoint::GroupStatus {
-    cluster.servers[&id].endpoint.group_status(GROUP).expect("it is started")
-}
-
-fn stop(cluster: &mut Cluster, id: u64) {
-    let report = Report::Stopped(Stop::Failed { reason: "on purpose".into() });
-    cluster.handle(id, Event::Report { group: GROUP, report });
-}
-
 #[test]
 fn quiescent_groups_cost_no_message_and_no_look() {
     let mut cluster = quiescent();
     let (_, follower, _) = cluster.roles();
-    let (published, mut changed) = (status(&cluster, follower), Vec::new());
+    let (published, mut changed) = (cluster.status(follower), Vec::new());
     (1..=3).for_each(|id| cluster.endpoint(id).take_changed(&mut changed));
     cluster.pass(5_000);
     assert!(cluster.said.iter().all(|said| said.messages.is_empty()));
@@ -49,9 +39,7 @@ fn a_proposal_wakes_its_group_and_no_other() {
     let mut cluster = quiescent();
     let (leader, follower, other) = cluster.roles();
     cluster.pass(5_000);
-    let tag = cluster.propose_one(follower, b"x");
-    cluster.settle();
-    assert!(matches!(cluster.end_of(follower, tag), Some(End::Applied(..))));
+    assert!(matches!(cluster.end_of_proposal(follower, b"x"), Some(End::Applied(..))));
     assert_eq!(awake(&cluster), [GROUP]);
     cluster.pass(400);
     assert_eq!((awake(&cluster), cluster.leader()), (vec![], Some(leader)));
@@ -89,7 +77,7 @@ fn a_quiescent_leader_steps_down_when_it_hears_no_quorum() {
     let (leader, follower, other) = cluster.roles();
     cluster.held.extend([(follower, leader), (other, leader)]);
     cluster.pass(800);
-    assert_ne!(status(&cluster, leader).role, Role::Leader);
+    assert_ne!(cluster.status(leader).role, Role::Leader);
     cluster.pass(1_000);
     assert!(cluster.leader().is_some(), "its server is still heard, and has said that it no longer leads");
 }
@@ -98,7 +86,7 @@ fn a_quiescent_leader_steps_down_when_it_hears_no_quorum() {
 fn a_group_that_stops_at_its_leader_gets_another_one() {
     let mut cluster = quiescent();
     let (leader, ..) = cluster.roles();
-    stop(&mut cluster, leader);
+    cluster.stop_group(leader, GROUP);
     cluster.pass(700);
     assert_ne!(cluster.leader(), Some(leader));
     assert_eq!(awake(&cluster), [GROUP]);
@@ -108,8 +96,8 @@ fn a_group_that_stops_at_its_leader_gets_another_one() {
 fn followers_that_have_stopped_are_no_quorum() {
     let mut cluster = quiescent();
     let (_, follower, other) = cluster.roles();
-    stop(&mut cluster, follower);
-    stop(&mut cluster, other);
+    cluster.stop_group(follower, GROUP);
+    cluster.stop_group(other, GROUP);
     cluster.pass(800);
     assert_eq!(cluster.leader(), None);
 }
@@ -151,12 +139,12 @@ fn a_leader_stays_awake_for_a_member_that_lacks_entries() {
 fn a_quiescent_group_still_gets_an_entry_every_hour() {
     let mut cluster = quiescent();
     let (leader, ..) = cluster.roles();
-    let before = status(&cluster, leader);
+    let before = cluster.status(leader);
     for _ in 0..3_610 * 4 {
         cluster.now = cluster.now + Duration::from_millis(250);
         cluster.settle();
     }
-    let after = status(&cluster, leader);
+    let after = cluster.status(leader);
     assert_eq!((after.term, after.commit), (before.term, before.commit + 1));
 }
 
@@ -164,17 +152,17 @@ fn a_quiescent_group_still_gets_an_entry_every_hour() {
 fn a_group_that_wakes_reads_the_clocks_and_quiesces_again() {
     let mut cluster = quiescent();
     let (leader, ..) = cluster.roles();
-    let (before, now) = (status(&cluster, leader).commit, cluster.now);
+    let (before, now) = (cluster.status(leader).commit, cluster.now);
     (1..=3).for_each(|id| cluster.endpoint(id).set_wall_clock(now, crate::types::WallTime(1 << 60)));
     cluster.pass(1_000);
-    assert_eq!((awake(&cluster), status(&cluster, leader).commit), (vec![], before));
+    assert_eq!((awake(&cluster), cluster.status(leader).commit), (vec![], before));
     cluster.propose_one(leader, b"wakes it");
     cluster.pass(1_000);
-    assert_eq!((awake(&cluster), status(&cluster, leader).commit), (vec![], before + 2), "the command, and a reading");
+    assert_eq!((awake(&cluster), cluster.status(leader).commit), (vec![], before + 2), "the command, and a reading");
 }
 
 /// Sets all clocks to a day, counted from one in the year 2030.
-fn set_day(cluster: &mut Cluster, day: u64) {
+pub(super) fn set_day(cluster: &mut Cluster, day: u64) {
     let now = cluster.now;
     let time = crate::types::WallTime(now.0) + Duration::from_secs((22_000 + day) * 24 * 3600);
     (1..=3).for_each(|id| cluster.endpoint(id).set_wall_clock(now, time));
@@ -193,16 +181,16 @@ fn clocks_that_were_ahead_before_quiescence_move_no_command() {
         let clock = |cluster: &Cluster| cluster.servers[&leader].executors[&GROUP].applier().clock();
         let before = clock(&cluster).shown();
         set_day(&mut cluster, days);
-        let commit = status(&cluster, leader).commit;
+        let commit = cluster.status(leader).commit;
         for _ in 0..100 {
             cluster.read(leader);
             cluster.pass(5);
         }
         cluster.pass(1_000);
-        assert_eq!(status(&cluster, leader).commit, commit + 1, "the clocks were read");
+        assert_eq!(cluster.status(leader).commit, commit + 1, "the clocks were read");
         set_day(&mut cluster, 0);
         cluster.pass(6_000);
-        assert_eq!((awake(&cluster), status(&cluster, leader).wall_time_fault), (vec![], None));
+        assert_eq!((awake(&cluster), cluster.status(leader).wall_time_fault), (vec![], None));
         cluster.propose_one(leader, b"after quiescence");
         cluster.pass(1_000);
         assert!(clock(&cluster).shown() < before + Duration::from_secs(60));
@@ -223,15 +211,13 @@ fn a_leader_whose_clock_is_behind_costs_no_entry_at_each_wake() {
     cluster.pass(1_000);
     // The follower that forwards a command reports its clock before the other one.
     let entries_and_days = [(); 3].map(|()| {
-        let before = status(&cluster, leader).commit;
+        let before = cluster.status(leader).commit;
         cluster.propose_one(follower, b"wakes it");
         // What the voters have reported is too old at the next wake.
         cluster.pass(11_000);
         let shown = cluster.servers[&leader].executors[&GROUP].applier().clock().shown();
-        (
-            status(&cluster, leader).commit - before,
-            shown.0.checked_sub(slow.0).map(|ns| ns / (24 * 3600 * 1_000_000_000)),
-        )
+        let days = shown.0.checked_sub(slow.0).map(|ns| ns / (24 * 3600 * 1_000_000_000));
+        (cluster.status(leader).commit - before, days)
     });
     assert_eq!(entries_and_days[0].1, Some(0), "the first command has the time of the leader");
     assert_eq!(entries_and_days[1..], [(1, Some(1)); 2]);

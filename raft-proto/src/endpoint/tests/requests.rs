@@ -4,7 +4,6 @@ use super::super::{NotApplied, SessionHandle, Unknown};
 use super::*;
 use crate::types::{CommandsBuilder, MemberChange, MemberRole, PortableSession, SessionKey};
 
-const LOST: End = End::Ended(Outcome::Unknown(Unknown::LeadershipLost));
 const TIMED_OUT: End = End::Ended(Outcome::Unknown(Unknown::TimedOut));
 
 impl Cluster {
@@ -26,14 +25,6 @@ impl Cluster {
         let executor = self.server(id).executors.get_mut(&GROUP).unwrap();
         let revision = executor.applier().reached().revision;
         PortableSession::new(executor.sessions().id_of(revision)).next_key()
-    }
-
-    /// Asks for something that ends within so many milliseconds.
-    fn ask_for(&mut self, id: u64, request: Request, milliseconds: u64) -> u64 {
-        self.last_tag += 1;
-        let deadline = Some(self.now + Duration::from_millis(milliseconds));
-        self.handle(id, Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request, deadline });
-        self.last_tag
     }
 
     fn read_for(&mut self, id: u64, milliseconds: u64) -> u64 {
@@ -64,11 +55,8 @@ impl Cluster {
     fn set_sessions(&mut self, max_sessions: u32, expiry_ms: u64) {
         let session_expiry = Duration::from_millis(expiry_ms);
         let settings = GroupSettings { max_sessions, session_expiry, ..GroupSettings::default() };
-        self.ask_for(
-            self.roles().0,
-            Request::ChangeMembers { changes: vec![MemberChange::SetSettings(settings)] },
-            1_000,
-        );
+        let changes = vec![MemberChange::SetSettings(settings)];
+        self.ask_for(self.roles().0, Request::ChangeMembers { changes }, 1_000);
         self.pass(200);
     }
 
@@ -143,7 +131,7 @@ fn a_single_attempt_does_not_pass_a_proposal_that_waits() {
     }
     let single = cluster.propose_one(leader, b"c");
     cluster.pass(200);
-    assert_eq!(cluster.end_of(leader, single), Some(&End::Ended(Outcome::NotApplied(NotApplied::Overloaded))));
+    assert_eq!(cluster.end_of(leader, single), Some(&refused(NotApplied::Overloaded)));
     assert_eq!(cluster.applied(leader).len(), 2);
 }
 
@@ -275,7 +263,7 @@ fn requests_that_wait_end_with_the_server() {
     assert_eq!(cluster.end_of(follower, proposal), None);
     cluster.handle(follower, Event::Close);
     cluster.end_iteration(follower);
-    assert_eq!(cluster.end_of(follower, proposal), Some(&End::Ended(Outcome::NotApplied(NotApplied::Closed))));
+    assert_eq!(cluster.end_of(follower, proposal), Some(&refused(NotApplied::Closed)));
 }
 
 #[test]
@@ -289,8 +277,11 @@ fn refused_requests_have_a_limit_in_bytes() {
     cluster.pass(200);
     let waiting = proposals.iter().filter(|&&tag| cluster.end_of(follower, tag).is_none()).count();
     assert_eq!(waiting, 2);
-    let overloaded = End::Ended(Outcome::NotApplied(NotApplied::Overloaded));
-    assert_eq!(cluster.end_of(follower, proposals[3]), Some(&overloaded), "there is no room for it");
+    assert_eq!(
+        cluster.end_of(follower, proposals[3]),
+        Some(&refused(NotApplied::Overloaded)),
+        "there is no room for it"
+    );
     let reads = [(); 30].map(|()| cluster.read_for(follower, 1_000));
     cluster.pass(200);
     assert!(reads.iter().all(|read| cluster.end_of(follower, *read).is_none()), "reads have room of their own");
@@ -339,18 +330,13 @@ fn no_read_outlives_its_group() {
         let mut cluster = Cluster::new(3);
         let (leader, follower, _) = cluster.roles();
         let read = cluster.read_ahead(follower, 60_000);
-        let (removal, stop) = (MemberChange::Remove { id: ServerId(follower) }, Stop::Failed { reason: "x".into() });
         match reason {
-            NotApplied::Removed => {
-                _ = cluster.ask_for(leader, Request::ChangeMembers { changes: vec![removal] }, 1_000)
-            }
-            NotApplied::Stopped => {
-                cluster.handle(follower, Event::Report { group: GROUP, report: Report::Stopped(stop) })
-            }
+            NotApplied::Removed => _ = cluster.ask_for(leader, removal_of(follower), 1_000),
+            NotApplied::Stopped => cluster.stop_group(follower, GROUP),
             _ => cluster.handle(follower, Event::Close),
         }
         cluster.pass(1_000);
-        assert_eq!(cluster.end_of(follower, read), Some(&End::Ended(Outcome::NotApplied(reason))));
+        assert_eq!(cluster.end_of(follower, read), Some(&refused(reason)));
     }
 }
 
@@ -360,11 +346,11 @@ fn commands_wait_for_a_place_in_the_window_of_their_session() {
     let (leader, follower, other) = cluster.roles();
     cluster.propose_in_object(leader, 1, b"opens it", 1);
     cluster.pass(50);
-    let last = cluster.endpoint(leader).observe(GROUP).expect("a group").last.index;
+    let last = cluster.observed(leader).last.index;
     cluster.held.extend([(follower, leader), (other, leader)]);
     let tags = [SessionKey::WINDOW - 1, 1, 1].map(|count| cluster.propose_in_object(leader, 1, b"x", count));
     cluster.pass(50);
-    assert_eq!(cluster.endpoint(leader).observe(GROUP).expect("a group").last.index, last + 2);
+    assert_eq!(cluster.observed(leader).last.index, last + 2);
     cluster.held.clear();
     cluster.pass(50);
     assert!(tags.iter().all(|tag| matches!(cluster.end_of(leader, *tag), Some(End::Applied(..)))));
@@ -397,7 +383,7 @@ fn commands_that_waited_in_a_session_fit_the_budget_of_the_leader() {
     cluster.held.extend([(follower, leader), (other, leader)]);
     let tags = [(); 10].map(|()| cluster.propose_in_object(leader, 1, &[b'x'; 4_000], 1));
     cluster.pass(10);
-    assert!(cluster.endpoint(leader).observe(GROUP).expect("a group").uncommitted_bytes <= 10_000);
+    assert!(cluster.observed(leader).uncommitted_bytes <= 10_000);
     cluster.held.clear();
     cluster.pass(1_000);
     assert!(tags.iter().all(|tag| matches!(cluster.end_of(leader, *tag), Some(End::Applied(..)))));

@@ -1,14 +1,12 @@
 //! What the host and operators hear of the wall time.
 
+use super::quiescence::set_day;
 use super::*;
-use crate::types::{MemberChange, WallTime};
 
 impl Cluster {
     /// Sets all clocks to a day, counted from one in the year 2030, and applies a command.
     fn command_on_day(&mut self, day: u64) {
-        let now = self.now;
-        let time = WallTime(now.0) + Duration::from_secs((22_000 + day) * 24 * 3600);
-        (1..=3).for_each(|id| self.endpoint(id).set_wall_clock(now, time));
+        set_day(self, day);
         self.pass(500);
         self.propose_one(self.roles().0, b"x");
         self.pass(500);
@@ -42,9 +40,8 @@ fn a_wrong_wall_time_is_reported_until_it_is_reset() {
     cluster.command_on_day(0);
     assert!(matches!(cluster.said_of_time(follower), (warnings, Some(_)) if warnings.is_empty()), "one is enough");
 
-    let request = Request::ChangeMembers { changes: vec![MemberChange::ResetWallTime] };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(1_000), request, deadline: None });
+    let tag = cluster.ask(leader, Request::ChangeMembers { changes: vec![MemberChange::ResetWallTime] });
     cluster.pass(500);
-    assert!(matches!(cluster.end_of(leader, 1_000), Some(End::Ended(Outcome::MembersChanged { .. }))));
+    assert!(matches!(cluster.end_of(leader, tag), Some(End::Ended(Outcome::MembersChanged { .. }))));
     assert_eq!(cluster.said_of_time(follower), (vec![], None));
 }

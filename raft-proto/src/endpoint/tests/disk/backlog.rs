@@ -31,39 +31,26 @@ fn write(cluster: &mut Cluster, commands: usize) -> usize {
     refused
 }
 
-/// The state machine that stood still goes on.
-fn go_on(cluster: &mut Cluster) {
-    let Some((id, reports)) = cluster.still_machine.take() else { return };
-    reports.into_iter().for_each(|report| cluster.handle(id, report));
-    cluster.pass(2_000);
-}
-
-fn applied_index(cluster: &mut Cluster, id: u64) -> Index {
-    cluster.endpoint(id).group_status(GROUP).expect("the group").applied
-}
-
 #[test]
 fn a_replica_that_stands_still_keeps_a_limited_log() {
     let mut cluster = cluster();
     let (leader, still, _) = cluster.roles();
     cluster.still_machine = Some((still, Vec::new()));
-    let mut refused = 0;
+    let mut refusals = 0;
     for _ in 0..30 {
         assert_eq!(write(&mut cluster, 10), 0, "the others go on");
         let log_bytes = cluster.endpoint(still).server_status().log_bytes;
         assert!(log_bytes < 3 * LOG_BYTES, "{log_bytes}");
         if !cluster.endpoint(still).has_capacity(GROUP) {
-            refused += 1;
-            let tag = cluster.propose_one(still, b"x");
-            cluster.settle();
-            let end = End::Ended(Outcome::NotApplied(NotApplied::Overloaded));
-            assert_eq!(cluster.end_of(still, tag), Some(&end));
+            refusals += 1;
+            assert_eq!(cluster.end_of_proposal(still, b"x"), Some(&refused(NotApplied::Overloaded)));
         }
     }
-    assert!(refused > 0);
+    assert!(refusals > 0);
     assert_eq!(cluster.leader(), Some(leader));
-    go_on(&mut cluster);
-    assert_eq!(applied_index(&mut cluster, still), applied_index(&mut cluster, leader));
+    cluster.resume_machine();
+    cluster.pass(2_000);
+    assert_eq!(cluster.status(still).applied, cluster.status(leader).applied);
 }
 
 /// Each write takes 8 KiB of the log, however short its entries are.
@@ -88,8 +75,9 @@ fn a_leader_whose_state_machine_stands_still_makes_way() {
     write(&mut cluster, 200);
     assert_ne!(cluster.leader(), Some(leader));
     assert!(cluster.endpoint(leader).server_status().log_bytes < 3 * LOG_BYTES);
-    go_on(&mut cluster);
-    assert_eq!(applied_index(&mut cluster, leader), applied_index(&mut cluster, other));
+    cluster.resume_machine();
+    cluster.pass(2_000);
+    assert_eq!(cluster.status(leader).applied, cluster.status(other).applied);
 }
 
 #[test]
@@ -99,7 +87,7 @@ fn a_log_that_fills_its_disk_is_shortened() {
     cluster.files.values_mut().for_each(|disk| disk.set_capacity(Some(6 << 20)));
     write(&mut cluster, 400);
     cluster.pass(3_000);
-    let applied: Vec<_> = (1..=3).map(|id| applied_index(&mut cluster, id)).collect();
+    let applied: Vec<_> = (1..=3).map(|id| cluster.status(id).applied).collect();
     assert!(applied[0] > 400 && applied.iter().all(|index| *index == applied[0]), "{applied:?}");
 }
 

@@ -55,10 +55,7 @@ impl Behind {
         self.cluster.propose(self.leader, &[&[7; 5_000], &[8; 5_000]]);
         self.cluster.pass(1_000);
         self.cluster.state_file = Some(Bytes::copy_from_slice(content));
-        self.cluster.handle(
-            id,
-            Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot, deadline: None },
-        );
+        self.cluster.ask_as(id, 100, Request::Snapshot);
         self.cluster.pass(100);
     }
 

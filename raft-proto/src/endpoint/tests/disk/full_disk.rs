@@ -40,12 +40,11 @@ fn a_group_that_has_no_leader_names_the_full_disk() {
     (1..=3).filter(|id| *id != leader).for_each(|id| cluster.kill(id));
     cluster.pass(2_000);
     assert_eq!(cluster.leader(), None);
-    let request = Request::Read { consistency: Consistency::Linearizable };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(900), request, deadline: None });
+    let read = cluster.read(leader);
     let proposed = cluster.propose_one(leader, b"late");
     cluster.settle();
-    let full = Some(&End::Ended(Outcome::NotApplied(NotApplied::DiskFull)));
-    assert_eq!([900, proposed].map(|tag| cluster.end_of(leader, tag)), [full, full]);
+    let full = Some(&refused(NotApplied::DiskFull));
+    assert_eq!([read, proposed].map(|tag| cluster.end_of(leader, tag)), [full, full]);
 }
 
 /// Snapshots of all groups would take minutes, and the server takes no entries meanwhile.

@@ -28,10 +28,7 @@ impl Cluster {
 
     fn commit(&mut self, commands: &[&[u8]]) {
         for command in commands {
-            let leader = self.leader().expect("a leader");
-            let request_id = self.propose_one(leader, command);
-            self.pass(150);
-            assert!(matches!(self.end_of(leader, request_id), Some(End::Applied(..))));
+            self.assert_applies(self.leader().expect("a leader"), command, 150);
         }
     }
 
@@ -43,18 +40,9 @@ impl Cluster {
     }
 
     pub(in crate::endpoint::tests) fn take_snapshot(&mut self, id: u64) {
-        self.last_tag += 1;
-        self.handle(
-            id,
-            Event::Request {
-                group: GROUP,
-                request_id: RequestId(self.last_tag),
-                request: Request::Snapshot,
-                deadline: None,
-            },
-        );
+        let tag = self.ask(id, Request::Snapshot);
         self.pass(10);
-        assert!(matches!(self.end_of(id, self.last_tag), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
+        assert!(matches!(self.end_of(id, tag), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
     }
 
     /// All servers lose a command, and end. The group is recovered on server 1. Returns what its directory holds then, too.
@@ -71,10 +59,6 @@ impl Cluster {
 
     fn snapshot_of(&self, id: u64) -> FileName {
         self.files[&id].names().into_iter().find(|file| file.0.starts_with("snapshot-")).expect("a snapshot")
-    }
-
-    fn damage_at(&mut self, id: u64) -> Option<String> {
-        self.endpoint(id).group_status(GROUP).expect("started").damage
     }
 
     /// Whether the next start of a server would find no damage.
@@ -105,7 +89,7 @@ fn three_damaged_logs_repair_each_other_without_a_leader() {
     for id in 1..=3 {
         assert_eq!(cluster.applied(id), COMMANDS);
         assert!(cluster.was_warned(id, "segment-0000000001 at offset") && cluster.was_warned(id, "no damaged entry"));
-        assert!(cluster.is_intact(id) && cluster.damage_at(id).is_none());
+        assert!(cluster.is_intact(id) && cluster.status(id).damage.is_none());
     }
 }
 
@@ -123,7 +107,7 @@ fn a_damaged_entry_still_counts_in_elections() {
     cluster.pass(6_000);
     assert_eq!(cluster.leader(), None, "a leader would lack a committed command");
     assert_eq!(cluster.applied(damaged), COMMANDS[..2]);
-    let damage = cluster.damage_at(damaged).expect("it waits");
+    let damage = cluster.status(damaged).damage.expect("it waits");
     for part in ["entry 5 of term", &format!("server {behind} does not have it"), &format!("{leader} has not answered")]
     {
         assert!(damage.contains(part) && cluster.was_warned(damaged, part), "{damage}");
@@ -257,9 +241,7 @@ fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
         cluster.propose_in(cluster.group_ids()[1], 1, &[&vec![7; 20_000]]);
         cluster.pass(5);
     }
-    let endpoint = cluster.endpoint(1);
-    let payload =
-        endpoint.groups.get(GROUP).and_then(|slot| slot.common.active()).unwrap().bootstrap_entry.payload.clone();
+    let payload = cluster.bootstrapped(1).bootstrap_entry.payload.clone();
     let piece = payload.windows(8).rfind(|piece| !piece.contains(&0)).expect("an identity");
     cluster.kill(1);
     let disk = cluster.disk(1);
@@ -285,7 +267,7 @@ fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
 fn entries_that_cannot_be_moved_are_not_tried_in_each_iteration() {
     let mut cluster = Cluster::of_groups(1, 2, |_, settings| settings.log_bytes = 2 << 20);
     cluster.commit(&COMMANDS);
-    cluster.handle(1, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    cluster.stop_group(1, GROUP);
     let disk = cluster.disk(1);
     let (file, offset) = place_of(disk, COMMANDS[1]).expect("the command is in the log");
     disk.damage(&file, |bytes| bytes[offset / 4096 * 4096..][..8192].fill(0));
@@ -314,10 +296,10 @@ fn a_damaged_snapshot_is_replaced_by_a_new_one() {
         cluster.disk(1).flip_bits(&file, 100, &[1]);
         (cluster.state_bytes, cluster.not_yet) = (state_bytes, Some(0));
         cluster.pass(10_000);
-        assert!(cluster.was_warned(1, &file.0) && cluster.damage_at(1).is_some_and(|text| text.contains(&file.0)));
+        assert!(cluster.was_warned(1, &file.0) && cluster.status(1).damage.is_some_and(|text| text.contains(&file.0)));
         cluster.not_yet = None;
         cluster.pass(200);
-        assert!(cluster.is_intact(1) && cluster.damage_at(1).is_none());
+        assert!(cluster.is_intact(1) && cluster.status(1).damage.is_none());
         assert_eq!(cluster.snapshot_of(1) == file, state_bytes != 50);
     }
     cluster.kill(1);

@@ -31,20 +31,23 @@ impl Busy {
         }
     }
 
-    /// Stops the slow follower until it needs a snapshot, and starts it again.
-    fn leave_behind(&mut self) {
+    /// Stops the slow follower until it needs a snapshot.
+    fn stop_slow(&mut self) {
         self.write(1_000);
         self.cluster.kill(self.slow);
         self.write(3_000);
+    }
+
+    /// The same, and starts it again.
+    fn leave_behind(&mut self) {
+        self.stop_slow();
         self.cluster.start(self.slow);
     }
 
     /// A follower returns and needs a snapshot, and its disk does not finish to sync the file.
     fn with_a_slow_disk() -> Self {
         let mut busy = Self::new(2 << 20, 1 << 30);
-        busy.write(1_000);
-        busy.cluster.kill(busy.slow);
-        busy.write(3_000);
+        busy.stop_slow();
         busy.cluster.slow_sync = Some((busy.slow, Vec::new()));
         busy.cluster.start(busy.slow);
         busy
@@ -52,8 +55,7 @@ impl Busy {
 
     /// How many committed entries the slow follower lacks.
     fn lag(&self) -> u64 {
-        let commit = |id: u64| self.cluster.servers[&id].endpoint.observe(GROUP).expect("bootstrapped").commit;
-        commit(self.leader) - commit(self.slow)
+        self.cluster.observed(self.leader).commit - self.cluster.observed(self.slow).commit
     }
 
     /// How many snapshots the leader has on its disk.
@@ -106,14 +108,10 @@ fn a_log_that_is_too_long_is_truncated_despite_slow_servers() {
     let mut commits = Vec::new();
     for _ in 0..40 {
         busy.write(1_000);
-        let endpoint = &busy.cluster.servers[&busy.leader].endpoint;
-        assert!(
-            endpoint.shared.log.storage.log_bytes() <= 2 * LOG_BYTES,
-            "{}",
-            endpoint.shared.log.storage.log_bytes()
-        );
+        let log_bytes = busy.cluster.endpoint(busy.leader).shared.log.storage.log_bytes();
+        assert!(log_bytes <= 2 * LOG_BYTES, "{log_bytes}");
         assert!(busy.snapshot_files() <= 4, "{}", busy.snapshot_files());
-        commits.push(busy.cluster.servers[&busy.slow].endpoint.observe(GROUP).expect("bootstrapped").commit);
+        commits.push(busy.cluster.observed(busy.slow).commit);
     }
     assert!(busy.cluster.servers[&busy.leader].endpoint.observe_rare().logs_cut > 0);
     commits.dedup();
@@ -198,19 +196,10 @@ fn a_snapshot_that_is_checked_for_long_is_not_replaced() {
 /// A follower returns and needs a snapshot. Its host begins to restore the one that the follower has, and stands still.
 fn with_a_slow_restore() -> Busy {
     let mut busy = Busy::new(0, 1 << 30);
-    busy.write(1_000);
-    busy.cluster.kill(busy.slow);
-    busy.write(3_000);
+    busy.stop_slow();
     busy.cluster.still_machine = Some((busy.slow, Vec::new()));
     busy.cluster.start(busy.slow);
     busy
-}
-
-/// The host that stood still reports what it has done.
-fn resume_host(cluster: &mut Cluster) {
-    let (id, reports) = cluster.still_machine.take().expect("a host that stands still");
-    reports.into_iter().for_each(|report| cluster.handle(id, report));
-    cluster.pass(1_000);
 }
 
 #[test]
@@ -219,7 +208,8 @@ fn no_snapshot_replaces_one_that_the_host_still_reads() {
     let (_, file) = busy.cluster.endpoint(busy.slow).shared.log.storage.snapshot(GROUP).expect("a snapshot");
     busy.cluster.pass(2_000);
     assert!(busy.cluster.files[&busy.slow].names().contains(&file));
-    resume_host(&mut busy.cluster);
+    busy.cluster.resume_machine();
+    busy.cluster.pass(1_000);
     assert!(!busy.cluster.files[&busy.slow].names().contains(&file));
     assert_eq!(busy.lag(), 0);
 }
@@ -228,8 +218,9 @@ fn no_snapshot_replaces_one_that_the_host_still_reads() {
 fn a_restore_that_ends_after_a_stop_is_no_progress() {
     let Busy { mut cluster, slow, .. } = with_a_slow_restore();
     let applied = cluster.observed(slow).applied;
-    cluster.handle(slow, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
-    resume_host(&mut cluster);
+    cluster.stop_group(slow, GROUP);
+    cluster.resume_machine();
+    cluster.pass(1_000);
     assert_eq!(cluster.observed(slow).applied, applied);
 }
 
@@ -248,7 +239,7 @@ fn a_group_that_stops_ends_the_snapshot_that_it_receives() {
         cluster.handle(slow, Event::Received { connection, bytes });
     }
     let streams = cluster.streams.len();
-    cluster.handle(slow, Event::Report { group: GROUP, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+    cluster.stop_group(slow, GROUP);
     cluster.end_iteration(slow);
     assert_eq!(cluster.streams.len(), streams - 1, "the connection of the snapshot is closed");
     assert_eq!(cluster.endpoint(slow).server_status().stopped, None);
@@ -287,7 +278,7 @@ fn snapshots_of_groups_that_do_not_run_leave_capacity_for_others() {
     let groups = cluster.group_ids();
     let (stopped, healthy) = groups.split_at(26);
     for &group in stopped {
-        cluster.handle(3, Event::Report { group, report: Report::Stopped(Stop::Failed { reason: "no".into() }) });
+        cluster.stop_group(3, group);
     }
     cluster.pass(120_000);
     assert!(has_caught_up(&cluster, healthy));
@@ -315,16 +306,12 @@ fn a_former_leader_finishes_sending_its_snapshot() {
     // Two hosts seldom write the same bytes.
     for (id, state_bytes) in [(leader, 4 << 20), (next, 5 << 20)] {
         cluster.state_bytes = state_bytes;
-        cluster.handle(
-            id,
-            Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot, deadline: None },
-        );
+        cluster.ask_as(id, 100, Request::Snapshot);
         cluster.settle();
     }
     cluster.start(slow);
     cluster.pass(3_000);
-    let request = Request::TransferLeadership { to: Some(ServerId(next)) };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(101), request, deadline: None });
+    cluster.ask(leader, transfer_to(next));
     cluster.pass(2_500);
     assert_eq!(cluster.leader(), Some(next));
     assert_eq!(Busy { cluster, leader: next, slow }.lag(), 0);
@@ -334,16 +321,13 @@ fn a_former_leader_finishes_sending_its_snapshot() {
 fn a_host_that_has_nothing_yet_is_asked_again_later() {
     let mut cluster = Cluster::new(1);
     cluster.not_yet = Some(0);
-    cluster.handle(
-        1,
-        Event::Request { group: GROUP, request_id: RequestId(100), request: Request::Snapshot, deadline: None },
-    );
+    let tag = cluster.ask(1, Request::Snapshot);
     cluster.pass(1_000);
     cluster.propose_one(1, b"meanwhile");
     cluster.pass(1_000);
-    assert_eq!((cluster.applied(1), cluster.end_of(1, 100)), (vec![&b"meanwhile"[..]], None));
+    assert_eq!((cluster.applied(1), cluster.end_of(1, tag)), (vec![&b"meanwhile"[..]], None));
     let asked = cluster.not_yet.take();
     assert!(matches!(asked, Some(20..30)), "{asked:?}");
     cluster.pass(105);
-    assert!(matches!(cluster.end_of(1, 100), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
+    assert!(matches!(cluster.end_of(1, tag), Some(End::Ended(Outcome::SnapshotTaken { .. }))));
 }

@@ -6,20 +6,6 @@ use crate::endpoint::{NotApplied, Unknown};
 /// Longer than `disk_stall_timeout`.
 const STALL_MS: u64 = 1_010;
 
-fn refused(reason: NotApplied) -> End {
-    End::Ended(Outcome::NotApplied(reason))
-}
-
-fn read(cluster: &mut Cluster, id: u64, consistency: Consistency) -> u64 {
-    cluster.last_tag += 1;
-    let request_id = RequestId(cluster.last_tag);
-    cluster.handle(
-        id,
-        Event::Request { group: GROUP, request_id, request: Request::Read { consistency }, deadline: None },
-    );
-    cluster.last_tag
-}
-
 #[test]
 fn a_stalled_follower_ends_requests_and_refuses_new_ones() {
     let mut cluster = Cluster::new(3);
@@ -33,23 +19,21 @@ fn a_stalled_follower_ends_requests_and_refuses_new_ones() {
 
     let requests = [
         cluster.propose_one(stalled, b"new"),
-        read(&mut cluster, stalled, Consistency::Linearizable),
-        read(&mut cluster, stalled, Consistency::AtLeast(u64::MAX)),
+        cluster.read(stalled),
+        cluster.ask(stalled, Request::Read { consistency: Consistency::AtLeast(u64::MAX) }),
     ];
     cluster.settle();
     for request in requests {
         assert_eq!(cluster.end_of(stalled, request), Some(&refused(NotApplied::DiskStalled)));
     }
-    let stale = read(&mut cluster, stalled, Consistency::Stale);
+    let stale = cluster.ask(stalled, Request::Read { consistency: Consistency::Stale });
     cluster.settle();
     assert_eq!(cluster.end_of(stalled, stale), Some(&End::Read(ReadPoint::Index(0))));
     assert_eq!(cluster.leader(), Some(leader));
 
     cluster.end_slow_work();
     cluster.settle();
-    let again = cluster.propose_one(stalled, b"again");
-    cluster.pass(200);
-    assert!(matches!(cluster.end_of(stalled, again), Some(End::Applied(..))));
+    cluster.assert_applies(stalled, b"again", 200);
     assert_eq!(cluster.applied(stalled), [&b"open"[..], b"again"]);
 }
 
@@ -65,9 +49,7 @@ fn a_stalled_leader_is_replaced_within_an_iteration() {
     let leader = cluster.leader().expect("no time passes without a leader");
     assert_ne!(leader, stalled);
     assert_eq!(cluster.end_of(stalled, open), Some(&End::Ended(Outcome::Unknown(Unknown::DiskStalled))));
-    let next = cluster.propose_one(leader, b"next");
-    cluster.pass(10);
-    assert!(matches!(cluster.end_of(leader, next), Some(End::Applied(..))));
+    cluster.assert_applies(leader, b"next", 10);
     assert_eq!(cluster.applied(leader), [&b"open"[..], b"next"]);
 }
 
@@ -97,9 +79,7 @@ fn a_follower_with_a_full_disk_says_so() {
         cluster.settle();
     }
     cluster.pass(STALL_MS);
-    let new = cluster.propose_one(full, b"new");
-    cluster.settle();
-    assert_eq!(cluster.end_of(full, new), Some(&refused(NotApplied::DiskFull)));
+    assert_eq!(cluster.end_of_proposal(full, b"new"), Some(&refused(NotApplied::DiskFull)));
 }
 
 #[test]
@@ -111,7 +91,5 @@ fn a_lone_server_leads_again_when_its_disk_answers() {
     assert_eq!(cluster.end_of(1, open), Some(&End::Ended(Outcome::Unknown(Unknown::DiskStalled))));
     cluster.end_slow_work();
     cluster.settle();
-    let next = cluster.propose_one(1, b"next");
-    cluster.settle();
-    assert!(matches!(cluster.end_of(1, next), Some(End::Applied(..))));
+    assert!(matches!(cluster.end_of_proposal(1, b"next"), Some(End::Applied(..))));
 }

@@ -12,13 +12,13 @@ impl Cluster {
         self.pass(100);
     }
 
-    fn status(&mut self, id: u64, group: GroupId) -> GroupStatus {
+    fn status_in(&mut self, id: u64, group: GroupId) -> GroupStatus {
         self.endpoint(id).group_status(group).expect("the group is started")
     }
 
     /// Why the group is not bootstrapped at a server where it has not stopped.
     fn obstacle(&mut self, id: u64, group: GroupId) -> String {
-        let GroupStatus { role, stopped, not_bootstrapped, .. } = self.status(id, group);
+        let GroupStatus { role, stopped, not_bootstrapped, .. } = self.status_in(id, group);
         assert_eq!((role, stopped), (Role::Bootstrapping, None));
         not_bootstrapped.expect("a reason")
     }
@@ -48,7 +48,7 @@ fn initial_members_with_different_lists_are_bootstrapping_and_say_why() {
     cluster.found(3, &[1, 2, 3]);
     cluster.pass(3_000);
     for id in 1..=3 {
-        let GroupStatus { leader, stopped, not_bootstrapped, .. } = cluster.status(id, NEW);
+        let GroupStatus { leader, stopped, not_bootstrapped, .. } = cluster.status_in(id, NEW);
         assert!(leader.is_some(), "server {id} knows a leader");
         assert_eq!((stopped, not_bootstrapped), (None, None));
     }
@@ -61,7 +61,7 @@ fn a_group_forms_as_soon_as_its_last_member_starts_it() {
     for id in [3, 2, 1] {
         cluster.found(id, &[1, 2, 3]);
     }
-    (1..=3).for_each(|id| assert_eq!(cluster.status(id, NEW).not_bootstrapped, None, "server {id}"));
+    (1..=3).for_each(|id| assert_eq!(cluster.status_in(id, NEW).not_bootstrapped, None, "server {id}"));
 }
 
 #[test]
@@ -78,9 +78,9 @@ fn a_member_that_starts_its_group_late_offers_bootstrap_entry() {
     // It asks server 2 on the new connection, before the host has started the group there.
     cluster.start(2);
     cluster.pass(1_000);
-    assert_eq!(cluster.status(3, NEW).role, Role::Bootstrapping);
+    assert_eq!(cluster.status_in(3, NEW).role, Role::Bootstrapping);
     cluster.found(2, &[1, 2, 3]);
-    assert_eq!(cluster.status(3, NEW).not_bootstrapped, None);
+    assert_eq!(cluster.status_in(3, NEW).not_bootstrapped, None);
 }
 
 /// Members can tell it the first entry of the log before that, if they know its address.
@@ -100,7 +100,7 @@ fn a_server_is_bootstrapping_until_it_is_added() {
     let warnings: Vec<_> = warnings.map(HostEvent::to_string).collect();
     assert_eq!(warnings, [format!("group {GROUP}: {waits}")]);
     cluster.add_4();
-    let GroupStatus { role, not_bootstrapped, .. } = cluster.status(4, GROUP);
+    let GroupStatus { role, not_bootstrapped, .. } = cluster.status(4);
     assert_eq!((role, not_bootstrapped), (Role::Follower, None));
 }
 

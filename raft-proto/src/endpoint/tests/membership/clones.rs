@@ -25,7 +25,7 @@ fn a_group_without_a_leader_waits_less_for_a_silent_process() {
     cluster.pass(1_000);
     cluster.start_at(3, 3);
     cluster.pass(1_200);
-    assert!(cluster.leader().is_some() && cluster.endpoint(3).group_status(GROUP).unwrap().leader.is_some());
+    assert!(cluster.leader().is_some() && cluster.status(3).leader.is_some());
 }
 
 #[test]

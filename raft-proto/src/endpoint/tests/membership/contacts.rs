@@ -88,8 +88,7 @@ fn a_new_leader_gets_answers_from_a_member_that_lags() {
     cluster.start_joiner(4, 4);
     cluster.held.insert((leader, lagging));
     cluster.add_4();
-    let request = Request::TransferLeadership { to: Some(ServerId(4)) };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(901), request, deadline: None });
+    cluster.ask(leader, transfer_to(4));
     cluster.pass(500);
     assert_eq!(cluster.leader(), Some(4));
     assert_eq!(cluster.observed(lagging).last, cluster.observed(4).last);
@@ -100,9 +99,7 @@ fn a_new_leader_gets_answers_from_a_member_that_lags() {
 fn a_contact_need_not_be_a_member_of_the_group() {
     let mut cluster = Cluster::new(3);
     let (leader, removed, _) = cluster.roles();
-    let changes = vec![MemberChange::Remove { id: ServerId(removed) }];
-    let request = Request::ChangeMembers { changes };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(901), request, deadline: None });
+    cluster.ask(leader, removal_of(removed));
     cluster.pass(100);
     cluster.start_joiner_with(5, 5, &["host:4"]);
     cluster.start_joiner_with(4, 4, &["host:5", &format!("host:{removed}")]);

@@ -26,26 +26,11 @@ impl Cluster {
     /// Adds server 4 as a voter.
     pub(in crate::endpoint::tests) fn add_4(&mut self) {
         let leader = self.leader().expect("a leader");
-        let add = MemberChange::Add {
-            id: ServerId(4),
-            role: MemberRole::Voter,
-            priority: 1,
-            address: "host:4".into(),
-            metadata: Vec::new(),
-        };
-        let request_id = RequestId(1_000_000);
-        let timeout = Duration::from_secs(20);
-        self.handle(
-            leader,
-            Event::Request {
-                group: GROUP,
-                request_id,
-                request: Request::ChangeMembers { changes: vec![add] },
-                deadline: Some(self.now + timeout),
-            },
-        );
+        let (role, address) = (MemberRole::Voter, "host:4".into());
+        let add = MemberChange::Add { id: ServerId(4), role, priority: 1, address, metadata: Vec::new() };
+        let tag = self.ask_for(leader, Request::ChangeMembers { changes: vec![add] }, 20_000);
         self.pass(2_000);
-        let end = self.end_of(leader, request_id.0);
+        let end = self.end_of(leader, tag);
         assert!(matches!(end, Some(End::Ended(Outcome::MembersChanged { .. }))), "{end:?}");
     }
 
@@ -214,10 +199,8 @@ fn unknown_peers_cause_few_events() {
     for number in 0..300 {
         let connection = ConnectionId(1_000_001 + 2 * number);
         cluster.handle(1, Event::Accepted { connection, authenticated: None });
-        cluster.handle(
-            1,
-            Event::Received { connection, bytes: Bytes::from_static(b"GET / HTTP/1.1\r\nHost: example\r\n\r\n") },
-        );
+        let bytes = Bytes::from_static(b"GET / HTTP/1.1\r\nHost: example\r\n\r\n");
+        cluster.handle(1, Event::Received { connection, bytes });
         host_events
             .extend(cluster.endpoint(1).take_effects().into_iter().filter(|it| matches!(it, Effect::HostEvent(_))));
         cluster.pass(10);

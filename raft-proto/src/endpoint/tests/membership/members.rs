@@ -43,9 +43,8 @@ fn a_group_that_removed_a_server_does_not_bring_its_old_address_back() {
 fn a_configuration_that_replaces_another_at_its_index_is_noticed() {
     let mut cluster = Cluster::new(3);
     let (leader, follower, other) = cluster.roles();
-    let observed = cluster.endpoint(follower).observe(GROUP).expect("a bootstrapped group");
-    let members = cluster.endpoint(follower).groups.get(GROUP).and_then(|slot| slot.common.raft());
-    let configuration = members.expect("a bootstrapped group").configuration().clone();
+    let observed = cluster.observed(follower);
+    let configuration = cluster.bootstrapped(follower).raft.configuration().clone();
     for (from, term, address) in [(other, observed.term + 1, "host:03"), (leader, observed.term + 2, "host:003")] {
         let mut configuration = (*configuration).clone();
         configuration.members.iter_mut().for_each(|member| {
@@ -84,24 +83,15 @@ fn the_end_of_an_inherited_change_answers_no_later_request() {
     let mut is_over = false;
     while !is_over {
         cluster.settle();
-        let raft = cluster
-            .endpoint(second)
-            .groups
-            .get(GROUP)
-            .and_then(|slot| slot.common.raft())
-            .expect("a bootstrapped group");
+        let raft = &cluster.bootstrapped(second).raft;
         // The next answer commits the last configuration of the change.
         is_over = raft.configuration().member(ServerId(first)).is_none() && raft.configuration().change.is_none();
-        while let Some(at) = cluster.wire.iter().position(|(from, to, ..)| (*from, *to) == (third, second)) {
-            let (_, _, connection, bytes) = cluster.wire.remove(at).expect("a frame");
-            cluster.handle(second, Event::Received { connection, bytes });
-        }
+        while cluster.deliver(third, second) {}
     }
     cluster.ask_to_change(GROUP, REQUEST_ID + 1, moves(third, "host:03"));
     cluster.held.clear();
     cluster.pass(1_000);
-    let raft =
-        cluster.endpoint(second).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a bootstrapped group");
+    let raft = &cluster.bootstrapped(second).raft;
     let index = raft.configuration_at(u64::MAX).0;
     assert_eq!(cluster.end_of(second, REQUEST_ID + 1), Some(&End::Ended(Outcome::MembersChanged { index })));
 }

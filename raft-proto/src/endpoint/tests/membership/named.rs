@@ -20,11 +20,7 @@ impl Cluster {
         let mut cluster = Self::new(1);
         cluster.kill(1);
         cluster.files.clear();
-        let initial_member = |place| InitialMember {
-            name: name(place),
-            address: format!("shop-{place}:1"),
-            metadata: vec![place as u8],
-        };
+        let initial_member = |place| InitialMember::new(name(place), format!("shop-{place}:1"), vec![place as u8]);
         let settings = cluster.settings.get_mut(&1).unwrap();
         settings.initial_members = (1..=places).map(initial_member).collect();
         settings.replace_after = Some(Duration::from_millis(AFTER_MS));
@@ -42,17 +38,15 @@ impl Cluster {
     }
 
     pub(in crate::endpoint::tests) fn make_leader(&mut self, id: u64) {
-        let request = Request::TransferLeadership { to: Some(ServerId(id)) };
-        self.ask_leader(request);
+        self.ask_leader(transfer_to(id));
         assert_eq!(self.leader(), Some(id));
     }
 
     fn ask_leader(&mut self, request: Request) -> End {
-        self.last_tag += 1;
-        let (leader, request_id) = (self.leader().unwrap(), RequestId(self.last_tag));
-        self.handle(leader, Event::Request { group: GROUP, request_id, request, deadline: None });
+        let leader = self.leader().unwrap();
+        let tag = self.ask(leader, request);
         self.pass(200);
-        self.end_of(leader, request_id.0).expect("an end").clone()
+        self.end_of(leader, tag).expect("an end").clone()
     }
 
     /// Starts a server under the name of a place, whose address leads to it from now on. A new directory draws `server` as its id.
@@ -74,7 +68,7 @@ impl Cluster {
     }
 
     fn known_members(&mut self, server: u64) -> Option<std::sync::Arc<Configuration>> {
-        self.endpoint(server).group_status(GROUP).unwrap().configuration
+        self.status(server).configuration
     }
 
     /// The voters and the learners that a server knows.
@@ -105,8 +99,12 @@ impl Cluster {
         }
     }
 
+    fn promised(&mut self, server: u64) -> Option<Ballot> {
+        self.endpoint(server).shared.log.storage.promised()
+    }
+
     fn waits_for(&mut self, server: u64) -> String {
-        self.endpoint(server).group_status(GROUP).unwrap().not_bootstrapped.expect("a server that waits")
+        self.status(server).not_bootstrapped.expect("a server that waits")
     }
 
     fn change(&mut self, changes: Vec<MemberChange>) -> String {
@@ -114,14 +112,9 @@ impl Cluster {
     }
 
     fn read_at(&mut self, server: u64) -> End {
-        self.last_tag += 1;
-        let request = Request::Read { consistency: Consistency::Linearizable };
-        self.handle(
-            server,
-            Event::Request { group: GROUP, request_id: RequestId(self.last_tag), request, deadline: None },
-        );
+        let tag = self.read(server);
         self.pass(50);
-        self.end_of(server, self.last_tag).expect("an end").clone()
+        self.end_of(server, tag).expect("an end").clone()
     }
 
     /// The events of all servers that have this text.
@@ -247,8 +240,7 @@ fn without_the_setting_no_member_is_replaced() {
     let add = add(3, 13, MemberRole::Voter);
     assert!(cluster.change(vec![add.clone()]).contains("two voters would have the name shop-3"));
     let changes = vec![add, MemberChange::Remove { id: ServerId(3) }];
-    let request = Request::ChangeMembers { changes };
-    cluster.handle(1, Event::Request { group: GROUP, request_id: RequestId(1_000), request, deadline: None });
+    cluster.ask(1, Request::ChangeMembers { changes });
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(13), [vec![1, 2, 13], vec![]]);
     cluster.lose_volume(3, 3);
@@ -350,7 +342,7 @@ fn a_name_that_an_operator_removed_has_no_place() {
         cluster.pass(2 * AFTER_MS);
         assert_eq!(cluster.seats(1), [vec![1, 2], vec![]]);
         match server {
-            13 => assert!(cluster.endpoint(13).group_status(GROUP).unwrap().removed.is_some()),
+            13 => assert!(cluster.status(13).removed.is_some()),
             _ => assert!(cluster.waits_for(server).contains("no member with the name shop-3")),
         }
     }
@@ -508,7 +500,7 @@ fn initial_member_turns_away(places: u64, pause_ms: u64) -> Cluster {
     cluster.start_at(1, 11);
     cluster.start_at(3, 3);
     cluster.pass(SOON_MS);
-    assert_eq!(cluster.endpoint(3).shared.log.storage.promised().unwrap().coordinator, ServerId(11));
+    assert_eq!(cluster.promised(3).unwrap().coordinator, ServerId(11));
     cluster
 }
 
@@ -544,7 +536,7 @@ fn the_greatest_ballot_keeps_no_group_from_bootstrapping() {
         PeerMessage::NamedBootstrap { digest, ballot: Ballot { number: u64::MAX, coordinator: ServerId(11) } };
     cluster.say(11, 2, &greatest);
     cluster.pass(SOON_MS);
-    assert!(cluster.endpoint(2).shared.log.storage.promised().unwrap().number > 0);
+    assert!(cluster.promised(2).unwrap().number > 0);
     cluster.lose_volume(1, 1);
     cluster.start_at(3, 3);
     cluster.pass(SOON_MS);
@@ -556,22 +548,18 @@ fn a_coordinator_that_lost_its_address_keeps_no_initial_member_busy() {
     let mut cluster = Cluster::of_places(3);
     (1..=2).for_each(|place| cluster.start_at(place, place));
     cluster.pass(SOON_MS);
-    let promised = cluster.endpoint(2).shared.log.storage.promised();
+    let promised = cluster.promised(2);
     cluster.start_at(1, 11);
     cluster.names.insert("shop-1:1".into(), 1);
     cluster.pass(SOON_MS);
-    assert_eq!(
-        cluster.endpoint(2).shared.log.storage.promised(),
-        promised,
-        "the address does not lead to server 11 yet"
-    );
+    assert_eq!(cluster.promised(2), promised, "the address does not lead to server 11 yet");
     // Server 1 still runs, and dials.
     cluster.names.insert("shop-1:1".into(), 11);
     cluster.break_streams(1, 2);
     cluster.pass(SOON_MS);
-    let promised = cluster.endpoint(2).shared.log.storage.promised();
+    let promised = cluster.promised(2);
     cluster.pass(SOON_MS);
-    assert_eq!(cluster.endpoint(2).shared.log.storage.promised(), promised);
+    assert_eq!(cluster.promised(2), promised);
     cluster.start_at(3, 3);
     cluster.pass(SOON_MS);
     assert_eq!(cluster.seats(11)[0].len(), 3);

@@ -10,9 +10,7 @@ const REMOVED: End = End::Ended(Outcome::NotApplied(NotApplied::Removed));
 fn a_removed_server_ends_requests_also_after_a_restart() {
     let mut cluster = Cluster::new(3);
     let (leader, removed, _) = cluster.roles();
-    let changes = vec![MemberChange::Remove { id: ServerId(removed) }];
-    let request = Request::ChangeMembers { changes };
-    cluster.handle(leader, Event::Request { group: GROUP, request_id: RequestId(901), request, deadline: None });
+    cluster.ask_as(leader, 901, removal_of(removed));
     cluster.pass(100);
     for _ in 0..2 {
         let (read, command) = (cluster.read(removed), cluster.propose_one(removed, b"no"));

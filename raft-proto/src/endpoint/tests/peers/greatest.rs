@@ -5,7 +5,6 @@ use crate::endpoint::peers::validation::{GroupViolation, check};
 use crate::endpoint::tests::disk::offline::{options, recover_on, request};
 use crate::endpoint::tests::*;
 use crate::endpoint::{Observed, RecoveryRequest, inspect};
-use crate::raft::Raft;
 use crate::storage::{Record, Storage, StorageOptions};
 use crate::transport::{ForwardId, PeerMessage};
 use crate::types::{
@@ -17,12 +16,8 @@ const LAST: u64 = MAX_INDEX - 1;
 const DAY: LogTime = LogTime(24 * 3_600_000_000_000);
 
 impl Cluster {
-    fn raft(&mut self, id: u64) -> &Raft {
-        self.endpoint(id).groups.get(GROUP).and_then(|slot| slot.common.raft()).expect("a bootstrapped group")
-    }
-
-    fn configuration(&mut self, id: u64) -> Configuration {
-        (**self.raft(id).configuration()).clone()
+    fn configuration(&self, id: u64) -> Configuration {
+        (**self.bootstrapped(id).raft.configuration()).clone()
     }
 
     /// Writes records to the disk of a server that does not run.
@@ -57,7 +52,7 @@ impl Cluster {
         self.start_joiner(4, 4);
         self.add_4();
         self.serves(&[1, 2, 3, 4])?;
-        let raft = self.raft(4);
+        let raft = &self.bootstrapped(4).raft;
         let (log_time, number, last) = (raft.last_log_time(), raft.last_revision(), raft.last());
         let is_used_up = log_time > DAY || number > 100 || last.index > 100 || last.term > 1 << 24;
         if is_used_up { Err(format!("{last:?}, number {number}, {log_time:?}")) } else { Ok(()) }
@@ -104,7 +99,7 @@ fn greatest(configuration: &Configuration, to: &Observed) -> Vec<(&'static str, 
 
 #[test]
 fn the_greatest_allowed_values_use_nothing_up() {
-    let mut cluster = Cluster::new(3);
+    let cluster = Cluster::new(3);
     let count = greatest(&cluster.configuration(1), &cluster.observed(1)).len();
     let mut found = Vec::new();
     for number in 0..count {
@@ -125,15 +120,10 @@ fn the_greatest_allowed_values_use_nothing_up() {
 
 #[test]
 fn a_snapshot_uses_up_neither_indexes_nor_revisions() {
-    let mut cluster = Cluster::new(3);
+    let cluster = Cluster::new(3);
     let (_, confused, follower) = cluster.roles();
     let (configuration, to) = (cluster.configuration(follower), cluster.observed(follower));
-    let bootstrapped = cluster
-        .endpoint(follower)
-        .groups
-        .get(GROUP)
-        .and_then(|slot| slot.common.active())
-        .expect("a bootstrapped group");
+    let bootstrapped = cluster.bootstrapped(follower);
     let check = |index, last_revision| {
         let meta = SnapshotMeta {
             position: Position { term: to.term, index },
@@ -171,9 +161,7 @@ fn a_forged_forward_does_not_silence_a_member() {
         let forward =
             PeerMessage::Forward { request, previous: None, term, proposals: vec![NewEntry::command(None, b"forged")] };
         cluster.forge(follower, leader, &forward);
-        let tag = cluster.propose_one(follower, b"x");
-        cluster.pass(200);
-        assert!(matches!(cluster.end_of(follower, tag), Some(End::Applied(..))));
+        cluster.assert_applies(follower, b"x", 200);
     }
 }
 
@@ -182,11 +170,9 @@ fn a_forged_forward_does_not_silence_a_member() {
 fn with_a_used_up_log_time() -> Cluster {
     const FORMER_END: u64 = 1 << 62;
     let mut cluster = Cluster::new(3);
-    let tag = cluster.propose_one(1, b"kept");
-    cluster.pass(500);
-    assert!(matches!(cluster.end_of(1, tag), Some(End::Applied(..))));
+    cluster.assert_applies(1, b"kept", 500);
     let Observed { term, last, .. } = cluster.observed(1);
-    let last_revision = cluster.raft(1).last_revision();
+    let last_revision = cluster.bootstrapped(1).raft.last_revision();
     for id in 1..=3 {
         cluster.kill(id);
         let next = Position { term: term + id, index: last.index + 1 };
@@ -230,9 +216,7 @@ fn a_group_whose_log_time_was_used_up_recovers() {
 #[test]
 fn a_group_without_terms_recovers() {
     let mut cluster = Cluster::new(3);
-    let tag = cluster.propose_one(1, b"kept");
-    cluster.pass(500);
-    assert!(matches!(cluster.end_of(1, tag), Some(End::Applied(..))));
+    cluster.assert_applies(1, b"kept", 500);
     for id in 1..=3 {
         cluster.kill(id);
         cluster.write(id, [Record::HardState { group: GROUP, state: HardState { term: MAX_TERM - 1, vote: None } }]);

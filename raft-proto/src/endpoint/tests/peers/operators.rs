@@ -40,7 +40,7 @@ impl Cluster {
         said.into_iter().map(|bytes| bytes.map(|mut it| operator.client.receive(&mut it).unwrap().unwrap())).collect()
     }
 
-    fn ask(&mut self, operator: &Operator, group: GroupId, request: &OperatorRequest) {
+    fn send_request(&mut self, operator: &Operator, group: GroupId, request: &OperatorRequest) {
         let bytes = OperatorClient::request(group, request).unwrap().to_bytes();
         self.handle(operator.server, Event::Received { connection: operator.connection, bytes });
         self.settle();
@@ -48,7 +48,7 @@ impl Cluster {
 
     /// The answer to a request, which may take a second.
     fn answer(&mut self, operator: &mut Operator, group: GroupId, request: &OperatorRequest) -> OperatorAnswer {
-        self.ask(operator, group, request);
+        self.send_request(operator, group, request);
         for _ in 0..100 {
             if let Some(reply) = self.replies(operator).pop() {
                 let Some(OperatorReply::Answer(about, answer)) = reply else { panic!("{reply:?}") };
@@ -83,7 +83,7 @@ fn operators_get_what_hosts_get() {
     else {
         panic!("no status")
     };
-    let own = cluster.endpoint(leader).group_status(GROUP).unwrap();
+    let own = cluster.status(leader);
     assert_eq!(*status, crate::types::GroupStatus { may_have_old_holders: None, ..own });
     let changes = vec![MemberChange::SetPriority { id: ServerId(follower), priority: 9 }];
     let timeout = Duration::from_secs(5);
@@ -141,15 +141,15 @@ fn operators_have_few_connections() {
     let mut operators: Vec<_> = (0..8).map(|number| cluster.welcomed(1, number)).collect();
     // All but two wait for answers. Another operator takes the place of the one that has been idle for longer.
     for (operator, &group) in operators.iter().zip(&groups).skip(2) {
-        cluster.ask(operator, group, &endless_change());
+        cluster.send_request(operator, group, &endless_change());
     }
     cluster.pass(10);
     cluster.answer(&mut operators[0], GROUP, &OperatorRequest::GroupStatus);
     let newer = cluster.welcomed(1, 8);
     assert_eq!(cluster.replies(&mut operators[1]), [None]);
     assert_eq!(cluster.replies(&mut operators[0]), []);
-    cluster.ask(&operators[0], groups[0], &endless_change());
-    cluster.ask(&newer, groups[1], &endless_change());
+    cluster.send_request(&operators[0], groups[0], &endless_change());
+    cluster.send_request(&newer, groups[1], &endless_change());
     let mut late = cluster.operator(1, 9);
     let replies = cluster.replies(&mut late);
     let [Some(OperatorReply::Refused(refusal)), None] = &replies[..] else { panic!("{replies:?}") };
@@ -162,7 +162,7 @@ fn requests_of_operators_that_have_gone_are_limited() {
     let groups = cluster.group_ids();
     for (number, &group) in groups[..16].iter().enumerate() {
         let operator = cluster.welcomed(1, number as u64);
-        cluster.ask(&operator, group, &endless_change());
+        cluster.send_request(&operator, group, &endless_change());
         cluster.handle(1, Event::Closed { connection: operator.connection, refused: false });
     }
     let mut operator = cluster.welcomed(1, 16);
@@ -175,7 +175,7 @@ fn requests_of_operators_that_have_gone_are_limited() {
 fn idle_operators_are_dropped_and_waiting_ones_are_not() {
     let mut cluster = Cluster::new(1);
     let [mut idle, mut waiting] = [0, 1].map(|number| cluster.welcomed(1, number));
-    cluster.ask(&waiting, GROUP, &endless_change());
+    cluster.send_request(&waiting, GROUP, &endless_change());
     cluster.pass(59_000);
     assert_eq!((cluster.replies(&mut idle), cluster.replies(&mut waiting)), (vec![], vec![]));
     cluster.pass(2_000);

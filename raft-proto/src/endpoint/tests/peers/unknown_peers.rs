@@ -40,20 +40,11 @@ fn a_leader_may_send_long_entries_before_it_is_named() {
     let mut cluster = Cluster::new(3);
     [2, 3].into_iter().for_each(|id| cluster.kill(id));
     cluster.pass(2_000);
-    let lineage = cluster
-        .endpoint(1)
-        .groups
-        .get(GROUP)
-        .and_then(|slot| slot.common.active())
-        .map(|bootstrapped| bootstrapped.lineage);
+    let lineage = Some(cluster.bootstrapped(1).lineage);
     let Observed { term, last, .. } = cluster.observed(1);
     let heartbeat = Message::Heartbeat { term: term + 1, round: 1, commit: 0, log_time: LogTime(0) };
-    let entry = Entry::numbered(
-        Position { term: term + 1, index: last.index + 1 },
-        LogTime(1 << 40),
-        0,
-        NewEntry::command(None, &vec![7; 20 << 20]),
-    );
+    let position = Position { term: term + 1, index: last.index + 1 };
+    let entry = Entry::numbered(position, LogTime(1 << 40), 0, NewEntry::command(None, &vec![7; 20 << 20]));
     let append = Message::Append { term: term + 1, number: 1, previous: last, commit: 0, entries: vec![entry] };
     for (id, is_leader) in [(100, true), (101, false)] {
         let (mut unknown_peer, _) = cluster.let_in(1, id, None);

@@ -13,22 +13,13 @@ use crate::types::{
 impl Cluster {
     /// Sends `to` a message of the group, on the connection that `from` dialled.
     pub(in crate::endpoint::tests) fn forge(&mut self, from: u64, to: u64, message: &PeerMessage) {
-        let dialled = self.streams.iter().find(|stream| stream.ends.map(|(id, _)| id) == [from, to]);
-        let (_, connection) = dialled.expect("a connection").ends[1];
-        let shared = &self.endpoint(to).shared;
-        let lineage = shared.peers.lineage(connection, GROUP).is_none().then(|| {
-            let lineage =
-                self.endpoint(to).groups.get(GROUP).and_then(|slot| slot.common.active()).map(|it| it.lineage);
-            PeerMessage::Lineage(lineage.expect("a bootstrapped group"))
-        });
+        let connection = self.heard_on(from, to);
+        let is_new = self.endpoint(to).shared.peers.lineage(connection, GROUP).is_none();
+        let lineage = is_new.then(|| PeerMessage::Lineage(self.bootstrapped(to).lineage));
         for message in lineage.iter().chain([message]) {
             self.handle(to, Event::Received { connection, bytes: frame_of(GROUP, message).to_bytes() });
         }
         self.settle();
-    }
-
-    pub(in crate::endpoint::tests) fn observed(&self, id: u64) -> Observed {
-        self.servers[&id].endpoint.observe(GROUP).expect("a bootstrapped group")
     }
 
     /// Whether these servers elect a leader, apply a new command, and none of them has stopped.
@@ -61,6 +52,14 @@ fn entry(term: u64, index: u64, last_revision: u64) -> Entry {
     Entry::numbered(at(term, index), LogTime(0), last_revision, NewEntry::command(None, b"forged"))
 }
 
+fn heartbeat(term: u64, commit: u64) -> Message {
+    Message::Heartbeat { term, round: 1, commit, log_time: LogTime(0) }
+}
+
+fn heartbeat_reply(term: u64, round: u64) -> Message {
+    Message::HeartbeatReply { term, round, promise: Duration::ZERO, clock: WallTime(u64::MAX) }
+}
+
 fn configuration(index: u64, term: u64, change: impl FnOnce(&mut Configuration)) -> Entry {
     let mut configuration = Configuration {
         members: Vec::new(),
@@ -79,7 +78,6 @@ fn forgeries(to: &Observed) -> Vec<(&'static str, Message)> {
     let (term, last, commit) = (to.term, to.last, to.commit);
     let append = |term, previous, commit, entries| Message::Append { term, number: 1, previous, commit, entries };
     let reply = |number, outcome| Message::AppendReply { term, number, outcome };
-    let promise = Duration::ZERO;
     let mut all = vec![
         ("an append of the last term", append(u64::MAX, at(0, 0), 0, vec![])),
         ("an append of the first term that is refused", append(MAX_TERM, at(0, 0), 0, vec![])),
@@ -93,23 +91,11 @@ fn forgeries(to: &Observed) -> Vec<(&'static str, Message)> {
         ("a configuration without voters", {
             append(term + 1, last, 0, vec![configuration(last.index + 1, term + 1, |_| {})])
         }),
-        (
-            "a heartbeat of the last term",
-            Message::Heartbeat { term: u64::MAX, round: 1, commit: 0, log_time: LogTime(0) },
-        ),
-        ("a heartbeat of a second leader", Message::Heartbeat { term, round: 1, commit: 0, log_time: LogTime(0) }),
-        (
-            "a commit before any entry",
-            Message::Heartbeat { term: term + 1, round: 1, commit: last.index, log_time: LogTime(0) },
-        ),
-        (
-            "a round that was never sent",
-            Message::HeartbeatReply { term, round: MAX_INDEX - 1, promise, clock: WallTime(u64::MAX) },
-        ),
-        (
-            "an answer of the last term",
-            Message::HeartbeatReply { term: u64::MAX, round: 0, promise, clock: WallTime(u64::MAX) },
-        ),
+        ("a heartbeat of the last term", heartbeat(u64::MAX, 0)),
+        ("a heartbeat of a second leader", heartbeat(term, 0)),
+        ("a commit before any entry", heartbeat(term + 1, last.index)),
+        ("a round that was never sent", heartbeat_reply(term, MAX_INDEX - 1)),
+        ("an answer of the last term", heartbeat_reply(u64::MAX, 0)),
         ("an answer to no request", reply(MAX_INDEX - 1, AppendOutcome::Matched { through: 1 })),
         ("an acknowledgement beyond the log", reply(1, AppendOutcome::Matched { through: last.index + 1 })),
         ("a pre-vote for the last term", Message::PreVote { campaign_term: u64::MAX, last }),
@@ -175,14 +161,7 @@ fn a_term_far_ahead_is_followed_only_with_a_quorum() {
     let mut cluster = Cluster::new(3);
     let (leader, one, other) = cluster.roles();
     let term = cluster.observed(leader).term;
-    let reply = |term| {
-        PeerMessage::Raft(Message::HeartbeatReply {
-            term,
-            round: 0,
-            promise: Duration::ZERO,
-            clock: WallTime(u64::MAX),
-        })
-    };
+    let reply = |term| PeerMessage::Raft(heartbeat_reply(term, 0));
     let far = term + (1 << 22);
     for _ in 0..3 {
         cluster.forge(one, leader, &reply(far));
@@ -221,12 +200,7 @@ fn a_server_follows_where_a_lagging_one_can_follow() {
     cluster.kill(lagging);
     cluster.pass(3_000);
     let Observed { term, .. } = cluster.observed(follower);
-    let reply = PeerMessage::Raft(Message::HeartbeatReply {
-        term: term ^ (1 << 21),
-        round: 0,
-        promise: Duration::ZERO,
-        clock: WallTime(u64::MAX),
-    });
+    let reply = PeerMessage::Raft(heartbeat_reply(term ^ (1 << 21), 0));
     cluster.forge(confused, follower, &reply);
     assert_eq!(cluster.observed(follower).term, term ^ (1 << 21));
     cluster.kill(confused);
@@ -239,23 +213,19 @@ fn a_server_follows_where_a_lagging_one_can_follow() {
 fn what_a_former_quorum_claimed_counts_no_more() {
     let mut cluster = Cluster::new(3);
     let (leader, one, other) = cluster.roles();
-    let change = |cluster: &mut Cluster, request_id, changes: &[(u64, MemberRole)]| {
+    let change = |cluster: &mut Cluster, changes: &[(u64, MemberRole)]| {
         let changes = changes.iter().map(|&(id, role)| MemberChange::SetRole { id: ServerId(id), role }).collect();
-        let request = Request::ChangeMembers { changes };
-        cluster.handle(
-            leader,
-            Event::Request { group: GROUP, request_id: RequestId(request_id), request, deadline: None },
-        );
+        let tag = cluster.ask(leader, Request::ChangeMembers { changes });
         cluster.pass(1_000);
-        let end = cluster.end_of(leader, request_id);
+        let end = cluster.end_of(leader, tag);
         assert!(matches!(end, Some(End::Ended(Outcome::MembersChanged { .. }))), "{end:?}");
     };
-    change(&mut cluster, 1_000_000, &[(one, MemberRole::Learner), (other, MemberRole::Learner)]);
+    change(&mut cluster, &[(one, MemberRole::Learner), (other, MemberRole::Learner)]);
     let Observed { term, last, .. } = cluster.observed(one);
     let vote = |term| PeerMessage::Raft(Message::Vote { term, last, is_transfer: true });
     cluster.forge(leader, one, &vote(term + (1 << 30)));
     assert_eq!(cluster.observed(one).term, term);
-    change(&mut cluster, 1_000_001, &[(one, MemberRole::Voter)]);
+    change(&mut cluster, &[(one, MemberRole::Voter)]);
     cluster.forge(leader, one, &vote(term + (1 << 29)));
     assert_eq!(cluster.observed(one).term, term, "one of two voters proves nothing");
     assert_eq!(cluster.serves(&[leader, one]), Ok(()));
@@ -270,7 +240,7 @@ fn an_unknown_peer_cannot_replace_a_living_leader() {
     let Observed { term, last, .. } = cluster.observed(leader);
     let claims = [
         Message::Append { term: term + 1, number: 1, previous: at(0, 0), commit: 0, entries: vec![] },
-        Message::Heartbeat { term: term + 1, round: 1, commit: 0, log_time: LogTime(0) },
+        heartbeat(term + 1, 0),
         Message::Vote { term: term + 1, last, is_transfer: true },
     ];
     for claim in claims {
@@ -320,12 +290,11 @@ fn an_address_that_could_forge_a_line_is_refused() {
 
 #[test]
 fn a_snapshot_is_checked_again_when_it_is_complete() {
-    let mut cluster = Cluster::new(3);
+    let cluster = Cluster::new(3);
     let (leader, follower, other) = cluster.roles();
     let Observed { term, last, .. } = cluster.observed(leader);
-    let mut check = |at_server: u64, from: u64| {
-        let common = &cluster.endpoint(at_server).groups.get(GROUP).expect("a group").common;
-        check_received(common.raft().expect("it runs"), ServerId(from), (term, 1), at(term, last.index + 5))
+    let check = |at_server: u64, from: u64| {
+        check_received(&cluster.bootstrapped(at_server).raft, ServerId(from), (term, 1), at(term, last.index + 5))
     };
     assert_eq!(check(leader, other), Err(GroupViolation::Committed(last.index + 5)), "a leader has what is committed");
     assert_eq!(check(follower, other), Err(GroupViolation::SecondLeader { term, leader: ServerId(leader) }));
