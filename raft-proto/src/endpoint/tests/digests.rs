@@ -1,6 +1,5 @@
 //! Consistency checks, as the hosts of a group see it.
 
-use super::super::{NotApplied, Unknown};
 use super::*;
 use crate::apply::consistency_check;
 use crate::types::{CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, StateDigest};
@@ -196,10 +195,8 @@ fn a_lost_digest_is_requested_again() {
 
 #[test]
 fn one_comparison_runs_at_a_time_and_ends_with_its_leader() {
-    let (mut cluster, [leader, one, other]) = with_digests([Some(7), Some(7), Some(7)]);
-    for peer in [one, other] {
-        cluster.held.extend([(leader, peer), (peer, leader)]);
-    }
+    let (mut cluster, [leader, ..]) = with_digests([Some(7), Some(7), Some(7)]);
+    cluster.cut_off(leader);
     let tag = cluster.compare(leader, 60_000);
     let second = cluster.compare(leader, 60_000);
     assert_eq!(cluster.end_of(leader, second), Some(&refused(NotApplied::Busy)));

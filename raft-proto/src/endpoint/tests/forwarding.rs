@@ -1,6 +1,5 @@
 //! Requests of a host at a server that does not lead.
 
-use super::super::{NotApplied, Unknown};
 use super::*;
 use crate::transport::{ForwardAnswer, ForwardId, ForwardRefusal, PeerMessage};
 use crate::types::{AppendOutcome, Lineage, LogTime, NewEntry, Position};
@@ -106,11 +105,9 @@ fn a_forward_without_an_answer_is_unknown_and_never_repeated() {
 #[test]
 fn a_forward_ends_when_its_leader_falls_silent() {
     let mut cluster = Cluster::new(3);
-    let (leader, follower, other) = cluster.roles();
+    let (leader, follower, _) = cluster.roles();
     // The machine of the leader loses power: no frame passes, and no connection is closed.
-    for id in [follower, other] {
-        cluster.held.extend([(leader, id), (id, leader)]);
-    }
+    cluster.cut_off(leader);
     let tag = cluster.propose_one(follower, b"x");
     let read = cluster.read(follower);
     cluster.pass(50);
@@ -124,16 +121,14 @@ fn a_forward_ends_when_its_leader_falls_silent() {
 #[test]
 fn a_forward_that_was_taken_and_never_committed_is_unknown() {
     let mut cluster = Cluster::new(3);
-    let (leader, follower, other) = cluster.roles();
+    let (leader, follower, _) = cluster.roles();
     // The leader's answer reaches the follower. Its entries reach no server.
     let tag = cluster.propose_one(follower, b"x");
     cluster.end_iteration(follower);
     assert!(cluster.deliver(follower, leader), "a forward");
     cluster.end_iteration(leader);
     assert!(cluster.deliver(leader, follower), "an answer");
-    for id in [follower, other] {
-        cluster.held.extend([(leader, id), (id, leader)]);
-    }
+    cluster.cut_off(leader);
     cluster.settle();
     assert_eq!(cluster.servers[&follower].endpoint.observe_forwards().taken, 1);
     assert_eq!(cluster.end_of(follower, tag), None);

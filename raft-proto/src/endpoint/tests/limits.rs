@@ -1,7 +1,6 @@
 //! Limits are for new commands. What the group has accepted reaches every server, whatever limits it has now.
 
 use super::*;
-use crate::endpoint::NotApplied;
 
 /// Longer than any message that a server with a limit of a few bytes lets in.
 const LONG: usize = 3 << 20;

@@ -2,7 +2,6 @@
 
 use super::groups::led_by;
 use super::*;
-use crate::types::MemberChange;
 
 /// Server 1 is down until the others lead all groups, and then has time to get its share.
 fn restart_first(cluster: &mut Cluster) -> [usize; 3] {

@@ -442,6 +442,11 @@ impl Cluster {
         }
     }
 
+    /// Holds all frames to and from a server. No connection is closed.
+    fn cut_off(&mut self, id: u64) {
+        self.held.extend(self.files.keys().flat_map(|&other| [(id, other), (other, id)]));
+    }
+
     /// Breaks all connections between two servers. Both ends are notified.
     fn break_streams(&mut self, left: u64, right: u64) {
         self.break_dialled(left, right);

@@ -1,8 +1,8 @@
 //! Requests with a deadline: they are tried again where that is safe, and end once. Session objects, and reads that wait.
 
-use super::super::{NotApplied, SessionHandle, Unknown};
+use super::super::SessionHandle;
 use super::*;
-use crate::types::{CommandsBuilder, MemberChange, MemberRole, PortableSession, SessionKey};
+use crate::types::{CommandsBuilder, MemberRole, PortableSession, SessionKey};
 
 const TIMED_OUT: End = End::Ended(Outcome::Unknown(Unknown::TimedOut));
 
@@ -138,9 +138,9 @@ fn a_single_attempt_does_not_pass_a_proposal_that_waits() {
 #[test]
 fn no_proposal_passes_the_retry_of_one_whose_leader_is_lost() {
     let mut cluster = Cluster::new(3);
-    let (leader, follower, other) = cluster.roles();
+    let (leader, ..) = cluster.roles();
     let key = cluster.open_session(leader);
-    cluster.held.extend([(leader, follower), (leader, other), (follower, leader), (other, leader)]);
+    cluster.cut_off(leader);
     cluster.propose_for(leader, Some(key), b"first", 5_000);
     // The old leader stands still while the others elect a new one.
     let paused = cluster.servers.remove(&leader).expect("a server");

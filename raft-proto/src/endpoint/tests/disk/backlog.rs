@@ -1,6 +1,5 @@
 //! A state machine that stands still, and a disk that the log itself fills. Neither may fill the disk for good.
 
-use crate::endpoint::NotApplied;
 use crate::endpoint::tests::*;
 
 const LOG_BYTES: u64 = 4 << 20;

@@ -1,6 +1,5 @@
 //! Servers on full disks.
 
-use crate::endpoint::NotApplied;
 use crate::endpoint::tests::*;
 
 #[test]

@@ -26,6 +26,24 @@ impl Cluster {
         cluster
     }
 
+    /// A group of three that has applied all [`COMMANDS`]. One follower is down since the first. Returns the roles, with
+    /// that follower last.
+    fn with_one_behind() -> (Self, (u64, u64, u64)) {
+        let mut cluster = Self::with_commands(3, &COMMANDS[..1]);
+        let roles = cluster.roles();
+        cluster.kill(roles.2);
+        cluster.commit(&COMMANDS[1..]);
+        (cluster, roles)
+    }
+
+    /// The second group of a lone server writes 200 commands of this length, in a second.
+    fn write_in_other_group(&mut self, bytes: usize) {
+        for _ in 0..200 {
+            self.propose_in(self.group_ids()[1], 1, &[&vec![7; bytes]]);
+            self.pass(5);
+        }
+    }
+
     fn commit(&mut self, commands: &[&[u8]]) {
         for command in commands {
             self.assert_applies(self.leader().expect("a leader"), command, 150);
@@ -201,10 +219,7 @@ fn a_follower_sends_its_snapshot_for_a_compacted_entry() {
 
 #[test]
 fn a_leader_that_finds_damage_transfers_leadership() {
-    let mut cluster = Cluster::with_commands(3, &COMMANDS[..1]);
-    let (leader, other, behind) = cluster.roles();
-    cluster.kill(behind);
-    cluster.commit(&COMMANDS[1..]);
+    let (mut cluster, (leader, other, behind)) = Cluster::with_one_behind();
     cluster.damage(leader, COMMANDS[1]);
     // The repair takes long.
     cluster.slow_log = Some((leader, Vec::new()));
@@ -237,10 +252,7 @@ fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
     let mut cluster = Cluster::of_groups(1, 2, |_, settings| settings.log_bytes = 2 << 20);
     cluster.commit(&COMMANDS);
     // The other group writes until the entries are copied, and their first segment is gone.
-    for _ in 0..200 {
-        cluster.propose_in(cluster.group_ids()[1], 1, &[&vec![7; 20_000]]);
-        cluster.pass(5);
-    }
+    cluster.write_in_other_group(20_000);
     let payload = cluster.bootstrapped(1).bootstrap_entry.payload.clone();
     let piece = payload.windows(8).rfind(|piece| !piece.contains(&0)).expect("an identity");
     cluster.kill(1);
@@ -271,15 +283,9 @@ fn entries_that_cannot_be_moved_are_not_tried_in_each_iteration() {
     let disk = cluster.disk(1);
     let (file, offset) = place_of(disk, COMMANDS[1]).expect("the command is in the log");
     disk.damage(&file, |bytes| bytes[offset / 4096 * 4096..][..8192].fill(0));
-    let write = |cluster: &mut Cluster, bytes| {
-        for _ in 0..200 {
-            cluster.propose_in(cluster.group_ids()[1], 1, &[&vec![7; bytes]]);
-            cluster.pass(5);
-        }
-    };
-    write(&mut cluster, 20_000);
+    cluster.write_in_other_group(20_000);
     let before = cluster.endpoint(1).observe_rare().relocations;
-    write(&mut cluster, 1);
+    cluster.write_in_other_group(1);
     let attempts = cluster.endpoint(1).observe_rare().relocations - before;
     assert!((1..20).contains(&attempts), "{attempts} attempts in a second");
 }
@@ -316,10 +322,7 @@ fn a_leader_replaces_the_damaged_snapshot_that_it_sends() {
         |disk, file| disk.remove(file),
     ];
     for injure in injuries {
-        let mut cluster = Cluster::with_commands(3, &COMMANDS[..1]);
-        let (leader, _, behind) = cluster.roles();
-        cluster.kill(behind);
-        cluster.commit(&COMMANDS[1..]);
+        let (mut cluster, (leader, _, behind)) = Cluster::with_one_behind();
         cluster.take_snapshot(leader);
         let file = cluster.snapshot_of(leader);
         injure(cluster.disk(leader), &file);
@@ -334,10 +337,7 @@ fn a_leader_replaces_the_damaged_snapshot_that_it_sends() {
 
 #[test]
 fn a_snapshot_replaces_entries_that_cannot_be_read() {
-    let mut cluster = Cluster::with_commands(3, &COMMANDS[..1]);
-    let (leader, _, behind) = cluster.roles();
-    cluster.kill(behind);
-    cluster.commit(&COMMANDS[1..]);
+    let (mut cluster, (leader, _, behind)) = Cluster::with_one_behind();
     cluster.slow_reads = Some(Vec::new());
     cluster.start(behind);
     for _ in 0..400 {

@@ -1,7 +1,6 @@
 //! A server whose disk makes no progress, while the group goes on.
 
 use crate::endpoint::tests::*;
-use crate::endpoint::{NotApplied, Unknown};
 
 /// Longer than `disk_stall_timeout`.
 const STALL_MS: u64 = 1_010;

@@ -5,7 +5,6 @@
 //! another number, one in so many.
 
 use super::repair::place_of;
-use crate::endpoint::OpenError;
 use crate::endpoint::tests::*;
 use crate::storage::StorageError;
 use crate::types::{BLANK, FileName};

@@ -1,6 +1,5 @@
 //! A group that cannot bootstrap yet says why, and bootstraps once that is corrected.
 
-use crate::endpoint::GroupStatus;
 use crate::endpoint::tests::*;
 
 const NEW: GroupId = GroupId(GROUP.0 + 1);

@@ -1,7 +1,6 @@
 //! The addresses that a server is given to join a group. Many normal lists name more than the members of that group.
 
 use crate::endpoint::tests::*;
-use crate::types::MemberChange;
 
 impl Cluster {
     /// How often a server dialled this address.

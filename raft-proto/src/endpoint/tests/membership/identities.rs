@@ -2,9 +2,9 @@
 //! makes a server believe that its directory is a copy.
 
 use crate::endpoint::tests::*;
-use crate::endpoint::{HostEvent, OpenError, RecoveryRequest, admit_group, inspect};
+use crate::endpoint::{RecoveryRequest, admit_group, inspect};
 use crate::transport::{Connection, ConnectionEvent, ConnectionLimits, Holds, Local, Purpose, Refusal, Registry};
-use crate::types::{Identity, Incarnation, MemberChange, MemberRole};
+use crate::types::{Identity, Incarnation, MemberRole};
 
 impl Cluster {
     /// Starts a server with an empty data directory, which waits to be added. It names itself server `id`. The test

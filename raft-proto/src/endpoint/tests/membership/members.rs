@@ -2,7 +2,7 @@
 
 use crate::endpoint::tests::*;
 use crate::transport::PeerMessage;
-use crate::types::{Entry, EntryKind, LogTime, MemberChange, Message, Position};
+use crate::types::{Entry, EntryKind, LogTime, Message, Position};
 
 const REQUEST_ID: u64 = 1_000_000;
 

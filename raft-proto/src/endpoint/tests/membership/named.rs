@@ -1,10 +1,10 @@
 //! Named servers: how they bootstrap a group, and how one that the group does not count takes the place of its name.
 
+use crate::endpoint::InitialMember;
 use crate::endpoint::bootstrap::bootstrap_entry::digest_of_initial_members;
 use crate::endpoint::tests::*;
-use crate::endpoint::{InitialMember, NotApplied};
 use crate::transport::PeerMessage;
-use crate::types::{Ballot, Configuration, MemberChange, MemberRole, ServerName};
+use crate::types::{Ballot, Configuration, MemberRole, ServerName};
 
 const AFTER_MS: u64 = 3_000;
 /// A replacement that is due is done within this time.

@@ -1,8 +1,6 @@
 //! A server after its removal from the group.
 
-use crate::endpoint::NotApplied;
 use crate::endpoint::tests::*;
-use crate::types::MemberChange;
 
 const REMOVED: End = End::Ended(Outcome::NotApplied(NotApplied::Removed));
 

@@ -1,8 +1,6 @@
 //! Leadership transfers, as an operator asks for them.
 
-use crate::endpoint::NotApplied;
 use crate::endpoint::tests::*;
-use crate::types::MemberChange;
 
 #[test]
 fn a_cancelled_transfer_ends_both_requests() {

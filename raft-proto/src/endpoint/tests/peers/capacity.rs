@@ -1,15 +1,13 @@
 //! Groups that share a connection, and have more to send than it takes at once.
 
+use crate::endpoint::tests::groups::led_by;
 use crate::endpoint::tests::*;
 
 /// Three servers with 24 groups, the server that leads most of them, and the groups that it leads.
 fn leader_of_many() -> (Cluster, u64, Vec<GroupId>) {
     let cluster = Cluster::of_groups(3, 24, |_, _| {});
-    let led_by = |id: u64| {
-        let groups = cluster.group_ids().into_iter();
-        groups.filter(|&group| cluster.leader_of(group) == Some(id)).collect::<Vec<_>>()
-    };
-    let (id, led) = (1..=3).map(|id| (id, led_by(id))).max_by_key(|(_, led)| led.len()).expect("a server");
+    let id = (1..=3).max_by_key(|&id| led_by(&cluster, id).len()).expect("a server");
+    let led = Vec::from_iter(led_by(&cluster, id));
     (cluster, id, led)
 }
 
@@ -78,9 +76,8 @@ fn two_leaders() -> (Cluster, [u64; 2], [Vec<GroupId>; 2]) {
     let mut cluster = Cluster::of_groups(3, 24, |_, settings| settings.cache_bytes = 1 << 20);
     cluster.kill(3);
     cluster.until_led();
-    let led_by = |id| cluster.group_ids().into_iter().filter(|&group| cluster.leader_of(group) == Some(id)).collect();
-    let groups = [led_by(1), led_by(2)];
-    assert!(groups.iter().all(|groups: &Vec<_>| groups.len() >= 3), "{groups:?}");
+    let groups = [1, 2].map(|id| Vec::from_iter(led_by(&cluster, id)));
+    assert!(groups.iter().all(|groups| groups.len() >= 3), "{groups:?}");
     (cluster, [1, 2], groups)
 }
 
@@ -112,7 +109,7 @@ fn groups_that_read_from_disk_let_others_send() {
     let mut cluster = Cluster::of_groups(3, 24, |_, settings| settings.cache_bytes = 1 << 20);
     cluster.kill(2);
     cluster.until_led();
-    let led: Vec<_> = cluster.group_ids().into_iter().filter(|&group| cluster.leader_of(group) == Some(1)).collect();
+    let led = Vec::from_iter(led_by(&cluster, 1));
     // Server 2 lacks 10 MB of each of these groups. The leader has them only on its disk.
     let command = vec![7; 100_000];
     for _ in 0..25 {

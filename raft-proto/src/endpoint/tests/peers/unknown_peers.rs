@@ -1,6 +1,5 @@
 //! Servers that no group names can make this server hold only a little memory.
 
-use crate::endpoint::Observed;
 use crate::endpoint::tests::*;
 use crate::transport::{ForwardId, PeerMessage, frame_of};
 use crate::types::{Lineage, LogTime, Position};

@@ -3,11 +3,9 @@
 
 use crate::endpoint::peers::validation::{GroupViolation, check_received};
 use crate::endpoint::tests::*;
-use crate::endpoint::{HostEvent, Observed};
 use crate::transport::{PeerMessage, frame_of};
 use crate::types::{
-    AppendOutcome, Configuration, Identity, LogTime, MAX_INDEX, MAX_TERM, Member, MemberChange, MemberRole, Position,
-    WallTime,
+    AppendOutcome, Configuration, Identity, LogTime, MAX_INDEX, MAX_TERM, Member, MemberRole, Position, WallTime,
 };
 
 impl Cluster {
