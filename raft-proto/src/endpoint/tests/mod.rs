@@ -47,6 +47,11 @@ fn bootstrap(ids: impl IntoIterator<Item = u64>) -> StartMode {
     StartMode::Bootstrap { members, settings: GroupSettings::default() }
 }
 
+/// A server's end of the connection that the unknown peer with this number has opened.
+fn unknown_connection(number: u64) -> ConnectionId {
+    ConnectionId(1_000_001 + 2 * number)
+}
+
 /// How a request ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum End {

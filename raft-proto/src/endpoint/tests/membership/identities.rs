@@ -109,18 +109,14 @@ impl Registry for UnknownPeer {
 
 impl Cluster {
     /// An unknown peer dials a server as server `id`, and completes the handshake if it can.
-    fn meet_unknown_peer(&mut self, to: u64, id: u64, remembered: Option<Incarnation>) -> Vec<ConnectionEvent> {
-        self.let_in(to, id, remembered).1
-    }
-
-    /// The same, and returns the connection of the unknown peer.
+    /// Returns its end of the connection, and what has happened there.
     pub(in crate::endpoint::tests) fn let_in(
         &mut self,
         to: u64,
         id: u64,
         remembered: Option<Incarnation>,
     ) -> (Connection, Vec<ConnectionEvent>) {
-        let (now, connection) = (self.now, ConnectionId(1_000_001 + 2 * id));
+        let (now, connection) = (self.now, unknown_connection(id));
         let incarnation = Incarnation { number: 5, nonce: 5, mac: [5; 16] };
         let identity = Identity([id as u8; 16]);
         let mut local = Local::new(cluster_id(), ServerId(id), identity, incarnation);
@@ -154,7 +150,7 @@ fn a_forged_incarnation_does_not_stop_a_server() {
         Incarnation { number: own.number + 1, ..own },
         Incarnation { nonce: own.nonce ^ 1, ..own },
     ] {
-        let events = cluster.meet_unknown_peer(1, 77, Some(forged));
+        let (_, events) = cluster.let_in(1, 77, Some(forged));
         assert!(matches!(events[..], [ConnectionEvent::Established(_)]), "{events:?}");
         assert_eq!(cluster.endpoint(1).server_status().stopped, None);
     }
@@ -165,8 +161,8 @@ fn invented_servers_leave_nothing_behind() {
     let mut cluster = Cluster::new(3);
     let ids = cluster.endpoint(1).shared.peers.ids().len();
     for id in 100..400 {
-        cluster.meet_unknown_peer(1, id, None);
-        cluster.handle(1, Event::Closed { connection: ConnectionId(1_000_001 + 2 * id), refused: false });
+        cluster.let_in(1, id, None);
+        cluster.handle(1, Event::Closed { connection: unknown_connection(id), refused: false });
     }
     cluster.pass(3_000);
     let peers = &cluster.endpoint(1).shared.peers;
@@ -178,11 +174,11 @@ fn unknown_peers_never_take_the_place_of_members() {
     let mut cluster = Cluster::new(3);
     let accepted = |cluster: &mut Cluster| {
         let peers = &cluster.endpoint(1).shared.peers;
-        (0..300).filter(|id| peers.is_open(ConnectionId(1_000_001 + 2 * id))).collect::<Vec<_>>()
+        (0..300).filter(|&id| peers.is_open(unknown_connection(id))).collect::<Vec<_>>()
     };
     let members = cluster.streams.clone();
     for id in 0..300 {
-        cluster.meet_unknown_peer(1, id, None);
+        cluster.let_in(1, id, None);
         cluster.pass(5);
     }
     assert_eq!(accepted(&mut cluster), (172..300).collect::<Vec<_>>(), "the oldest have gone");
@@ -197,7 +193,7 @@ fn unknown_peers_cause_few_events() {
     let mut cluster = Cluster::new(3);
     let mut host_events = Vec::new();
     for number in 0..300 {
-        let connection = ConnectionId(1_000_001 + 2 * number);
+        let connection = unknown_connection(number);
         cluster.handle(1, Event::Accepted { connection, authenticated: None });
         let bytes = Bytes::from_static(b"GET / HTTP/1.1\r\nHost: example\r\n\r\n");
         cluster.handle(1, Event::Received { connection, bytes });
@@ -251,7 +247,7 @@ fn a_copy_serves_only_the_groups_that_were_recovered_in_it() {
     cluster.groups = 1;
     cluster.start(3);
     cluster.pass(1_000);
-    cluster.meet_unknown_peer(3, 77, Some(latest));
+    cluster.let_in(3, 77, Some(latest));
     let now = cluster.now;
     let (endpoint, join) = (cluster.endpoint(3), StartMode::Join { contacts: vec!["host:1".into()] });
     let status = endpoint.group_status(GROUP).expect("a group");

@@ -48,7 +48,7 @@ fn a_repeated_false_commit_causes_few_events() {
 fn a_peer_that_varies_its_texts_causes_few_events() {
     let mut cluster = Cluster::new(3);
     for number in 0..1_000 {
-        cluster.dial_from_cluster(1, 2, &format!("cluster {number}"), ConnectionId(1_000_001 + 2 * number));
+        cluster.dial_from_cluster(1, 2, &format!("cluster {number}"), unknown_connection(number));
     }
     let host_events = cluster.take_complaints(1);
     assert_eq!(host_events.len(), 1, "{host_events:?}");
@@ -59,7 +59,7 @@ fn unknown_peers_use_up_no_event_about_members() {
     let mut cluster = Cluster::new(3);
     for number in 0..600 {
         // Before its handshake is done, anybody can say that it is server 2.
-        cluster.dial_from_cluster(1, 2, "other", ConnectionId(1_000_001 + 2 * number));
+        cluster.dial_from_cluster(1, 2, "other", unknown_connection(number));
         cluster.pass(100);
     }
     cluster.take_complaints(1);

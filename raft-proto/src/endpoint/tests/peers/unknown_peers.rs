@@ -4,11 +4,6 @@ use crate::endpoint::tests::*;
 use crate::transport::{ForwardId, PeerMessage, frame_of};
 use crate::types::{Lineage, LogTime, Position};
 
-/// The server's end of the connection that unknown peer `id` opened by `let_in`.
-fn connection(id: u64) -> ConnectionId {
-    ConnectionId(1_000_001 + 2 * id)
-}
-
 #[test]
 fn unfinished_messages_of_unknown_peers_have_a_common_limit() {
     let mut cluster = Cluster::new(3);
@@ -25,11 +20,11 @@ fn unfinished_messages_of_unknown_peers_have_a_common_limit() {
         }
         frames.pop().expect("the end of the message");
         for bytes in frames {
-            cluster.handle(1, Event::Received { connection: connection(id), bytes });
+            cluster.handle(1, Event::Received { connection: unknown_connection(id), bytes });
         }
     }
     let peers = &cluster.endpoint(1).shared.peers;
-    let open: Vec<u64> = (100..110).filter(|id| peers.is_open(connection(*id))).collect();
+    let open: Vec<u64> = (100..110).filter(|id| peers.is_open(unknown_connection(*id))).collect();
     assert_eq!(open, [106, 107, 108, 109], "together they may hold 8 MiB");
 }
 
@@ -57,10 +52,10 @@ fn a_leader_may_send_long_entries_before_it_is_named() {
             unknown_peer.sent(frame.len(), cluster.now);
             // The last frame would complete the entry.
             if unknown_peer.pending_bytes() > 0 {
-                cluster.handle(1, Event::Received { connection: connection(id), bytes: frame.to_bytes() });
+                cluster.handle(1, Event::Received { connection: unknown_connection(id), bytes: frame.to_bytes() });
             }
         }
-        assert_eq!(cluster.endpoint(1).shared.peers.is_open(connection(id)), is_leader);
+        assert_eq!(cluster.endpoint(1).shared.peers.is_open(unknown_connection(id)), is_leader);
     }
 }
 
@@ -69,9 +64,9 @@ fn an_unknown_peer_names_a_thousand_groups_at_most() {
     let mut cluster = Cluster::new(3);
     cluster.let_in(1, 100, None);
     let mut named = 0;
-    while cluster.endpoint(1).shared.peers.is_open(connection(100)) {
+    while cluster.endpoint(1).shared.peers.is_open(unknown_connection(100)) {
         let bytes = frame_of(GroupId(100 + named), &PeerMessage::Lineage(Lineage([7; 32]))).to_bytes();
-        cluster.handle(1, Event::Received { connection: connection(100), bytes });
+        cluster.handle(1, Event::Received { connection: unknown_connection(100), bytes });
         named += 1;
     }
     assert_eq!(named, 1025);
@@ -142,7 +137,7 @@ fn an_unknown_peer_does_not_flood_the_host_with_events() {
     for _ in 0..1_000 {
         for message in [&PeerMessage::LineageRefused(Lineage([7; 32])), &introduction] {
             let bytes = frame_of(GROUP, message).to_bytes();
-            cluster.handle(1, Event::Received { connection: connection(100), bytes });
+            cluster.handle(1, Event::Received { connection: unknown_connection(100), bytes });
         }
         let effects = cluster.endpoint(1).take_effects();
         host_events += effects.iter().filter(|effect| matches!(effect, Effect::HostEvent(_))).count();
