@@ -12,7 +12,7 @@ impl Endpoint {
             match event {
                 StorageEvent::Ready => {
                     self.shared.server.is_ready = true;
-                    self.for_each_group(now, |group, cx| group.bootstrap.form_if_complete(cx));
+                    self.for_each_group(now, |group, cx| group.bootstrap.bootstrap_if_ready(cx));
                 }
                 StorageEvent::Written { through, .. } => self.on_written(now, through),
                 StorageEvent::EntriesRead { token, entries, .. } => {

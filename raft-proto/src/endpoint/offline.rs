@@ -289,8 +289,8 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
     let configurations = configurations_of(recovered.snapshot.as_ref(), &payload, &recovered.configurations);
     let last = configurations.map_err(unreadable)?.pop();
     let (configuration_index, configuration) = last.ok_or_else(|| unreadable("the log has no configuration".into()))?;
-    let founded = lineage_of(bootstrap_entry);
-    let lineage = recovered.lineage.unwrap_or(founded);
+    let original = lineage_of(bootstrap_entry);
+    let lineage = recovered.lineage.unwrap_or(original);
     let (last, last_revision) = storage.before_damage(group).unwrap_or((recovered.last, recovered.last_revision));
     Ok(GroupReport {
         needs_recovery: !storage.admits(group),
@@ -304,7 +304,7 @@ fn report(storage: &Storage, recovered: &RecoveredGroup) -> Result<GroupReport, 
         configuration_index,
         configuration,
         lineage,
-        is_recovered: lineage != founded,
+        is_recovered: lineage != original,
     })
 }
 

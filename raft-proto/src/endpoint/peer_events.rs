@@ -81,7 +81,7 @@ impl Endpoint {
         if !self.shared.server.takes_part() {
             return self.on_accepted_while_out(now, id, authenticated);
         }
-        if let Some(ended) = self.shared.peers.make_capacity(&mut self.shared.effects) {
+        if let Some(ended) = self.shared.peers.evict_unknown_peer(&mut self.shared.effects) {
             self.on_closed(now, ended, false);
         }
         let local = self.local();
@@ -448,9 +448,9 @@ impl Endpoint {
     }
 
     fn report_other_lineage(&mut self, now: Time, id: GroupId, peer: &Peer, theirs: Lineage, own: Lineage) {
-        let founded = self.groups.active(id).map(|bootstrapped| lineage_of(&bootstrapped.bootstrap_entry));
+        let original = self.groups.active(id).map(|bootstrapped| lineage_of(&bootstrapped.bootstrap_entry));
         let from = peer.id;
-        let reason = if founded == Some(theirs) {
+        let reason = if original == Some(theirs) {
             format!(
                 "server {from} belongs to group {id} as it was (lineage {theirs}) before it was recovered from the loss of \
                  its quorum (lineage {own}): the two do not talk. It can come back only as a new server: stop it, and add \

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wiped_directory_does_not_match_bootstrap_entry() {
+    fn a_wiped_directory_does_not_match_the_bootstrap_entry() {
         let bootstrapping = bootstrapping(&[1, 2, 3], 2);
         let (members, settings) = (&bootstrapping.members, &bootstrapping.settings);
         let entry =
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn entry_1_waits_until_all_members_are_ready_at_once() {
+    fn a_bootstrap_waits_until_all_members_are_ready_at_once() {
         let mut bootstrapping = bootstrapping(&[1, 2, 3], 1);
         let connected = identities(&[1, 2, 3]);
         let others = |bootstrapping: &Bootstrapping, is_open| {

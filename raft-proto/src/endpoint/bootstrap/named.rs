@@ -25,7 +25,7 @@ use crate::types::{
 };
 
 /// An initial member says that it is empty once in an election timeout. The bootstrap coordinator relies on that for so many.
-const TIMEOUTS_OF_A_WORD: u32 = 3;
+const TIMEOUTS_OF_A_STATEMENT: u32 = 3;
 
 /// A promise raises the number of the last one by at most this. So no peer uses up the numbers.
 const LONGEST_STEP: u64 = 1 << 16;
@@ -134,7 +134,7 @@ impl NamedBootstrap {
         let empty = |name| {
             let &(connection, at) = self.empty.get(&name)?;
             let said = cx.peers.peer_at(connection)?;
-            let is_fresh = cx.now.since(at) < cx.settings.election_timeout * TIMEOUTS_OF_A_WORD;
+            let is_fresh = cx.now.since(at) < cx.settings.election_timeout * TIMEOUTS_OF_A_STATEMENT;
             let is_reached = cx.peers.peer(said.id).is_some_and(|peer| peer.identity == said.identity);
             (is_fresh && is_reached).then_some((said.id, said.identity))
         };

@@ -12,7 +12,7 @@ use crate::transport::{Peer, PeerMessage};
 use crate::types::{Index, Member, ServerId, Time};
 
 /// One address of a place is dialled for so many election timeouts, and then the other one.
-const TIMEOUTS_OF_A_ITERATION: u32 = 3;
+const TIMEOUTS_PER_ADDRESS: u32 = 3;
 
 /// Whether this server has the group, and has reason to doubt that the group counts it.
 pub(crate) fn is_in_doubt(cx: &Context<'_>) -> bool {
@@ -88,7 +88,7 @@ fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, V
         let dialled = cx.peers.address_of(peer.id)?;
         return places.into_iter().find(|(address, _)| *address == dialled);
     }
-    let turn = cx.now.since(Time(0)).div_duration_f64(cx.settings.election_timeout * TIMEOUTS_OF_A_ITERATION) as usize;
+    let turn = cx.now.since(Time(0)).div_duration_f64(cx.settings.election_timeout * TIMEOUTS_PER_ADDRESS) as usize;
     cx.know_peer(peer.id, &places[turn % places.len()].0);
     None
 }

@@ -178,7 +178,7 @@ impl Bootstrap {
             // The peer may have ignored an earlier introduction, because its host had not started the group yet.
             self.introduce(cx, from);
         }
-        self.form_if_complete(cx);
+        self.bootstrap_if_ready(cx);
     }
 
     /// An initial member told this named server that it is empty.
@@ -196,7 +196,7 @@ impl Bootstrap {
             return self.on_refused(cx, id, reason);
         }
         refusal.take_if(|(by, _)| *by == id);
-        self.form_if_complete(cx);
+        self.bootstrap_if_ready(cx);
     }
 
     /// A member told this named server that the group exists: it takes no part in a bootstrap any more.
@@ -207,13 +207,13 @@ impl Bootstrap {
     }
 
     /// Makes the bootstrap entry, if this server is the one to do so and all others are ready.
-    pub(crate) fn form_if_complete(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn bootstrap_if_ready(&mut self, cx: &mut Context<'_>) {
         if let Self::Joining(joining) = self {
-            return joining.found(cx);
+            return joining.bootstrap_if_ready(cx);
         }
         let Self::Bootstrapping(bootstrapping) = self else { return };
-        let may_form = cx.server.takes_part() && cx.common.stopped.is_none() && bootstrapping.entry.is_none();
-        if !may_form || !bootstrapping.makes_bootstrap_entry(cx.me()) {
+        let may_bootstrap = cx.server.takes_part() && cx.common.stopped.is_none() && bootstrapping.entry.is_none();
+        if !may_bootstrap || !bootstrapping.makes_bootstrap_entry(cx.me()) {
             return;
         }
         let connected = |id| cx.peers.peer(id).map(|peer| peer.identity);
@@ -343,7 +343,7 @@ impl Joining {
     }
 
     /// Makes the bootstrap entry, if this server is the bootstrap coordinator and all other initial members are empty.
-    fn found(&mut self, cx: &mut Context<'_>) {
+    fn bootstrap_if_ready(&mut self, cx: &mut Context<'_>) {
         let named = self.named.as_ref().filter(|_| cx.server.takes_part() && cx.common.stopped.is_none());
         if let Some(entry) = named.and_then(|named| named.bootstrap_entry(cx)).map(|payload| payload.to_entry()) {
             let lineage = lineage_of(&entry);

@@ -125,7 +125,7 @@ impl Endpoint {
         members.iter().for_each(|member| cx.know_peer(member.id, &member.address));
         let others = members.iter().map(|member| member.id).filter(|&other| other != me);
         others.for_each(|other| group.bootstrap.introduce(&mut cx, other));
-        group.bootstrap.form_if_complete(&mut cx);
+        group.bootstrap.bootstrap_if_ready(&mut cx);
     }
 
     /// A named server lacks a group: it asks the initial members for it, and bootstraps it with them if it does not exist.
@@ -162,7 +162,7 @@ impl Endpoint {
         cx.peers.ids().into_iter().for_each(|peer| group.bootstrap.introduce(&mut cx, peer));
         if cx.settings.name.is_some() {
             group.ask_at = now + cx.settings.election_timeout;
-            group.bootstrap.form_if_complete(&mut cx);
+            group.bootstrap.bootstrap_if_ready(&mut cx);
         }
         Ok(())
     }

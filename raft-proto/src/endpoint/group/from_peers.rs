@@ -19,7 +19,7 @@ impl Group {
     pub(crate) fn peer_connected(&mut self, cx: &mut Context<'_>, peer: ServerId) {
         self.bootstrap.introduce(cx, peer);
         // The other members may have introduced themselves before this connection was open.
-        self.bootstrap.form_if_complete(cx);
+        self.bootstrap.bootstrap_if_ready(cx);
         self.snapshots.on_peer_connected(cx.now, peer);
         cx.common.run(|raft| raft.peer_reconnected(cx.now, peer));
     }

@@ -59,17 +59,17 @@ impl Peers {
     /// Whether the bytes of a connection can wait, because no group names the peer. A peer that a group has listened to may
     /// lead a newer configuration, and this server needs what it sends.
     pub(crate) fn can_wait(&self, id: ConnectionId) -> bool {
-        self.streams.get(&id).is_some_and(|stream| !stream.is_heard && self.is_strange(stream))
+        self.streams.get(&id).is_some_and(|stream| !stream.is_heard && self.is_unknown(stream))
     }
 
     /// Whether the peer has said who it is, and no group names it.
-    fn is_strange(&self, stream: &Stream) -> bool {
+    fn is_unknown(&self, stream: &Stream) -> bool {
         stream.peer().is_some() && !self.is_named(stream)
     }
 
     /// When something must be done about a connection, although nothing happens on it.
     pub(super) fn deadline_of(&self, stream: &Stream) -> Time {
-        let useless_at = if self.is_strange(stream) { stream.useful_at + USELESS_AFTER } else { Time::NEVER };
+        let useless_at = if self.is_unknown(stream) { stream.useful_at + USELESS_AFTER } else { Time::NEVER };
         stream.deadline().min(useless_at).min(self.answer_deadline(stream))
     }
 
@@ -100,15 +100,15 @@ impl Peers {
         if unfinished(stream) == 0 {
             return Vec::new();
         }
-        let is_strange = |stream: &Stream| !self.is_named(stream) && !stream.peer().is_some_and(|peer| leads(peer.id));
-        let unknown_peers = || self.streams.iter().filter(|(_, stream)| unfinished(stream) > 0 && is_strange(stream));
+        let is_unknown = |stream: &Stream| !self.is_named(stream) && !stream.peer().is_some_and(|peer| leads(peer.id));
+        let unknown_peers = || self.streams.iter().filter(|(_, stream)| unfinished(stream) > 0 && is_unknown(stream));
         let total: usize = unknown_peers().map(|(_, stream)| unfinished(stream)).sum();
         let is_too_much = total > MAX_UNFINISHED_BYTES;
         unknown_peers().map(|(id, _)| *id).take(usize::from(is_too_much)).collect()
     }
 
     /// Ends the oldest connection of an unknown peer if there are too many. Returns it.
-    pub(crate) fn make_capacity(&mut self, effects: &mut Vec<Effect>) -> Option<ConnectionId> {
+    pub(crate) fn evict_unknown_peer(&mut self, effects: &mut Vec<Effect>) -> Option<ConnectionId> {
         let unknown_peers = || self.streams.iter().filter(|(_, stream)| !self.is_named(stream)).map(|(&id, _)| id);
         let oldest = unknown_peers().next().filter(|_| unknown_peers().count() >= MAX_UNKNOWN_PEERS)?;
         self.close(oldest, effects);

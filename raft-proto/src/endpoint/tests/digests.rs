@@ -47,7 +47,7 @@ fn answers(check: &ConsistencyCheck) -> Vec<DigestAnswer> {
 }
 
 #[test]
-fn a_comparison_of_equal_replicas_logs_no_check_result() {
+fn a_check_of_equal_replicas_logs_no_result() {
     let (mut cluster, [leader, follower, _]) = with_digests([Some(7), Some(7), Some(7)]);
     let before = cluster.observed(leader).last.index;
     let check = cluster.check(leader);
@@ -194,7 +194,7 @@ fn a_lost_digest_is_requested_again() {
 }
 
 #[test]
-fn one_comparison_runs_at_a_time_and_ends_with_its_leader() {
+fn one_check_runs_at_a_time_and_ends_with_its_leader() {
     let (mut cluster, [leader, ..]) = with_digests([Some(7), Some(7), Some(7)]);
     cluster.cut_off(leader);
     let tag = cluster.compare(leader, 60_000);
@@ -205,7 +205,7 @@ fn one_comparison_runs_at_a_time_and_ends_with_its_leader() {
 }
 
 #[test]
-fn a_comparison_is_given_up_if_its_entry_is_not_applied() {
+fn a_check_exceeds_its_deadline_if_its_entry_is_not_applied() {
     let mut cluster = Cluster::new(3);
     let (leader, one, other) = cluster.roles();
     cluster.held.extend([(one, leader), (other, leader)]);

@@ -11,10 +11,10 @@ use crate::types::{
 };
 
 #[test]
-fn entry_1_has_the_documented_bytes() {
-    let payload: BootstrapEntry = codec::decode(&from_hex(FORMATION)).expect("a bootstrap entry");
+fn a_bootstrap_entry_has_the_documented_bytes() {
+    let payload: BootstrapEntry = codec::decode(&from_hex(BOOTSTRAP_ENTRY)).expect("a bootstrap entry");
     assert_eq!(payload.check_join(&ClusterId::new("golden").unwrap(), GroupId(7)), Ok(()));
-    assert_eq!(hex(&codec::encode(&payload)), FORMATION);
+    assert_eq!(hex(&codec::encode(&payload)), BOOTSTRAP_ENTRY);
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn a_recovery_has_the_documented_bytes() {
     assert_eq!(codec::decode::<QuorumRecovery>(&bytes).expect("a recovery"), recovery);
 }
 
-const FORMATION: &str = concat!(
+const BOOTSTRAP_ENTRY: &str = concat!(
     "0600000000000000676f6c64656e070000000000000002000000000000000100000000000000000000001111111111111111111111111111",
     "1111110300000000000000613a310100000000000000c1000200000000000000010000002222222222222222222222222222222222030000",
     "0000000000623a32000000000000000000010000000000000001000000000000000100000000000000090000000000000000000000000000",

@@ -49,7 +49,7 @@ fn a_proposal_wakes_its_group_and_no_other() {
 }
 
 #[test]
-fn a_read_quiescent_needs_a_round_and_keeps_the_leader_awake() {
+fn a_quiescent_leader_needs_a_round_for_a_read_and_stays_awake() {
     let mut cluster = quiescent();
     let (leader, follower, other) = cluster.roles();
     cluster.held.extend([(follower, leader), (other, leader)]);
@@ -63,7 +63,7 @@ fn a_read_quiescent_needs_a_round_and_keeps_the_leader_awake() {
 }
 
 #[test]
-fn a_silent_server_loses_the_groups_that_it_led_quiescent() {
+fn a_silent_server_loses_the_quiescent_groups_that_it_led() {
     let mut cluster = quiescent();
     let (leader, follower, other) = cluster.roles();
     cluster.held.extend([(leader, follower), (leader, other)]);
@@ -103,7 +103,7 @@ fn followers_that_have_stopped_are_no_quorum() {
 }
 
 #[test]
-fn a_follower_quiescent_helps_no_server_against_its_leader() {
+fn a_quiescent_follower_helps_no_server_against_its_leader() {
     let mut cluster = quiescent();
     let (leader, follower, _) = cluster.roles();
     cluster.held.extend([(leader, follower), (follower, leader)]);

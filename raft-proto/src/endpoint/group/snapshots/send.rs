@@ -102,7 +102,7 @@ impl Snapshots {
             meta,
             offered_at: cx.now,
             window: None,
-            look_at: cx.now + patience(cx),
+            look_at: cx.now + progress_timeout(cx),
             next_at: cx.now,
             offset: 0,
             stored: 0,
@@ -152,7 +152,7 @@ impl Snapshots {
         // Chunks fill half of the connection, and one read a quarter. What the receiver has stored has left it.
         let sent = stream.offset.saturating_sub(cx.peers.pending_on(stream.connection) as u64).max(stream.stored);
         stream.limit = window.advance(cx.now, stream.stored).min(sent + cx.settings.connection_bytes as u64 / 2);
-        stream.look_at = cx.now + patience(cx);
+        stream.look_at = cx.now + progress_timeout(cx);
         self.retained.note_stored(cx.now, from, stored);
         cx.common.run(|raft| raft.snapshot_progressed(cx.now, from));
         if is_installed {
@@ -237,7 +237,7 @@ impl Snapshots {
 }
 
 /// How long a snapshot may make no progress.
-fn patience(cx: &Context<'_>) -> Duration {
+fn progress_timeout(cx: &Context<'_>) -> Duration {
     cx.settings.election_timeout * TIMEOUTS_OF_A_SNAPSHOT
 }
 
@@ -253,7 +253,7 @@ impl Sending {
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         let mut unneeded = Vec::new();
         for (&to, stream) in self.streams.iter_mut().filter(|(_, stream)| cx.now >= stream.look_at) {
-            stream.look_at = cx.now + patience(cx);
+            stream.look_at = cx.now + progress_timeout(cx);
             if !cx.common.raft().is_some_and(|raft| raft.is_sending_snapshot(to)) {
                 unneeded.push(to);
             }

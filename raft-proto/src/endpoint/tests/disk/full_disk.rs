@@ -48,7 +48,7 @@ fn a_group_that_has_no_leader_names_the_full_disk() {
 
 /// Snapshots of all groups would take minutes, and the server takes no entries meanwhile.
 #[test]
-fn capacity_is_noticed_between_the_snapshots_of_many_groups() {
+fn free_space_is_noticed_between_the_snapshots_of_many_groups() {
     let mut cluster = Cluster::of_groups(1, 100, |_, _| {});
     cluster.disk(1).set_capacity(Some(1 << 20));
     cluster.not_yet = Some(0);

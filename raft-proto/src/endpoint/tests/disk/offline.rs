@@ -56,14 +56,14 @@ pub(in crate::endpoint::tests) fn recover_on(disk: &mut Disk, request: &Recovery
 
 /// A disk, and the work that it has not done yet.
 #[derive(Default)]
-struct IoQueues {
+struct BusyDisk {
     disk: Disk,
     io_queues: memory_disk::IoQueues,
     /// Steps taken.
     steps: usize,
 }
 
-impl IoQueues {
+impl BusyDisk {
     fn submit(&mut self, work: Vec<(DiskWorkId, DiskWork)>) {
         for (id, work) in work {
             self.io_queues.submit(&self.disk, id, work);
@@ -122,9 +122,9 @@ fn directory_with(
     [known, higher]: [Term; 2],
     configuration: impl Fn(Identity) -> Configuration,
 ) -> Disk {
-    let mut io_queues = IoQueues::default();
-    let (mut storage, recovered) = Storage::open(options(), &mut io_queues.disk, [3; 32]).unwrap();
-    settle(&mut storage, &mut io_queues);
+    let mut busy = BusyDisk::default();
+    let (mut storage, recovered) = Storage::open(options(), &mut busy.disk, [3; 32]).unwrap();
+    settle(&mut storage, &mut busy);
     for group in [LOST, OTHER] {
         let members: Vec<_> = (1..=3).map(|id| MemberSpec::new(ServerId(id), format!("host:{id}"))).collect();
         let identities = (1..=3).map(ServerId).map(|id| match id {
@@ -149,19 +149,19 @@ fn directory_with(
     });
     storage.append(Record::Entries { group: LOST, entries: entries.collect() });
     storage.append(Record::Commit { group: LOST, index: 6 });
-    settle(&mut storage, &mut io_queues);
-    io_queues.disk
+    settle(&mut storage, &mut busy);
+    busy.disk
 }
 
-fn settle(storage: &mut Storage, io_queues: &mut IoQueues) {
+fn settle(storage: &mut Storage, busy: &mut BusyDisk) {
     let mut random = fastrand::Rng::with_seed(0);
     loop {
         storage.write_next();
-        io_queues.submit(storage.take_work());
-        if !io_queues.io_queues.is_writing_log() && !io_queues.io_queues.has_job() {
+        busy.submit(storage.take_work());
+        if !busy.io_queues.is_writing_log() && !busy.io_queues.has_job() {
             return;
         }
-        io_queues.step(&mut random).into_iter().for_each(|(id, result)| storage.complete(id, result));
+        busy.step(&mut random).into_iter().for_each(|(id, result)| storage.complete(id, result));
         storage.take_events();
     }
 }
@@ -171,20 +171,20 @@ fn recover(
     disk: &Disk,
     through: usize,
     random: &mut fastrand::Rng,
-) -> (IoQueues, Option<Result<Recovered, RecoveryRefusal>>) {
-    let mut io_queues = IoQueues { disk: disk.clone(), ..IoQueues::default() };
+) -> (BusyDisk, Option<Result<Recovered, RecoveryRefusal>>) {
+    let mut busy = BusyDisk { disk: disk.clone(), ..BusyDisk::default() };
     let mut seed = [0; 32];
     random.fill(&mut seed);
-    let mut recovery = match Recovery::open(&mut io_queues.disk, &request(), seed) {
+    let mut recovery = match Recovery::open(&mut busy.disk, &request(), seed) {
         Ok(recovery) => recovery,
-        Err(refusal) => return (io_queues, Some(Err(refusal))),
+        Err(refusal) => return (busy, Some(Err(refusal))),
     };
     loop {
-        io_queues.submit(recovery.take_work());
-        if recovery.outcome().is_some() || io_queues.steps == through {
-            return (io_queues, recovery.outcome().cloned());
+        busy.submit(recovery.take_work());
+        if recovery.outcome().is_some() || busy.steps == through {
+            return (busy, recovery.outcome().cloned());
         }
-        io_queues.step(random).into_iter().for_each(|(id, result)| recovery.complete(id, result));
+        busy.step(random).into_iter().for_each(|(id, result)| recovery.complete(id, result));
     }
 }
 
@@ -212,13 +212,13 @@ fn a_recovery_records_in_the_log_what_it_did() {
     let disk = directory(10);
     let before = group(&disk, LOST);
     assert_eq!((before.last, before.commit, before.term, before.configuration_index), (LAST, 6, 6, 5));
-    let (mut io_queues, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(1));
+    let (mut busy, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(1));
     let result = outcome.unwrap().unwrap();
-    io_queues.disk.power_cut(&mut fastrand::Rng::with_seed(2));
-    assert!(is_recovered(&io_queues.disk, &disk), "the recovery is durable when it reports success");
+    busy.disk.power_cut(&mut fastrand::Rng::with_seed(2));
+    assert!(is_recovered(&busy.disk, &disk), "the recovery is durable when it reports success");
 
-    let report = inspect(&mut io_queues.disk.clone()).unwrap();
-    let after = group(&io_queues.disk, LOST);
+    let report = inspect(&mut busy.disk.clone()).unwrap();
+    let after = group(&busy.disk, LOST);
     let former = before.configuration.clone();
     let me = Member { role: MemberRole::Voter, ..former.member(ME).unwrap().clone() };
     let expected = QuorumRecovery {
@@ -245,7 +245,7 @@ fn a_recovery_records_in_the_log_what_it_did() {
     assert_eq!(result.recovery, expected);
     assert_eq!((result.position, result.lineage), (after.last, after.lineage));
 
-    let (_, recovered) = Storage::open(options(), &mut io_queues.disk, [9; 32]).unwrap();
+    let (_, recovered) = Storage::open(options(), &mut busy.disk, [9; 32]).unwrap();
     let recovered = &recovered.groups[0];
     assert_eq!(recovered.hard_state, HardState { term: result.position.term, vote: Some(ME) });
     let entry = recovered.tail.last().unwrap();
@@ -259,15 +259,15 @@ fn a_recovery_records_in_the_log_what_it_did() {
 #[test]
 fn a_crash_leaves_a_group_unchanged_or_recovered() {
     let disk = directory(10);
-    let (io_queues, _) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(7));
-    let steps = io_queues.steps;
+    let (busy, _) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(7));
+    let steps = busy.steps;
     assert!(steps > 10, "{steps}");
     let mut found = [0; 2];
     for (at, seed) in (0..=steps).flat_map(|at| (0..40).map(move |seed| (at, seed))) {
         let mut random = fastrand::Rng::with_seed(7);
-        let (io_queues, outcome) = recover(&disk, at, &mut random);
+        let (busy, outcome) = recover(&disk, at, &mut random);
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut left = io_queues.crash(seed % 2 == 0, &mut random);
+        let mut left = busy.crash(seed % 2 == 0, &mut random);
         if seed % 4 == 1 {
             // A killed process, then a power cut.
             is_recovered(&left, &disk);
@@ -277,7 +277,7 @@ fn a_crash_leaves_a_group_unchanged_or_recovered() {
         found[usize::from(is_done)] += 1;
         assert!(is_done || outcome.is_none(), "step {at}, seed {seed}: a recovery that reported success is lost");
 
-        let (mut io_queues, outcome) = recover(&left, usize::MAX, &mut random);
+        let (mut busy, outcome) = recover(&left, usize::MAX, &mut random);
         let index = LAST.index + 1;
         match outcome.unwrap() {
             Ok(_) => assert!(!is_done),
@@ -287,8 +287,8 @@ fn a_crash_leaves_a_group_unchanged_or_recovered() {
             }
         }
         if !is_done {
-            io_queues.disk.power_cut(&mut random);
-            assert!(is_recovered(&io_queues.disk, &disk), "step {at}, seed {seed}: done at the second try");
+            busy.disk.power_cut(&mut random);
+            assert!(is_recovered(&busy.disk, &disk), "step {at}, seed {seed}: done at the second try");
         }
     }
     assert!(found.iter().all(|&count| count > 50), "{found:?}");
@@ -297,17 +297,17 @@ fn a_crash_leaves_a_group_unchanged_or_recovered() {
 #[test]
 fn damage_to_a_recovery_never_looks_like_a_torn_write() {
     let disk = directory(10);
-    let (mut io_queues, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(3));
+    let (mut busy, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(3));
     let position = outcome.unwrap().unwrap().position;
-    let file = io_queues.disk.names().into_iter().rfind(|name| name.0.starts_with("segment-")).unwrap();
+    let file = busy.disk.names().into_iter().rfind(|name| name.0.starts_with("segment-")).unwrap();
     let recorded = position.term.to_le_bytes();
     // Not a bit of it is left, as if it had never been written.
-    io_queues.disk.damage(&file, |bytes| {
+    busy.disk.damage(&file, |bytes| {
         // The term is in the copy of its tables, in its second block.
         let at = bytes.windows(8).rposition(|window| window == recorded).unwrap() / 4096 * 4096 - 4096;
         bytes[at..at + 8192].fill(crate::types::BLANK);
     });
-    let refusal = inspect(&mut io_queues.disk).unwrap_err();
+    let refusal = inspect(&mut busy.disk).unwrap_err();
     assert!(matches!(refusal, RecoveryRefusal::Directory(StorageError::Damaged { .. })), "{refusal}");
 }
 
@@ -318,9 +318,9 @@ fn a_recovery_on_a_full_disk_fails_and_changes_nothing() {
     let spares: Vec<_> = disk.names().into_iter().filter(|name| name.0.starts_with("spare-")).collect();
     spares.iter().for_each(|spare| disk.remove(spare));
     disk.is_full = true;
-    let (io_queues, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(4));
+    let (busy, outcome) = recover(&disk, usize::MAX, &mut fastrand::Rng::with_seed(4));
     assert!(matches!(outcome, Some(Err(RecoveryRefusal::Lacking { what: Lack::Space, .. }))), "{outcome:?}");
-    assert!(!is_recovered(&io_queues.disk, &disk));
+    assert!(!is_recovered(&busy.disk, &disk));
 }
 
 #[test]
@@ -375,9 +375,9 @@ fn a_recovery_of_the_wrong_group_or_log_changes_nothing() {
 #[test]
 fn a_recovery_always_leaves_terms_for_later() {
     let poisoned = directory_with(10, [MAX_TERM - 1, 0], configuration);
-    let (io_queues, outcome) = recover(&poisoned, usize::MAX, &mut fastrand::Rng::with_seed(1));
+    let (busy, outcome) = recover(&poisoned, usize::MAX, &mut fastrand::Rng::with_seed(1));
     assert_eq!(outcome.unwrap().unwrap().position.term, 2 * TERMS_PER_AGE);
-    assert_eq!(group(&io_queues.disk, LOST).term, 2 * TERMS_PER_AGE);
+    assert_eq!(group(&busy.disk, LOST).term, 2 * TERMS_PER_AGE);
 
     let mut made_up = directory_with(10, [MAX_TERM - 1, MAX_TERM - 10], configuration);
     let last = group(&made_up, LOST).last;

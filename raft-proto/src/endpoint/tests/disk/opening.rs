@@ -38,7 +38,7 @@ fn a_truncated_log_is_reported_when_the_first_group_starts() {
 /// A server joins a group that was recovered once, so its lineage cannot be computed from the bootstrap entry. A crash may come
 /// between two log writes.
 #[test]
-fn a_crash_never_keeps_bootstrap_entry_without_the_lineage() {
+fn a_crash_never_keeps_a_bootstrap_entry_without_its_lineage() {
     let (group, lineage) = (GroupId(3), Lineage([9; 32]));
     let entry = Entry::new(Position { term: 0, index: 1 }, LogTime(0), EntryKind::BootstrapEntry, vec![1; 300].into());
     let options = StorageOptions { batch_bytes: 4096, ..options() };

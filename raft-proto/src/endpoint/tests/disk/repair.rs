@@ -248,7 +248,7 @@ fn an_idle_server_finds_damage_and_repairs_it() {
 }
 
 #[test]
-fn a_lone_server_repairs_entry_1_from_its_checkpoint() {
+fn a_lone_server_repairs_its_bootstrap_entry_from_a_checkpoint() {
     let mut cluster = Cluster::of_groups(1, 2, |_, settings| settings.log_bytes = 2 << 20);
     cluster.commit(&COMMANDS);
     // The other group writes until the entries are copied, and their first segment is gone.

@@ -6,7 +6,7 @@ const NEW: GroupId = GroupId(GROUP.0 + 1);
 
 impl Cluster {
     /// Starts a new group at a server, with this member list.
-    fn found(&mut self, id: u64, members: &[u64]) {
+    fn bootstrap_new(&mut self, id: u64, members: &[u64]) {
         self.start_group(id, NEW, bootstrap(members.iter().copied()));
         self.pass(100);
     }
@@ -24,10 +24,10 @@ impl Cluster {
 }
 
 #[test]
-fn initial_members_with_different_lists_are_bootstrapping_and_say_why() {
+fn initial_members_with_different_lists_wait_and_say_why() {
     let mut cluster = Cluster::new(3);
-    cluster.found(1, &[1, 2, 3]);
-    cluster.found(2, &[1, 2]);
+    cluster.bootstrap_new(1, &[1, 2, 3]);
+    cluster.bootstrap_new(2, &[1, 2]);
     for id in [1, 2] {
         let obstacle = cluster.obstacle(id, NEW);
         assert!(obstacle.contains("start all initial members with the same arguments"), "{obstacle}");
@@ -35,7 +35,7 @@ fn initial_members_with_different_lists_are_bootstrapping_and_say_why() {
     // The wrong list is corrected. One server is still missing.
     cluster.kill(2);
     cluster.start(2);
-    cluster.found(2, &[1, 2, 3]);
+    cluster.bootstrap_new(2, &[1, 2, 3]);
     cluster.pass(2_000);
     for id in [1, 2] {
         assert_eq!(cluster.obstacle(id, NEW), "not all members have started the group");
@@ -44,7 +44,7 @@ fn initial_members_with_different_lists_are_bootstrapping_and_say_why() {
     cluster.pass(100);
     assert_eq!(cluster.obstacle(1, NEW), "there is no connection to server 3 (host:3)");
     cluster.start(3);
-    cluster.found(3, &[1, 2, 3]);
+    cluster.bootstrap_new(3, &[1, 2, 3]);
     cluster.pass(3_000);
     for id in 1..=3 {
         let GroupStatus { leader, stopped, not_bootstrapped, .. } = cluster.status_in(id, NEW);
@@ -55,22 +55,22 @@ fn initial_members_with_different_lists_are_bootstrapping_and_say_why() {
 
 /// A server ignores what it hears of a group before its host has started it. No timer is needed to make up for that.
 #[test]
-fn a_group_forms_as_soon_as_its_last_member_starts_it() {
+fn a_group_bootstraps_as_soon_as_its_last_member_starts_it() {
     let mut cluster = Cluster::new(3);
     for id in [3, 2, 1] {
-        cluster.found(id, &[1, 2, 3]);
+        cluster.bootstrap_new(id, &[1, 2, 3]);
     }
     (1..=3).for_each(|id| assert_eq!(cluster.status_in(id, NEW).not_bootstrapped, None, "server {id}"));
 }
 
 #[test]
-fn a_member_that_starts_its_group_late_offers_bootstrap_entry() {
+fn a_member_that_starts_its_group_late_offers_the_entry() {
     let mut cluster = Cluster::new(3);
-    cluster.found(1, &[1, 2, 3]);
-    cluster.found(2, &[1, 2, 3]);
+    cluster.bootstrap_new(1, &[1, 2, 3]);
+    cluster.bootstrap_new(2, &[1, 2, 3]);
     // The group is bootstrapped, and server 3 does not learn it.
     cluster.held.extend([(1, 3), (2, 3)]);
-    cluster.found(3, &[1, 2, 3]);
+    cluster.bootstrap_new(3, &[1, 2, 3]);
     cluster.kill(1);
     cluster.kill(2);
     cluster.held.clear();
@@ -78,7 +78,7 @@ fn a_member_that_starts_its_group_late_offers_bootstrap_entry() {
     cluster.start(2);
     cluster.pass(1_000);
     assert_eq!(cluster.status_in(3, NEW).role, Role::Bootstrapping);
-    cluster.found(2, &[1, 2, 3]);
+    cluster.bootstrap_new(2, &[1, 2, 3]);
     assert_eq!(cluster.status_in(3, NEW).not_bootstrapped, None);
 }
 

@@ -5,7 +5,7 @@ use crate::endpoint::tests::*;
 
 #[test]
 fn a_server_counts_when_its_earlier_process_stays_silent() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     // Its peers get no end of their connections.
     cluster.streams.retain(|stream| stream.ends.iter().all(|(server, _)| *server != 3));
     cluster.start_at(3, 3);
@@ -18,7 +18,7 @@ fn a_server_counts_when_its_earlier_process_stays_silent() {
 
 #[test]
 fn a_group_without_a_leader_waits_less_for_a_silent_process() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     // Two machines are lost, and no connection ends.
     cluster.streams.clear();
     cluster.servers.retain(|server, _| *server == 1);
@@ -30,7 +30,7 @@ fn a_group_without_a_leader_waits_less_for_a_silent_process() {
 
 #[test]
 fn a_clone_stops_although_the_address_leads_to_it() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.files.insert(13, cluster.files[&3].clone());
     cluster.start_at(3, 13);
     cluster.propose_one(1, b"later");
@@ -42,7 +42,7 @@ fn a_clone_stops_although_the_address_leads_to_it() {
 
 #[test]
 fn a_member_that_only_hears_the_original_waits_for_others() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.files.insert(13, cluster.files[&3].clone());
     cluster.names.insert("shop-3:1".into(), 13);
     cluster.break_dialled(2, 3);
@@ -54,7 +54,7 @@ fn a_member_that_only_hears_the_original_waits_for_others() {
 
 #[test]
 fn a_broken_connection_lets_no_clone_in() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.make_leader(3);
     cluster.files.insert(13, cluster.files[&3].clone());
     cluster.start_at(3, 13);
@@ -70,7 +70,7 @@ fn a_broken_connection_lets_no_clone_in() {
 
 #[test]
 fn clones_of_running_servers_stop_and_the_originals_stay() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     for place in 1..=3 {
         cluster.files.insert(10 + place, cluster.files[&place].clone());
         cluster.start_at(place, 10 + place);
@@ -91,7 +91,7 @@ fn clones_of_running_servers_stop_and_the_originals_stay() {
 
 #[test]
 fn an_original_stops_if_a_member_has_counted_its_clone() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.held.extend([(3, 1), (3, 2)]);
     cluster.files.insert(13, cluster.files[&3].clone());
     cluster.start_at(3, 13);

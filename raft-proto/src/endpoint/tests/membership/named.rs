@@ -29,7 +29,7 @@ impl Cluster {
     }
 
     /// A group whose initial members have their places as ids. Server 1 leads.
-    pub(in crate::endpoint::tests) fn founded(places: u64) -> Self {
+    pub(in crate::endpoint::tests) fn of_named(places: u64) -> Self {
         let mut cluster = Self::of_places(places);
         (1..=places).for_each(|place| cluster.start_at(place, place));
         cluster.until_led();
@@ -130,7 +130,7 @@ fn add(place: u64, id: u64, role: MemberRole) -> MemberChange {
 
 #[test]
 fn an_empty_server_replaces_its_namesake_in_its_time() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.propose_one(1, b"kept");
     cluster.pass(100);
     cluster.lose_volume(3, 13);
@@ -147,7 +147,7 @@ fn an_empty_server_replaces_its_namesake_in_its_time() {
 
 #[test]
 fn a_member_that_answers_is_never_replaced() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.start_at(3, 13);
     cluster.pass(3 * AFTER_MS);
     assert_eq!(cluster.seats(1), [vec![1, 2, 3], vec![]]);
@@ -155,7 +155,7 @@ fn a_member_that_answers_is_never_replaced() {
 
 #[test]
 fn a_member_that_only_asks_for_votes_is_not_replaced() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.held.insert((1, 3));
     cluster.start_at(3, 13);
     cluster.pass(3 * AFTER_MS);
@@ -164,7 +164,7 @@ fn a_member_that_only_asks_for_votes_is_not_replaced() {
 
 #[test]
 fn a_new_leader_counts_the_silence_anew() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.lose_volume(3, 13);
     cluster.pass(AFTER_MS - 500);
     cluster.make_leader(2);
@@ -176,7 +176,7 @@ fn a_new_leader_counts_the_silence_anew() {
 
 #[test]
 fn a_sign_of_the_predecessor_cancels_its_replacement() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.held.extend([(3, 1), (3, 2)]);
     cluster.start_at(3, 13);
     cluster.hold_learner(1, 13);
@@ -190,7 +190,7 @@ fn a_sign_of_the_predecessor_cancels_its_replacement() {
 
 #[test]
 fn a_successor_gets_no_vote_before_it_has_caught_up() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.lose_volume(3, 13);
     cluster.hold_learner(1, 13);
     cluster.pass(2 * AFTER_MS);
@@ -203,7 +203,7 @@ fn a_successor_gets_no_vote_before_it_has_caught_up() {
 
 #[test]
 fn a_slow_successor_holds_up_no_other() {
-    let mut cluster = Cluster::founded(5);
+    let mut cluster = Cluster::of_named(5);
     cluster.lose_volume(4, 24);
     cluster.pass(500);
     cluster.lose_volume(5, 15);
@@ -217,7 +217,7 @@ fn a_slow_successor_holds_up_no_other() {
 
 #[test]
 fn no_replacement_begins_while_the_others_lag() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.lose_volume(3, 13);
     cluster.pass(AFTER_MS - 300);
     cluster.held.insert((2, 1));
@@ -260,7 +260,7 @@ fn a_successor_may_have_a_lower_id() {
 
 #[test]
 fn a_replaced_directory_gets_its_place_back() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.lose_volume(3, 13);
     cluster.pass(AFTER_MS + SOON_MS);
     cluster.propose_one(1, b"meanwhile");
@@ -275,7 +275,7 @@ fn a_replaced_directory_gets_its_place_back() {
 
 #[test]
 fn a_directory_that_knows_no_member_finds_its_group() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     for place in [3, 2, 1] {
         cluster.lose_volume(place, 10 + place);
         cluster.pass(AFTER_MS + 2 * SOON_MS);
@@ -287,7 +287,7 @@ fn a_directory_that_knows_no_member_finds_its_group() {
 
 #[test]
 fn a_successor_that_was_dropped_asks_again() {
-    let mut cluster = Cluster::founded(5);
+    let mut cluster = Cluster::of_named(5);
     cluster.kill(5);
     cluster.lose_volume(4, 14);
     cluster.until_bootstrapped(14);
@@ -303,7 +303,7 @@ fn a_successor_that_was_dropped_asks_again() {
 #[test]
 fn a_successor_is_found_at_the_address_of_its_member_or_of_its_initial_member() {
     for (address, metadata) in [("shop-3:1", 3), ("elsewhere:1", 9)] {
-        let mut cluster = Cluster::founded(3);
+        let mut cluster = Cluster::of_named(3);
         cluster.kill(3);
         cluster.settings.get_mut(&1).unwrap().initial_members[2] =
             InitialMember { name: name(3), address: "elsewhere:1".into(), metadata: vec![9] };
@@ -319,7 +319,7 @@ fn a_successor_is_found_at_the_address_of_its_member_or_of_its_initial_member() 
 
 #[test]
 fn no_change_leaves_a_successor_without_its_voter() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.lose_volume(3, 13);
     cluster.hold_learner(1, 13);
     cluster.pass(100);
@@ -332,7 +332,7 @@ fn no_change_leaves_a_successor_without_its_voter() {
 
 #[test]
 fn a_name_that_an_operator_removed_has_no_place() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.lose_volume(3, 13);
     cluster.pass(AFTER_MS + SOON_MS);
     cluster.kill(13);
@@ -350,7 +350,7 @@ fn a_name_that_an_operator_removed_has_no_place() {
 
 #[test]
 fn a_directory_of_another_lineage_gets_no_place() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.propose_one(1, b"the last copy");
     cluster.pass(200);
     let last = cluster.observed(3).last;
@@ -366,7 +366,7 @@ fn a_directory_of_another_lineage_gets_no_place() {
 
 #[test]
 fn a_successor_serves_no_read_before_it_votes() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.lose_volume(3, 13);
     cluster.hold_learner(1, 13);
     cluster.make_leader(2);
@@ -404,7 +404,7 @@ fn only_an_initial_member_gets_a_vote() {
 
 /// Only a learner that is no initial member is left, and the group is recovered there.
 fn recovered_at_a_learner() -> Cluster {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.start_at(4, 4);
     assert!(cluster.change(vec![add(4, 4, MemberRole::Learner)]).contains("MembersChanged"));
     cluster.pass(SOON_MS);
@@ -434,7 +434,7 @@ fn empty_initial_members_wait_for_a_recovered_one() {
 
 #[test]
 fn a_server_without_a_leader_promises_no_place() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     [2, 3].into_iter().for_each(|place| cluster.lose_volume(place, 10 + place));
     cluster.pass(AFTER_MS);
     assert!(cluster.waits_for(13).contains("server 1 had the group and no leader"));
@@ -443,7 +443,7 @@ fn a_server_without_a_leader_promises_no_place() {
 #[test]
 fn empty_servers_bootstrap_no_group_while_an_initial_member_has_it() {
     for (kept, is_down) in [(1, false), (3, false), (1, true), (3, true)] {
-        let mut cluster = Cluster::founded(3);
+        let mut cluster = Cluster::of_named(3);
         let lost: Vec<_> = (1..=3).filter(|&place| place != kept).collect();
         (1..=3).filter(|&place| place != kept || is_down).for_each(|place| cluster.kill(place));
         lost.iter().for_each(|&place| cluster.start_at(place, 10 + place));
@@ -453,8 +453,8 @@ fn empty_servers_bootstrap_no_group_while_an_initial_member_has_it() {
 }
 
 #[test]
-fn a_server_that_has_heard_of_the_group_forms_no_other() {
-    let mut cluster = Cluster::founded(3);
+fn a_server_that_has_heard_of_the_group_bootstraps_no_other() {
+    let mut cluster = Cluster::of_named(3);
     for place in [2, 3, 1] {
         cluster.lose_volume(place, 10 + place);
         cluster.pass(500);
@@ -466,7 +466,7 @@ fn a_server_that_has_heard_of_the_group_forms_no_other() {
 }
 
 #[test]
-fn two_coordinators_never_form_two_groups() {
+fn two_coordinators_never_bootstrap_two_groups() {
     let mut cluster = Cluster::of_places(3);
     (1..=3).for_each(|place| cluster.start_at(place, place));
     cluster.until_bootstrapped(1);
@@ -489,7 +489,7 @@ fn two_coordinators_never_form_two_groups() {
 
 /// The bootstrap coordinator and server 2 have the bootstrap entry. Server 3 said that it is empty, and then met only the next
 /// bootstrap coordinator.
-fn initial_member_turns_away(places: u64, pause_ms: u64) -> Cluster {
+fn with_a_later_promise(places: u64, pause_ms: u64) -> Cluster {
     let mut cluster = Cluster::of_places(places);
     (1..=places).for_each(|place| cluster.start_at(place, place));
     cluster.until_bootstrapped(1);
@@ -507,7 +507,7 @@ fn initial_member_turns_away(places: u64, pause_ms: u64) -> Cluster {
 #[test]
 fn an_initial_member_keeps_its_vote_in_a_chosen_group() {
     for (places, pause_ms) in [(3, 0), (3, SOON_MS), (4, SOON_MS)] {
-        let mut cluster = initial_member_turns_away(places, pause_ms);
+        let mut cluster = with_a_later_promise(places, pause_ms);
         (2..=places).filter(|&place| place != 3).for_each(|place| cluster.start_at(place, place));
         cluster.pass(AFTER_MS + 3 * SOON_MS);
         assert_eq!(cluster.seats(3), [Vec::from_iter((2..=places).chain([11])), vec![]], "{places} {pause_ms}");
@@ -567,7 +567,7 @@ fn a_coordinator_that_lost_its_address_keeps_no_initial_member_busy() {
 
 #[test]
 fn a_passing_coordinator_does_not_keep_a_new_group_from_bootstrapping() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     let group = GroupId(GROUP.0 + 1);
     cluster.groups = 2;
     cluster.start_group(2, group, StartMode::Restart);
@@ -609,7 +609,7 @@ fn initial_members_with_other_lists_bootstrap_no_group() {
 
 #[test]
 fn a_directory_under_another_name_is_refused() {
-    let mut cluster = Cluster::founded(3);
+    let mut cluster = Cluster::of_named(3);
     cluster.kill(3);
     cluster.start_at(4, 3);
     cluster.pass(SOON_MS);
