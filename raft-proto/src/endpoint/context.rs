@@ -71,7 +71,7 @@ pub(super) struct Bootstrapped {
     pub(super) lineage: Lineage,
     /// The hash of the arguments that bootstrapped the group.
     pub(super) digest: [u8; 32],
-    /// The lineage began with a recovery, and this server has no word that the holders of older leases are gone.
+    /// The lineage began with a recovery, and this server was not told that the holders of older leases are gone.
     pub(super) may_have_old_holders: bool,
 }
 
@@ -275,7 +275,7 @@ impl Context<'_> {
         self.common.id
     }
 
-    /// The revision at which a group begins that this server forms now.
+    /// The first revision of a group that this server bootstraps now.
     pub(super) fn first_revision(&self) -> Revision {
         first_revision(self.wall_clock, self.settings.revision_floor, None)
     }
@@ -303,7 +303,7 @@ impl Context<'_> {
         self.check_open().ok().and_then(|()| self.log.stall_reason())
     }
 
-    /// Why this server has no room for more entries of the group; `None` if it has.
+    /// Why this server has no capacity for more entries of the group; `None` if it has.
     pub(super) fn lacks_capacity(&self) -> Option<NotApplied> {
         if !self.log.storage.has_capacity() {
             return Some(NotApplied::DiskFull);
@@ -471,7 +471,7 @@ impl Context<'_> {
         addresses.iter().for_each(|(&id, address)| self.know_peer(id, address));
     }
 
-    /// Runs a step of Raft that may send entries. Raft learns how much room the connections have.
+    /// Runs a step of Raft that may send entries. Raft learns how much capacity the connections have.
     pub(super) fn replicate<R>(&mut self, step: impl FnOnce(&mut Raft) -> R) -> Option<R> {
         let (id, peers) = (self.common.id, &mut *self.peers);
         self.common.run(|raft| {

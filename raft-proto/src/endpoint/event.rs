@@ -238,7 +238,7 @@ pub enum HostEvent {
     Refused { group: Option<GroupId>, peer: Option<ServerId>, identity: Option<Identity>, reason: String },
     /// Something is unusual in a group or in the server, and does no harm yet.
     Warning { group: Option<GroupId>, message: String },
-    /// Requests were refused as [overloaded](super::NotApplied::Overloaded), and now there is room again.
+    /// Requests were refused as [overloaded](super::NotApplied::Overloaded), and now the server takes requests again.
     Writable,
 }
 

@@ -105,8 +105,8 @@ impl Log {
         self.write_ids.push_back((number, group, write_id));
     }
 
-    /// Appends what bootstraps a group. The group runs once it is durable. A crash may lose the bootstrap entry alone, and then the
-    /// group is bootstrapped again. It must not lose the lineage alone: the next start would take that of a new group.
+    /// Appends the first records of a group, which runs once they are durable. A crash may lose the bootstrap entry alone, and
+    /// then the group is bootstrapped again. It must not lose the lineage alone: the next start would take that of a new group.
     pub(super) fn bootstrap(&mut self, group: GroupId, bootstrap_entry: Entry, lineage: Lineage) {
         self.storage.append(Record::Lineage { group, lineage });
         let number = self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry] });

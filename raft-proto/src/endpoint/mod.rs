@@ -91,8 +91,7 @@ use self::scrub::Scrub;
 use crate::storage::{RecoveredGroup, Storage, StorageOptions, TornTail};
 use crate::types::{GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
 
-/// While groups wait for room on a connection, each sends about this many bytes of entries before it is the next one's
-/// turn.
+/// While groups wait for capacity on a connection, each sends about this many bytes of entries before the next one does.
 const SHARE_BYTES: usize = 256 << 10;
 
 /// The end of an iteration takes so many groups through all its steps, and then the next ones. They stay in the processor's cache
@@ -137,7 +136,7 @@ pub struct Endpoint {
     warnings: Vec<String>,
     /// Why this server only joins groups, although it may be an initial member.
     bootstraps_no_group: Option<String>,
-    /// The same for tables that recovery took from their copies.
+    /// The warning about tables that recovery took from their copies, until the host gets it.
     damaged_tables: Option<String>,
     /// Nothing has happened since the last flush that calls for another one.
     is_settled: bool,
@@ -234,9 +233,8 @@ impl Endpoint {
         self.warnings.push(warning);
     }
 
-    /// The wall clock showed `time` at the moment `at`. Call this before each iteration. The clock decides only the first revision of a
-    /// new group, and the wall time of
-    /// commands.
+    /// The wall clock showed `time` at the moment `at`. Call this before each iteration. The clock decides only the first
+    /// revision of a new group, and the wall time of commands.
     pub fn set_wall_clock(&mut self, at: Time, time: WallTime) {
         self.shared.wall_clock = (at, time);
     }
@@ -369,7 +367,7 @@ impl Endpoint {
         }
     }
 
-    /// Lets groups that wait for room on a connection take turns, while there is room.
+    /// Lets groups that wait for capacity on a connection send one after another, while there is some.
     fn share_capacity(&mut self, now: Time) {
         for to in self.shared.peers.count_capacity_anew() {
             while let Some((id, capacity)) = self.shared.peers.next_in_queue(to) {

@@ -48,7 +48,7 @@ impl Endpoint {
         of_operator.or_else(|| self.groups.iter().find_map(named)).or_else(as_initial_member)
     }
 
-    /// Dials the peers whose time has come, gives up connections that make no progress, and wakes the groups of peers that
+    /// Dials the peers whose time has come, closes connections that make no progress, and wakes the groups of peers that
     /// have come or gone.
     pub(super) fn tick_peers(&mut self, now: Time) {
         if self.shared.peers.take_outdated() {

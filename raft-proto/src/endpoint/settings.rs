@@ -38,7 +38,7 @@ pub struct Settings {
     pub disk_stall_timeout: Duration,
     /// How often the server reads its entries and snapshots again, to find damage. `None`: never.
     pub scrub_interval: Option<Duration>,
-    /// A group that this server forms gives only revisions above this, even if the clock is behind it.
+    /// A group that this server bootstraps gives only revisions above this, even if the clock is behind it.
     pub revision_floor: u64,
     /// The longest command that the server accepts from its host, or from a follower if it leads, in bytes. What a leader
     /// has in its log may be longer: see [`Entry::LONGEST_COMMAND_BYTES`].
@@ -52,7 +52,7 @@ pub struct Settings {
     /// Recent entries that all groups together keep in memory, in bytes.
     pub cache_bytes: usize,
     /// The most bytes queued for one connection. Entries may fill half of it. Others wait in the log until there is
-    /// room.
+    /// capacity.
     pub connection_bytes: usize,
     /// The length of a log segment in bytes; a multiple of 4 KiB.
     pub segment_bytes: u64,

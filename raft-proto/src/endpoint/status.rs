@@ -67,7 +67,7 @@ impl Endpoint {
         true
     }
 
-    /// Whether a group has room for more proposals: its state machine keeps up, and at most half of what may
+    /// Whether a group has capacity for more proposals: its state machine keeps up, and at most half of what may
     /// wait is in use.
     pub fn has_capacity(&self, id: GroupId) -> bool {
         let Some(slot) = self.groups.get(id) else { return true };

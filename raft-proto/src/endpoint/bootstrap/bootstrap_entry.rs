@@ -1,5 +1,4 @@
-//! The bootstrap entry of a group: the arguments that bootstrapped it, the data directory of every initial member, and its first
-//! revision.
+//! The bootstrap entry of a group: its initial arguments, the data directory of every initial member, and its first revision.
 //!
 //! Every member has the same bytes. Their hash is the group's *lineage*. If the group is recovered from the loss of its
 //! quorum, it gets a new lineage.
@@ -165,7 +164,7 @@ fn digest_of<'a>(
     Sha256::digest(codec::encode(&arguments)).into()
 }
 
-/// The lineage of a group that was bootstrapped by this bootstrap entry, or recovered by this entry.
+/// The lineage that begins with this entry: the bootstrap entry of a group, or a recovery.
 pub(crate) fn lineage_of(entry: &Entry) -> Lineage {
     Lineage(Sha256::digest(&entry.payload).into())
 }

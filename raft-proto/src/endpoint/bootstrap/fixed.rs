@@ -1,4 +1,4 @@
-//! What an initial member with a fixed id knows while its group is bootstrapped: the arguments, and who has the same ones.
+//! What an initial member with a fixed id knows while its group is bootstrapped: the arguments, and which members have the same.
 //! `stages.rs` has the protocol.
 
 use std::collections::BTreeMap;
@@ -133,7 +133,7 @@ impl Bootstrapping {
         }
     }
 
-    /// Appends the bootstrap entry. From now on this server takes no other one. The group runs once the bootstrap entry is durable.
+    /// Appends the bootstrap entry. From now on this server takes no other one. The group runs once it is durable.
     pub(crate) fn take_entry(&mut self, cx: &mut Context<'_>, entry: Entry, payload: &BootstrapEntry) {
         let (group, lineage) = (cx.id(), lineage_of(&entry));
         cx.log.bootstrap(group, entry.clone(), lineage);

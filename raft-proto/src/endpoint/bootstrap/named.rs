@@ -4,13 +4,12 @@
 //! join, and takes part in a bootstrap only until it hears of the group. Empty servers must never bootstrap a second group:
 //!
 //! 1. The initial member with the first name is the *bootstrap coordinator*. It makes the bootstrap entry only while *every* other
-//!    initial member says that it is empty. An initial member that has the group never says so, nor does one that has heard of it.
-//! 2. A name may pass to another directory at any time, so there may be two bootstrap coordinators. They are ordered as proposers
-//!    are in Paxos. An initial member says that it is empty only under the highest *ballot* that it has promised, and takes no
-//!    bootstrap entry of another ballot. Every initial member has promised the ballot of the later bootstrap entry, so the earlier
-//!    one gets no majority.
-//! 3. A bootstrap entry that a majority has taken is *chosen*. Those initial members never say that they are empty, so no later one
-//!    is made. An initial member takes a chosen bootstrap entry whatever it has promised: it may be the voter that the group needs.
+//!    initial member says that it is empty. One that has the group never says so, nor does one that has heard of it.
+//! 2. A name may pass to another directory at any time, so there may be two coordinators. They are ordered as proposers are in
+//!    Paxos. An initial member says that it is empty only under the highest *ballot* that it has promised, and takes no entry of
+//!    another ballot. Every initial member has promised the ballot of the later entry, so the earlier one gets no majority.
+//! 3. An entry that a majority has taken is *chosen*. Those members never say that they are empty, so no later one is made. An
+//!    initial member takes a chosen entry whatever it has promised: it may be the voter that the group needs.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +23,7 @@ use crate::types::{
     Ballot, ClusterId, FIRST_INDEX, GroupId, GroupSettings, Member, MemberRole, ServerId, ServerName, Time,
 };
 
-/// An initial member says that it is empty once in an election timeout. The bootstrap coordinator relies on that for so many.
+/// An initial member says that it is empty once in an election timeout. The coordinator relies on that for so many timeouts.
 const TIMEOUTS_OF_A_STATEMENT: u32 = 3;
 
 /// A promise raises the number of the last one by at most this. So no peer uses up the numbers.
@@ -39,10 +38,9 @@ pub(crate) struct NamedBootstrap {
     settings: GroupSettings,
     /// The hash of all arguments.
     digest: [u8; 32],
-    /// At the bootstrap coordinator: the number of its ballot.
+    /// At the coordinator: the number of its ballot.
     number: u64,
-    /// At the bootstrap coordinator: the connection on which each initial member last said under this ballot that it is empty, and
-    /// when.
+    /// At the coordinator: on which connection and when each initial member last said under this ballot that it is empty.
     empty: BTreeMap<ServerName, (ConnectionId, Time)>,
 }
 
@@ -73,7 +71,7 @@ impl NamedBootstrap {
         (self.me == self.coordinator()).then(|| Ballot { number: self.number, coordinator: cx.me() })
     }
 
-    /// Says that this server is empty: the bootstrap coordinator to every initial member, and an initial member to every bootstrap
+    /// Says that this server is empty. The coordinator says so to every initial member. Another initial member says so to every
     /// coordinator, once its promise is durable.
     pub(crate) fn introduce(&self, cx: &mut Context<'_>, to: ServerId) {
         let Some(name) = cx.peers.peer(to).and_then(|peer| peer.name).filter(|&name| name != self.me) else { return };
@@ -114,8 +112,7 @@ impl NamedBootstrap {
                 cx.peers.ids().into_iter().for_each(|to| self.introduce(cx, to));
             }
         } else if name == self.coordinator() {
-            // A bootstrap coordinator that has lost its address may still dial. The two bootstrap coordinators would outbid each
-            // other without end.
+            // A coordinator that has lost its address may still dial. The two would outbid each other without end.
             let is_reached = cx.peers.peer(peer.id).is_some_and(|dialled| dialled.identity == peer.identity);
             let promised = cx.log.storage.promised();
             let highest = promised.map_or(0, |promised| promised.number).saturating_add(LONGEST_STEP);

@@ -77,8 +77,8 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
 }
 
 /// The address at which a successor answers, with its metadata. Only an operator says where a place is: in the configuration, or
-/// in `initial_members` if the machine is another one now. Until the successor answers at one of the two, they are dialled in
-/// turns.
+/// in `initial_members` if the machine is another one now. Until the successor answers at one of the two, they are dialled
+/// alternately.
 fn find(cx: &mut Context<'_>, peer: &Peer, holder: &Member) -> Option<(String, Vec<u8>)> {
     let initial_member = holder.name.and_then(|name| cx.settings.initial_member(name));
     let mut places = vec![(holder.address.clone(), holder.metadata.clone())];

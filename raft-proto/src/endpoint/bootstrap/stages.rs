@@ -2,8 +2,8 @@
 //!
 //! *Bootstrapping:* every initial member is started with the same arguments. The member with the lowest id makes the bootstrap
 //! entry. It does so while all other members are connected to it at once, all were started with the same arguments, and none has
-//! a bootstrap entry. Each other member takes the bootstrap entry, byte for byte, from a member that has it. The bootstrap entry
-//! names the data directory of every member, so that a wiped directory cannot take part under an old id.
+//! such an entry. Each other member takes it, byte for byte, from a member that has it. The entry names the data directory of
+//! every member, so that a wiped directory cannot take part under an old id.
 //!
 //! *Joining:* a server that is started with the addresses of some members gets the bootstrap entry from any of them, and waits
 //! until a leader adds it.
@@ -71,7 +71,7 @@ impl Bootstrap {
         }
     }
 
-    /// Tells the host for whom the group waits, to be bootstrapped or to have a leader.
+    /// Tells the host why the group is not bootstrapped yet, or has no leader.
     pub(crate) fn warn(&self, cx: &mut Context<'_>) {
         match self {
             Self::Bootstrapping(_) => {

@@ -102,7 +102,7 @@ impl LogLength {
                 if is_half_dead { free_oldest(groups, shared, may_copy) } else { snapshot_longest(groups, shared) };
             if self.steps.is_empty() && !storage.has_capacity() {
                 self.steps = move_unapplied(groups, storage);
-                // Their length is an estimate. Storage gives the copies up if it has read more than fits.
+                // Their length is an estimate. Storage abandons the copies if it has read more than fits.
                 self.look_again_at = now + LOOK_AGAIN_AFTER;
             }
         }
@@ -222,7 +222,7 @@ fn snapshot_longest(groups: &Groups, shared: &Shared) -> VecDeque<Step> {
         match storage.has_capacity() {
             true => bytes >= state_bytes.min(shared.settings.log_bytes / 8),
             // Short entries take much more of the disk than they have bytes, because each write takes whole blocks.
-            // A snapshot of a group that is not in the oldest segment frees nothing, and takes of the last room.
+            // A snapshot of a group that is not in the oldest segment frees nothing, and uses some of the last free space.
             false => storage.log_bytes() >= state_bytes && pinned.contains(&slot.common.id),
         }
     };

@@ -4,9 +4,8 @@
 //! 1. The leader appends a digest request. Each replica hashes its state when it applies that entry, and reports the
 //!    digest to the leader. The leader asks silent replicas again.
 //! 2. When all have answered, or when the operator's time is over, the leader compares the digests.
-//! 3. If they differ, the leader appends a check result with all answers. Each replica judges itself when it comes to the
-//!    check result: if its digest is not the majority's, it stops there. The operator is answered when the check result is
-//!    committed.
+//! 3. If they differ, the leader appends a check result with all answers. A replica whose digest is not the
+//!    majority's stops when it comes to that entry. The operator is answered when the entry is committed.
 //!
 //! Reports that come later, for example from a server that was down, are compared too, for as long as the leader leads.
 //!
@@ -264,8 +263,8 @@ impl Digests {
         }
     }
 
-    /// The check result at `index` says that this replica differs from the majority. Returns the reason for which the group
-    /// stops. A leader first tells a voter whose state is the majority's to campaign.
+    /// A check result says that this replica differs from the majority. Before the group stops, a leader tells a
+    /// voter whose state is the majority's to campaign.
     pub(crate) fn diverged(&mut self, cx: &mut Context<'_>, divergence: Divergence) {
         let agrees = |id: ServerId| {
             let given = divergence.check.answer_of(id).and_then(|answer| answer.given());

@@ -185,12 +185,12 @@ impl Forwarding {
                 cx.peers.forwarded(route.there, bytes);
                 self.proposals.insert(request.number, Forward { request_ids, bytes });
             } else if !may_forward || cx.peers.pending_on(route.there) > 0 {
-                // These and all that follow wait until the connection has room.
+                // These and all that follow wait until the connection has capacity.
                 let PeerMessage::Forward { proposals, .. } = message else { return };
                 self.fresh = request_ids.into_iter().zip(proposals).chain(rest).collect();
                 return cx.peers.wait_for_capacity();
             } else {
-                // The connection has room, and refuses the message all the same: nothing would tell when to try again.
+                // The connection has capacity, and refuses the message all the same: nothing would tell when to try again.
                 self.bytes -= bytes;
                 cx.refuse(request_ids, NotApplied::Overloaded);
                 self.fresh = rest.collect();
@@ -377,7 +377,7 @@ fn append(
     Some(ForwardAnswer::Refused(refusal))
 }
 
-/// Tells a follower what its reads must cover, unless the connection on which it asked is closed: then it has given up.
+/// Tells a follower what its reads must cover, unless the connection on which it asked is closed: then it waits no more.
 pub(crate) fn answer_read(
     cx: &mut Context<'_>,
     (from, connection): (ServerId, ConnectionId),
@@ -392,7 +392,7 @@ pub(crate) fn answer_read(
     }
 }
 
-/// Answers a follower. If there is no room for the answer, the connection closes, so that the follower does not wait
+/// Answers a follower. If there is no capacity for the answer, the connection closes, so that the follower does not wait
 /// for it.
 pub(crate) fn answer_follower(cx: &mut Context<'_>, to: ServerId, message: &PeerMessage) {
     let is_connected = cx.peers.peer(to).is_some();

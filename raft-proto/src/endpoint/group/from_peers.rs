@@ -24,7 +24,7 @@ impl Group {
         cx.common.run(|raft| raft.peer_reconnected(cx.now, peer));
     }
 
-    /// A message about the bootstrapping of the group.
+    /// A message about the bootstrap of the group.
     pub(crate) fn bootstrap_message(&mut self, cx: &mut Context<'_>, connection: ConnectionId, message: PeerMessage) {
         let Some(peer) = cx.peers.peer_at(connection).cloned() else { return };
         let from = peer.id;

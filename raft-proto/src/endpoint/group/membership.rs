@@ -238,7 +238,7 @@ impl Membership {
         };
         match begun {
             Ok((to, term)) => {
-                // While this server leads, Raft gives up first.
+                // While this server leads, the deadline in Raft comes first.
                 let deadline = now + abort_after + cx.settings.election_timeout;
                 self.transfer = Some(Transfer { request_id, term, to, deadline });
             }
@@ -255,7 +255,7 @@ impl Membership {
         }
     }
 
-    /// Raft gave up the transfer to `to`.
+    /// Raft has aborted the transfer to `to`.
     pub(crate) fn transfer_ended(&mut self, cx: &mut Context<'_>, to: ServerId, end: TransferEnd) {
         let Some(transfer) = self.transfer.take_if(|transfer| transfer.to == to) else { return };
         let reason = match end {

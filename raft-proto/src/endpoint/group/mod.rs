@@ -72,7 +72,7 @@ use crate::types::{Configuration, Entry, Index, Revision, Role, ServerId, Term, 
 const FETCH_BYTES: usize = 512 << 10;
 
 /// While a group is not bootstrapped, its server introduces itself anew after this time. An answer can be lost on a connection
-/// without room.
+/// without capacity.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// What the host was last notified of.
@@ -93,7 +93,7 @@ pub(super) struct Group {
     pub(super) bootstrap: Bootstrap,
     /// When to warn the host that the group is still not bootstrapped, or still has no leader.
     pub(super) warn_at: Time,
-    /// When to ask the other members again for what bootstraps the group, or for a place in it.
+    /// When to ask the other members again for the bootstrap entry, or for a place in the group.
     pub(super) ask_at: Time,
     /// This named server has the group, and has asked for its place since it last had a leader.
     pub(super) asks_for_place: bool,
@@ -110,7 +110,7 @@ pub(super) struct Group {
     pub(super) campaign: Campaign,
     elections: Elections,
     notified: Notified,
-    /// The configuration at that index. Another leader may have put another one there.
+    /// The configuration at the index in `notified`. Another leader may have put another one there.
     configuration: Option<Arc<Configuration>>,
     /// The last configuration that the host was told.
     told_configuration: Option<Arc<Configuration>>,
@@ -226,7 +226,7 @@ impl Group {
         self.carry_out(cx);
     }
 
-    /// Between steps 2 and 3, groups that wait for room on a connection send one after another. This group sends about
+    /// Between steps 2 and 3, groups that wait for capacity on a connection send one after another. This group sends about
     /// `share_bytes` to a peer, within `capacity`.
     pub(super) fn send_share(
         &mut self,

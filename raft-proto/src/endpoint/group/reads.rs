@@ -13,7 +13,7 @@ use crate::types::{Index, ReadPoint, ServerId, Term};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerRead {
     pub(crate) from: ServerId,
-    /// The connection on which it asked. If that ends, the follower has given up.
+    /// The connection on which it asked. If that ends, the follower waits no more.
     pub(crate) connection: ConnectionId,
     pub(crate) request: ForwardId,
 }
@@ -97,7 +97,7 @@ impl Reads {
         self.waiting.len()
     }
 
-    /// The host's reads end here: returns their request ids. If the whole group ends, followers give up by themselves when this
+    /// The host's reads end here: returns their request ids. If the whole group ends, followers stop waiting when this
     /// server falls silent.
     pub(crate) fn end(&mut self) -> Vec<RequestId> {
         let of_host = self.waiting.extract_if(.., |_, reader| matches!(reader, Reader::Host(_)));

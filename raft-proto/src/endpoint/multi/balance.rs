@@ -2,7 +2,7 @@
 //!
 //! Servers tell each other in their heartbeats how many groups they lead, and how many they could. A server that leads a tenth
 //! more than its share transfers leadership, one group at a time, to a voter that leads less and has no lower priority.
-//! It prefers groups thquiescent, because a transfer delays proposals.
+//! It prefers quiescent groups, because a transfer delays proposals.
 
 use super::groups::{Groups, Slot};
 use crate::endpoint::context::Shared;

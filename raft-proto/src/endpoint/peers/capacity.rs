@@ -1,11 +1,11 @@
-//! Entries leave a leader's log only when the connection to the peer has room for them.
+//! Entries leave a leader's log only when the connection to the peer has capacity for them.
 //!
-//! All groups share one connection to each peer. A group that finds no room joins the connection's queue. While groups
-//! wait in the queue, no other group may send entries on the connection. When there is room again, the groups in the
-//! queue take turns.
+//! All groups share one connection to each peer. A group that finds no capacity joins the connection's queue. While
+//! groups wait in the queue, no other group may send entries on the connection. When there is capacity again, the groups in
+//! the queue send one after another.
 //!
 //! What a group may send is decided before its Raft instance runs, and is queued on the connection only when Raft's effects
-//! are carried out. The room that was given away between the two is remembered, so that none is given twice.
+//! are carried out. The capacity that was given away between the two is remembered, so that none is given twice.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,7 +15,7 @@ use crate::raft::Capacity;
 use crate::transport::Connection;
 use crate::types::{GroupId, ServerId};
 
-/// Groups whose entries wait for room on one connection.
+/// Groups whose entries wait for capacity on one connection.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// The first one is served next.
@@ -24,16 +24,16 @@ pub(super) struct Queue {
     waiting: BTreeSet<GroupId>,
     /// Capacity that Raft instances were given in this iteration, and that the connection does not count yet, in bytes.
     given_bytes: usize,
-    /// The first group found this room too small for its next entry. It is asked again only when there is more.
+    /// The first group found this capacity too small for its next entry. It is asked again only when there is more.
     too_small: Option<Capacity>,
 }
 
-/// How a group used its turn in the queue.
+/// What the first group in the queue did when it was served.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Served {
     /// It reads entries from the disk.
     pub(crate) is_fetching: bool,
-    /// Its next entry is longer than all the room.
+    /// Its next entry is longer than all the capacity.
     pub(crate) is_too_small: bool,
     /// It has more to send.
     pub(crate) waits: bool,
@@ -46,7 +46,7 @@ impl Queue {
         }
     }
 
-    /// The first group had its turn.
+    /// The first group was served.
     fn leave(&mut self) {
         self.too_small = None;
         if let Some(first) = self.order.pop_front() {
@@ -79,7 +79,7 @@ impl Peers {
         self.dialled_to(to).map_or_else(Capacity::default, |stream| stream.capacity(id))
     }
 
-    /// A group used some of the room that it had. `waits`: it has more to send than there was room for.
+    /// A group used some of the capacity that it had. `waits`: it has more to send than the capacity allowed.
     pub(crate) fn note_capacity_used(&mut self, id: GroupId, to: ServerId, used_bytes: usize, waits: bool) {
         let Some(stream) = self.dialled_to_mut(to) else { return };
         stream.queue.given_bytes += used_bytes;
@@ -102,7 +102,7 @@ impl Peers {
         self.to_count.iter().copied().collect()
     }
 
-    /// Whether something may follow because bytes were sent on a connection: more of them, or what waits for room.
+    /// Whether something may follow because bytes were sent on a connection: more of them, or what waits for capacity.
     pub(crate) fn continues(&self, id: ConnectionId) -> bool {
         let waits = |stream: &Stream| {
             let pending_bytes = stream.connection.as_ref().map_or(0, Connection::pending_bytes);
@@ -111,13 +111,13 @@ impl Peers {
         self.have_changed || self.streams.get(&id).is_some_and(waits)
     }
 
-    /// The group whose turn it is to send entries to a peer, and the room that it has. `None` if no group waits, or if
-    /// the room is not worth a turn.
+    /// The group that sends entries to a peer next, and the capacity that it has. `None` if no group waits, or if
+    /// the capacity is too small to be useful.
     pub(crate) fn next_in_queue(&self, to: ServerId) -> Option<(GroupId, Capacity)> {
         let stream = self.dialled_to(to)?;
         let &id = stream.queue.order.front()?;
         let capacity = stream.capacity(id);
-        // If groups sent whenever there are a few bytes of room, their messages would become shorter and shorter.
+        // If groups sent whenever there are a few bytes of capacity, their messages would become shorter and shorter.
         let is_worth_it = capacity.is_idle || capacity.bytes >= self.limits.connection_bytes / 4;
         (is_worth_it && stream.queue.too_small != Some(capacity)).then_some((id, capacity))
     }
@@ -132,12 +132,12 @@ impl Peers {
         }
     }
 
-    /// The group whose turn it was has sent what it could. Returns whether the next one may follow.
+    /// The first group has sent what it could. Returns whether the next one may follow.
     pub(crate) fn served(&mut self, to: ServerId, id: GroupId, capacity: Capacity, served: Served) -> bool {
         let Some(stream) = self.dialled_to_mut(to) else { return true };
         stream.queue.too_small = served.is_too_small.then_some(capacity);
         if served.is_fetching || served.is_too_small {
-            // It keeps its place: other groups would take the room that a long entry needs.
+            // It keeps its place: other groups would take the capacity that a long entry needs.
             return false;
         }
         stream.queue.leave();

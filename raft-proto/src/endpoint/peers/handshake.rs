@@ -98,9 +98,8 @@ impl Peers {
     }
 
     /// Closes the connections that a new one replaces: every one of another directory under the same id, those dialled
-    /// to an earlier process, and the older accepted ones of the same directory and purpose.
-    /// A peer may send many snapshots at once, so those of the same process
-    /// stay.
+    /// to an earlier process, and the older accepted ones of the same directory and purpose. A peer may send many snapshots
+    /// at once, so those of the same process stay.
     fn close_older(&mut self, newer: ConnectionId, peer: &Peer, effects: &mut Vec<Effect>) {
         let is_accepted = |stream: &Stream| stream.dialled.is_none();
         let is_newer_accepted = self.streams.get(&newer).is_some_and(is_accepted);

@@ -63,7 +63,7 @@ impl Identities {
     }
 
     /// Remembers the incarnation of a member's directory. Returns whether the log must record it. Nothing is remembered of
-    /// other servers: anybody can make up new ones without end.
+    /// other servers: any program can make up new ones without end.
     pub(crate) fn remember(&mut self, peer: &Peer) -> bool {
         let is_member = self.bound.get(&peer.id) == Some(&peer.identity);
         let has_capacity = self.remembered.len() < MAX_REMEMBERED || self.remembered.contains_key(&peer.identity);

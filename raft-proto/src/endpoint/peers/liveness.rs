@@ -1,4 +1,4 @@
-//! Heartbeats between servers. They stand for the heartbeats of all groups thquiescent (`group/quiescence.rs`).
+//! Heartbeats between servers. They stand for the heartbeats of all quiescent groups (`group/quiescence.rs`).
 //!
 //! A server tells each peer which groups are idle, and at which entry. It says so once. The statement holds until the server
 //! withdraws it, or until the connection ends. Statements and withdrawals travel inside the server's heartbeats, in order. So a
@@ -44,7 +44,7 @@ pub(super) struct Statements {
     idle: BTreeMap<GroupId, Position>,
     /// At the sender: the groups whose change in `idle` is not sent yet.
     unsent: BTreeSet<GroupId>,
-    /// At the receiver: when the last bytes came. Groups thquiescent share this.
+    /// At the receiver: when the last bytes came. Quiescent groups share this.
     pub(super) heard: LeaderContact,
     /// At the receiver: the load in the last heartbeat.
     load: Load,
@@ -200,7 +200,7 @@ impl Peers {
         }
     }
 
-    /// Sends the heartbeats that are due or have news. News that find no room go with the next heartbeat.
+    /// Sends the heartbeats that are due or have news. News that does not fit goes with the next heartbeat.
     pub(crate) fn send_heartbeats(&mut self, now: Time, settings: &Settings, load: Load) {
         let Some(liveness) = &mut self.liveness else { return };
         let is_due = now >= liveness.heartbeat_at;

@@ -10,7 +10,7 @@ use crate::types::{GroupId, Identity, Lineage, ServerId, Time};
 
 impl Peers {
     /// Sends a message of a group to a peer. `identity` is the data directory that the group's configuration names, if
-    /// it names the peer. Returns false if the peer is not connected, is not the one named, or has no room for the
+    /// it names the peer. Returns false if the peer is not connected, is not the one named, or has no capacity for the
     /// message.
     pub(crate) fn send(
         &mut self,
@@ -69,7 +69,7 @@ impl Peers {
     }
 
     /// Whether a group may send proposals of this length to a leader now. They fill a small part of the connection: entries of
-    /// other groups need it, too. Groups that wait for their turn are served in the order in which they came.
+    /// other groups need it, too. Groups that wait are served in the order in which they came.
     pub(crate) fn may_forward(&mut self, connection: ConnectionId, group: GroupId, bytes: usize) -> bool {
         let most_bytes = self.limits.connection_bytes / 8;
         let Some(stream) = self.streams.get_mut(&connection) else { return true };
@@ -80,7 +80,7 @@ impl Peers {
         has_capacity && stream.forwards.front() == Some(&group)
     }
 
-    /// The group whose turn it was sent its proposals. They count until [`Peers::answered`].
+    /// The first waiting group has sent its proposals. They count until [`Peers::answered`].
     pub(crate) fn forwarded(&mut self, connection: ConnectionId, bytes: usize) {
         if let Some(stream) = self.streams.get_mut(&connection) {
             stream.forwards.pop_front();
@@ -110,7 +110,7 @@ impl Peers {
         connection.map_or(0, Connection::pending_bytes)
     }
 
-    /// Proposals for a leader wait until a connection has room: says so then, by [`Peers::take_changed`].
+    /// Proposals for a leader wait until a connection has capacity: says so then, by [`Peers::take_changed`].
     pub(crate) fn wait_for_capacity(&mut self) {
         self.do_forwards_wait = true;
     }

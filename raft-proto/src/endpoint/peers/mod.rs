@@ -91,7 +91,7 @@ struct Stream {
     connection: Option<Connection>,
     /// Which peer this server dialled (`None`: a contact), and why. `None` if it accepted the connection.
     dialled: Option<(Option<ServerId>, Purpose)>,
-    /// When a dial that has no result is given up.
+    /// When a dial that has no result times out.
     dial_deadline: Time,
     /// When the connection that was dialled was open.
     dialled_at: Option<Time>,
@@ -99,7 +99,7 @@ struct Stream {
     said_address: String,
     /// The lineages of groups that the peer named on it.
     lineages: BTreeMap<GroupId, Lineage>,
-    /// Groups whose entries wait for room on it.
+    /// Groups whose entries wait for capacity on it.
     queue: Queue,
     /// The length of proposals that were forwarded on it and have no answer.
     forwarded_bytes: usize,
@@ -157,7 +157,7 @@ pub(super) struct Peers {
     is_outdated: bool,
     /// A handshake was done, a connection ended, or proposals can be forwarded again since [`Peers::take_changed`].
     have_changed: bool,
-    /// Proposals for a leader wait for room on their connection.
+    /// Proposals for a leader wait for capacity on their connection.
     do_forwards_wait: bool,
     /// The shortest handshake since the server started: two round trips, and the time that the peer took.
     shortest_handshake: Option<Duration>,
@@ -169,7 +169,7 @@ pub(super) struct Peers {
     next_dial_at: Cell<Option<Time>>,
     /// Connections that may have a frame to send.
     to_send: Vec<ConnectionId>,
-    /// Peers whose room was used in this iteration, and those for which groups wait.
+    /// Peers whose capacity was used in this iteration, and those for which groups wait.
     to_count: BTreeSet<ServerId>,
     /// `None` until this server sends heartbeats of its own.
     liveness: Option<Liveness>,
@@ -288,7 +288,7 @@ impl Peers {
         self.next_dial_at().min(streams).min(self.liveness_deadline())
     }
 
-    /// When the next peer is to be dialled. Anybody can name new peers, so this is found out only when it may have changed.
+    /// When the next peer is to be dialled. Any peer can name new peers, so this is computed only when it may have changed.
     fn next_dial_at(&self) -> Time {
         if let Some(known) = self.next_dial_at.get() {
             return known;
@@ -386,7 +386,7 @@ impl Peers {
             let unanswered = dialled.into_iter().filter(|&id| self.peer_at(id).is_none()).collect::<Vec<_>>();
             unanswered.into_iter().for_each(|id| self.close(id, effects));
         }
-        // Anybody can name new servers and addresses without end.
+        // Any peer can name new servers and addresses without end.
         self.links.retain(|_, link| link.is_wanted || link.dialled.is_some() || link.check.is_some());
         // A peer may not be able to answer before it knows the address of this server. When that changes, dial again
         // and say it.
@@ -594,7 +594,7 @@ impl Peers {
     /// Closes a connection from this side. Frames that were given to it are still sent.
     pub(super) fn close(&mut self, id: ConnectionId, effects: &mut Vec<Effect>) {
         let Some(stream) = self.streams.remove(&id) else { return };
-        // Who has not said its name is in no list.
+        // A dialler that has not named itself is in no list.
         let is_of_peer = stream.dialled.is_some() || stream.peer().is_some();
         self.is_outdated |= is_of_peer;
         self.have_changed |= is_of_peer;

@@ -54,7 +54,7 @@ impl Peers {
         heard.fold(asked_at, Time::max) + timeout
     }
 
-    /// If the message finds no room, the newcomer's next handshake repeats the question.
+    /// If the message finds no capacity, the newcomer's next handshake repeats the question.
     fn tell(&mut self, peer: &Peer, message: &PeerMessage) {
         self.send(OF_ALL_GROUPS, None, (peer.id, Some(peer.identity)), message);
     }

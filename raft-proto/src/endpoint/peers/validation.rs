@@ -1,6 +1,6 @@
 //! Validation of messages: what a peer may say to a group.
 //!
-//! Members run correct code, but a peer may have bad memory or a damaged disk, and without TLS anybody can play a member.
+//! Members run correct code, but a peer may have bad memory or a damaged disk, and without TLS any program can play a member.
 //! So every message is compared with the group before Raft sees it. If no correct server could have sent it, its
 //! connection closes and the host is notified. The assertions of Raft stay: they find defects of this program.
 //!

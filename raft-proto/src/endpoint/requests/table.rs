@@ -2,7 +2,7 @@
 //! Proposals and reads are tried again until they succeed or their time is over.
 //!
 //! An attempt fails for a reason that passes by itself: the group is being bootstrapped, has no leader at the moment, or has too
-//! much to do. The next attempt comes when a leader appears or the group has room again, and otherwise after a pause.
+//! much to do. The next attempt comes when a leader appears or the group has capacity again, and otherwise after a pause.
 //!
 //! Two rules make this safe. After an attempt with an unknown end, only reads and commands of sessions are tried again,
 //! because another command could be applied twice. And the end of a request is that of *all* its attempts: a refusal says
@@ -350,13 +350,13 @@ impl Requests {
         true
     }
 
-    /// Keeps a request for its next attempt, if there is room.
+    /// Keeps a request for its next attempt, if there is capacity.
     fn keep(&mut self, settings: &Settings, request_id: RequestId) -> bool {
         let Some(request) = self.open.get(&request_id) else { return false };
         let (place, bytes, is_persistent) = (request.place, request.asked.cost_bytes(), request.is_persistent());
         let held_bytes = self.refused_bytes[place.0 as usize];
         let is_full = held_bytes > 0 && held_bytes + bytes > settings.forward_bytes;
-        // Later requests do not take the room of one that was under way. The limits of the attempts count that one.
+        // Later requests do not take the capacity of one that was under way. The limits of the attempts count that one.
         let is_latest = self.queued(place.0).next_back().is_none_or(|(last, _)| *last < place);
         if is_full && is_latest && !is_persistent {
             return false;

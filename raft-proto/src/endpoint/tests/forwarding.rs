@@ -22,7 +22,7 @@ impl Cluster {
         group.member_message(&mut cx, connection, ServerId(from), message);
     }
 
-    /// A server sends a message to a peer, if there is room for it.
+    /// A server sends a message to a peer, if there is capacity for it.
     pub(super) fn say(&mut self, from: u64, to: u64, message: &PeerMessage) -> bool {
         let now = self.now;
         let (_, mut cx) = self.endpoint(from).enter(now, GROUP).expect("a group");

@@ -286,7 +286,7 @@ fn all_groups_share_one_budget_of_memory() {
 #[test]
 fn a_group_bootstraps_although_messages_were_lost() {
     let mut cluster = Cluster::new(3);
-    // A connection without room drops what server 1 says about the new group.
+    // A connection without capacity drops what server 1 says about the new group.
     cluster.held.extend([(1, 2), (1, 3)]);
     cluster.groups = 2;
     (1..=3).for_each(|id| cluster.start_group(id, GroupId(GROUP.0 + 1), bootstrap(1..=3)));

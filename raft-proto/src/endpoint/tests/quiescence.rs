@@ -3,7 +3,7 @@
 use super::groups::led_by;
 use super::*;
 
-/// Three servers with twenty groups thquiescent.
+/// Three servers with twenty quiescent groups.
 fn quiescent() -> Cluster {
     let mut cluster = Cluster::of_groups(3, 20, |_, settings| settings.balance_leaders = false);
     cluster.pass(1_000);

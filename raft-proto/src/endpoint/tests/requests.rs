@@ -112,7 +112,7 @@ fn later_proposals_wait_behind_refused_ones() {
 fn a_leader_takes_no_forward_behind_a_refused_one() {
     let mut cluster = Cluster::with_settings(3, |_, settings| settings.uncommitted_bytes = 250_000);
     let (_, follower, _) = cluster.roles();
-    // The leader has room for the first and the third.
+    // The leader has capacity for the first and the third.
     let commands = [vec![b'a'; 150_000], vec![b'b'; 150_000], vec![b'c']];
     for command in &commands {
         cluster.propose_for(follower, None, command, 5_000);
@@ -277,14 +277,11 @@ fn refused_requests_have_a_limit_in_bytes() {
     cluster.pass(200);
     let waiting = proposals.iter().filter(|&&tag| cluster.end_of(follower, tag).is_none()).count();
     assert_eq!(waiting, 2);
-    assert_eq!(
-        cluster.end_of(follower, proposals[3]),
-        Some(&refused(NotApplied::Overloaded)),
-        "there is no room for it"
-    );
+    let overloaded = refused(NotApplied::Overloaded);
+    assert_eq!(cluster.end_of(follower, proposals[3]), Some(&overloaded), "there is no capacity for it");
     let reads = [(); 30].map(|()| cluster.read_for(follower, 1_000));
     cluster.pass(200);
-    assert!(reads.iter().all(|read| cluster.end_of(follower, *read).is_none()), "reads have room of their own");
+    assert!(reads.iter().all(|read| cluster.end_of(follower, *read).is_none()), "reads have capacity of their own");
 }
 
 #[test]

@@ -61,7 +61,7 @@ struct Stream {
     /// What the receiver has stored, in bytes.
     stored: u64,
     is_reading: bool,
-    /// Up to this offset, the window and the connection have room.
+    /// Up to this offset, the window and the connection have capacity.
     limit: u64,
 }
 

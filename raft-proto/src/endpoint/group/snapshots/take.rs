@@ -90,7 +90,7 @@ fn is_newer(cx: &Context<'_>, index: Index, latest: Index) -> bool {
 impl Snapshots {
     /// The host asks for a snapshot now.
     pub(crate) fn take_for(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
-        // After a failure, only snapshots that nobody asked for wait.
+        // After a failure, only automatic snapshots wait.
         self.taking.retry_at = None;
         match cx.check_open() {
             Ok(()) if !self.taking.is_under_way() && self.take(cx) => self.taking.waiting.push(request_id),
@@ -175,7 +175,7 @@ impl Snapshots {
     pub(crate) fn on_chunk(&mut self, cx: &mut Context<'_>, section: SnapshotSection, bytes: Bytes, is_last: bool) {
         let id = cx.id();
         self.taking.is_asked = false;
-        // A piece may come after the snapshot was given up.
+        // A piece may come after the snapshot has failed.
         let Some(writing) = self.taking.writing.as_mut().filter(|writing| !writing.is_complete) else { return };
         writing.is_complete = is_last;
         if !bytes.is_empty() {

@@ -68,7 +68,7 @@ fn free_space_is_noticed_between_the_snapshots_of_many_groups() {
     assert_eq!(cluster.snapshots.len(), begun, "the disk has room again, so no more are needed");
 }
 
-/// Only the oldest segment can be freed. Any other snapshot would take of the last room.
+/// Only the oldest segment can be freed. Any other snapshot would use some of the last free space.
 #[test]
 fn a_full_disk_first_snapshots_the_oldest_segment() {
     let mut cluster = Cluster::of_groups(1, 2, |_, _| {});

@@ -470,7 +470,7 @@ fn two_coordinators_never_bootstrap_two_groups() {
     let mut cluster = Cluster::of_places(3);
     (1..=3).for_each(|place| cluster.start_at(place, place));
     cluster.until_bootstrapped(1);
-    // Only the bootstrap coordinator has the bootstrap entry. It is cut off, its name passes on, and server 2 restarts.
+    // Only the coordinator has the bootstrap entry. It is cut off, its name passes on, and server 2 restarts.
     cluster.held.extend([(1, 2), (1, 3), (11, 2)]);
     cluster.kill(2);
     cluster.start_at(2, 2);
@@ -487,8 +487,7 @@ fn two_coordinators_never_bootstrap_two_groups() {
     assert_eq!(cluster.known_members(2), None);
 }
 
-/// The bootstrap coordinator and server 2 have the bootstrap entry. Server 3 said that it is empty, and then met only the next
-/// bootstrap coordinator.
+/// The coordinator and server 2 have the bootstrap entry. Server 3 said that it is empty, and then met only the next coordinator.
 fn with_a_later_promise(places: u64, pause_ms: u64) -> Cluster {
     let mut cluster = Cluster::of_places(places);
     (1..=places).for_each(|place| cluster.start_at(place, place));

@@ -101,7 +101,7 @@ fn forwarded_proposals_leave_capacity_for_entries() {
             return;
         }
     }
-    panic!("the entry of server 1 found no room in 3.5 seconds");
+    panic!("the entry of server 1 found no capacity in 3.5 seconds");
 }
 
 #[test]

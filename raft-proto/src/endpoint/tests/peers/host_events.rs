@@ -58,7 +58,7 @@ fn a_peer_that_varies_its_texts_causes_few_events() {
 fn unknown_peers_use_up_no_event_about_members() {
     let mut cluster = Cluster::new(3);
     for number in 0..600 {
-        // Before its handshake is done, anybody can say that it is server 2.
+        // Before its handshake is done, any program can say that it is server 2.
         cluster.dial_from_cluster(1, 2, "other", unknown_connection(number));
         cluster.pass(100);
     }
